@@ -1,12 +1,11 @@
 /**
- * `thsm node approve` and `thsm node reject`: a node administrator's decisions on redeals, made on the node's
+ * `thsm node approve` and `thsm node reject`: a node administrator's decisions on redeals and rosters, made on the node's
  * own machine. The commands write a file to the node's data directory, and the node publishes the decision on
  * NATS.
  *
  * @module
  */
 import { dirname, join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import { oneLine, quoted } from "../client/index.js";
 import { fingerprintOf, readPart } from "../deployment/public-part.js";
@@ -22,12 +21,20 @@ import {
 import { print, prompted, printMessage, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { bareFingerprint } from "./parse.js";
+import {
+  approveRoster,
+  askForCode,
+  describeProposal,
+  rosterHead,
+  withoutCodes,
+} from "./node-roster.js";
+import { waitForNode } from "./node-wait.js";
 
 export const defaultNodeConfig = "/etc/thsm/node.toml";
-/** How long to wait for the node, which polls every second. */
-const nodeTimeoutMs = 5000;
 
 interface ApproveFlags {
+  readonly code?: string;
+  readonly confirm?: boolean;
   readonly yes?: string[];
   readonly fingerprint?: string;
   readonly allowDealer?: boolean;
@@ -35,19 +42,17 @@ interface ApproveFlags {
 
 type DecisionOptions = GlobalOptions & Pick<ApproveFlags, "allowDealer">;
 
-/** Waits until the node has read an order from its data directory. Returns false if it has not done so in time. */
-export async function waitForNode(isTaken: () => Promise<boolean>): Promise<boolean> {
-  const deadlineMs = performance.now() + nodeTimeoutMs;
-  while (!(await isTaken()) && performance.now() < deadlineMs) await delay(100);
-  return await isTaken();
-}
-
 export function addConsoleCommands(node: Command, program: Command): void {
   const openConsole = (): Promise<AdminConsole> =>
     AdminConsole.open(program.opts<GlobalOptions>().config ?? defaultNodeConfig);
   node
     .command("approve")
-    .description("on a node: review and approve pending redeal requests")
+    .description("on a node: review and approve changes of the roster and redeal requests")
+    .option(
+      "--code <code>",
+      "show the change of the roster that has this code, and ask for confirmation",
+    )
+    .option("--confirm", "with --code: approve without a prompt, after you have read the change")
     .option(
       "--fingerprint <text>",
       "approve without a prompt, using the fingerprint that the requester reads to you",
@@ -63,10 +68,14 @@ export function addConsoleCommands(node: Command, program: Command): void {
     .addHelpText(
       "after",
       `
-Run this on the node's own machine, as the node's user, with node.toml as
---config. On a terminal, the command shows each request and prompts for its
-fingerprint. Otherwise it only lists the requests, unless you specify
---fingerprint or --yes.
+Run this on the node's own machine, as root or the node's user. --config
+defaults to ${defaultNodeConfig}. On a terminal, the command prompts for the
+code of a roster change, and for the fingerprint of each redeal. Otherwise it
+only lists them, unless you specify --code, --fingerprint or --yes.
+
+If a change adds a host, 'thsm join' shows the code on that host. Get the code
+from that host's administrator, never from the admin workstation. If you approve
+the replacement of a node, your node also reshares that node's keys.
 
 In a resharing, the listed nodes receive new shares, and no machine reconstructs
 the key. In a redeal by a dealer, the requester's machine reconstructs it.
@@ -84,11 +93,23 @@ Example:
 
 ${exitCodes}`,
     )
-    .action(async ({ yes, fingerprint, allowDealer = false }: ApproveFlags) => {
+    .action(async ({ code, confirm, yes, fingerprint, allowDealer = false }: ApproveFlags) => {
       const options = { ...program.opts<GlobalOptions>(), allowDealer };
       const console = await openConsole();
       const state = await console.state();
-      if (yes !== undefined && fingerprint !== undefined) {
+      const roster = await console.roster.state();
+      const approval = { ...options, console: console.roster, node: state.node, confirm };
+      const head = [await headOf(state, options), ...(roster ? [rosterHead(roster)] : [])].join(
+        "\n",
+      );
+      if (code === undefined ? confirm === true : (yes ?? fingerprint) !== undefined) {
+        throw new HsmError(
+          "ERR_INVALID_ARGUMENT",
+          "--confirm needs --code, which cannot be combined with --fingerprint or --yes",
+        );
+      } else if (code !== undefined) {
+        await approveRoster(approval, code);
+      } else if (yes !== undefined && fingerprint !== undefined) {
         throw new HsmError(
           "ERR_INVALID_ARGUMENT",
           "specify either --fingerprint or --yes, not both",
@@ -100,12 +121,19 @@ ${exitCodes}`,
       } else if (options.json === true || !process.stdin.isTTY) {
         print(
           options,
-          state,
-          [await headOf(state, options), ...changesOf(state.redeals).map(describe)].join("\n\n"),
+          { ...state, ...(roster && { roster: withoutCodes(roster) }) },
+          [
+            head,
+            ...(roster?.proposals ?? []).map(describeProposal),
+            ...changesOf(state.redeals).map(describe),
+          ].join("\n\n"),
         );
       } else {
-        printMessage(await headOf(state, options));
-        for (const run of runsOf(state.redeals)) await ask(options, console, state, run);
+        printMessage(head);
+        if (roster !== undefined) await askForCode(approval, roster);
+        // The approval of a replacement may have settled requests.
+        const now = await console.state();
+        for (const run of runsOf(now.redeals)) await ask(options, console, now, run);
       }
     });
   node

@@ -11,7 +11,8 @@ import {
 } from "../identity/erasure-console.js";
 import { print, prompted, printMessage, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
-import { defaultNodeConfig, waitForNode } from "./node-console.js";
+import { defaultNodeConfig } from "./node-console.js";
+import { waitForNode } from "./node-wait.js";
 
 const causes: Readonly<Record<ErasureCause, string>> = {
   destroyed: "the key was destroyed",

@@ -21,6 +21,7 @@ import { KeyRecords } from "./keys/key-records.js";
 import { NodeHealth } from "./signing/node-health.js";
 import { OrphanedFiles } from "./outbox/orphaned-files.js";
 import { ClientOutbox } from "./outbox/outbox.js";
+import { keepRosters } from "../identity/roster-files.js";
 
 export interface Bus {
   readonly cluster: Cluster;
@@ -79,6 +80,7 @@ export async function openBus(
     identity,
     log,
   });
+  const rosterFiles = keepRosters(cluster, config.cluster, log);
   const keys = new KeyRecords(cluster, connection, reader, log, snapshot);
   const collector = new Collector(cluster, config.name, connection, reader, log);
   const health = new NodeHealth(cluster, connection);
@@ -125,6 +127,7 @@ export async function openBus(
       storedCheck.close();
       book.close();
       await Promise.race([keys.close(), delay(settleMs, undefined, { ref: false })]);
+      rosterFiles.close();
       collector.close();
       health.close();
       publisher.close();

@@ -62,6 +62,7 @@ import { endSessionKey, makePermanent } from "./keys/session-keys.js";
 import { track } from "./signing/session-record.js";
 import { objectOf, relabelObject, removeObject, storeObject } from "./token-objects.js";
 import { within } from "./deadline.js";
+import { Replacements } from "./redeal/replacements.js";
 
 const keygenMs = 1_200_000;
 const connectMs = 10_000;
@@ -71,7 +72,6 @@ const abandonMs = 3000;
 
 export class Client implements HsmClient {
   readonly name: string;
-  readonly tokens: readonly string[];
   readonly #config: ReadyClientConfig;
   readonly #cluster: Cluster;
   readonly #identity: IdentityLock;
@@ -84,6 +84,7 @@ export class Client implements HsmClient {
     `this client is still connecting to NATS at ${this.#cluster.servers.join(", ")}: try again`;
   #overdue: OverdueKeys | undefined;
   #expiring: ExpiringKeys | undefined;
+  #replacements: Replacements | undefined;
   #watcher: ChangeWatcher | undefined;
   /** Redeals, restores and refreshes in progress in this process. */
   readonly #changes = new Set<Promise<unknown>>();
@@ -92,9 +93,14 @@ export class Client implements HsmClient {
   readonly #dealers = new PreparedDealers();
   readonly #maker: KeyMaker;
 
-  constructor(config: ReadyClientConfig, cluster: Cluster, identity: IdentityLock, log: Logger) {
+  constructor(
+    config: ReadyClientConfig,
+    cluster: Cluster,
+    identity: IdentityLock,
+    log: Logger,
+    followsReplacements: boolean = false,
+  ) {
     this.name = config.name;
-    this.tokens = cluster.tokensOf(config.name).map(({ name }) => name);
     this.#config = config;
     this.#cluster = cluster;
     this.#identity = identity;
@@ -107,9 +113,13 @@ export class Client implements HsmClient {
       sweep: async () => this.#overdue?.sweep(),
       openSession: (bus, token) => this.#session(bus, token, "key generation"),
     });
-    this.#opening = this.#open();
+    this.#opening = this.#open(followsReplacements);
     // The failure is reported to the calls that await this promise.
     this.#opening.catch(() => undefined);
+  }
+
+  get tokens(): readonly string[] {
+    return this.#cluster.tokensOf(this.name).map(({ name }) => name);
   }
 
   get connected(): boolean {
@@ -446,6 +456,7 @@ export class Client implements HsmClient {
 
   async close(): Promise<void> {
     await Promise.all([...this.#sessions].map((session) => session.close()));
+    this.#replacements?.close();
     this.#closing.abort();
     this.#dealers.close();
     // Let key generations and redeals record their cancellation before the connection closes.
@@ -479,7 +490,7 @@ export class Client implements HsmClient {
     return session;
   }
 
-  async #open(): Promise<Bus> {
+  async #open(followsReplacements: boolean): Promise<Bus> {
     const { signal } = this.#closing;
     const onFailure = (reason: string): void => void (this.#notReadyReason = () => reason);
     const bus = await openBus(
@@ -514,11 +525,11 @@ export class Client implements HsmClient {
     this.#overdue = new OverdueKeys({
       bus,
       client: this.name,
-      tokens: this.tokens,
       isOurs: (keyId) => this.#maker.isMaking(keyId),
     });
-    this.#expiring = new ExpiringKeys(bus, this.name, this.tokens);
-    this.#watcher = new ChangeWatcher(bus, this.name, this.tokens);
+    this.#expiring = new ExpiringKeys(bus, this.name);
+    this.#watcher = new ChangeWatcher(bus, this.name);
+    if (followsReplacements) this.#replacements = new Replacements(bus, this);
     this.#bus = bus;
     bus.orphanedFiles.takeOver();
     return bus;

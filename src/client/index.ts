@@ -56,6 +56,8 @@ export interface ConnectOptions {
   readonly configFile: string;
   /** Receives the client's log events. Default: nothing is logged. */
   readonly log?: Logger;
+  /** While it is unlocked, the client reshares the keys of nodes that the roster has replaced, as the daemon does. */
+  readonly followsReplacements?: boolean;
 }
 
 /**
@@ -66,6 +68,7 @@ export interface ConnectOptions {
 export async function connect({
   configFile,
   log = silentLogger,
+  followsReplacements = false,
 }: ConnectOptions): Promise<HsmClient> {
   const config = await readClientConfig(configFile);
   const cluster = await readCluster(config.cluster);
@@ -81,7 +84,7 @@ export async function connect({
       `${config.identityFile} is not the identity that ${config.cluster} lists for client ${config.name}`,
     );
   }
-  return new Client(config, cluster, identity, log);
+  return new Client(config, cluster, identity, log, followsReplacements);
 }
 
 /** What is read only later. A PIN's file may be another process's alone; then there is nothing to say. */

@@ -41,12 +41,14 @@ export function signingMetrics(bus: Bus): SigningFigures {
     calls: calls.whole,
     failures: calls.failures.all,
     stages: { nodes: calls.nodes, record: calls.record },
-    nodes,
+    nodes: nodes.filter(({ node }) => cluster.find("node", node)?.retired === false),
     spareNodes: spare.length === 0 ? undefined : Math.min(...spare),
     margins,
     destroyedKeys: records.filter((one) => one.state === "destroyed" && one.owner === undefined)
       .length,
-    differingNodes: [...reports].flatMap(([node, one]) => (one.cluster === digest ? [] : [node])),
+    differingNodes: [...reports].flatMap(([node, one]) =>
+      one.cluster === digest || cluster.find("node", node)?.retired === true ? [] : [node],
+    ),
     epochs,
     refused: collector.refused,
     unstored: outbox.waiting,

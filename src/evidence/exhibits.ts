@@ -55,7 +55,7 @@ export class Exhibits {
 
   /** @throws HsmError for a message with a wrong sender, or one that is out of order */
   constructor(cluster: Cluster, node: string, messages: readonly SignedMessage[]) {
-    this.#lives = new KeyTracker(cluster);
+    this.#lives = new KeyTracker(cluster, { isExcerpt: true });
     for (const [index, message] of messages.entries()) this.#take(cluster, node, message, index);
   }
 

@@ -28,6 +28,7 @@ import {
   writeSecretFile,
 } from "./secret-file.js";
 import { IsPath, readConfig } from "./settings-file.js";
+import { RosterConsole } from "./roster-console.js";
 
 /** A redeal request, for which the node's administrator is asked to release the node's key share. */
 export class ShownRedeal {
@@ -140,16 +141,18 @@ export class NodeDataConfig {
 
 /** The administrator's side of the console, located through node.toml. */
 export class AdminConsole {
+  readonly roster: RosterConsole;
   readonly #directory: string;
 
-  private constructor(directory: string) {
-    this.#directory = directory;
+  private constructor(dataDir: string) {
+    this.roster = new RosterConsole(dataDir);
+    this.#directory = join(dataDir, "console");
   }
 
   /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
   static async open(configFile: string): Promise<AdminConsole> {
     const { dataDir } = await readConfig(NodeDataConfig, configFile, true);
-    return new AdminConsole(join(dataDir, "console"));
+    return new AdminConsole(dataDir);
   }
 
   /** @throws HsmError `ERR_INVALID_CONFIG` if the node has not written its state, or this user cannot read it */

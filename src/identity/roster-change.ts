@@ -52,6 +52,8 @@ export class RosterChange {
   @MayBeAbsent() @IsObject() readonly settings?: StartingSettings;
   /** A retired client leaves all tokens, and a retired auditor stops archiving. */
   @IsArray() @Matches(memberName, { each: true }) readonly retire: readonly string[] = [];
+  /** Retired nodes that serve again, for example because a key still needs their shares. */
+  @IsArray() @Matches(memberName, { each: true }) readonly reinstate: readonly string[] = [];
   /** The node whose place the added node takes in all keys. It is retired, unless it was before. */
   @MayBeAbsent() @Matches(memberName) readonly replaces?: string;
   /** Until when the replaced node may log in. Absent if it is lost. */

@@ -1,11 +1,16 @@
 /** @module Describes the difference between two rosters to the people who propose, approve, install or audit it. */
 import { identityFingerprint } from "./console.js";
-import { custodianText } from "./custodian.js";
+import { custodianText, inGroups } from "./custodian.js";
 import { keySettingsOf } from "./key-settings.js";
 import type { Member } from "./membership.js";
 import type { Roster } from "./roster.js";
 import type { StartingSettings } from "./roster-change.js";
 import { maxParties } from "../util/threshold.js";
+
+/** For comparing the rosters of two machines. It does not reveal the code. */
+export function rosterFingerprint({ hash }: Pick<Roster, "hash">): string {
+  return inGroups(hash.slice(40));
+}
 
 /** One line per difference. It compares the results, so no field of a proposal can have an effect that is not shown. */
 export function describeChange(before: Roster, after: Roster): string[] {

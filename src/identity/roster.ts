@@ -152,7 +152,7 @@ export class Roster extends Membership {
     if (next.quorum >= this.quorum) return [];
     return next.parties
       .map(({ name }) => name)
-      .filter((name) => this.find("node", name) !== undefined);
+      .filter((name) => this.find("node", name)?.retired === false);
   }
 }
 
@@ -224,6 +224,10 @@ function changeFault(before: Roster, change: RosterChange): string | undefined {
   }
   const unknown = retire.find((name) => before.members.every((one) => one.name !== name));
   if (unknown !== undefined) return `the cluster has no member named ${unknown}`;
+  const serving = change.reinstate.find(
+    (name) => before.find("node", name)?.retired !== true || [replaces, ...retire].includes(name),
+  );
+  if (serving !== undefined) return `only a retired node can be reinstated, not ${serving}`;
   if (replaces === undefined) return loginUntil && "only a replaced node keeps its login";
   const old = before.find("node", replaces);
   if (old === undefined) return `the cluster has no node named ${replaces}`;
@@ -249,6 +253,8 @@ function membersAfter(members: readonly Member[], change: RosterChange): Member[
     }
     // Retiring a replaced node again ends its login at once.
     const { loginUntil: _, ...rest } = one;
+    const { replacedBy: _replacedBy, ...original } = rest;
+    if (change.reinstate.includes(one.name)) return { ...original, retired: false };
     return retire.includes(one.name) ? { ...rest, retired: true } : one;
   };
   return [...members.map(updated), ...add.map(({ role, ...entry }) => memberOf(role, entry))];

@@ -82,7 +82,7 @@ function versionsIn(cluster: Cluster, history: readonly StoredMessage[]): Map<st
   for (const message of history) {
     try {
       const subject = parseSubject(message.subject);
-      if (subject.kind !== "key") continue;
+      if (subject.kind !== "key" || lives.applyClusterEvent(message)) continue;
       const own = found.get(message.subject) ?? {
         key: subject.key,
         messages: [],

@@ -26,12 +26,14 @@ export interface KeyChange {
   readonly record: KeyRecord | undefined;
 }
 
+type MemberView = Pick<Membership, "find" | "mayUse" | "nodes" | "parties">;
+
 interface Applied {
   readonly event: KeyEvent;
   readonly hash: string;
   readonly position: number;
   /** The roster in force at that position, or else cluster.toml. */
-  readonly members: Membership;
+  readonly members: MemberView;
 }
 
 /** The history of a key whose nodes have not all announced their tokens yet. */
@@ -49,6 +51,8 @@ interface Forgotten {
 
 export interface KeyTrackerOptions {
   readonly verify?: typeof verifyMessage | undefined;
+  /** The reader has the events of one key, but not the rosters between them. What any roster allowed then counts. */
+  readonly isExcerpt?: boolean;
   /**
    * Whether the reader needs a node's event, judged by its unverified fields. Other events are skipped
    * unverified.
@@ -318,7 +322,13 @@ export class KeyTracker {
     return this.#cluster.rosters[0] ?? this.#cluster;
   }
 
-  get #present(): Membership {
-    return this.rosters.inForce ?? this.#cluster;
+  get #present(): MemberView {
+    const cluster = this.#cluster;
+    if (this.#options.isExcerpt !== true || cluster.roster === undefined)
+      return this.rosters.inForce ?? cluster;
+    const { nodes, parties, rosters } = cluster;
+    const mayUse = (client: string, token: string): boolean =>
+      rosters.some((one) => one.mayUse(client, token));
+    return { nodes, parties, mayUse, find: (...who) => cluster.find(...who) };
   }
 }

@@ -63,8 +63,7 @@ export function planRecovery(
   const read = itemReader(cluster);
   const keysAfter = (items: Iterable<Item>, onPruned?: KeyTrackerOptions["onPruned"]): Keys => {
     const lives = new KeyTracker(cluster, { onPruned });
-    for (const { event, message } of items)
-      if (event !== undefined) lives.judge(event, message.hash);
+    for (const item of items) apply(lives, item);
     return new Map([...lives.all()].map((record) => [record.keyId, record]));
   };
   const warnings: string[] = [];
@@ -103,6 +102,11 @@ export function planRecovery(
   }
   warnings.push(...endingsInStore(keys, logged), ...lostDealings(keys, erased, merged));
   return { append: append.map(({ message }) => message), keys: [...keys.values()], warnings };
+}
+
+function apply(lives: KeyTracker, { event, message }: Item): void {
+  if (event === undefined) unlessRefused(() => lives.applyClusterEvent(message));
+  else lives.judge(event, message.hash);
 }
 
 /** Verifies and parses each message once, however many sources have it. */
@@ -144,8 +148,10 @@ function itemReader(
       // A node's event that was refused as too early counts when it is stored again.
       const { event } = copies[0];
       const before = event && lives.get(event.key);
-      if (event !== undefined) lives.judge(event, message.hash);
-      const hasChanged = event !== undefined && lives.get(event.key) !== before;
+      const { inForce } = lives.rosters;
+      apply(lives, copies[0]);
+      const hasChanged =
+        event === undefined ? lives.rosters.inForce !== inForce : lives.get(event.key) !== before;
       if (count < maxCopies || hasChanged) items.push((copies[count] ??= { ...copies[0] }));
     }
     return { items, invalid };

@@ -1,4 +1,5 @@
 /** @module Connects to NATS as any member, from its configuration file. Observers and operators use it. */
+import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
 import { readCluster, type Cluster, type Role } from "../identity/cluster.js";
@@ -10,6 +11,9 @@ import { Setting } from "../validation/setting.js";
 import type { TlsFiles } from "../streams/certificates.js";
 import { connectNats } from "../streams/connection.js";
 import { IsOptional, Matches } from "../validation/validators.js";
+import { keepRosters } from "../identity/roster-files.js";
+import { syncRosters } from "../keys/roster-tracker.js";
+import { StreamReader } from "../streams/read.js";
 
 /** What client.toml, operator.toml and auditor.toml have in common. */
 export class MemberConfig extends LoginSettings {
@@ -63,14 +67,17 @@ export interface MemberFile {
   readonly cluster: Cluster;
 }
 
-/** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, `ERR_BROKER_UNREACHABLE` */
-export function connectMember(
+/**
+ * Connects, and brings `cluster` to the newest roster.
+ * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, `ERR_BROKER_UNREACHABLE`
+ */
+export async function connectMember(
   { config, cluster }: MemberFile,
   log: Logger,
   overrides: ConnectOverrides = {},
 ): Promise<NatsConnection> {
   const { name, loginFile } = config;
-  return connectNats({
+  const connection = await connectNats({
     servers: overrides.servers ?? cluster.servers,
     name,
     loginFile,
@@ -78,6 +85,13 @@ export function connectMember(
     log,
     timeoutMs: overrides.timeoutMs ?? connectMs,
   });
+  if (cluster.roster === undefined) return connection;
+  const rosterFiles = keepRosters(cluster, config.cluster, log);
+  void connection.closed().then(() => rosterFiles.close());
+  // The caller finds and explains a stream that cannot be read.
+  const synced = syncRosters(cluster, new StreamReader(connection)).catch(() => undefined);
+  await Promise.race([synced, delay(overrides.timeoutMs ?? connectMs, undefined, { ref: false })]);
+  return connection;
 }
 
 /** @throws HsmError `ERR_INVALID_CONFIG` */

@@ -48,6 +48,7 @@ import { SigningKeys } from "./signing/signing-keys.js";
 import { SigningPool } from "./signing/signing-pool.js";
 import { reconcile } from "./storage/reconcile.js";
 import { UndeliveredRequests } from "./signing/undelivered.js";
+import { keepRosters, type RosterKeeper } from "../identity/roster-files.js";
 
 const ignoredMs = 60_000;
 const forgetMs = 5000;
@@ -88,6 +89,7 @@ async function start(options: NodeOptions, undo: Undo): Promise<RunningNode> {
   const files = await openFiles(options, undo);
   const nats = await connectToNats(options, files, undo);
   const listeners: KeyEventListeners = {};
+  undo.push(options.cluster.onRoster(() => listeners.custody?.applyRoster()));
   const history = await readHistory(options, files, nats, listeners, undo);
   for await (const { seq, hash } of files.checkpoints.newestRequests(rememberedRequests)) {
     if (hash !== "") history.guard.recall(seq, hash);
@@ -103,6 +105,7 @@ interface KeyEventListeners {
 }
 
 interface Files {
+  readonly rosterFiles: RosterKeeper;
   readonly store: KeyStore;
   readonly keyLog: KeyLog;
   readonly rates: RateLimits;
@@ -121,6 +124,8 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   const { config, cluster, key, log, onFailure, now = Date.now } = options;
   const { name: node, dataDir, checkpointSeconds } = config;
   const answerLifetimeMs = config.maxRequestLifetimeMs + config.clockToleranceMs;
+  const rosterFiles = keepRosters(cluster, config.cluster, log);
+  undo.push(() => rosterFiles.close());
   const store = await KeyStore.open(dataDir);
   await eraseDrafts(dataDir);
   const keyLog = new KeyLog(dataDir, log);
@@ -147,6 +152,7 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   });
   undo.push(() => checkpoints.close());
   return {
+    rosterFiles,
     store,
     keyLog,
     rates,

@@ -60,7 +60,7 @@ async function serve(path: string): Promise<void> {
     ...(metrics === undefined ? {} : { metrics }),
     log,
     signal: stop.signal,
-    connect: () => connect({ configFile: clientConfig, log }),
+    connect: () => connect({ configFile: clientConfig, log, followsReplacements: true }),
   });
 }
 

@@ -46,6 +46,10 @@ export function isClusterEvent({ subject }: Pick<SignedMessage, "subject">): boo
   return subjects.has(subject);
 }
 
+export function isClusterBody(body: object): body is ClusterEvent {
+  return "type" in body && isKnown(clusterEventTypes, String(body.type));
+}
+
 export function signClusterEvent(
   key: IdentityKey,
   fields: ClusterEventFields,

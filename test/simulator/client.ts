@@ -34,10 +34,10 @@ export class SimulatedClient {
       publisher: { publish: (message: SignedMessage) => this.#publish(message) },
       health: { isPast: (time: string) => Date.parse(time) <= world.clock.nowMs },
     } as unknown as Bus;
-    const tokens = cluster.tokensOf(name).map((one) => one.name);
+
     this.#sweepers = [
-      new ExpiringKeys(this.bus, name, tokens),
-      new OverdueKeys({ bus: this.bus, client: name, tokens, isOurs: () => false }),
+      new ExpiringKeys(this.bus, name),
+      new OverdueKeys({ bus: this.bus, client: name, isOurs: () => false }),
     ];
   }
 

@@ -40,7 +40,7 @@ export class GenerationReplay {
   readonly #tracker: KeyTracker;
 
   constructor(cluster: Cluster) {
-    this.#tracker = new KeyTracker(cluster);
+    this.#tracker = new KeyTracker(cluster, { isExcerpt: true });
   }
 
   /**

@@ -27,6 +27,13 @@ import type { ShareMessage } from "../../streams/shares.js";
 import { parseSubject, type KeptStream } from "../../streams/subjects.js";
 import { parseJson } from "../../validation/validate.js";
 import type { FindingCode, Reporter } from "./findings.js";
+import { adoptIfNext } from "../../keys/roster-tracker.js";
+import {
+  isClusterEvent,
+  readClusterEvent,
+  senderOf,
+  type ClusterEvent,
+} from "../../streams/cluster-events.js";
 
 /** A message together with its checked body. */
 export interface Read<B> {
@@ -52,6 +59,7 @@ export type Admitted = { readonly link: ChainLink | undefined } & (
   | ({ readonly kind: "request" } & Read<SignRequest>)
   | ({ readonly kind: "share" } & Read<ShareMessage>)
   | ({ readonly kind: "key" } & Read<KeyEvent>)
+  | ({ readonly kind: "cluster" } & Read<ClusterEvent>)
   | ({ readonly kind: "object" } & Read<TokenObjectEvent>)
   | ({ readonly kind: "audit" } & Read<AuditEvent>)
   | ({ readonly kind: "unknown" } & Read<undefined>)
@@ -75,6 +83,8 @@ export function open(cluster: Cluster, stream: KeptStream, entry: Entry): Opened
     claim = signatureClaim(cluster, entry.message);
     const admitted = read(stream, entry.message, claim.member);
     requireSender(claim.member, admitted);
+    // The next entry may come from a new member. A roster's approvals prove it, whoever has signed this message.
+    if (admitted.kind === "cluster") adoptIfNext(cluster, admitted.body);
     return { stream, entry, claim, admitted, rejection: undefined };
   } catch (error) {
     if (!(error instanceof HsmError)) throw error;
@@ -121,6 +131,11 @@ function read(stream: KeptStream, message: StoredMessage, sender: Member): Admit
       return { kind: "share", message, body, link: linkOf(body) };
     }
     case "THSM_KEY": {
+      if (isClusterEvent(message)) {
+        const event = readClusterEvent(message);
+        if (event === undefined) return unknown(message, sender);
+        return { kind: "cluster", message, body: event, link: undefined };
+      }
       if (parseSubject(message.subject).kind === "object") {
         const object = readObjectEvent(message);
         if (object === undefined) return unknown(message, sender);
@@ -181,7 +196,12 @@ function unknown(message: StoredMessage, sender: Member): Admitted {
 }
 
 function requireSender(sender: Member, { kind, message, body }: Admitted): void {
-  const named = kind === "unknown" ? namedBySubject(message.subject) : namedByBody(body);
+  const named =
+    kind === "unknown"
+      ? namedBySubject(message.subject)
+      : kind === "cluster"
+        ? senderOf(body)
+        : namedByBody(body);
   if (named !== undefined && (named.role !== sender.role || named.name !== sender.name)) {
     throw new HsmError(
       "ERR_UNKNOWN_SENDER",

@@ -201,6 +201,18 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "An operator exported old entries and purged them from the streams.",
     "Confirm that the rotation was authorised. Keep the export, and add it to audits with `--with`. `thsm audit import` checks it against its manifest.",
   ),
+  AUDIT_ROSTER_CHANGED: of(
+    "A quorum of node administrators approved a change of the members or tokens.",
+    "Compare the change with your records.",
+  ),
+  AUDIT_ROSTER_BY_HAND: of(
+    "The roster was changed without approvals, and this auditor has installed that roster too.",
+    "Confirm that the change was authorised, and why the nodes could not approve it.",
+  ),
+  AUDIT_ROSTER_INVALID: of(
+    "A member published a proposal, an approval or a roster that is invalid, or that contradicts this auditor's roster.",
+    "After a change by hand, run `thsm join` on the auditor. Otherwise compare the roster fingerprints that `thsm node approve` shows on the nodes, and see docs/incidents.md.",
+  ),
   AUDIT_NODE_CLEARED: of(
     "An operator cleared the reports against a node with `thsm node clear`.",
     nothing,

@@ -43,7 +43,6 @@ class Threads implements Arithmetic {
   readonly batchesAhead: number;
   readonly judgingAhead: number;
   readonly #cluster: Cluster;
-  readonly #identities: readonly string[];
   readonly #pool: ThreadPool<ArithmeticTask, boolean[] | Verdict[]>;
   readonly #inFlight = new Set<Promise<unknown>>();
   /** Each dealing has one key object, which the workers know by a number. */
@@ -56,7 +55,6 @@ class Threads implements Arithmetic {
     // Enough to keep every worker busy while this thread reads the next batch.
     this.judgingAhead = 8 * threads;
     this.#cluster = cluster;
-    this.#identities = cluster.members.map(({ identity }) => identity.text);
     this.#pool = new ThreadPool<ArithmeticTask, boolean[] | Verdict[]>({
       filename: fileURLToPath(new URL("arithmetic-worker.js", import.meta.url)),
       name: "runTask",
@@ -70,7 +68,8 @@ class Threads implements Arithmetic {
 
   async verify(claims: readonly (SignatureClaim | undefined)[]): Promise<boolean[]> {
     const packed = packClaims(this.#cluster.members, claims);
-    const task: ArithmeticTask = { type: "verify", identities: this.#identities, packed };
+    const identities = this.#cluster.members.map(({ identity }) => identity.text);
+    const task: ArithmeticTask = { type: "verify", identities, packed };
     const verified = (await this.#run(task, [packed.buffer])).values();
     return claims.map((claim) => claim !== undefined && verified.next().value === true);
   }

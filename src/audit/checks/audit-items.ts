@@ -10,13 +10,21 @@ import type { Finding, FindingCode } from "./findings.js";
 import type { Verdict } from "../../evidence/recombine.js";
 import type { Signing } from "./signing-record.js";
 import type { KeptStream } from "../../streams/subjects.js";
+import type { ClusterEvent } from "../../streams/cluster-events.js";
 
 /** A verified message and its stream. */
 export interface AuditedEvent {
   readonly stream: KeptStream;
   readonly message: StoredMessage;
   /** Undefined for an event type of a later version. */
-  readonly body: SignRequest | ShareMessage | KeyEvent | TokenObjectEvent | AuditEvent | undefined;
+  readonly body:
+    | SignRequest
+    | ShareMessage
+    | KeyEvent
+    | ClusterEvent
+    | TokenObjectEvent
+    | AuditEvent
+    | undefined;
   /**
    * Set for a dealing or a later dealing's activation that the life-cycle rules refused or ignored.
    * @internal

@@ -33,6 +33,7 @@ import { byStream, type Damage, type HistoryBounds } from "../history/sources.js
 import { AuditOutput, type Beginning } from "./audit-output.js";
 import { isSigned, jobOf, reportSigning } from "./signing-findings.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
+import { checkRosterEvent } from "./roster-history.js";
 
 const defaultHeldInputs = 4000;
 const defaultOpenInputs = 20_000;
@@ -315,6 +316,9 @@ export class Audit {
         return;
       case "key":
         if (this.#keys.add(admitted) === "repeat") this.#repeats++;
+        return;
+      case "cluster":
+        checkRosterEvent(this.#cluster, this.#keys.rosters, admitted, this.#report);
         return;
       case "object":
         this.#applyObject(admitted);

@@ -21,7 +21,10 @@ export function packClaims(
   let at = 0;
   for (const claim of claims) {
     if (claim === undefined) continue;
-    packed.writeUInt16LE(members.indexOf(claim.member), at);
+    packed.writeUInt16LE(
+      members.findIndex(({ identity }) => identity === claim.member.identity),
+      at,
+    );
     packed.writeUInt16LE(claim.signed.length, at + 2);
     packed.set(claim.signature, at + headLength);
     packed.set(claim.signed, at + each);

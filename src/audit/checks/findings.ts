@@ -67,6 +67,10 @@ export const severities = {
   AUDIT_NODE_CLEARED: "note",
   AUDIT_ROTATED: "note",
 
+  AUDIT_ROSTER_CHANGED: "note",
+  AUDIT_ROSTER_BY_HAND: "note",
+  AUDIT_ROSTER_INVALID: "finding",
+
   AUDIT_KEY_EVENT_ILLEGAL: "finding",
   AUDIT_KEY_UNTESTED: "finding",
   AUDIT_KEY_EVENT_REPEATED: "note",

@@ -34,6 +34,7 @@ import type { ShareMessage } from "../../streams/shares.js";
 import { schemeOf, type ThresholdKey } from "../../scheme/index.js";
 import type { Read } from "./admit.js";
 import type { FindingCode, Reporter } from "./findings.js";
+import type { RosterTracker } from "../../keys/roster-tracker.js";
 
 type Activation = Read<StepEvent<"activate">>;
 
@@ -69,6 +70,10 @@ export class KeyHistory {
       onRejudged: (record) => this.#updateDealings(record),
       onPruned: ({ proposal, epoch, hash }) => this.#pruned.set(`${proposal.key} ${epoch}`, hash),
     });
+  }
+
+  get rosters(): RosterTracker {
+    return this.#lives.rosters;
   }
 
   get size(): number {

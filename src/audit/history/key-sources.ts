@@ -1,6 +1,6 @@
 /** @module Reads the key logs or exports from which THSM_KEY is recovered. */
 import { realpath, stat } from "node:fs/promises";
-import { HsmError } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { OmissionFilter, type Omission, type OmittedKey } from "../../keys/omission.js";
 import type { KeySource } from "../../keys/recovery.js";
@@ -8,6 +8,8 @@ import type { StoredMessage } from "../../streams/envelope.js";
 import { readKeyLog } from "../../streams/key-log.js";
 import { streamNames } from "../../streams/subjects.js";
 import { exportedHistory, unreadable } from "./ndjson.js";
+import { adoptIfNext } from "../../keys/roster-tracker.js";
+import { isClusterEvent, readClusterEvent } from "../../streams/cluster-events.js";
 
 export interface ReadSource extends KeySource {
   /** How many messages were left out. */
@@ -23,6 +25,7 @@ export async function readSources(
 ): Promise<ReadSource[]> {
   const sources = new Map<string, ReadSource>();
   const exports = new Set<string>();
+  if (cluster.roster !== undefined) for (const name of paths) await learnRosters(cluster, name);
   for (const name of paths) {
     const filter = omit && new OmissionFilter(cluster, omit);
     try {
@@ -52,6 +55,21 @@ export async function readSources(
   if (all.some(({ messages }) => messages.length > 0)) return all;
   const text = `${paths.join(", ")}: found no THSM_KEY messages; specify the nodes' THSM_KEY.ndjson, or the directory of an export`;
   throw new HsmError("ERR_INVALID_ARGUMENT", text);
+}
+
+/** The sources may have messages of members that joined after this machine last connected. */
+async function learnRosters(cluster: Cluster, path: string): Promise<void> {
+  try {
+    for await (const message of messagesIn(path)) {
+      if (isClusterEvent(message))
+        adoptIfNext(
+          cluster,
+          unlessRefused(() => readClusterEvent(message)),
+        );
+    }
+  } catch (cause) {
+    throw unreadable(path, cause);
+  }
 }
 
 async function* messagesIn(path: string): AsyncGenerator<StoredMessage> {

@@ -18,6 +18,7 @@ import {
 import { KeyTracker } from "../../keys/key-tracker.js";
 import type { KeyEvent } from "../../streams/keys.js";
 import type { AuditedEvent } from "../checks/audit-items.js";
+import { unlessRefused } from "../../errors.js";
 
 export interface KeyOperation {
   readonly kind: "import" | "backup" | "redeal" | "restore" | "destruction" | "revival";
@@ -57,6 +58,7 @@ export class KeyOperations {
   }
 
   add({ stream, message, body }: AuditedEvent): void {
+    unlessRefused(() => this.#lives.applyClusterEvent(message));
     if (stream !== "THSM_KEY" || body === undefined || !isKeyEvent(body)) return;
     const before = this.#lives.get(body.key);
     const after = this.#lives.judge(body, message.hash);

@@ -31,6 +31,7 @@ import type {
   SigningCounts,
 } from "./statistics-records.js";
 import { Durations, Tally } from "../checks/tallies.js";
+import { isClusterBody } from "../../streams/cluster-events.js";
 
 /** Eleven years. Members choose the timestamps, and false ones must not fill memory. */
 const maxHours = 100_000;
@@ -115,7 +116,7 @@ export class Statistics {
     const { seq, payload, time } = message;
     const hour = this.#hour(Date.parse(time));
     if (hour !== undefined) hour.bytes[stream] += payload.length;
-    if (body === undefined || "inputs" in body || "object" in body) return;
+    if (body === undefined || isClusterBody(body) || "inputs" in body || "object" in body) return;
     // Sessions and keys ignore the scope, because earlier ones may sign within it.
     if ("type" in body && body.type === "session-opened") this.#opened(body);
     else if ("proposal" in body) this.#keyEvent(body, event);

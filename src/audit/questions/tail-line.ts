@@ -8,6 +8,7 @@ import { namedCustodianSet } from "../../keys/backups.js";
 import { namedText } from "../../evidence/named.js";
 import type { KeptStream } from "../../streams/subjects.js";
 import { optionsOf } from "../../keys/redeal.js";
+import { senderOf } from "../../streams/cluster-events.js";
 
 /** One stored message. */
 export interface TailLine {
@@ -124,6 +125,13 @@ function describe(admitted: Admitted, names: TailContext): Description {
           type: kind,
           text: `answers with ${kind === "explanation" ? "proofs" : kind} x${shares.length}`,
         };
+  }
+  if (admitted.kind === "cluster") {
+    const { role, name } = senderOf(admitted.body);
+    return {
+      type: admitted.body.type,
+      text: `${admitted.body.type.replaceAll("-", " ")} by ${role} ${name}`,
+    };
   }
   if (admitted.kind === "unknown") {
     return {

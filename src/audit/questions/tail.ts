@@ -198,7 +198,7 @@ class Tail {
     const reading =
       this.#keys.get(id.key) ??
       remember(this.#keys, id.key, {
-        tracker: new KeyTracker(this.#cluster),
+        tracker: new KeyTracker(this.#cluster, { isExcerpt: true }),
         dealings: new DealingIndex(),
         nextSeq: 1,
       });

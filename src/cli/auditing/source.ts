@@ -15,7 +15,8 @@ import {
 } from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
 import { parseCluster, type Cluster } from "../../identity/cluster.js";
-import { settingsError } from "../../identity/settings-file.js";
+import { loadRosters } from "../../identity/roster-files.js";
+import { readText, settingsError } from "../../identity/settings-file.js";
 import { printMessage } from "../context.js";
 import type { Progress } from "../progress.js";
 import { timeOf } from "../time.js";
@@ -130,7 +131,9 @@ export async function clusterOf(file: string | undefined): Promise<Cluster> {
   const text = await readFile(path, "utf8").catch((cause: unknown) => {
     throw settingsError(path, cause);
   });
-  return parseCluster(text, path);
+  const cluster = parseCluster(text, path);
+  await loadRosters(cluster, path, readText);
+  return cluster;
 }
 
 /** Adds the flags that locate the audit log. A command that is `liveOnly` must refuse --offline and --server. */

@@ -12,7 +12,7 @@ import { dayMs } from "../../util/durations.js";
 
 export function formatStatus(status: ClusterStatus, isTerminal: boolean): string {
   const { standing, nodes, blames, keys, backups, server, seenBy, role, time } = status;
-  const { streams = [], warnings, notes } = status;
+  const { streams = [], warnings, notes, roster } = status;
   const counts = Object.entries(keys).map(([state, number]) => `${number} ${state}`);
   const sections = [
     [standing.summary, `${time}, queried as ${role} ${seenBy}; nats-server ${server}`],
@@ -23,6 +23,9 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
       `    evidence ${evidence.join(" ") || "none"}, entry ${seq} of THSM_AUDIT`,
     ]),
     [
+      ...(roster === undefined
+        ? []
+        : [`roster ${roster.version}, fingerprint ${roster.fingerprint}`]),
       `keys: ${counts.join(", ")}`,
       ...marginLines(status.margins),
       ...backups.map(

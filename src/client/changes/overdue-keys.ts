@@ -15,7 +15,6 @@ const expiredReason = "the proposal expired before the key was activated";
 export interface OverdueOptions {
   readonly bus: Bus;
   readonly client: string;
-  readonly tokens: readonly string[];
   /** Whether this process is dealing the key, and will therefore abandon it itself. */
   readonly isOurs: (keyId: string) => boolean;
 }
@@ -51,9 +50,9 @@ export class OverdueKeys {
   }
 
   #isOverdue(record: KeyRecord, now: number): boolean {
-    const { client, tokens, isOurs } = this.#options;
+    const { bus, client, isOurs } = this.#options;
     const { keyId, proposal, state } = record;
-    if (state !== "proposed" || !tokens.includes(proposal.token) || isOurs(keyId)) {
+    if (state !== "proposed" || !bus.cluster.mayUse(client, proposal.token) || isOurs(keyId)) {
       this.#seenMs.delete(keyId);
       return false;
     }

@@ -15,15 +15,13 @@ const pollMs = 1000;
 export class ChangeWatcher {
   readonly #bus: Bus;
   readonly #client: string;
-  readonly #tokens: readonly string[];
   readonly #timer: NodeJS.Timeout;
   /** The decisions that were published or attempted, as `hash type`. */
   readonly #published = new Set<string>();
 
-  constructor(bus: Bus, client: string, tokens: readonly string[]) {
+  constructor(bus: Bus, client: string) {
     this.#bus = bus;
     this.#client = client;
-    this.#tokens = tokens;
     this.#timer = setInterval(() => void this.#poll(), pollMs);
     this.#timer.unref();
   }
@@ -35,7 +33,7 @@ export class ChangeWatcher {
   async #poll(): Promise<void> {
     if (!this.#bus.identity.isOpen) return;
     for (const record of this.#bus.keys.all()) {
-      if (!this.#tokens.includes(record.proposal.token)) continue;
+      if (!this.#bus.cluster.mayUse(this.#client, record.proposal.token)) continue;
       for (const redeal of redealsOf(record)) {
         const decision = this.#answerTo(record, redeal);
         if (decision !== undefined) await this.#publish(record, redeal.hash, decision);

@@ -18,14 +18,12 @@ export const leaseExpired = "the lease of the session key expired";
 export class ExpiringKeys {
   readonly #bus: Bus;
   readonly #client: string;
-  readonly #tokens: readonly string[];
   readonly #triedMs = new Map<string, number>();
   readonly #timer: NodeJS.Timeout;
 
-  constructor(bus: Bus, client: string, tokens: readonly string[]) {
+  constructor(bus: Bus, client: string) {
     this.#bus = bus;
     this.#client = client;
-    this.#tokens = tokens;
     this.#timer = setInterval(() => void this.#sweep(), sweepMs);
     this.#timer.unref();
   }
@@ -64,7 +62,10 @@ export class ExpiringKeys {
       this.#triedMs.delete(keyId);
       return false;
     }
-    if (!this.#tokens.includes(proposal.token) || !this.#bus.health.isPast(ends, dealing.threshold))
+    if (
+      !this.#bus.cluster.mayUse(this.#client, proposal.token) ||
+      !this.#bus.health.isPast(ends, dealing.threshold)
+    )
       return false;
     return performance.now() >= (this.#triedMs.get(keyId) ?? -Infinity) + retryMs;
   }

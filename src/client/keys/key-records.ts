@@ -46,7 +46,7 @@ export class KeyRecords {
   readonly #follower: StreamFollower;
   /** By the hash of the dealing's proposal. */
   readonly #keys = new Map<string, ThresholdKey>();
-  readonly #infos = new WeakMap<KeyRecord, KeyInfo>();
+  #infos = new WeakMap<KeyRecord, KeyInfo>();
   readonly #changes = new EventEmitter();
   /** The sequence numbers of proposals (`dealing`) and acceptances (`dealing party`), for use as evidence. */
   #sequences = new Map<string, number>();
@@ -114,12 +114,21 @@ export class KeyRecords {
 
   /** False for an event of a type that this version does not know. */
   #take(message: StoredMessage): boolean {
+    if (this.#takeClusterEvent(message)) return true;
     if (parseSubject(message.subject).kind !== "object") return this.#takeKeyEvent(message);
     const event = readObjectEvent(message);
     if (event === undefined) return false;
     verifySender(this.#cluster, message, event, "client");
     this.objects.take(event);
     return true;
+  }
+
+  #takeClusterEvent(message: StoredMessage): boolean {
+    const { roster } = this.#cluster;
+    const isTaken = this.#lives.applyClusterEvent(message);
+    // `lacking` depends on the nodes of the roster.
+    if (this.#cluster.roster !== roster) this.#infos = new WeakMap();
+    return isTaken;
   }
 
   #takeKeyEvent(message: StoredMessage): boolean {

@@ -20,6 +20,7 @@ import { majorityOf } from "../../util/threshold.js";
 import { validated } from "../../validation/validate.js";
 import type { RedealOptions, RedealWish } from "../api.js";
 import { validFor } from "../keys/decisions.js";
+import { mayLogIn } from "../../identity/membership.js";
 
 /** The terms of a request. */
 interface RedealTerms {
@@ -186,10 +187,10 @@ function resharingFault({
   });
 }
 
-/** Retired nodes always count as lost. */
+/** Retired nodes count as lost once their login has ended. */
 function lostNodes(cluster: Cluster, declaredLost: readonly string[]): string[] {
   return cluster.nodes
-    .filter(({ name, retired }) => retired || declaredLost.includes(name))
+    .filter((node) => !mayLogIn(node, Date.now()) || declaredLost.includes(node.name))
     .map(({ name }) => name);
 }
 

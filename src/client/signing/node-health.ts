@@ -11,6 +11,7 @@ import { listenForHeartbeats } from "../../streams/heartbeats.js";
 import type { AnswerKind } from "../../streams/shares.js";
 import type { NodeCapability } from "../../streams/capabilities.js";
 import { Disputes, type Dispute } from "./disputes.js";
+import { mayLogIn } from "../../identity/membership.js";
 
 /** Nodes send a heartbeat every second. Silence is counted in ticks during which this process was running. */
 const tickMs = 500;
@@ -102,27 +103,10 @@ export class NodeHealth {
   ) {
     this.#now = now;
     this.disputes = new Disputes(now);
-    for (const { name } of cluster.parties) {
-      this.#states.set(name, {
-        silence: silentAfter,
-        boot: "",
-        beat: -1,
-        time: "",
-        meanMs: 10,
-        learntMs: now(),
-        outstanding: 0,
-        misses: 0,
-        backoffUntilMs: 0,
-        silentSinceMs: 0,
-        isReported: false,
-        clockMs: undefined,
-        isHalted: false,
-        skills: undefined,
-        answers: new Counts(),
-      });
-    }
+    this.#followMembers(cluster);
     // If this process was suspended or busy, only one tick passes, however long that took.
     this.#timer = setInterval(() => {
+      this.#followMembers(cluster);
       for (const state of this.#states.values()) state.silence += 1;
       if (this.#hasAnyHeartbeat) this.#listened += 1;
     }, tickMs);
@@ -302,6 +286,14 @@ export class NodeHealth {
     this.#subscription.unsubscribe();
   }
 
+  /** A replaced node that may still log in signs until its keys have moved. */
+  #followMembers({ nodes }: Cluster): void {
+    for (const node of nodes) {
+      if (!mayLogIn(node, Date.now())) this.#states.delete(node.name);
+      else if (!this.#states.has(node.name)) this.#states.set(node.name, newState(this.#now()));
+    }
+  }
+
   #isAvailable(node: string): boolean {
     return this.isAlive(node) && this.#now() >= (this.#states.get(node)?.backoffUntilMs ?? 0);
   }
@@ -345,6 +337,26 @@ export class NodeHealth {
     const clockMs = Date.parse(time) - Date.now();
     Object.assign(state, { boot, beat, time, silence: 0, clockMs, isHalted: halted !== undefined });
   }
+}
+
+function newState(nowMs: number): NodeState {
+  return {
+    silence: silentAfter,
+    boot: "",
+    beat: -1,
+    time: "",
+    meanMs: 10,
+    learntMs: nowMs,
+    outstanding: 0,
+    misses: 0,
+    backoffUntilMs: 0,
+    silentSinceMs: 0,
+    isReported: false,
+    clockMs: undefined,
+    isHalted: false,
+    skills: undefined,
+    answers: new Counts(),
+  };
 }
 
 function hasRecentHeartbeat({ silence }: NodeState): boolean {

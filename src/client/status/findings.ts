@@ -27,6 +27,7 @@ export const warningCodes = [
   "clock-off",
   "request-lifetime",
   "cluster-file-differs",
+  "roster-differs",
   "client-without-token",
   "share-unusable",
   "share-unrecorded",

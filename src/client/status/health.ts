@@ -94,6 +94,8 @@ export interface NodeFacts {
 
 export interface Facts {
   readonly nodes: readonly NodeFacts[];
+  /** Replaced nodes that still sign. */
+  readonly leaving?: readonly string[];
   readonly greetings: readonly Greeting[];
   /** Whether NATS admitted the asking member. If not, `nodes`, `keys` and `streams` are meaningless. */
   readonly isConnected: boolean;
@@ -174,8 +176,9 @@ export function needsOf({ threshold, parties, holders }: Sharing): KeyNeeds {
 function margins({
   keys = [],
   nodes,
-}: Pick<Facts, "keys" | "nodes">): { needed: number; spare: number }[] {
-  const usable = new Set(nodes.filter(isUsable).map(({ node }) => node));
+  leaving = [],
+}: Pick<Facts, "keys" | "nodes" | "leaving">): { needed: number; spare: number }[] {
+  const usable = new Set([...nodes.filter(isUsable).map(({ node }) => node), ...leaving]);
   return keys.map(({ threshold, holders }) => ({
     needed: threshold,
     spare: holders.filter((node) => usable.has(node)).length - threshold,

@@ -10,6 +10,7 @@ import { holderNames } from "../../keys/dealing.js";
 import { maxListedKeys, shareCauses, type NodeHealthReport } from "../../streams/beats.js";
 import { clusterDigest, grantOf } from "../../streams/cluster-digest.js";
 import { isClusterFault, parseFault, type Fault } from "../../streams/faults.js";
+import { leavingNodes } from "./rosters.js";
 
 /**
  * Why a holder of a key does not count towards its quorum.
@@ -76,7 +77,7 @@ export function isLoss(cause: LackCause): boolean {
 
 export function marginsOf(records: Iterable<KeyRecord>, view: MarginView): KeyMargin[] {
   const { cluster, reports, isWorking } = view;
-  const parties = new Set(cluster.parties.map(({ name }) => name));
+  const parties = new Set([...cluster.parties.map(({ name }) => name), ...leavingNodes(cluster)]);
   const nodes = new Map([...reports].map(([node, report]) => [node, indexOf(report, cluster)]));
   const active = [...records].filter(({ state }) => state === "active");
   return active.map((record): KeyMargin => {

@@ -4,6 +4,7 @@ import { clusterDigest } from "../../streams/cluster-digest.js";
 import { ownFaults, refusesExpiry, type MarginView } from "./margins.js";
 import type { StatusFinding } from "./findings.js";
 import type { NodeStatus } from "./types.js";
+import { rosterFindings } from "./rosters.js";
 
 type View = Omit<MarginView, "isWorking">;
 
@@ -30,6 +31,11 @@ export function findingsOfMembers(
 }
 
 function differingFiles({ cluster, reports }: View): StatusFinding[] {
+  const ofRosters = cluster.parties.flatMap(({ name }) => {
+    const report = reports.get(name);
+    return report === undefined ? [] : rosterFindings(cluster, name, report);
+  });
+  if (cluster.roster !== undefined || ofRosters.length > 0) return ofRosters;
   const code = "cluster-file-differs";
   const ours = clusterDigest(cluster);
   const others = [...reports]

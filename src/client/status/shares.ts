@@ -19,6 +19,7 @@ import { canBeRevived } from "./deletions.js";
 import { findingsOfJointKeys, outAndIn } from "./joint-keys.js";
 import type { KeyNeeds } from "./health.js";
 import { findingsByKeys, type StatusFinding } from "./findings.js";
+import { replacementText } from "./rosters.js";
 
 export interface Shares {
   readonly margins: readonly KeyMargin[];
@@ -33,6 +34,9 @@ const restore = "thsm key restore (docs/backup.md)";
 export function sharesOf(records: readonly KeyRecord[], view: MarginView): Shares {
   const margins = marginsOf(records, view);
   const needs = margins.map(({ threshold, usable }) => ({ threshold, holders: usable }));
+  const replacements = new Map(
+    records.map((one) => [one.keyId, replacementText(view.cluster, one)]),
+  );
   const destroyed = lastDestroyedKeys(records, view);
   const findings = [
     ...findingsByKeys(
@@ -49,7 +53,9 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
         : undefined,
     ),
     ...findingsOfNodes(records, margins, view),
-    ...findingsByKeys("key-not-moved", margins, retiredText),
+    ...findingsByKeys("key-not-moved", margins, (one) =>
+      one.needsRestore ? undefined : (replacements.get(one.keyId) ?? retiredText(one)),
+    ),
     ...unfinishedWork(records, Date.now()),
     ...findingsOfJointKeys(records),
   ];
@@ -116,9 +122,9 @@ function quorumText({
   return ` cannot sign: ${usable.length} of the ${threshold} necessary nodes can (${lackingText(lacking)}). Repair those nodes. If their shares are permanently gone, ${otherwise}`;
 }
 
-function retiredText({ needsRestore, lacking }: KeyMargin): string | undefined {
+function retiredText({ lacking }: KeyMargin): string | undefined {
   const retired = lacking.filter(({ cause }) => cause === "retired").map(({ node }) => node);
-  if (needsRestore || retired.length === 0) return undefined;
+  if (retired.length === 0) return undefined;
   return `: the share of retired node ${retired.join(", ")} is still valid, and no other node has taken its place. Run thsm node replace, or thsm key redeal --all (docs/members.md, “Replace a node”)`;
 }
 

@@ -43,6 +43,8 @@ import {
 import type { BlameStatus, ClusterStatus, NodeStatus, OlderShares } from "./types.js";
 import { findingsOf, notesOf } from "./warnings.js";
 import { readKeys } from "./key-state.js";
+import { leavingNodes, notesOnProposals } from "./rosters.js";
+import { rosterFingerprint } from "../../identity/roster-text.js";
 
 export interface StatusOptions {
   /**
@@ -199,7 +201,8 @@ function judge(
       return { node, alive, refuses, isFull: lacks === "room", lag };
     });
   const facts = factsWith(0);
-  const working = new Set(facts.filter(isUsable).map(({ node }) => node));
+  const leaving = leavingNodes(cluster).filter((node) => reports.has(node));
+  const working = new Set([...facts.filter(isUsable).map(({ node }) => node), ...leaving]);
   const client = role === "client" ? name : undefined;
   const view = { cluster, reports, client, isWorking: (node: string) => working.has(node) };
   const shares = lives && sharesOf(lives.records, view);
@@ -221,6 +224,7 @@ function judge(
     !shares.margins.some(({ token }) => cluster.mayUse(client, token));
   const standing = healthOf({
     nodes: facts,
+    leaving,
     greetings: greeted,
     isConnected: true,
     isDoubtful: observed.isLimited,
@@ -282,6 +286,7 @@ async function collectStatus(
   const notes = [
     ...notesOf({ ...found, greetings: greeted }),
     ...(lives?.deletions ?? []),
+    ...(lives?.proposals ?? []),
     ...(without.length === 0
       ? []
       : [`these keys have no backup, although other keys do: ${without.join(", ")}`]),
@@ -296,6 +301,9 @@ async function collectStatus(
     keys: lives?.counts ?? noKeys,
     margins,
     clusterDigest: clusterDigest(cluster),
+    ...(cluster.roster && {
+      roster: { version: cluster.roster.version, fingerprint: rosterFingerprint(cluster.roster) },
+    }),
     olderShares,
     backups: lives?.custody.guards ?? [],
     ...found,
@@ -375,6 +383,7 @@ interface KeySummary {
   readonly counts: Record<KeyState, number>;
   readonly records: readonly KeyRecord[];
   readonly deletions: readonly string[];
+  readonly proposals: readonly string[];
   readonly older: readonly OlderShares[];
   readonly custody: KeyCustody;
 }
@@ -397,7 +406,8 @@ function summaryOf(lives: KeyTracker): KeySummary {
     }
   }
   const deletions = deletionNotesOf(records, (node) => lives.settingsOf(node)?.destroyDelaySeconds);
-  return { counts, records, deletions, older, custody: custodyOf(records, Date.now()) };
+  const proposals = notesOnProposals(lives.rosters);
+  return { counts, records, deletions, proposals, older, custody: custodyOf(records, Date.now()) };
 }
 
 /** Uses the server's timestamps of both messages, so the members' clocks do not matter. */

@@ -228,7 +228,8 @@ export async function lagOf({ connection }: OpenMember, node: string): Promise<n
 
 /** The consumer of a retired node looks like a node that falls ever further behind. */
 export async function notesOnRetiredConsumers(member: OpenMember): Promise<string[]> {
-  if (member.role === "client") return [];
+  // With a roster, the agents remove such consumers.
+  if (member.role === "client" || member.cluster.roster !== undefined) return [];
   const retired = member.cluster.nodes.filter((one) => one.retired).map(({ name }) => name);
   const lags = await Promise.all(retired.map((node) => lagOf(member, node)));
   const consumers = retired.filter((_, i) => lags[i] !== undefined).map(nodeConsumer);

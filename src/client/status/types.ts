@@ -92,6 +92,8 @@ export interface ClusterStatus {
   readonly margins: readonly KeyMargin[];
   /** A digest of the members, tokens and `[keys]` in this host's cluster.toml, to compare with each node's. */
   readonly clusterDigest: string;
+  /** This host's newest roster. Absent without the section `[roster]`. */
+  readonly roster?: { readonly version: number; readonly fingerprint: string };
   /** Remaining shares of earlier dealings. Any k shares of one dealing reveal the key. */
   readonly olderShares: readonly OlderShares[];
   /** The custodians who can restore keys without the nodes. */

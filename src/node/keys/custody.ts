@@ -25,10 +25,12 @@ import { Redeals, type RedealsOptions } from "./redeals.js";
 import { Refreshes, type RefreshesOptions } from "./refreshes.js";
 import { announceSettings } from "./settings-announcement.js";
 import { ShareIntake } from "./share-intake.js";
+import { Rosters } from "./rosters.js";
+import type { Token } from "../../identity/cluster.js";
 
 export type CustodyOptions = Omit<ErasuresOptions, "active" | "state"> &
   Omit<RefreshesOptions, "onProgress"> &
-  RedealsOptions & {
+  Omit<RedealsOptions, "rosters"> & {
     readonly keyLog: Pick<KeyLog, "sync" | "resume">;
     readonly clockToleranceMs: number;
     /** Fetches the newest message on a subject of THSM_DEAL. */
@@ -52,16 +54,22 @@ export class Custody {
   readonly #joints: JointDealings;
   readonly #envelopes: BackupEnvelopes;
   readonly #redeals: Redeals;
+  readonly #rosters: Rosters;
   /** By key. At most one such step waits in a queue, however slow the key is. */
   readonly #due = new Map<string, DueWork>();
   /** This node's dealings that are not activated yet. */
   readonly #proposed = new Set<KeyEntry>();
   /** Keys that had an open request at the last tick, or have received one since. */
   readonly #changing = new Set<string>();
-  #announcing: Promise<void> | undefined;
+  #announced: { readonly tokens: readonly Token[]; readonly done: Promise<void> } | undefined;
   #isPolling = false;
 
-  private constructor(options: CustodyOptions & ErasuresOptions, redeals: Redeals) {
+  private constructor(
+    options: CustodyOptions & ErasuresOptions,
+    redeals: Redeals,
+    rosters: Rosters,
+  ) {
+    this.#rosters = rosters;
     this.#options = options;
     this.#redeals = redeals;
     const onDead = async (entry: KeyEntry): Promise<void> => {
@@ -112,7 +120,10 @@ export class Custody {
   static async start(options: CustodyOptions, listeners: { custody?: Custody }): Promise<Custody> {
     const { dataDir, directory } = options;
     const [active, state] = [await ActiveDealings.open(dataDir), await ErasureState.open(dataDir)];
-    const custody = new Custody({ ...options, active, state }, await Redeals.open(options));
+    const rosters = new Rosters(options);
+    const redeals = await Redeals.open({ ...options, rosters });
+    const custody = new Custody({ ...options, active, state }, redeals, rosters);
+    await rosters.tick();
     await custody.#announce();
     await custody.#erasures.start();
     listeners.custody = custody;
@@ -143,6 +154,13 @@ export class Custody {
     else this.#proposed.delete(entry);
   }
 
+  /** Call this as soon as a roster takes effect. An audit judges each answer by the announcement before it. */
+  applyRoster(): void {
+    // The next tick reports a failure.
+    this.#announce().catch(() => undefined);
+    for (const entry of this.#options.directory.entries) this.consider(entry);
+  }
+
   /** Call this every second. Its tasks do not wait for each other, because some wait for NATS. It never rejects. */
   async tick(): Promise<void> {
     const { log } = this.#options;
@@ -152,6 +170,7 @@ export class Custody {
     }
     const tasks = [
       this.#erasures.tick(),
+      this.#rosters.tick(),
       this.#advanceChanges(),
       this.#pollForShares(),
       this.#announce(),
@@ -247,9 +266,19 @@ export class Custody {
     this.#envelopes.resend();
   }
 
-  /** Announces the node's settings, once, when the history is intact. */
+  /** Announces the node's settings, once for each roster, when the history is intact. */
   async #announce(): Promise<void> {
-    if (this.#options.guard.isIntact) await (this.#announcing ??= announceSettings(this.#options));
+    const { guard, cluster, directory, node } = this.#options;
+    // The events of a new node count only after its roster.
+    if (!guard.isIntact || (directory.rosters.inForce ?? cluster).find("node", node) === undefined)
+      return;
+    if (this.#announced?.tokens !== cluster.tokens) {
+      this.#announced = {
+        tokens: cluster.tokens,
+        done: announceSettings(this.#options, this.#announced),
+      };
+    }
+    await this.#announced.done;
   }
 
   async #resumeKeyLog(): Promise<void> {

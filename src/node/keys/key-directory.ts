@@ -25,6 +25,7 @@ import { parseSubject, streamNames } from "../../streams/subjects.js";
 import { unmetRequirement } from "../../streams/capabilities.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import type { ShareBinding } from "./key-store.js";
+import type { RosterTracker } from "../../keys/roster-tracker.js";
 
 /**
  * A key's current record, shared by all its entries. After years of refreshes, they are too many to update
@@ -207,6 +208,10 @@ export class KeyDirectory {
     return this.#entries.get(dealing);
   }
 
+  get rosters(): RosterTracker {
+    return this.#lives.rosters;
+  }
+
   /** What this node last announced, on the stream or in its journal. */
   get ownSettings(): NodeSettings | undefined {
     return this.#ownSettings;
@@ -297,6 +302,7 @@ export class KeyDirectory {
     const { node, onChange, onCopy } = this.#options;
     // Nodes do not need the applications' certificates and data objects.
     if (parseSubject(message.subject).kind === "object") return;
+    if (this.#lives.applyClusterEvent(message)) return;
     const event = this.#lives.open(message);
     if (event === undefined) return;
     const isOwn = "node" in event && event.node === node;

@@ -39,6 +39,7 @@ import type { KeyDirectory } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";
 import { KeyEventPublisher } from "./event-publisher.js";
 import type { NodeOutbox } from "../storage/outbox.js";
+import type { Rosters } from "./rosters.js";
 
 export interface RedealsOptions {
   readonly node: string;
@@ -49,6 +50,7 @@ export interface RedealsOptions {
   readonly store: KeyStore;
   readonly outbox: NodeOutbox;
   readonly guard: Pick<HistoryGuard, "isIntact" | "require">;
+  readonly rosters: Pick<Rosters, "covers">;
   readonly dataDir: string;
   readonly log: Logger;
   readonly now: () => number;
@@ -135,10 +137,19 @@ export class Redeals {
     const redeal = this.openOf(record).find(({ hash }) => hash === parent);
     if (redeal === undefined) return "the approved request has ended or expired";
     // A copy of this node's identity key could have published its approval, so only the console counts.
-    if (dealers.includes(this.#options.node) && this.#shown.get(redeal.hash) !== "approve") {
+    if (dealers.includes(this.#options.node) && this.#verdictOn(record, redeal) !== "approve") {
       return "this node's administrator has not approved the request";
     }
     return this.#refusalReason(record, redeal);
+  }
+
+  #verdictOn(record: KeyRecord, { hash, request }: RedealRecord): ConsoleVerdict | undefined {
+    // Until the console has been read, the administrator may have rejected the request.
+    if (!this.#shown.has(hash)) return undefined;
+    return (
+      this.#shown.get(hash) ??
+      (this.#options.rosters.covers(record, request) ? "approve" : undefined)
+    );
   }
 
   /** Returns whether the work succeeded. */
@@ -189,7 +200,7 @@ export class Redeals {
     await this.#publishOnce("redeal-seen", request.key, hash);
     // A restore is approved by the custodians, not by the holders.
     if (!isHolder || backup !== undefined) return;
-    const verdict = this.#shown.get(hash);
+    const verdict = this.#verdictOn(record, redeal);
     if (verdict === "reject") await this.#publishOnce("redeal-vetoed", request.key, hash);
     if (verdict !== "approve") return;
     await this.#publishOnce("redeal-approved", request.key, hash);

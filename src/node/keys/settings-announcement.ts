@@ -15,11 +15,19 @@ export interface SettingsAnnouncementOptions extends KeyEventPublisherOptions {
   readonly destroyDelaySeconds: number;
 }
 
-/** Call this only while the history is intact: a stream that is being replaced must receive nothing new. */
-export async function announceSettings(options: SettingsAnnouncementOptions): Promise<void> {
+/**
+ * Call this only while the history is intact: a stream that is being replaced must receive nothing new. `previous` has the
+ * tokens of this process's previous call, whose announcement may not be journaled yet.
+ */
+export async function announceSettings(
+  options: SettingsAnnouncementOptions,
+  previous?: Pick<Cluster, "tokens">,
+): Promise<void> {
   const { cluster, directory, destroyDelaySeconds, log } = options;
   const members = membersOf(cluster);
-  const last = directory.ownSettings;
+  const last = previous
+    ? { members: membersOf(previous), destroyDelaySeconds }
+    : directory.ownSettings;
   const isSame = last?.members.join() === members.join();
   if (isSame && last.destroyDelaySeconds === destroyDelaySeconds) return;
   if (JSON.stringify(members).length > longestMembers) {

@@ -11,6 +11,7 @@ import type { LaneFailure, NodeOutbox } from "../storage/outbox.js";
 import type { PathWatch } from "./path-watch.js";
 import { shareGapsOf, unusableShares, type ShareGapParts } from "../keys/share-gaps.js";
 import type { ShareWatch } from "../keys/share-watch.js";
+import type { RosterKeeper } from "../../identity/roster-files.js";
 
 /** How often the node checks itself. */
 export const checkMs = 5000;
@@ -27,6 +28,7 @@ export interface HealthParts extends ShareGapParts {
   readonly denials: Denials;
   readonly outbox: Pick<NodeOutbox, "failures">;
   readonly keyLog: Pick<KeyLog, "writeFailure">;
+  readonly rosterFiles: Pick<RosterKeeper, "failure">;
   readonly log: Logger;
 }
 
@@ -59,8 +61,10 @@ export class Health {
   }
 
   get faults(): Fault[] {
-    const { path, denials, outbox, shares, keyLog } = this.#parts;
-    const files = [shares.secretFault, keyLog.writeFailure].filter((text) => text !== undefined);
+    const { path, denials, outbox, shares, keyLog, rosterFiles } = this.#parts;
+    const files = [shares.secretFault, keyLog.writeFailure, rosterFiles.failure].filter(
+      (text) => text !== undefined,
+    );
     return [
       ...denials.faults.filter(({ stops }) => stops !== "rounds" || this.#hasRounds),
       ...path.faults,

@@ -1,0 +1,62 @@
+/** @module The one resharing that needs no approval of its own: a key follows the replacements of nodes in the roster. */
+import type { Cluster } from "../identity/cluster.js";
+import type { Roster } from "../identity/roster.js";
+import type { KeyRecord, RedealRequest } from "./key-record.js";
+import { presentBackup } from "./backups.js";
+import { isImportedProposal } from "./group-key.js";
+import { usesResharing } from "./resharing.js";
+
+/** Where a key's shares belong, and the rosters whose replacements lead there. */
+export interface Succession {
+  readonly nodes: readonly string[];
+  readonly rosters: readonly Roster[];
+}
+
+/** Undefined if no party was replaced, or if a party is retired without a successor. */
+export function successionOf(cluster: Cluster, { dealing }: KeyRecord): Succession | undefined {
+  const rosters: Roster[] = [];
+  const successorOf = (node: string): string => {
+    const next = cluster.find("node", node)?.replacedBy;
+    const roster = next && cluster.rosters.findLast(({ change }) => change?.replaces === node);
+    if (!next || !roster) return node;
+    rosters.push(roster);
+    return successorOf(next);
+  };
+  const nodes = dealing.parties.map(successorOf);
+  const isServing = nodes.every((node) => cluster.find("node", node)?.retired === false);
+  return rosters.length > 0 && isServing && new Set(nodes).size === nodes.length
+    ? { nodes, rosters }
+    : undefined;
+}
+
+/** Whether the request only applies replacements whose rosters are among the `approved` hashes. */
+export function isApprovedReplacement(
+  cluster: Cluster,
+  record: KeyRecord,
+  request: RedealRequest,
+  approved: ReadonlySet<string>,
+): boolean {
+  if (request.type !== "reshare-proposed") return false;
+  const succession = successionOf(cluster, record);
+  return (
+    succession !== undefined &&
+    succession.rosters.every(({ hash }) => approved.has(hash)) &&
+    request.proposal === record.dealing.hash &&
+    request.parties.toSorted().join() === succession.nodes.toSorted().join() &&
+    request.threshold === record.dealing.threshold &&
+    request.custodians === undefined &&
+    request.clients === undefined
+  );
+}
+
+/** Why a daemon leaves this key to a person. Undefined if it reshares the key by itself. */
+export function whyNotAutomatic(cluster: Cluster, record: KeyRecord): string | undefined {
+  const { proposal } = record;
+  if (!usesResharing(cluster, record)) return "it needs a dealer";
+  // A compromised node that knows the primes could spoil the resharing and lose the key.
+  const isAtRisk =
+    proposal.algorithm === "rsa" &&
+    isImportedProposal(proposal) &&
+    presentBackup(record) === undefined;
+  return isAtRisk ? "it is an imported RSA key without a backup" : undefined;
+}

@@ -1,0 +1,91 @@
+/** @module What a node tells its administrator about a proposed roster, and which proposals it refuses. Pure. */
+import type { Cluster } from "../../identity/cluster.js";
+import { forNodes, generationFault, keySettingsOf } from "../../identity/key-settings.js";
+import type { Roster } from "../../identity/roster.js";
+import { handoverDays, type RosterChange } from "../../identity/roster-change.js";
+import { holderNames } from "../../keys/dealing.js";
+import type { KeyRecord } from "../../keys/key-record.js";
+import { dayMs } from "../../util/durations.js";
+import { groupKeys, keysText } from "../../util/key-groups.js";
+import { maxParties } from "../../util/threshold.js";
+
+export interface OwnSettings {
+  readonly cluster: Cluster;
+  readonly destroyDelaySeconds: number;
+  readonly now: () => number;
+}
+
+/** Without this check, the proposer could weaken the cluster's local settings by one node at each replacement. */
+export function refusalOf(
+  { cluster, destroyDelaySeconds, now }: OwnSettings,
+  { add, settings, loginUntil }: RosterChange,
+): string | undefined {
+  if (loginUntil !== undefined && !(Date.parse(loginUntil) < now() + (handoverDays + 1) * dayMs)) {
+    return `the replaced node would keep its login for more than ${handoverDays} days`;
+  }
+  if (settings === undefined) return undefined;
+  const { destroyDelayDays: days, keys } = settings;
+  if (add.some(({ role }) => role === "node") && Math.ceil(days * 86_400) < destroyDelaySeconds) {
+    return `the new node's deletion delay of ${days} days is shorter than this node's`;
+  }
+  if (keys === undefined)
+    return cluster.keys && "the new member would start without the section [keys]";
+  const {
+    threshold,
+    custodians,
+    custodianThreshold: opening,
+  } = forNodes(keySettingsOf(keys, maxParties), cluster.parties.length);
+  const fault = generationFault(
+    cluster.keys,
+    threshold,
+    custodians.length === 0 ? undefined : { custodians, opening },
+  );
+  return fault && `the new member's settings are weaker than this node's: ${fault}`;
+}
+
+/** `keys` are the active keys. */
+export function warningsOn(cluster: Cluster, next: Roster, keys: readonly KeyRecord[]): string[] {
+  const byKeys = (textOf: (key: KeyRecord) => string | undefined): string[] =>
+    groupKeys(keys, textOf).map(([text, group]) => `${keysText(group)}: ${text}`);
+  return [
+    ...byKeys(({ dealing }) => {
+      const left = holderNames(dealing).filter(
+        (node) => next.find("node", node)?.retired === false,
+      ).length;
+      return left < dealing.threshold
+        ? `${dealing.threshold} shares are needed, but only ${left} stay on nodes that are not retired. SIGNING STOPS unless the shares move before those logins end`
+        : undefined;
+    }),
+    ...byKeys(({ dealing: { threshold } }) =>
+      threshold > next.quorum
+        ? `the threshold is ${threshold}, but ${next.quorum} administrators can admit a client. A resharing needs ${threshold} approvals`
+        : undefined,
+    ),
+    ...byKeys(({ proposal: { token } }) =>
+      next.members.some(({ name }) => next.mayUse(name, token))
+        ? undefined
+        : `no client may use token ${token}. SIGNING STOPS`,
+    ),
+    ...(next.members.some(({ role, retired }) => role === "operator" && !retired)
+      ? []
+      : ["no operator remains, so the next change must be made by hand"]),
+    ...(next.quorum < next.parties.length
+      ? []
+      : ["every node must approve the next change, so a dead node can only be replaced by hand"]),
+    ...oldDiskWarning(cluster, next),
+  ];
+}
+
+/** The identity keys of a quorum of retired nodes can sign a false successor of the roster to which they belonged. */
+function oldDiskWarning(cluster: Cluster, next: Roster): string[] {
+  const forgeable = cluster.rosters.findLast(({ parties, quorum }) => {
+    const [before = 0, after = 0] = [cluster, next].map(
+      (members) => parties.filter(({ name }) => members.find("node", name)?.retired).length,
+    );
+    return before < quorum && after >= quorum;
+  });
+  if (forgeable === undefined) return [];
+  return [
+    `a quorum of the nodes of roster ${forgeable.version} is then retired. Wipe their disks, and run thsm join on every machine that has been offline since that roster`,
+  ];
+}

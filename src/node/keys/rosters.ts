@@ -1,0 +1,177 @@
+/**
+ * @module This node's part in a change of the roster. It shows proposals on its console, publishes its administrator's
+ * approvals, and publishes each roster that has enough of them. It repeats an event until THSM_KEY shows it, so it needs
+ * no journal, and restores what NATS has lost.
+ */
+import type { NatsConnection } from "nats";
+import { describeError } from "../../errors.js";
+import type { IdentityKey } from "../../identity/identity-key.js";
+import { approvalOf, approversOf, type Roster, type RosterStep } from "../../identity/roster.js";
+import { RosterConsole, type ShownProposal } from "../../identity/roster-console.js";
+import { describeChange, rosterFingerprint } from "../../identity/roster-text.js";
+import type { KeyRecord, RedealRequest } from "../../keys/key-record.js";
+import { isApprovedReplacement, successionOf } from "../../keys/replacement.js";
+import type { OpenProposal } from "../../keys/roster-tracker.js";
+import type { Logger } from "../../log.js";
+import { signClusterEvent, type ClusterEventFields } from "../../streams/cluster-events.js";
+import { messageHeaders } from "../../streams/envelope.js";
+import type { HistoryGuard } from "../storage/history-guard.js";
+import type { KeyDirectory } from "./key-directory.js";
+import { refusalOf, warningsOn, type OwnSettings } from "./roster-review.js";
+
+export interface RostersOptions extends OwnSettings {
+  readonly node: string;
+  readonly key: IdentityKey;
+  readonly connection: Pick<NatsConnection, "publish">;
+  readonly directory: KeyDirectory;
+  readonly guard: Pick<HistoryGuard, "isIntact">;
+  readonly dataDir: string;
+  readonly log: Logger;
+}
+
+/** An event is repeated after 4, 8, 16 … ticks, and then at this interval. */
+const longestRetryTicks = 64;
+
+export class Rosters {
+  readonly #options: RostersOptions;
+  readonly #console: RosterConsole;
+  #approved: ReadonlySet<string> = new Set();
+  /** For how many ticks each event has been due. */
+  #due = new Map<string, number>();
+  #isBusy = false;
+  #lastError = "";
+
+  constructor(options: RostersOptions) {
+    this.#options = options;
+    this.#console = new RosterConsole(options.dataDir);
+  }
+
+  /** Whether the administrator has approved this request by approving the replacement of a node. */
+  covers(record: KeyRecord, request: RedealRequest): boolean {
+    return isApprovedReplacement(this.#options.cluster, record, request, this.#approved);
+  }
+
+  /** Call this every second. It never rejects. */
+  async tick(): Promise<void> {
+    const { cluster, guard, log } = this.#options;
+    if (cluster.roster === undefined || this.#isBusy) return;
+    this.#isBusy = true;
+    try {
+      this.#approved = await this.#console.approvals();
+      const { roster } = cluster;
+      const open = this.#openProposals(roster);
+      // A stream that is being replaced must receive nothing new.
+      if (guard.isIntact) this.#publish(this.#dueEvents(roster, open));
+      await this.#console.show({
+        version: roster.version,
+        fingerprint: rosterFingerprint(roster),
+        proposals: this.#shown(roster, open),
+      });
+      this.#lastError = "";
+    } catch (cause) {
+      const error = describeError(cause);
+      if (error !== this.#lastError)
+        log.error(
+          { event: "cannot-process-roster-proposals", error },
+          "cannot process proposals for the roster; retrying",
+        );
+      this.#lastError = error;
+    } finally {
+      this.#isBusy = false;
+    }
+  }
+
+  /** A node never helps to decide the successor of a roster that it has already left. */
+  #openProposals(roster: Roster): [Roster, OpenProposal][] {
+    const { directory, node } = this.#options;
+    if (directory.rosters.inForce !== roster || roster.find("node", node)?.retired !== false)
+      return [];
+    return [...directory.rosters.proposals.values()].map((one) => [
+      roster.preview(one.proposal),
+      one,
+    ]);
+  }
+
+  #dueEvents(roster: Roster, open: readonly [Roster, OpenProposal][]): ClusterEventFields[] {
+    const { node, key, directory } = this.#options;
+    const [, complete] =
+      open.find(([next, { approvals }]) => roster.isApproved(next, [...approvals.keys()])) ?? [];
+    const step: RosterStep | undefined = complete
+      ? { proposal: complete.proposal, approvals: [...complete.approvals.values()] }
+      : directory.rosters.unrecorded?.step;
+    if (step !== undefined)
+      return [{ type: "roster-adopted", node, proposal: step.proposal, approvals: step.approvals }];
+    return open
+      .filter(
+        ([next, { approvals }]) =>
+          this.#approved.has(next.hash) &&
+          !approvals.has(node) &&
+          this.#refusal(next) === undefined,
+      )
+      .map(([{ hash }]) => ({
+        type: "roster-approved",
+        node,
+        roster: hash,
+        approval: approvalOf(node, key, hash),
+      }));
+  }
+
+  #publish(events: readonly ClusterEventFields[]): void {
+    const { connection, key, now } = this.#options;
+    const before = this.#due;
+    this.#due = new Map();
+    for (const event of events) {
+      const name = JSON.stringify(event);
+      const ticks = before.get(name) ?? 0;
+      this.#due.set(name, ticks + 1);
+      if (ticks % longestRetryTicks !== 0 && (ticks < 4 || !Number.isInteger(Math.log2(ticks))))
+        continue;
+      const message = signClusterEvent(key, event, now());
+      connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
+    }
+  }
+
+  #shown(roster: Roster, open: readonly [Roster, OpenProposal][]): ShownProposal[] {
+    const { cluster, directory, node } = this.#options;
+    const keys = [...directory.records].filter(({ state }) => state === "active");
+    // A replacement stays on the console until the keys have moved, because a resharing may need more approvals than it had.
+    const unfinished = new Set(
+      directory.active.flatMap((one) => successionOf(cluster, one)?.rosters ?? []),
+    );
+    const late = cluster.rosters.flatMap((before, index) => {
+      const next = cluster.rosters[index + 1];
+      if (next === undefined || !unfinished.has(next)) return [];
+      return {
+        ...this.#describe(before, next),
+        warnings: [],
+        approved: approversOf(next),
+        isDone: this.#approved.has(next.hash),
+      };
+    });
+    const proposed = open.map(([next, { operator, approvals }]) =>
+      Object.assign(this.#describe(roster, next), {
+        operator,
+        warnings: warningsOn(cluster, next, keys),
+        approved: [...approvals.keys()],
+        isDone: this.#approved.has(next.hash) && approvals.has(node),
+      }),
+    );
+    return [...late, ...proposed];
+  }
+
+  #describe(before: Roster, next: Roster): Omit<ShownProposal, "warnings" | "approved" | "isDone"> {
+    const [refusal, newcomer] = [this.#refusal(next), next.change?.add[0]?.name];
+    return {
+      hash: next.hash,
+      version: next.version,
+      changes: describeChange(before, next),
+      needed: before.neededFor(next),
+      ...(newcomer && { newcomer }),
+      ...(refusal && { refusal }),
+    };
+  }
+
+  #refusal({ change }: Roster): string | undefined {
+    return change && refusalOf(this.#options, change);
+  }
+}
