@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { readCheckpoint } from "../src/audit/checkpoints/checkpoint-note.js";
+import { readCheckpoint } from "../src/checkpoint/checkpoint-note.js";
 import { readProof } from "../src/audit/checkpoints/proofs.js";
 import { readPlan } from "../src/deployment/cluster-plan.js";
 import { readPart } from "../src/deployment/public-part.js";

@@ -17,7 +17,7 @@ export {
   type OpenHistory,
 } from "./auditor.js";
 export { parseNote, type Note } from "../checkpoint/note.js";
-export { readCheckpoint } from "./checkpoints/checkpoint-note.js";
+export { readCheckpoint } from "../checkpoint/checkpoint-note.js";
 export { witnessedCheckpoint } from "./checkpoints/witnessed.js";
 export {
   checkProof,

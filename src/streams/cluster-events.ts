@@ -16,6 +16,7 @@ import {
 import { formatVersion } from "./fields.js";
 import { isKnown, requireRecoverable, typeOf, verifySender } from "./open.js";
 import type { StreamReader } from "./read.js";
+import * as receipts from "./receipt-event.js";
 import * as rosters from "./roster-events.js";
 import { keySubject, streamNames } from "./subjects.js";
 
@@ -24,10 +25,11 @@ export const clusterEventTypes = {
   "roster-proposed": ["proposal", "operator", "RosterProposed"],
   "roster-approved": ["proposal", "node", "RosterApproved"],
   "roster-adopted": ["roster", "node", "RosterAdopted"],
+  archived: ["receipt", "auditor", "Archived"],
 } as const;
 
-type Formats = typeof rosters;
-const formats: Formats = { ...rosters };
+type Formats = typeof rosters & typeof receipts;
+const formats: Formats = { ...rosters, ...receipts };
 
 type Table = typeof clusterEventTypes;
 export type ClusterEventType = keyof Table;

@@ -3,7 +3,7 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { readCheckpoint } from "../../src/audit/checkpoints/checkpoint-note.js";
+import { readCheckpoint } from "../../src/checkpoint/checkpoint-note.js";
 import { formatNote, parseNote } from "../../src/checkpoint/note.js";
 import { readBackup, sealBackup } from "../../src/custodians/backup.js";
 import { createCustodian, openCustodian, readCustodian } from "../../src/custodians/key-file.js";

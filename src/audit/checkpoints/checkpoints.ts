@@ -15,7 +15,7 @@ import type { NodeCheckpoint } from "../../streams/audit-events.js";
 import { publicKeyDer } from "../../keys/public-key.js";
 import type { Read } from "../checks/admit.js";
 import { toHex } from "../../util/encoding.js";
-import { checkpointIn, signedBy } from "./checkpoint-note.js";
+import { checkpointIn, signedBy } from "../../checkpoint/checkpoint-note.js";
 import type { FindingCode, Reporter } from "../checks/findings.js";
 import type { KeyHistory } from "../checks/key-history.js";
 import { StreamLeaves } from "./stream-leaves.js";

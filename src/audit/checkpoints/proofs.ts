@@ -17,7 +17,7 @@ import { verifyMessage, type SignedMessage } from "../../streams/envelope.js";
 import { IsList } from "../../streams/fields.js";
 import { readRequest } from "../../streams/open.js";
 import { parseJson, validated } from "../../validation/validate.js";
-import { checkpointIn, signedBy } from "./checkpoint-note.js";
+import { checkpointIn, signedBy } from "../../checkpoint/checkpoint-note.js";
 import { readSmallFile } from "../../util/small-file.js";
 import type { HistorySource } from "../history/sources.js";
 import { Equals, IsInt, IsString, MaxLength, Min } from "../../validation/validators.js";

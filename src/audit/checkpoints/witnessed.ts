@@ -8,7 +8,7 @@ import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { readAuditEvent, verifySender } from "../../streams/open.js";
 import type { Entry } from "../../streams/read.js";
-import { checkpointIn } from "./checkpoint-note.js";
+import { checkpointIn } from "../../checkpoint/checkpoint-note.js";
 import type { HistorySource } from "../history/sources.js";
 
 /** How many checkpoints may wait for more signatures. A node may lag by this many intervals. */

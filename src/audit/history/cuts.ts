@@ -7,10 +7,7 @@ import { nodeConsumer } from "../../streams/settings.js";
 import { Ledger } from "../../evidence/ledger.js";
 import type { HistorySource } from "./sources.js";
 import type { KeptStream } from "../../streams/subjects.js";
-
-/** The streams that grow with every signature. */
-export const rotatedStreams = ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"] as const;
-export type RotatedStream = (typeof rotatedStreams)[number];
+import { rotatedStreams, type RotatedStream } from "../../streams/shrink.js";
 
 export interface KeepOptions {
   /** Entries within this time of the newest exported entry are kept. */

@@ -2,26 +2,23 @@
  * @module Frees space by purging exported entries, oldest first. Sequence numbers stay, so nodes and clients
  * are unaffected. A rotation differs from tampering because the export has the entries and the operator signs
  * for it.
- *
- * Streams deny purge and deletion, so a rotation briefly lowers their limit (`max_msgs`, `discard: old`). The
- * provisioner does not have the permission for that by default.
+ * By default, the provisioner lacks the permission to change streams.
  */
-import {
-  DiscardPolicy,
-  jetstreamManager,
-  type JetStreamManager,
-  type StreamConfig,
-  type StreamInfo,
-} from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { HsmError } from "../../errors.js";
 import type { Rotated } from "../../streams/audit-events.js";
 import { formatVersion } from "../../streams/fields.js";
 import { readAuditEvent, verifySender } from "../../streams/open.js";
-import { changing } from "../../streams/provision.js";
+import {
+  infoOf,
+  restoreLimits,
+  rotatedStreams,
+  shrink,
+  type RotatedStream,
+} from "../../streams/shrink.js";
 import { formatSubject, streamNames } from "../../streams/subjects.js";
 import type { Operator } from "../../members/operator.js";
-import { rotatedStreams, type Cut, type RotatedStream } from "./cuts.js";
+import type { Cut } from "./cuts.js";
 
 /** The progress of a rotation. */
 export type RotationStep =
@@ -108,9 +105,8 @@ async function* cutStream(connection: NatsConnection, cut: Cut): AsyncGenerator<
   const { stream, upTo, exported } = cut;
   const { first_seq: first, last_seq: last } = (await infoOf(connection, stream)).state;
   if (upTo >= first && last - upTo > 0) {
-    const brief = { discard: DiscardPolicy.Old, discard_new_per_subject: false };
     try {
-      await update(connection, stream, { ...brief, max_msgs: last - upTo });
+      await shrink(connection, stream, last - upTo);
       yield { type: "shrunk", stream };
     } finally {
       await restoreLimits(connection, stream);
@@ -123,34 +119,4 @@ async function* cutStream(connection: NatsConnection, cut: Cut): AsyncGenerator<
   }
   const dropped = Math.max(0, state.first_seq - first);
   yield { type: "let-go", ...cut, first: state.first_seq, dropped };
-}
-
-/** Restores the stream's normal limits, also after an interrupted rotation. */
-async function restoreLimits(connection: NatsConnection, stream: RotatedStream): Promise<void> {
-  const { config } = await infoOf(connection, stream);
-  await update(connection, stream, {
-    discard: DiscardPolicy.New,
-    max_msgs: -1,
-    discard_new_per_subject: config.max_msgs_per_subject === 1,
-  });
-}
-
-async function infoOf(connection: NatsConnection, stream: RotatedStream): Promise<StreamInfo> {
-  return await attempt(stream, async () => (await managerOf(connection)).streams.info(stream));
-}
-
-async function update(
-  connection: NatsConnection,
-  stream: RotatedStream,
-  config: Partial<StreamConfig>,
-): Promise<void> {
-  await attempt(stream, async () => (await managerOf(connection)).streams.update(stream, config));
-}
-
-function attempt<T>(stream: RotatedStream, action: () => Promise<T>): Promise<T> {
-  return changing(rotatedStreams, `change ${stream}`, action);
-}
-
-async function managerOf(connection: NatsConnection): Promise<JetStreamManager> {
-  return await jetstreamManager(connection, { checkAPI: false, timeout: 5000 });
 }

@@ -5,11 +5,11 @@ import {
   originOf,
   parseCheckpoint,
   type Checkpoint,
-} from "../../checkpoint/checkpoint.js";
-import { parseNote, type Note } from "../../checkpoint/note.js";
-import { HsmError, reasonOf } from "../../errors.js";
-import type { Cluster } from "../../identity/cluster.js";
-import { normalizedText, readSmallFile } from "../../util/small-file.js";
+} from "./checkpoint.js";
+import { parseNote, type Note } from "./note.js";
+import { HsmError, reasonOf } from "../errors.js";
+import type { Cluster } from "../identity/cluster.js";
+import { normalizedText, readSmallFile } from "../util/small-file.js";
 
 /**
  * Reads a checkpoint file without verifying its signatures.

@@ -1,0 +1,253 @@
+/**
+ * @module Stores the auditors' receipts on THSM_KEY, and trims the entries that all archiving auditors have. It keeps no
+ * files, and several agents may act at once.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import type { StreamInfo } from "@nats-io/jetstream";
+import type { Msg, NatsConnection } from "nats";
+import { describeError, reasonOf } from "../errors.js";
+import { Ledger, ledgerSubjects, readLedger } from "../evidence/ledger.js";
+import type { Cluster } from "../identity/cluster.js";
+import type { Logger } from "../log.js";
+import { Publisher } from "../streams/publish.js";
+import { StreamReader } from "../streams/read.js";
+import type { Archived } from "../streams/receipt-event.js";
+import {
+  handOverSubject,
+  isContinuedBy,
+  rangeOf,
+  Receipts,
+  witnessedTree,
+} from "../streams/receipts.js";
+import {
+  infoOf,
+  isShrunk,
+  restoreLimits,
+  rotatedStreams,
+  shrink,
+  type RotatedStream,
+} from "../streams/shrink.js";
+import { filling, planTrim } from "./trim-plan.js";
+import { admitReceipt } from "./trim-receipts.js";
+
+const passMs = 1000;
+/** A failure that persists is logged this often. */
+const repeatMs = 60_000;
+/** The agent beside a stream's leader trims it. That agent may be down, so the others do from this usage on. */
+const takeOver = 0.75;
+
+export interface TrimmerOptions {
+  /** The caller keeps its roster up to date. */
+  readonly cluster: Cluster;
+  /** To the account THSM. */
+  readonly connection: NatsConnection;
+  /** To the account AUDITORS. */
+  readonly auditors: NatsConnection;
+  /** The name of the login of `connection`, which determines its inbox. */
+  readonly name: string;
+  readonly serverName: string;
+  readonly retentionMs: () => number;
+  readonly log: Logger;
+}
+
+export class Trimmer {
+  readonly #options: TrimmerOptions;
+  readonly #reader: StreamReader;
+  readonly #publisher: Publisher;
+  readonly #stopping = new AbortController();
+  /** The latest message on each auditor's subject, so that a flood costs one check per pass. */
+  readonly #handed = new Map<string, Msg>();
+  /** The receipts and retention for which each stream was last planned. */
+  readonly #planned = new Map<RotatedStream, string>();
+  readonly #loggedAt = new Map<string, number>();
+  #known: { readonly roster: string; readonly receipts: Receipts } | undefined;
+  #running: Promise<void> | undefined;
+
+  constructor(options: TrimmerOptions) {
+    this.#options = options;
+    this.#reader = new StreamReader(options.connection);
+    this.#publisher = new Publisher(options.connection, this.#reader, options.name);
+  }
+
+  start(): void {
+    this.#running ??= this.#run();
+  }
+
+  /** Waits for a trim in progress, so that no lowered limit remains. */
+  async stop(): Promise<void> {
+    this.#stopping.abort();
+    this.#publisher.close();
+    await this.#running;
+  }
+
+  async #run(): Promise<void> {
+    const { auditors, cluster } = this.#options;
+    const { signal } = this.#stopping;
+    const subscription = auditors.subscribe(handOverSubject("*"), {
+      callback: (error, message) => {
+        if (error !== null) return;
+        const sender = cluster.roster?.archiving.find(
+          (name) => handOverSubject(name) === message.subject,
+        );
+        if (sender !== undefined) this.#handed.set(sender, message);
+      },
+    });
+    while (!signal.aborted) {
+      const handed = [...this.#handed];
+      this.#handed.clear();
+      for (const [auditor, message] of handed) await this.#store(auditor, message);
+      await Promise.all(
+        rotatedStreams.map((stream) => this.#logged(stream, () => this.#restore(stream))),
+      );
+      for (const stream of rotatedStreams)
+        if (!signal.aborted) await this.#logged(stream, () => this.#trim(stream));
+      await delay(passMs, undefined, { signal }).catch(() => undefined);
+    }
+    subscription.unsubscribe();
+  }
+
+  /** A new roster may add the sender of a receipt that was skipped, so all are read again. */
+  #receipts(): Promise<Receipts> {
+    const { cluster } = this.#options;
+    const roster = cluster.roster?.hash ?? "";
+    if (this.#known?.roster !== roster)
+      this.#known = { roster, receipts: new Receipts(cluster, this.#reader) };
+    return this.#known.receipts.update();
+  }
+
+  async #store(auditor: string, handed: Msg): Promise<void> {
+    const { cluster, log } = this.#options;
+    try {
+      const message = await admitReceipt(handed, cluster, this.#reader, await this.#receipts());
+      if (message === undefined) return;
+      // Every agent does this, and the stream drops the duplicates. The auditor repeats after a failure.
+      const { seq } = await this.#publisher.publish(message, { timeoutMs: 3000 });
+      log.info({ event: "receipt-stored", auditor, seq }, "stored an auditor's receipt");
+    } catch (error) {
+      if (!this.#isLogDue(`auditor ${auditor}`)) return;
+      log.warn(
+        { event: "receipt-not-stored", auditor, reason: reasonOf(error) },
+        "did not store an auditor's receipt",
+      );
+    }
+  }
+
+  /** A lowered limit has done its work once it is visible, so any agent may remove it at once. */
+  async #restore(stream: RotatedStream): Promise<void> {
+    const { connection, log } = this.#options;
+    if (!isShrunk(await infoOf(connection, stream))) return;
+    await restoreLimits(connection, stream);
+    log.info(
+      { event: "stream-limit-restored", stream },
+      "removed the temporary limit of a trim or rotation",
+    );
+  }
+
+  async #trim(stream: RotatedStream): Promise<void> {
+    const { cluster, connection, serverName, retentionMs } = this.#options;
+    const archiving = cluster.roster?.archiving ?? [];
+    if (archiving.length === 0) return;
+    const info = await infoOf(connection, stream);
+    const used = usageOf(info);
+    const isLeader = (info.cluster?.leader ?? serverName) === serverName;
+    if (info.state.messages === 0 || (!isLeader && used < takeOver)) return;
+    const known = await this.#receipts();
+    const receipts = archiving.flatMap((name) => known.of(name)?.event ?? []);
+    if (receipts.length < archiving.length) return;
+    const basis = [
+      retentionMs(),
+      ...receipts.map(({ auditor, segment }) => `${auditor} ${segment}`),
+    ].join();
+    if (used < filling && this.#planned.get(stream) === basis) return;
+    await this.#trimTo(stream, info, receipts);
+    this.#planned.set(stream, basis);
+  }
+
+  async #trimTo(
+    stream: RotatedStream,
+    info: StreamInfo,
+    receipts: readonly Archived[],
+  ): Promise<void> {
+    const { connection, log } = this.#options;
+    const { first_seq: first, last_seq: last } = info.state;
+    for (const receipt of receipts) {
+      if (
+        rangeOf(receipt, stream).first > first ||
+        !(await isContinuedBy(this.#reader, receipt, stream))
+      )
+        return;
+    }
+    const archived = Math.min(...receipts.map((receipt) => rangeOf(receipt, stream).last));
+    const expired = await this.#lastExpired(stream, first, archived);
+    const unneeded = await this.#lastUnneeded(stream, receipts);
+    const upTo = planTrim({ first, last, used: usageOf(info), archived, expired, unneeded });
+    if (upTo < first) return;
+    // The stream has grown during the planning.
+    const entries = (await infoOf(connection, stream)).state.last_seq - upTo;
+    if (entries < last - upTo) return;
+    try {
+      await shrink(connection, stream, entries);
+    } finally {
+      await restoreLimits(connection, stream);
+    }
+    log.info(
+      { event: "stream-trimmed", stream, upTo, archived, early: upTo > expired },
+      "trimmed archived entries",
+    );
+    if (upTo <= unneeded) return;
+    log.warn(
+      { event: "needed-entries-trimmed", stream, from: unneeded + 1, upTo },
+      "the stream was almost full, so open reports of misbehaviour or requests without a checkpoint are now only in the archives",
+    );
+  }
+
+  /** A binary search by storage time. A malformed entry has no time, and counts as recent. */
+  async #lastExpired(stream: RotatedStream, first: number, last: number): Promise<number> {
+    const limitMs = Date.now() - this.#options.retentionMs();
+    let [low, high] = [first - 1, last];
+    while (low < high) {
+      const middle = Math.ceil((low + high) / 2);
+      const entry = await this.#reader.at(stream, middle);
+      const isOld =
+        entry !== undefined && "message" in entry && Date.parse(entry.message.time) <= limitMs;
+      if (isOld) low = middle;
+      else high = middle - 1;
+    }
+    return low;
+  }
+
+  async #lastUnneeded(stream: RotatedStream, receipts: readonly Archived[]): Promise<number> {
+    const { cluster } = this.#options;
+    if (stream === "THSM_SHARE") return Infinity;
+    if (stream === "THSM_REQ")
+      return Math.max(...receipts.map((one) => witnessedTree(cluster, one)?.size ?? 0));
+    const ledger = new Ledger(cluster);
+    await readLedger(ledger, ledgerSubjects(cluster), this.#reader);
+    return Math.min(
+      ...cluster.parties.flatMap(({ name }) => ledger.of(name).map(({ seq }) => seq - 1)),
+    );
+  }
+
+  async #logged(stream: RotatedStream, task: () => Promise<void>): Promise<void> {
+    try {
+      await task();
+    } catch (error) {
+      if (this.#stopping.signal.aborted || !this.#isLogDue(stream)) return;
+      this.#options.log.warn(
+        { event: "trimming-failed", stream, error: describeError(error) },
+        "cannot check or trim a stream; trying again",
+      );
+    }
+  }
+
+  #isLogDue(topic: string): boolean {
+    const now = performance.now();
+    if (now < (this.#loggedAt.get(topic) ?? -Infinity) + repeatMs) return false;
+    this.#loggedAt.set(topic, now);
+    return true;
+  }
+}
+
+function usageOf({ config, state }: StreamInfo): number {
+  return config.max_bytes > 0 ? state.bytes / config.max_bytes : 0;
+}

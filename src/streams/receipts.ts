@@ -1,0 +1,159 @@
+/** @module Reads and checks the receipts of archiving auditors, for agents, nodes, auditors and `thsm status`. */
+import { hash as digestOf } from "node:crypto";
+import { checkpointIn, signedBy } from "../checkpoint/checkpoint-note.js";
+import { GrowingTree } from "../checkpoint/merkle.js";
+import { parseNote } from "../checkpoint/note.js";
+import { unlessRefused } from "../errors.js";
+import type { Cluster } from "../identity/cluster.js";
+import { dayMs } from "../util/durations.js";
+import { majorityOf } from "../util/threshold.js";
+import { TopicReader } from "./cluster-events.js";
+import { chainStart, type StoredMessage } from "./envelope.js";
+import type { Entry, StreamReader, StreamState } from "./read.js";
+import type { Archived } from "./receipt-event.js";
+import { rotatedStreams } from "./shrink.js";
+import { keptStreams, type KeptStream } from "./subjects.js";
+
+/** THSM_KEY is never trimmed, so it takes only this many receipts of an auditor per day, unless the streams grow fast. */
+const receiptsPerDay = 4;
+/** A receipt that newly covers this fraction of a stream's capacity is always stored. */
+const notableGrowth = 0.05;
+
+/** Where an auditor hands its receipts to the agents, in the account AUDITORS. */
+export function handOverSubject(auditor: string): string {
+  return `thsm.v1.receipt.${auditor}`;
+}
+
+export interface ArchivedRange {
+  readonly first: number;
+  readonly last: number;
+  /** The `entryHash` of entry `last`. */
+  readonly hash: string;
+}
+
+export function rangeOf({ streams }: Pick<Archived, "streams">, stream: KeptStream): ArchivedRange {
+  const line = streams.find((one) => one.startsWith(`${stream} `)) ?? "";
+  const [, first = 1, last = 0, hash = chainStart] = line.split(" ");
+  return { first: Number(first), last: Number(last), hash };
+}
+
+export function entryHash(entry: Entry | undefined): string {
+  if (entry === undefined) return chainStart;
+  return "message" in entry ? entry.message.hash : digestOf("sha256", `junk ${entry.junk.message}`);
+}
+
+/** Whether the stream has the entry that the receipt names, or has been trimmed beyond it. */
+export async function isContinuedBy(
+  reader: StreamReader,
+  receipt: Archived,
+  stream: KeptStream,
+): Promise<boolean> {
+  const { last, hash } = rangeOf(receipt, stream);
+  const state = await reader.state(stream);
+  if (state === undefined || state.last < last) return false;
+  return last < Math.max(1, state.first) || entryHash(await reader.at(stream, last)) === hash;
+}
+
+/** The first stream whose history differs from the one that the receipt describes. */
+export async function divergedStream(
+  reader: StreamReader,
+  receipt: Archived,
+): Promise<KeptStream | undefined> {
+  for (const stream of keptStreams)
+    if (!(await isContinuedBy(reader, receipt, stream))) return stream;
+  return undefined;
+}
+
+/** Estimates the fraction of the stream's capacity that this many entries take. */
+export function fractionOf(state: StreamState | undefined, entries: number): number {
+  if (state?.usage === undefined || state.usage.maxBytes <= 0) return 0;
+  const stored = Math.max(1, state.last - state.first + 1);
+  return (Math.min(1, entries / stored) * state.usage.bytes) / state.usage.maxBytes;
+}
+
+/** The tree of the receipt's checkpoint, if a majority of the nodes of some roster signed it, and nobody else. */
+export function witnessedTree(
+  cluster: Cluster,
+  { checkpoint, subtrees }: Pick<Archived, "checkpoint" | "subtrees">,
+): GrowingTree | undefined {
+  return unlessRefused(() => {
+    const note = parseNote(checkpoint);
+    const { size, root } = checkpointIn(cluster, note);
+    const tree = new GrowingTree(
+      size,
+      subtrees.map((one) => Buffer.from(one, "hex")),
+    );
+    const signers = signedBy(cluster, note);
+    const hasMajority = cluster.rosters.some(
+      ({ parties }) =>
+        parties.filter(({ name }) => signers.includes(name)).length >= majorityOf(parties.length),
+    );
+    const isValid =
+      hasMajority && signers.length === note.signatures.length && tree.root().equals(root);
+    return isValid ? tree : undefined;
+  });
+}
+
+export interface StoredReceipt {
+  readonly event: Archived;
+  readonly message: StoredMessage;
+}
+
+/** Each auditor's latest receipts on THSM_KEY. Any member can store an old one again, so segment numbers order them. */
+export class Receipts {
+  readonly #cluster: Cluster;
+  readonly #reader: StreamReader;
+  readonly #topic: TopicReader;
+  /** By auditor, newest first. */
+  readonly #latest = new Map<string, StoredReceipt[]>();
+
+  constructor(cluster: Cluster, reader: StreamReader) {
+    this.#cluster = cluster;
+    this.#reader = reader;
+    this.#topic = new TopicReader(cluster, reader, "receipt");
+  }
+
+  /** Reads the receipts stored since the last call. @throws HsmError `ERR_BROKER`, `ERR_BROKER_UNREACHABLE` */
+  async update(): Promise<this> {
+    for await (const { event, message } of this.#topic.read()) {
+      if (event.type !== "archived" || !this.isNew(event)) continue;
+      const earlier = this.#latest.get(event.auditor) ?? [];
+      this.#latest.set(event.auditor, [{ event, message }, ...earlier].slice(0, receiptsPerDay));
+    }
+    return this;
+  }
+
+  of(auditor: string): StoredReceipt | undefined {
+    return this.#latest.get(auditor)?.[0];
+  }
+
+  /** The newest receipt of each auditor that archives, or once did. */
+  get newest(): Archived[] {
+    const names = new Set(this.#cluster.rosters.flatMap(({ archiving }) => archiving));
+    return [...names].flatMap((name) => this.of(name)?.event ?? []);
+  }
+
+  isNew({ auditor, segment }: Archived): boolean {
+    return segment > (this.of(auditor)?.event.segment ?? 0);
+  }
+
+  /** Whether the rate limit lets agents store this receipt now. */
+  async isWithinRate(receipt: Archived, nowMs: number): Promise<boolean> {
+    const latest = this.#latest.get(receipt.auditor) ?? [];
+    const today = latest.filter(
+      ({ message }) => Math.abs(nowMs - Date.parse(message.time)) < dayMs,
+    );
+    const before = latest[0]?.event;
+    if (before === undefined || today.length < receiptsPerDay) return true;
+    const growthOf = (stream: KeptStream): number =>
+      rangeOf(receipt, stream).last - rangeOf(before, stream).last;
+    if ((await divergedStream(this.#reader, before)) !== undefined) return true;
+    // An auditor could otherwise go back and forth, and claim the same growth many times.
+    if (rotatedStreams.some((stream) => growthOf(stream) < 0)) return false;
+    for (const stream of rotatedStreams) {
+      if (fractionOf(await this.#reader.state(stream), growthOf(stream)) >= notableGrowth)
+        return true;
+    }
+    return false;
+  }
+}

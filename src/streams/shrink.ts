@@ -1,0 +1,70 @@
+/**
+ * @module Removes a stream's oldest entries, for rotations and for trimming. Streams deny purge and deletion, so this
+ * briefly lowers their limit (`max_msgs`, `discard: old`). Sequence numbers stay.
+ */
+import {
+  DiscardPolicy,
+  jetstreamManager,
+  type JetStreamManager,
+  type StreamConfig,
+  type StreamInfo,
+} from "@nats-io/jetstream";
+import type { NatsConnection } from "nats";
+import { changing } from "./provision.js";
+
+/** The streams that grow with every signature. */
+export const rotatedStreams = ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"] as const;
+export type RotatedStream = (typeof rotatedStreams)[number];
+
+/** Keeps only the newest entries. Until `restoreLimits`, each new message drops another old one. */
+export async function shrink(
+  connection: NatsConnection,
+  stream: RotatedStream,
+  entries: number,
+): Promise<void> {
+  await update(connection, stream, {
+    discard: DiscardPolicy.Old,
+    discard_new_per_subject: false,
+    max_msgs: entries,
+  });
+}
+
+export function isShrunk({ config }: StreamInfo): boolean {
+  return config.max_msgs > 0 || config.discard !== DiscardPolicy.New;
+}
+
+/** Restores the stream's normal limits, also after an interrupted rotation. */
+export async function restoreLimits(
+  connection: NatsConnection,
+  stream: RotatedStream,
+): Promise<void> {
+  const { config } = await infoOf(connection, stream);
+  await update(connection, stream, {
+    discard: DiscardPolicy.New,
+    max_msgs: -1,
+    discard_new_per_subject: config.max_msgs_per_subject === 1,
+  });
+}
+
+export async function infoOf(
+  connection: NatsConnection,
+  stream: RotatedStream,
+): Promise<StreamInfo> {
+  return await attempt(stream, async () => (await managerOf(connection)).streams.info(stream));
+}
+
+async function update(
+  connection: NatsConnection,
+  stream: RotatedStream,
+  config: Partial<StreamConfig>,
+): Promise<void> {
+  await attempt(stream, async () => (await managerOf(connection)).streams.update(stream, config));
+}
+
+function attempt<T>(stream: RotatedStream, action: () => Promise<T>): Promise<T> {
+  return changing(rotatedStreams, `change ${stream}`, action);
+}
+
+async function managerOf(connection: NatsConnection): Promise<JetStreamManager> {
+  return await jetstreamManager(connection, { checkAPI: false, timeout: 5000 });
+}
