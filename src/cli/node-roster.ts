@@ -77,7 +77,7 @@ export async function approveRoster(options: RosterApproval, code: string): Prom
     );
   }
   const { hash, version, refusal } = proposal;
-  printMessage(describeProposal(proposal));
+  if (!confirm || options.quiet !== true) printMessage(describeProposal(proposal));
   if (refusal !== undefined)
     throw new HsmError("ERR_REFUSED_BY_POLICY", `nothing was approved: ${refusal}`);
   if (!confirm) {

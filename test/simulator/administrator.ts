@@ -10,6 +10,7 @@ import { isMissing } from "../../src/identity/secret-file.js";
 import { acceptHistory } from "../../src/node/storage/history-guard.js";
 import type { SimulatedNode } from "./node.js";
 import type { World } from "./world.js";
+import type { RosterFacts } from "./roster-ledger.js";
 
 /**
  * Runs the real `thsm node approve`, to approve exactly this request. The administrator types the requester's
@@ -23,13 +24,22 @@ export function approve(world: World, name: string, request: string): void {
       if (!(error instanceof HsmError)) throw error;
       return run("--yes", request);
     })
-    .catch((error: unknown) => {
-      world.trace?.(`    ${name}: thsm node approve: ${describeError(error)}`);
-      // A power cut may remove the draft of the verdict.
-      if (!(error instanceof HsmError || isMissing(error))) {
-        world.violate("defect", describeError(error));
-      }
-    });
+    .catch((error: unknown) => noteFailure(world, name, error));
+}
+
+/** The administrator types the code of exactly this roster. */
+export function approveRoster(world: World, name: string, { hash, approvers }: RosterFacts): void {
+  approvers.add(name);
+  runApprove(world.node(name), ["--code", hash.slice(0, 40), "--confirm"]).catch((error: unknown) =>
+    noteFailure(world, name, error),
+  );
+}
+
+function noteFailure(world: World, name: string, error: unknown): void {
+  world.trace?.(`    ${name}: thsm node approve: ${describeError(error)}`);
+  // A power cut may remove the draft of the verdict.
+  if (!(error instanceof HsmError || isMissing(error)))
+    world.violate("defect", describeError(error));
 }
 
 async function runApprove({ dataDir }: SimulatedNode, flags: readonly string[]): Promise<void> {

@@ -32,6 +32,7 @@ export function authorisedDestructions(
   history: readonly StoredMessage[],
   honestNodes: readonly string[],
   everMembers: ReadonlySet<string>,
+  rosterClients: readonly (readonly string[] | undefined)[] = [],
 ): Destruction[] {
   const decisions = new Map<string, Decision>();
   for (const [position, message] of history.entries()) {
@@ -40,8 +41,10 @@ export function authorisedDestructions(
     const isProposed = hash === key.hash || decisions.has(key.hash);
     const isOfKey = hash === key.hash || proposal === key.hash;
     if (client === undefined || !isProposed || !isOfKey || decisions.has(hash)) continue;
-    const votes = honestNodes.map((node) =>
-      announcementAt(history, node, position)?.members.includes(`${token}/${client}`),
+    const votes = honestNodes.map(
+      (node) =>
+        rosterClients[position]?.includes(client) ??
+        announcementAt(history, node, position)?.members.includes(`${token}/${client}`),
     );
     const mayCount = votes.some((vote) => vote ?? everMembers.has(client));
     decisions.set(hash, { hash, body, position, mayCount, mustCount: votes.every(Boolean) });

@@ -34,7 +34,6 @@ export class SimulatedClient {
       publisher: { publish: (message: SignedMessage) => this.#publish(message) },
       health: { isPast: (time: string) => Date.parse(time) <= world.clock.nowMs },
     } as unknown as Bus;
-
     this.#sweepers = [
       new ExpiringKeys(this.bus, name),
       new OverdueKeys({ bus: this.bus, client: name, isOurs: () => false }),

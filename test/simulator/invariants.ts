@@ -30,7 +30,8 @@
  * confirmed survives a power cut. A holder that lacks its share reports that. A client's report of a destruction or a revival
  * agrees with the honest disks, unless the broker has lied to that client.
  *
- * The fourth invariant, **recovery**, is in `recovery.ts`. `joint-invariants.ts` adds the rules of joint dealings.
+ * The fourth invariant, **recovery**, is in `recovery.ts`. `joint-invariants.ts` adds the rules of joint dealings,
+ * and `roster-ledger.ts` those of rosters.
  */
 import type { DestroyResult } from "../../src/client/api.js";
 import { authorisedDestructions, type Destruction } from "./authority.js";
@@ -81,13 +82,17 @@ export class Invariants {
   }
 
   destructionsOf(key: Key, history: World["broker"]["main"]["messages"]): Destruction[] {
-    const { honest, ledger, broker } = this.#world;
+    const { honest, ledger, broker, rosters } = this.#world;
     const names = honest.map(({ name }) => name);
     // After a client has reported a copy, no order of the events excuses the end of the session key.
     const isCopied = key.isPermanent && !broker.hasLied;
-    return authorisedDestructions(key, history, names, ledger.everMembers).filter(
-      ({ endsSessionKey, revivals }) => !endsSessionKey || !isCopied || revivals.length > 0,
-    );
+    return authorisedDestructions(
+      key,
+      history,
+      names,
+      ledger.everMembers,
+      rosters?.clientsAlong(history),
+    ).filter(({ endsSessionKey, revivals }) => !endsSessionKey || !isCopied || revivals.length > 0);
   }
 
   /** Judges each erasure at the instant of the write. */
@@ -233,10 +238,15 @@ export class Invariants {
     const isDue = (cause: string, sinceMs: number): boolean =>
       !closed.has(cause) && clock.nowMs - sinceMs >= destroyDelaySeconds * 1000;
     const read = node.link?.read ?? [];
+    const isRemoved = ({ hash }: Destruction): boolean =>
+      this.#world.rosters?.of(node.name).clients.includes(ledger.events.get(hash)?.client ?? "") ===
+      false;
     const isCancelled = ({ revivals }: Destruction): boolean =>
       !key.isEnding && revivals.some((position) => position < digested);
     if (
-      this.destructionsOf(key, read).some((one) => isDue(one.hash, one.timeMs) && !isCancelled(one))
+      this.destructionsOf(key, read).some(
+        (one) => isDue(one.hash, one.timeMs) && !isCancelled(one) && !isRemoved(one),
+      )
     ) {
       return destroyDelaySeconds === 0 ? "at a destruction" : "after the deletion delay";
     }

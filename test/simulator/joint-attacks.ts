@@ -175,7 +175,7 @@ function pickMember(world: World, dice: Dice): string {
 }
 
 /** Starts an attempt that the attacker never ends. Returns how it deviates. */
-function attempt(
+export function attempt(
   world: World,
   dice: Dice,
   { reader, client, key }: { reader: SimulatedClient; client: string; key: string },

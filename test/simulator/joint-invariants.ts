@@ -79,7 +79,7 @@ export function checkSubShare(
   } else if (blank !== undefined && blank.threshold < (cluster.keys?.threshold ?? Infinity)) {
     world.violate("secrecy", `${name} generates a key that its [keys] does not allow`);
   } else if (attempt.redeal !== undefined) {
-    if (ledger.of(name).approved.has(attempt.redeal) && isApproved(world, attempt)) return;
+    if (hasApproved(world, name, attempt.redeal) && isApproved(world, attempt)) return;
     world.violate("secrecy", `${name} deals in a resharing without enough approvals`);
   }
 }
@@ -95,13 +95,21 @@ export function checkEnvelope(world: World, { name }: SimulatedNode, { joint = "
   else world.violate("secrecy", `${name} encrypts its share to custodians that nobody allowed`);
 }
 
-function isApproved({ ledger, hostile }: World, { redeal = "", proposal }: Body): boolean {
+function hasApproved({ ledger, rosters }: World, node: string, request: string): boolean {
+  return (
+    ledger.of(node).approved.has(request) ||
+    rosters?.covers(node, ledger.events.get(request)) === true
+  );
+}
+
+function isApproved(world: World, { redeal = "", proposal }: Body): boolean {
+  const { ledger, hostile } = world;
   const [request, base] = [ledger.events.get(redeal), ledger.dealings.get(proposal)];
   if (request?.proposal !== proposal || base === undefined) return false;
   const approvers = base.receivers.filter(
     (node) =>
       hostile.some(({ name }) => name === node) ||
-      ledger.of(node).approved.has(redeal) ||
+      hasApproved(world, node, redeal) ||
       ledger.of(node).forgedApprovals.has(redeal),
   );
   const isUnanimous = base.receivers.every(

@@ -1,7 +1,13 @@
 /** @module One process's connection to the simulated broker, in the shapes that the product's classes expect. */
 import type { Msg, MsgHdrs, NatsConnection } from "nats";
 import { HsmError } from "../../src/errors.js";
-import type { SignedMessage, StoredMessage } from "../../src/streams/envelope.js";
+import { isClusterEvent } from "../../src/streams/cluster-events.js";
+import {
+  assembleMessage,
+  signatureOf,
+  type SignedMessage,
+  type StoredMessage,
+} from "../../src/streams/envelope.js";
 import type { StreamReader } from "../../src/streams/read.js";
 import { allKeys, storedSubject, streamNames } from "../../src/streams/subjects.js";
 import type { Broker, Listener } from "./broker.js";
@@ -101,6 +107,13 @@ export class Link implements Listener {
   }
 
   #send(subject: string, payload: Uint8Array, headers: MsgHdrs): void {
+    if (isClusterEvent({ subject })) {
+      this.#broker.publish(
+        this.member,
+        assembleMessage(streamNames.keys, subject, payload, signatureOf(headers)),
+      );
+      return;
+    }
     const data = this.onSend(subject, payload);
     const send = (): void =>
       this.#broker.send(() => {

@@ -1,6 +1,6 @@
 /** @module The identities of a simulated cluster, its cluster.toml, and how its members write and read key events. */
 import { hash as digestOf } from "node:crypto";
-import { Cluster } from "../../src/identity/cluster.js";
+import { Cluster, type ClusterFile } from "../../src/identity/cluster.js";
 import { IdentityKey } from "../../src/identity/identity-key.js";
 import type { CustodianSet } from "../../src/keys/key-record.js";
 import { signMessage, type SignedMessage } from "../../src/streams/envelope.js";
@@ -36,28 +36,41 @@ export function clusterOf(
   hasKeys = false,
 ): Cluster {
   const name = [...nodes, ...members, hasKeys].join();
-  const cluster =
-    clusters.get(name) ??
-    new Cluster(
-      {
-        version: 1,
-        name: "simulated",
-        servers: ["nats://127.0.0.1:4222"],
-        ...(hasKeys ? { keys: { custodians: custodians.custodians } } : {}),
-        node: nodes.map(entryOf),
-        client: clients.map(entryOf),
-        token: [
-          { name: token, clients: members },
-          { name: "other", clients: ["mallory"] },
-        ],
-      },
-      "/",
-    );
+  const cluster = clusters.get(name) ?? new Cluster(fileOf(nodes, members, hasKeys), "/");
   clusters.set(name, cluster);
   return cluster;
 }
 
-function entryOf(name: string): object {
+/** Each process needs its own, because it changes. */
+export function rosterClusterOf(
+  nodes: readonly string[],
+  quorum: number,
+  change: readonly object[],
+): Cluster {
+  const more = { operator: [entryOf("op")], roster: { quorum, change } };
+  return new Cluster(Object.assign(fileOf(nodes, ["alice", "bob"], true), more), "/");
+}
+
+function fileOf(
+  nodes: readonly string[],
+  members: readonly string[],
+  hasKeys: boolean,
+): ClusterFile {
+  return {
+    version: 1,
+    name: "simulated",
+    servers: ["nats://127.0.0.1:4222"],
+    ...(hasKeys ? { keys: { custodians: custodians.custodians } } : {}),
+    node: nodes.map(entryOf),
+    client: clients.map(entryOf),
+    token: [
+      { name: token, clients: members },
+      { name: "other", clients: ["mallory"] },
+    ],
+  };
+}
+
+export function entryOf(name: string): { name: string; identity: string; login: string } {
   const login = `U${name.toUpperCase().replace("1", "I").padEnd(55, "A")}`;
   return { name, identity: identityOf(name).publicKey.text, login };
 }
@@ -98,6 +111,9 @@ export interface Body {
   readonly dealers: readonly number[];
   readonly holds: readonly string[];
   readonly requires?: readonly string[];
+  readonly roster?: string;
+  readonly approval?: string;
+  readonly approvals?: readonly string[];
   readonly custodianKeys?: readonly string[];
 }
 

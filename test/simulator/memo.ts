@@ -11,7 +11,7 @@ interface Hashed {
 
 type Key = (...args: never[]) => unknown;
 
-/** Module → function → what its result depends on. All clusters of a run have the same identities. */
+/** Module → function → what its result depends on. Without a roster, all clusters of a run have the same identities. */
 const pureFunctions: Readonly<Record<string, Readonly<Record<string, Key>>>> = {
   "validation/validate.js": { parseJson: (bytes: Uint8Array) => bytes },
   "identity/console.js": { identityFingerprint: (identity: string) => identity },
@@ -23,8 +23,10 @@ const pureFunctions: Readonly<Record<string, Readonly<Record<string, Key>>>> = {
     parseEntry: (_stream: string, line: string) => line,
   },
   "streams/envelope.js": {
-    verifyMessage: (_cluster: object, { hash }: Hashed) => hash,
-    claimedSender: (_cluster: object, { hash }: Hashed) => hash,
+    verifyMessage: ({ roster }: { roster?: Hashed }, { hash }: Hashed) =>
+      hash + (roster?.hash ?? ""),
+    claimedSender: ({ roster }: { roster?: Hashed }, { hash }: Hashed) =>
+      hash + (roster?.hash ?? ""),
   },
 };
 

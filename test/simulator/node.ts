@@ -118,6 +118,7 @@ export class SimulatedNode {
 
   start(): void {
     this.stop();
+    this.cluster = this.#world.rosters?.clusterOf(this.name) ?? this.cluster;
     const link = new Link(this.#world.broker, this.name);
     link.onSend = (subject, payload) => {
       this.#world.onSent(this.name, subject, payload);
@@ -177,6 +178,7 @@ export class SimulatedNode {
     keyLog.isHistoryIntact = () => false;
 
     const told: { custody?: Custody } = {};
+    if (cluster.roster !== undefined) cluster.onRoster(() => told.custody?.applyRoster());
     const ignored = new IgnoredMessages(log);
     const directory = new KeyDirectory({
       verify: claimedSender,

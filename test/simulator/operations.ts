@@ -247,8 +247,9 @@ export function generate(
 }
 
 /** The honest parties alone are a quorum, and the hostile ones are none. */
-export function pickSharing({ honest, hostile, setup }: World, dice: Dice): Sharing {
-  const { threshold } = setup;
+export function pickSharing(world: World, dice: Dice): Sharing {
+  const [honest, hostile] = [world.serving(world.honest), world.serving(world.hostile)];
+  const { threshold } = world.setup;
   const least = Math.min(honest.length, threshold + dice.pick([0, 0, 1, 2]));
   const count = dice.oneIn(3) ? dice.below(hostile.length + 1) : hostile.length;
   const running = honest.filter(({ isResponsive }) => isResponsive);

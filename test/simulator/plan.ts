@@ -7,10 +7,16 @@ import { jointAttacks } from "./joint-attacks.js";
 import { jointOperations, longActions, operations } from "./operations.js";
 import { sessionActions } from "./sessions.js";
 import type { Setup } from "./world.js";
+import { rosterActions } from "./roster-actions.js";
 
 const general: Actions = { ...operations, ...machineFaults, ...brokerFaults, ...attacks };
 const withJoint: Actions = { ...general, ...jointOperations, ...jointAttacks };
-export const actions: Actions = { ...withJoint, ...sessionActions, ...longActions };
+export const actions: Actions = {
+  ...withJoint,
+  ...sessionActions,
+  ...longActions,
+  ...rosterActions,
+};
 
 /** Actions that bear on each other, each list in its natural order. */
 const topics: readonly (readonly string[])[] = [
@@ -40,6 +46,18 @@ const jointTopics: typeof topics = [
 
 /** Lower seeds have no `[keys]`, so those that have found defects keep their plans. */
 const firstJointSeed = 1_000_000;
+const firstRosterSeed = 2_000_000;
+
+const rosterTopics: typeof topics = [
+  ["replace a node", "resharing beyond a replacement", "follow a replacement"],
+  ["replace a node", "replace a node", "follow a replacement", "hostile roster"],
+  ["crash at a write", "replace a node", "repair", "follow a replacement"],
+  ["hostile decision", "change the token by roster", "hostile decision", "restart nodes"],
+  ["let go", "keep", "change the token by roster", "lose the store"],
+  ["destroy", "change the token by roster", "roll back", "hostile decision"],
+  ["hostile roster", "rival proposals"],
+  ["withhold", "rival proposals", "roll back", "rival proposals"],
+];
 
 export interface Step {
   readonly action: string;
@@ -57,6 +75,34 @@ export interface Plan {
 }
 
 export function planOf(seed: number): Plan {
+  return seed < firstRosterSeed
+    ? planWithoutRoster(seed)
+    : withRoster(planWithoutRoster(seed), new Dice(-seed));
+}
+
+function withRoster({ setup, steps }: Plan, dice: Dice): Plan {
+  const byFile = new Set(["change the token's clients", "add or remove [keys]"]);
+  const all = steps.map((step) =>
+    byFile.has(step.action) ? Object.assign(step, { action: "change the token by roster" }) : step,
+  );
+  let at = 1;
+  for (const action of dice.some(rosterTopics, 1 + dice.below(2)).flat()) {
+    at += dice.pick([0, 0, 1, 2]);
+    all.splice(at++, 0, {
+      action,
+      salt: dice.below(2 ** 32),
+      hops: dice.oneIn(4) ? dice.below(12) : Infinity,
+    });
+  }
+  // A quorum is a majority, and copies of q identity keys are a quorum.
+  const nodes = 2 * setup.threshold - 1;
+  return {
+    setup: { ...setup, nodes, hasKeys: true, hasRoster: true, areIdentitiesCopied: false },
+    steps: all,
+  };
+}
+
+function planWithoutRoster(seed: number): Plan {
   const dice = new Dice(seed);
   const [nodes, threshold] = dice.pick<[number, number]>([
     [3, 2],

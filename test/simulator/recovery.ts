@@ -26,6 +26,8 @@ export async function checkRecovery(world: World): Promise<void> {
   world.haveFaultsEnded = true;
   repair(world, world.entropy);
   await world.run();
+  // Two rosters take a change by hand, which is not simulated. The other invariants have held up to here.
+  if (world.rosters?.isForked === true) return;
   const isRecovered = !broker.hasLostEvents || (await recoverStore(world, world.entropy));
   if (!isRecovered && !ledger.haveDiverged) {
     world.violate(
@@ -38,6 +40,7 @@ export async function checkRecovery(world: World): Promise<void> {
   await wait(world, 2);
   const hasDelays = world.honest.some(({ kept }) => kept.some((one) => "secondsLeft" in one));
   if (hasDelays && (broker.hasLostEvents || world.entropy.oneIn(2))) await wait(world, 2);
+  if (isRecovered) world.rosters?.checkAgreement();
   checkLeftovers(world);
   invariants.checkStatus();
   for (const key of ledger.keys) {
@@ -52,6 +55,11 @@ async function completeChange(world: World): Promise<SimulatedClient> {
     if (node.cluster !== world.cluster) world.startNode(node);
   }
   await world.run();
+  // The nodes publish the approvals and rosters that are still due.
+  for (let second = 0; world.rosters !== undefined && second < 6; second++) {
+    await world.tick(1000);
+    await world.run();
+  }
   const [name = ""] = world.members;
   return world.clients.get(name) ?? world.startClient(name);
 }
@@ -101,7 +109,7 @@ async function replaceHostileHolders(
   const hostile = world.hostile.map(({ name }) => name);
   const base = record?.others.findLast((one) => canRedealFromEarlier(record, one, hostile));
   if (record?.state !== "active" || base === undefined) return;
-  const parties = world.honest.map(({ name }) => name);
+  const parties = world.serving(world.honest).map(({ name }) => name);
   const lost = hostile.filter((node) =>
     [...base.parties, ...record.dealing.parties].includes(node),
   );

@@ -3,12 +3,19 @@ import type { Logger } from "../../src/log.js";
 import type { SignedMessage, StoredMessage } from "../../src/streams/envelope.js";
 import type { Broker } from "./broker.js";
 import type { Clock } from "./clock.js";
+import type { Cluster } from "../../src/identity/cluster.js";
 
 /** Shorter than in production, so that a few jumps of the clock outlast it. */
 export const dealLifetimeMs = 50_000;
 
 /** See `invariants.ts`. A `defect` is an exception that is no HsmError. */
-export type Invariant = "no loss" | "secrecy" | "honest reports" | "recovery" | "defect";
+export type Invariant =
+  | "no loss"
+  | "secrecy"
+  | "honest reports"
+  | "membership"
+  | "recovery"
+  | "defect";
 
 export interface Surroundings {
   readonly broker: Broker;
@@ -16,6 +23,8 @@ export interface Surroundings {
   readonly destroyDelaySeconds: number;
   /** The fewest events between two snapshots of a node. */
   readonly snapshotInterval: number | undefined;
+  /** Undefined in a cluster without a roster. */
+  readonly rosters: { clusterOf(member: string): Cluster } | undefined;
   logOf(member: string): Logger;
   /** A member has signed an event of THSM_KEY, or the attacker has forged one. */
   onSigned(message: SignedMessage, isForged?: boolean): void;

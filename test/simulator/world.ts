@@ -14,6 +14,7 @@ import { Ledger } from "./ledger.js";
 import { bodyOf, clusterOf, type Body } from "./members.js";
 import { SimulatedNode } from "./node.js";
 import type { Invariant, Surroundings } from "./surroundings.js";
+import { RosterLedger } from "./roster-ledger.js";
 
 export interface Setup {
   readonly nodes: number;
@@ -26,6 +27,8 @@ export interface Setup {
   readonly snapshotInterval?: number;
   /** The first cluster.toml has the section `[keys]`. */
   readonly hasKeys?: boolean;
+  /** It also has `[roster]`, with the threshold as its quorum. */
+  readonly hasRoster?: boolean;
   /** The attacker has copies of the honest nodes' identity keys. `joint-invariants.ts` lists what it signs with them. */
   readonly areIdentitiesCopied?: boolean;
 }
@@ -44,8 +47,9 @@ export class World implements Surroundings {
   readonly broker: Broker = new Broker(this.clock);
   readonly ledger: Ledger = new Ledger();
   readonly invariants: Invariants = new Invariants(this);
-  readonly nodes: readonly SimulatedNode[];
-  readonly honest: readonly SimulatedNode[];
+  readonly rosters: RosterLedger | undefined;
+  readonly nodes: SimulatedNode[];
+  readonly honest: SimulatedNode[];
   readonly hostile: readonly SimulatedNode[];
   readonly clients: Map<string, SimulatedClient> = new Map<string, SimulatedClient>();
   /** The key ids that honest clients have used. */
@@ -68,6 +72,7 @@ export class World implements Surroundings {
     this.trace = trace;
     this.hasKeys = setup.hasKeys ?? false;
     const names = Array.from({ length: setup.nodes }, (_, index) => `n${index + 1}`);
+    this.rosters = setup.hasRoster === true ? new RosterLedger(this, names) : undefined;
     this.nodes = names.map((name) => new SimulatedNode(this, name, clusterOf(names, this.members)));
     this.honest = this.nodes.slice(0, setup.nodes - setup.hostileNodes);
     this.hostile = this.nodes.slice(this.honest.length);
@@ -86,7 +91,10 @@ export class World implements Surroundings {
 
   /** The newest cluster.toml. */
   get cluster(): Cluster {
-    return clusterOf(this.nodeNames, this.members, this.hasKeys);
+    return (
+      this.rosters?.clusterAfter(this.rosters.newest) ??
+      clusterOf(this.nodeNames, this.members, this.hasKeys)
+    );
   }
 
   get nodeNames(): string[] {
@@ -99,8 +107,22 @@ export class World implements Surroundings {
     return node;
   }
 
+  /** Without the retired ones. */
+  serving(nodes: readonly SimulatedNode[]): SimulatedNode[] {
+    return nodes.filter(({ name }) => this.rosters?.of().nodes.includes(name) !== false);
+  }
+
   diskOf(machine: string): Disk {
     return this.node(machine).disk;
+  }
+
+  /** A new honest node joins. */
+  addNode(name: string): void {
+    const node = new SimulatedNode(this, name, this.cluster);
+    node.disk.onSharesChanged = () => this.invariants.onSharesChanged(node);
+    this.nodes.push(node);
+    this.honest.push(node);
+    node.start();
   }
 
   /** Starts a node with the newest cluster.toml. */
@@ -113,7 +135,7 @@ export class World implements Surroundings {
   /** Starts a client with the newest cluster.toml. That ends its running commands. */
   startClient(name: string): SimulatedClient {
     this.clients.get(name)?.stop();
-    const client = new SimulatedClient(this, name, this.cluster);
+    const client = new SimulatedClient(this, name, this.rosters?.clusterOf(name) ?? this.cluster);
     this.clients.set(name, client);
     return client;
   }

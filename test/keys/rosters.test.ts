@@ -1,0 +1,278 @@
+import { deserialize, serialize } from "node:v8";
+import { expect } from "chai";
+import { unlessRefused } from "../../src/errors.js";
+import type { Cluster } from "../../src/identity/cluster.js";
+import { proposalFor } from "../../src/identity/roster-change.js";
+import type { KeyRecord, RedealRequest } from "../../src/keys/key-record.js";
+import { KeyTracker, type TrackerState } from "../../src/keys/key-tracker.js";
+import { planRecovery } from "../../src/keys/recovery.js";
+import { isApprovedReplacement, successionOf } from "../../src/keys/replacement.js";
+import { refusalOf, warningsOn } from "../../src/node/keys/roster-review.js";
+import { chainStart, signMessage, type StoredMessage } from "../../src/streams/envelope.js";
+import { keySubject } from "../../src/streams/subjects.js";
+import { failure } from "../support/errors.js";
+import {
+  adding,
+  adoption,
+  advance,
+  clusterMessage,
+  keyOf,
+  rosterCluster,
+  stepOf,
+  type Change,
+} from "../support/rosters.js";
+
+const key = "a".repeat(32);
+const nodes = ["n1", "n2", "n3", "n4", "n5"];
+const clients = (...names: string[]): Change => ({ tokens: [{ name: "zones", clients: names }] });
+
+/** THSM_KEY, and a member that has read each event when it was stored. */
+class History {
+  readonly cluster: Cluster = rosterCluster();
+  readonly live = new KeyTracker(this.cluster);
+  readonly messages: StoredMessage[] = [];
+
+  get record(): KeyRecord {
+    return this.live.get(key)!;
+  }
+
+  store(message: StoredMessage): void {
+    this.messages.push({ ...message, seq: this.messages.length + 1 });
+    unlessRefused(() => this.live.apply(message));
+  }
+
+  publish(sender: string, fields: object): void {
+    const n = this.messages.length + 1;
+    const time = new Date(1e12 + n).toISOString();
+    const from = /^n\d/.test(sender) ? { node: sender, n, prev: chainStart } : { client: sender };
+    const body = { version: 1, key, time, proposal: this.live.get(key)?.hash, ...from, ...fields };
+    this.store({
+      ...signMessage(keyOf(sender), "THSM_KEY", keySubject(body.key), body),
+      seq: n,
+      time,
+    });
+  }
+
+  propose(client: string, parties = nodes): void {
+    const scheme = {
+      algorithm: "toy",
+      scheme: "toy",
+      public: "AAAA",
+      encodings: ["digest"],
+      hashes: ["sha256"],
+      proofs: "always",
+    };
+    this.publish(client, {
+      type: "proposed",
+      epoch: 0,
+      token: "zones",
+      label: "ksk",
+      id: "01",
+      threshold: 3,
+      minimum: 3,
+      parties,
+      ...scheme,
+    });
+  }
+
+  generate(): this {
+    this.propose("alice");
+    for (const [index, node] of nodes.entries())
+      this.publish(node, { type: "accepted", party: index + 1 });
+    this.publish("alice", {
+      type: "activated",
+      accepted: [1, 2, 3, 4, 5],
+      session: "A".repeat(22),
+      rid: "A".repeat(22),
+    });
+    expect(this.record.state).to.equal("active");
+    return this;
+  }
+
+  change(change: Change): void {
+    const before = this.cluster.roster!;
+    this.store(adoption(stepOf(before, change)));
+    expect(this.cluster.roster?.version).to.equal(before.version + 1);
+  }
+
+  /** After a restart, and after the recovery of a lost store, members start with the newest roster. */
+  expectSameVerdicts(): void {
+    const { append } = planRecovery(this.cluster, [{ name: "n1", messages: this.messages }], []);
+    for (const messages of [this.messages, append]) {
+      const replay = new KeyTracker(this.cluster);
+      for (const message of messages) unlessRefused(() => replay.apply(message));
+      expect(replay.get(key)).to.deep.equal(this.record);
+    }
+  }
+}
+
+describe("key events under rosters", () => {
+  it("keep a kept key after its client is retired, and refuse that client from then on", () => {
+    const history = new History().generate();
+    history.change(clients("alice", "bob", "eve"));
+    history.publish("alice", { type: "let-go", ends: "2030-01-01T00:00:00.000Z" });
+    expect(history.record.ends).to.be.a("string");
+    history.publish("eve", { type: "kept" });
+    history.change({ retire: ["eve"] });
+    history.publish("eve", { type: "destroyed" });
+    expect(history.record).to.include({ state: "active", ends: undefined });
+    history.expectSameVerdicts();
+  });
+
+  it("do not count a refused destruction when its client is admitted, even if it is stored again", () => {
+    const history = new History().generate();
+    history.publish("eve", { type: "destroyed" });
+    const early = history.messages.at(-1)!;
+    history.change(clients("alice", "eve"));
+    history.store(early);
+    expect(history.record.state).to.equal("active");
+    history.expectSameVerdicts();
+    history.publish("eve", { type: "destroyed" });
+    expect(history.record.state).to.equal("destroyed");
+  });
+
+  it("let no proposal from before a member's admission take a key's id", () => {
+    const history = new History();
+    history.propose("carol");
+    history.propose("bob", ["n1", "n2", "n6"]);
+    history.generate();
+    history.change(adding("client", "carol", clients("alice", "carol")));
+    history.change(adding("node", "n6", { replaces: "n5" }));
+    history.expectSameVerdicts();
+  });
+
+  it("put a roster in force only where its approvals are, even for a member that knows it", () => {
+    const history = new History().generate();
+    const step = stepOf(history.cluster.roster!, clients("eve"));
+    history.store(adoption({ proposal: step.proposal, approvals: step.approvals.slice(1) }));
+    history.publish("eve", { type: "destroyed" });
+    history.store(adoption(step));
+    expect(history.cluster.mayUse("eve", "zones")).to.equal(true);
+    expect(history.record.state).to.equal("active");
+    history.expectSameVerdicts();
+  });
+
+  it("never switch to a rival roster", async () => {
+    const cluster = rosterCluster();
+    const rival = adoption(stepOf(cluster.roster!, clients("eve")));
+    const own = advance(cluster, clients("alice"));
+    const tracker = new KeyTracker(cluster);
+    await failure(() => tracker.apply(rival), "ERR_CONFLICT");
+    expect(tracker.rosters.unrecorded).to.equal(own);
+    tracker.apply(adoption(own.step!));
+    tracker.apply(rival);
+    expect([cluster.roster, tracker.rosters.inForce]).to.have.members([own, own]);
+  });
+
+  it("keep the proposals of one operator while another floods, also in a snapshot", async () => {
+    const history = new History();
+    const propose = (operator: string): StoredMessage =>
+      clusterMessage(operator, {
+        type: "roster-proposed",
+        operator,
+        proposal: proposalFor(history.cluster.roster!, {}),
+      });
+    history.change({});
+    history.store(propose("op"));
+    for (let count = 0; count < 40; count++) history.store(propose("op2"));
+    const restarted = new KeyTracker(history.cluster);
+    restarted.restore(deserialize(serialize(history.live.snapshot())) as TrackerState);
+    expect(restarted.rosters.inForce?.version).to.equal(2);
+    expect([...restarted.rosters.proposals.values()].map(({ operator }) => operator))
+      .to.include("op")
+      .and.have.length(17);
+    history.change({ retire: ["op2"] });
+    expect(history.live.rosters.proposals.size).to.equal(0);
+    await failure(() => history.live.apply(propose("op2")), "ERR_UNKNOWN_SENDER");
+  });
+});
+
+describe("the approval of a replacement", () => {
+  it("covers only the resharing that applies the replacements which this console has approved", () => {
+    const history = new History().generate();
+    const { cluster, record } = history;
+    const request = {
+      type: "reshare-proposed",
+      proposal: record.hash,
+      threshold: 3,
+      parties: nodes,
+    };
+    const covers = (more: object, approved = cluster.rosters): boolean =>
+      isApprovedReplacement(
+        cluster,
+        record,
+        { ...request, ...more } as RedealRequest,
+        new Set(approved.map(({ hash }) => hash)),
+      );
+    expect(covers({})).to.equal(false);
+    history.change(adding("node", "n6", { replaces: "n2" }));
+    history.change(adding("node", "n7", { replaces: "n6" }));
+    history.change(adding("node", "n8", { quorum: 4 }));
+    request.parties = nodes.with(1, "n7");
+    expect(covers({})).to.equal(true);
+    for (const at of [1, 2]) expect(covers({}, cluster.rosters.toSpliced(at, 1))).to.equal(false);
+    for (const more of [
+      { type: "redeal-proposed" },
+      { proposal: chainStart },
+      { threshold: 5 },
+      { custodians: ["eve"] },
+      { clients: ["alice"] },
+      { parties: nodes.with(1, "n6") },
+      { parties: nodes.with(1, "n8") },
+      { parties: request.parties.slice(0, 3) },
+      { parties: [...request.parties, "n8"] },
+    ]) {
+      expect(covers(more), JSON.stringify(more)).to.equal(false);
+    }
+    history.change({ retire: ["n5"] });
+    expect(successionOf(cluster, record)).to.equal(undefined);
+  });
+});
+
+describe("a node's review of a proposal", () => {
+  const [ann, eve] = ["a", "e"].map((name) => ({
+    name,
+    key: Buffer.alloc(64, name).toString("base64url"),
+  }));
+  const keys = { threshold: 4, custodians: [ann!], custodianThreshold: 3 };
+
+  it("refuses starting settings that are weaker than its own, and a long handover", () => {
+    const cluster = rosterCluster({ keys });
+    const refusal = (settings: object, more: Change = {}): string | undefined => {
+      const change = adding("node", "n6", {
+        replaces: "n2",
+        settings: { destroyDelayDays: 7, keys, ...settings },
+        ...more,
+      });
+      const next = cluster.roster!.preview(proposalFor(cluster.roster!, change));
+      return refusalOf({ cluster, destroyDelaySeconds: 7 * 86_400, now: () => 0 }, next.change!);
+    };
+    expect(refusal({}, { loginUntil: "1970-01-08T00:00:00.000Z" })).to.equal(undefined);
+    expect(refusal({ destroyDelayDays: 30, keys: { threshold: 5 } })).to.equal(undefined);
+    expect(refusal({ destroyDelayDays: 6.9 })).to.include("deletion delay");
+    expect(refusal({ keys: undefined })).to.include("without the section");
+    expect(refusal({ keys: { ...keys, threshold: undefined } })).to.include("at least 4");
+    expect(refusal({ keys: { ...keys, custodians: [ann, eve] } })).to.include("custodian e");
+    expect(refusal({ keys: { ...keys, custodianThreshold: 2 } })).to.include("custodian threshold");
+    expect(refusal({}, { loginUntil: "1970-01-10T00:00:00.000Z" })).to.include("login");
+  });
+
+  it("warns of keys that would stop signing, and of a roster whose old disks could sign a successor", () => {
+    const { cluster, record } = new History().generate();
+    const warnings = (change: Change): string =>
+      warningsOn(cluster, cluster.roster!.preview(proposalFor(cluster.roster!, change)), [
+        record,
+      ]).join("\n");
+    expect(warnings(adding("node", "n6", { replaces: "n2" }))).to.equal("");
+    expect(warnings(clients())).to.match(/ksk.*no client may use/);
+    expect(warnings({ retire: ["op", "op2"] })).to.include("no operator remains");
+    const shrinking = warnings({ retire: ["n3", "n4", "n5"], quorum: 2 });
+    for (const text of [
+      "only 2 stay",
+      "the threshold is 3",
+      "every node must approve",
+      "Wipe their disks",
+    ])
+      expect(shrinking).to.include(text);
+  });
+});

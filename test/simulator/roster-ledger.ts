@@ -1,0 +1,163 @@
+/**
+ * @module The ground truth on rosters, and the invariant **membership**. It uses none of the product's rules. The attacker
+ * also owns the operator.
+ *
+ * - An honest member adopts a roster only if q nodes of its predecessor are hostile or have had it approved on their consoles.
+ * - Two honest members adopt different successors of a roster only if the broker has lied.
+ * - A node reshares without an approval of the request only to apply replacements that its own administrator has approved.
+ * - A node erases no share for a client that its newest roster excludes.
+ * - After the faults, all honest nodes have the newest roster, and a replay judges every key as a running client has.
+ */
+import { isDeepStrictEqual } from "node:util";
+import { unlessRefused } from "../../src/errors.js";
+import type { Cluster } from "../../src/identity/cluster.js";
+import type { RosterStep } from "../../src/identity/roster.js";
+import { proposalHash, type RosterChange } from "../../src/identity/roster-change.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
+import type { StoredMessage } from "../../src/streams/envelope.js";
+import { bodyOf, rosterClusterOf, type Body } from "./members.js";
+import type { World } from "./world.js";
+
+export interface RosterFacts {
+  readonly hash: string;
+  readonly before?: RosterFacts;
+  readonly nodes: readonly string[];
+  /** Of the token. */
+  readonly clients: readonly string[];
+  readonly change: Partial<RosterChange>;
+  /** The nodes whose administrators have approved it. */
+  readonly approvers: Set<string>;
+}
+
+export class RosterLedger {
+  readonly first: RosterFacts;
+  /** The rosters of the member that has the most. */
+  newest: readonly RosterStep[] = [];
+  isForked = false;
+  readonly #world: World;
+  readonly #facts = new Map<string, RosterFacts>();
+  /** What each member has on its disk. The product writes a roster atomically, before it acts on it. */
+  readonly #stored = new Map<string, readonly RosterStep[]>();
+
+  constructor(world: World, nodes: readonly string[]) {
+    this.#world = world;
+    const { hash } = rosterClusterOf(nodes, world.setup.threshold, []).roster!;
+    this.first = { hash, nodes, clients: world.members, change: {}, approvers: new Set() };
+    this.#facts.set(hash, this.first);
+  }
+
+  /** The newest roster of a member, or of all. */
+  of(member?: string): RosterFacts {
+    const last = (member === undefined ? this.newest : this.#stored.get(member))?.at(-1);
+    return last === undefined ? this.first : this.#facts.get(proposalHash(last.proposal))!;
+  }
+
+  clusterAfter(steps: readonly RosterStep[]): Cluster {
+    return rosterClusterOf(this.first.nodes, this.#world.setup.threshold, steps);
+  }
+
+  /** What a member reads at its start. */
+  clusterOf(member: string): Cluster {
+    const cluster = this.clusterAfter(this.#stored.get(member) ?? []);
+    cluster.onRoster(() =>
+      this.#adopted(
+        member,
+        cluster.rosters.flatMap(({ step }) => step ?? []),
+      ),
+    );
+    return cluster;
+  }
+
+  proposed(proposal: string): RosterFacts {
+    const change = JSON.parse(proposal) as Partial<RosterChange>;
+    const before = this.#facts.get(change.predecessor!)!;
+    const nodes = before.nodes.map((node) =>
+      node === change.replaces ? change.add![0]!.name : node,
+    );
+    const clients = change.tokens?.[0]?.clients ?? before.clients;
+    const facts = {
+      hash: proposalHash(proposal),
+      before,
+      nodes,
+      clients,
+      change,
+      approvers: new Set<string>(),
+    };
+    this.#facts.set(facts.hash, facts);
+    return facts;
+  }
+
+  /** For each position of a history, the token's clients. Undefined under roster 1, where the nodes' announcements decide. */
+  clientsAlong(history: readonly StoredMessage[]): (readonly string[] | undefined)[] {
+    let inForce = this.first;
+    return history.map((message) => {
+      const { type, proposal, approvals = [] } = bodyOf(message);
+      const next = type === "roster-adopted" ? this.#facts.get(proposalHash(proposal)) : undefined;
+      const signers = inForce.nodes.filter((node) =>
+        approvals.some((one) => one.startsWith(`${node} `)),
+      );
+      if (next?.before === inForce && signers.length >= this.#world.setup.threshold) inForce = next;
+      return inForce === this.first ? undefined : inForce.clients;
+    });
+  }
+
+  /** Whether the request only applies replacements that the node's administrator has approved. */
+  covers(node: string, request: Body | undefined): boolean {
+    const base = this.#world.ledger.dealings.get(request?.proposal ?? "")?.body;
+    if (
+      request === undefined ||
+      base?.threshold !== request.threshold ||
+      request.custodianKeys !== undefined
+    )
+      return false;
+    let { parties } = base;
+    return (this.#stored.get(node) ?? []).some(({ proposal }) => {
+      const { change, approvers } = this.#facts.get(proposalHash(proposal))!;
+      if (!approvers.has(node) || !parties.includes(change.replaces ?? "")) return false;
+      parties = parties.map((one) => (one === change.replaces ? change.add![0]!.name : one));
+      return parties.toSorted().join() === request.parties.toSorted().join();
+    });
+  }
+
+  /** Call this when the faults have ended. */
+  checkAgreement(): void {
+    const world = this.#world;
+    for (const { name } of world.honest) {
+      if (this.of(name) !== this.of())
+        world.violate("membership", `${name} lacks the newest roster`);
+    }
+    for (const { name, link, keys } of world.clients.values()) {
+      const replay = new KeyTracker(this.clusterAfter(this.newest));
+      for (const message of link.read) unlessRefused(() => replay.apply(message));
+      if (!isDeepStrictEqual([...replay.all()], [...keys.all()]))
+        world.violate("membership", `a replay judges the keys otherwise than ${name} has`);
+    }
+  }
+
+  #adopted(member: string, steps: readonly RosterStep[]): void {
+    const world = this.#world;
+    this.#stored.set(member, steps);
+    const { before, approvers, clients, nodes } = this.of(member);
+    const support = before!.nodes.filter(
+      (node) => approvers.has(node) || world.hostile.some(({ name }) => name === node),
+    );
+    if (support.length < world.setup.threshold)
+      world.violate(
+        "membership",
+        `${member} adopts a roster that only [${support.join()}] approved`,
+      );
+    if (steps.some(({ proposal }, at) => proposal !== (this.newest[at]?.proposal ?? proposal))) {
+      this.isForked = true;
+      world.reach("two rosters");
+      if (!world.broker.hasLied) world.violate("membership", `${member} adopts a rival roster`);
+    }
+    for (const client of clients) world.ledger.everMembers.add(client);
+    if (steps.length > this.newest.length) [this.newest, world.members] = [steps, clients];
+    world.reach("roster adopted");
+    // `thsm join` has waited for this roster.
+    for (const node of nodes.filter((one) => !world.nodeNames.includes(one))) {
+      this.#stored.set(node, steps);
+      world.addNode(node);
+    }
+  }
+}
