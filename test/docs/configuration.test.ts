@@ -15,6 +15,7 @@ import { NodeFile } from "../../src/node/config.js";
 import { DaemonConfig } from "../../src/pkcs11-bridge/config.js";
 import { settingsOf, type SettingText } from "../../src/validation/setting.js";
 import { expectTables, tableOf } from "./tables.js";
+import { RosterSection } from "../../src/identity/roster.js";
 
 const page = "docs/configuration.md";
 const example = "packaging/examples/pkcs11.conf";
@@ -31,6 +32,7 @@ const tables: Readonly<Record<string, () => readonly SettingText[]>> = {
   "cluster.toml, node": () => settingsOf(NodeEntry),
   "cluster.toml, token": () => settingsOf(TokenEntry),
   "cluster.toml, keys": () => settingsOf(KeysSection),
+  "cluster.toml, roster": () => settingsOf(RosterSection),
   "pkcs11.conf": moduleSettings,
 };
 

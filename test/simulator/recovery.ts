@@ -113,7 +113,7 @@ async function replaceHostileHolders(
   const lost = hostile.filter((node) =>
     [...base.parties, ...record.dealing.parties].includes(node),
   );
-  const approvers = holderNames(base).filter((node) => parties.includes(node));
+  const approvers = holderNames(base).filter((node) => !hostile.includes(node));
   const move = { parties, threshold: world.setup.threshold, base, lost, approvers };
   world.command(client, () => new Dealer(world, client, record.keyId).redeal(record, move));
   await world.run();

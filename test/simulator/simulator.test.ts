@@ -72,6 +72,9 @@ const chosenJointSeeds = [
   1_000_051, 1_000_079, 1_000_100, 1_000_117, 1_000_163, 1_000_078, 1_000_137, 1_000_193,
 ];
 
+/** The same for the rules of rosters. */
+const chosenRosterSeeds = [2_000_338];
+
 /** Defect → the seeds that found it. */
 const regressions = {
   "no list showed the share of a second proposal": [321],
@@ -114,6 +117,19 @@ describe("the simulator of the key life cycle", () => {
     const summary = await simulate("1000000", `${jointSeeds}`, "--also", chosenJointSeeds.join());
     expect(summary.reached).to.include.keys(jointStates);
     expect(summary.settled).to.have.keys(purposes);
+  }).timeout(jointSeeds * 4000);
+
+  it("finds no violation with rosters", async () => {
+    const summary = await simulate("2000000", `${jointSeeds}`, "--also", chosenRosterSeeds.join());
+    expect(summary.reached).to.include.keys(
+      "roster adopted",
+      "hostile roster",
+      "key followed a replacement",
+      "resharing beyond a replacement",
+      "started from a snapshot",
+      "store recovered",
+      "signs after the faults",
+    );
   }).timeout(jointSeeds * 4000);
 
   it("finds none with a fault at a joint dealing's writes and messages, or with two histories", async () => {

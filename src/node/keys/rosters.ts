@@ -38,6 +38,8 @@ export class Rosters {
   #approved: ReadonlySet<string> = new Set();
   /** For how many ticks each event has been due. */
   #due = new Map<string, number>();
+  /** How many of the rosters were compared with the console. */
+  #compared = 0;
   #isBusy = false;
   #lastError = "";
 
@@ -59,6 +61,7 @@ export class Rosters {
     try {
       this.#approved = await this.#console.approvals();
       const { roster } = cluster;
+      this.#reportForgedApprovals();
       const open = this.#openProposals(roster);
       // A stream that is being replaced must receive nothing new.
       if (guard.isIntact) this.#publish(this.#dueEvents(roster, open));
@@ -79,6 +82,22 @@ export class Rosters {
     } finally {
       this.#isBusy = false;
     }
+  }
+
+  #reportForgedApprovals(): void {
+    const { cluster, node, log } = this.#options;
+    for (const roster of cluster.rosters.slice(this.#compared)) {
+      if (this.#approved.has(roster.hash) || !approversOf(roster).includes(node)) continue;
+      log.error(
+        {
+          event: "somebody-speaks-in-this-node-s-name",
+          type: "roster-approved",
+          roster: roster.version,
+        },
+        "another process is using this node's identity: check whether the node's files were copied",
+      );
+    }
+    this.#compared = cluster.rosters.length;
   }
 
   /** A node never helps to decide the successor of a roster that it has already left. */
