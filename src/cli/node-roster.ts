@@ -15,7 +15,11 @@ export interface RosterApproval extends GlobalOptions {
 
 /** The state without the hashes, so that the code can only come from the person who vouches for the change. */
 export function withoutCodes({ version, fingerprint, proposals }: ShownRoster): object {
-  return { version, fingerprint, proposals: proposals.map(({ hash: _, ...rest }) => rest) };
+  return {
+    version,
+    fingerprint,
+    proposals: proposals.map((one) => Object.assign({}, one, { hash: undefined })),
+  };
 }
 
 export function rosterHead({ version, fingerprint, proposals }: ShownRoster): string {
