@@ -37,7 +37,7 @@ groups:
           command: thsm status
           manual: docs/monitoring.md#status
       - alert: ThsmStatusWarns
-        expr: max by (code) (thsm_cluster_warnings) > 0
+        expr: max by (code) (thsm_cluster_warnings{code!="archive-overdue"}) > 0
         for: 2h
         labels: { severity: ticket }
         annotations:
@@ -163,6 +163,14 @@ groups:
           summary: "{{ $labels.stream }} is {{ $value | humanizePercentage }} full"
           command: thsm status
           manual: docs/troubleshooting.md#a-full-stream
+      - alert: ThsmArchiveOverdue
+        expr: max(thsm_cluster_warnings{code="archive-overdue"}) > 0
+        for: 2h
+        labels: { severity: ticket }
+        annotations:
+          summary: "An archiving auditor has no recent receipt, so the streams are not trimmed"
+          command: thsm status
+          manual: docs/storage.md#archiving-auditors
       - alert: ThsmCertificateEnds
         expr: min by (instance, certificate) (thsm_certificate_end_timestamp_seconds - time()) < 30 * 86400
         for: 1h

@@ -1,5 +1,6 @@
 /** @module Reads auditor.toml, and opens the audit log read-only. */
-import { dirname, join } from "node:path";
+import { existsSync } from "node:fs";
+import { basename, dirname, join, resolve } from "node:path";
 import { connect, type NatsConnection } from "nats";
 import { HsmError, reasonOf } from "../errors.js";
 import { readCluster, type Cluster } from "../identity/cluster.js";
@@ -7,6 +8,11 @@ import { silentLogger, type Logger } from "../log.js";
 import { readIdentityFile } from "../identity/identity-file.js";
 import { readConfig } from "../identity/settings-file.js";
 import { guardInbound } from "../streams/inbound.js";
+import { StreamReader } from "../streams/read.js";
+import { Receipts } from "../streams/receipts.js";
+import { Archive, type ArchiveOptions } from "./archive/archive.js";
+import { receiptFile, segmentNumber } from "./archive/segment.js";
+import { unlessOvertaken } from "./history/overtaken.js";
 import { readBookmark, writeBookmark, type Bookkeeper } from "./history/bookmark.js";
 import type { Mark } from "./history/positions.js";
 import { checkedExport } from "./history/export.js";
@@ -20,12 +26,14 @@ class AuditorConfig extends MemberConfig {}
 export interface HistoryOptions {
   /** Path of auditor.toml. */
   readonly configFile: string;
-  /** An export to read instead of the cluster's streams. */
+  /** An export, an archive, or the last segment to read of one, instead of the cluster's streams. */
   readonly exportDir?: string;
   /** A scratch server with a replayed audit log, to read instead. It needs no login. */
   readonly server?: string;
   /** Exports from earlier rotations, oldest first. They are joined with the source. */
   readonly with?: readonly string[];
+  /** An archive to join with the source, or false for none. The default for live streams is the one in auditor.toml. */
+  readonly archive?: string | false;
   readonly log?: Logger;
 }
 
@@ -60,27 +68,70 @@ export async function openHistory(options: HistoryOptions): Promise<OpenHistory>
 }
 
 async function openSource(options: HistoryOptions): Promise<OpenHistory> {
-  const { configFile, exportDir, server, log = silentLogger } = options;
+  const { configFile, exportDir, server, archive, log = silentLogger } = options;
   const { config, cluster } = await readAuditor(configFile);
   const bookmark = (path: string): Promise<OpenBookmark> =>
-    openBookmark(
-      path,
-      { cluster, auditor: config.name },
-      config.identityFile ?? join(dirname(configFile), "identity.json"),
-    );
+    openBookmark(path, { cluster, auditor: config.name }, identityFileOf(config, configFile));
+  const owner = { cluster, auditor: config.name };
+  if (typeof archive === "string" && !existsSync(archive)) {
+    throw new HsmError("ERR_INVALID_ARGUMENT", `the archive ${archive} does not exist`);
+  }
   if (exportDir !== undefined) {
-    const source = checkedExport(exportDir);
+    const source = await withArchive(await offlineSource(exportDir, owner), archive, owner);
     return { source, cluster, bookmark, close: () => Promise.resolve() };
   }
   if (server !== undefined) {
     const scratch = await connectScratch(server);
     // Messages that were in flight when the copy was taken never arrive there.
-    const source = { ...liveHistory(scratch), isLive: false };
+    const source = await withArchive({ ...liveHistory(scratch), isLive: false }, archive, owner);
     return { source, cluster, bookmark, close: () => scratch.close() };
   }
   const connection = await connectMember({ config, cluster }, log);
-  const source = liveHistory(connection);
-  return { source, cluster, bookmark, close: () => connection.close() };
+  try {
+    const source = await liveSource(connection, archive ?? config.archive, owner);
+    return { source, cluster, bookmark, close: () => connection.close() };
+  } catch (error) {
+    await connection.close();
+    throw error;
+  }
+}
+
+async function liveSource(
+  connection: NatsConnection,
+  archive: HistoryOptions["archive"],
+  owner: Bookkeeper,
+): Promise<HistorySource> {
+  if (owner.cluster.roster === undefined)
+    return await withArchive(liveHistory(connection), archive, owner);
+  const reader = new StreamReader(connection);
+  const receipts =
+    typeof archive === "string" ? await new Receipts(owner.cluster, reader).update() : undefined;
+  const live = liveHistory(connection, true);
+  // The bounds come first, so that the archive has all that was trimmed before them.
+  await live.bounds();
+  return unlessOvertaken(await withArchive(live, archive, { ...owner, receipts }), live, reader);
+}
+
+async function withArchive(
+  source: HistorySource,
+  directory: HistoryOptions["archive"],
+  options: Omit<ArchiveOptions, "directory">,
+): Promise<HistorySource> {
+  if (typeof directory !== "string") return source;
+  const archive = await Archive.open({ ...options, directory });
+  return archive.isEmpty ? source : joinedHistory([archive.source, source]);
+}
+
+async function offlineSource(directory: string, owner: Bookkeeper): Promise<HistorySource> {
+  const path = resolve(directory);
+  const upTo = existsSync(receiptFile(path)) ? segmentNumber(basename(path)) : undefined;
+  if (upTo === undefined && existsSync(join(path, "bounds.json"))) return checkedExport(directory);
+  const archive = await Archive.open({
+    ...owner,
+    directory: upTo === undefined ? path : dirname(path),
+    upTo,
+  });
+  return archive.isEmpty ? checkedExport(directory) : archive.source;
 }
 
 /** A connection for following the live streams. */
@@ -127,7 +178,11 @@ async function openBookmark(
   };
 }
 
-async function readAuditor(path: string): Promise<MemberFile> {
+export function identityFileOf({ identityFile }: MemberConfig, configFile: string): string {
+  return identityFile ?? join(dirname(configFile), "identity.json");
+}
+
+export async function readAuditor(path: string): Promise<MemberFile> {
   const config = await readConfig(AuditorConfig, path);
   return { config, cluster: await readCluster(config.cluster) };
 }

@@ -101,3 +101,4 @@ export { recoverKeys, type RecoveredKeys, type RecoverOptions } from "./history/
 export { exportCertificate, readCertificate } from "./certificate/certificate.js";
 export { certifiedKey, type CertifiedKey } from "./certificate/summary.js";
 export { verifyCertificate } from "./certificate/verify.js";
+export { runArchive, type ArchiveRun } from "./archive/run.js";

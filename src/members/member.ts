@@ -22,12 +22,19 @@ export class MemberConfig extends LoginSettings {
   readonly name!: string;
 
   @Setting(
-    "path of the identity key, which signs an auditor's bookmarks or an operator's messages",
+    "path of the identity key, which signs an auditor's bookmarks and receipts, or an operator's messages",
     "identity.json for auditors",
   )
   @IsOptional()
   @IsPath()
   readonly identityFile?: string;
+
+  @Setting(
+    "directory of an auditor's archive, which `thsm audit archive` writes and the other audit commands read",
+  )
+  @IsOptional()
+  @IsPath()
+  readonly archive?: string;
 }
 
 const connectMs = 10_000;

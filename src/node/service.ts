@@ -24,6 +24,7 @@ import {
   watchConnection,
   type BrokerOptions,
 } from "./broker.js";
+import { CheckpointResume } from "./storage/checkpoint-resume.js";
 import { Checkpoints } from "./storage/checkpoints.js";
 import { Custody } from "./keys/custody.js";
 import { Denials } from "./monitoring/denials.js";
@@ -402,11 +403,14 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
       "a periodic task failed",
     );
   };
+  const resume = new CheckpointResume(options.cluster, parts.reader, checkpoints);
   const timers = [
     setInterval(() => announcements.beat(), beatMs),
     setInterval(() => void health.check(), checkMs),
     setInterval(() => void custody.tick(), beatMs),
     setInterval(() => checkpoints.tick(), beatMs),
+    // `checkpoints.tick` logs the missing request, and the next call tries again.
+    setInterval(() => void resume.tick().catch(() => undefined), beatMs),
     setInterval(() => void announcements.publishIgnored().catch(logFailure), ignoredMs),
     setInterval(() => {
       answers.forgetExpired(now());

@@ -105,6 +105,11 @@ const cases: Readonly<Record<string, Case>> = {
   },
   ThsmRecordWaits: { series: { thsm_client_unstored_messages: "0x9 5x30" }, at: 30, notAt: 12 },
   ThsmAuditFinding: { series: { thsm_audit_findings: "0x9 2x9" }, at: 11, notAt: 9 },
+  ThsmArchiveOverdue: {
+    series: { 'thsm_cluster_warnings{code="archive-overdue"}': "0x9 1x150" },
+    at: 140,
+    notAt: 100,
+  },
   ThsmAuditOld: {
     series: { thsm_audit_end_timestamp_seconds: "0x72" },
     at: 50,

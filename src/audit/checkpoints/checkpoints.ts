@@ -41,7 +41,9 @@ export class CheckpointCheck {
   readonly #kept: readonly Note[];
   readonly #leaves = new StreamLeaves();
   /** Covers the leaves up to the largest checkpoint size so far. */
-  readonly #tree = new GrowingTree();
+  #tree = new GrowingTree();
+  /** The smallest tree whose root can be computed. Undefined if trimming has left none. */
+  #start: GrowingTree | undefined = new GrowingTree();
   /** Size → root in hex, the oldest first. */
   readonly #roots = new Map<number, string>();
   /** Claims that cannot be compared yet. */
@@ -67,6 +69,12 @@ export class CheckpointCheck {
     this.#unrecorded = new Set(
       kept.flatMap((note) => signedBy(cluster, note).map((node) => `${node} ${note.text}`)),
     );
+  }
+
+  /** Call this before the first entry if earlier ones were trimmed, with a receipt's tree that covers those. */
+  startAt(tree: GrowingTree | undefined): void {
+    this.#start = tree;
+    this.#tree = new GrowingTree(tree?.size, tree?.subtrees);
   }
 
   /** Adds the next entry of THSM_REQ. `hash` is undefined for a malformed entry. */
@@ -105,11 +113,21 @@ export class CheckpointCheck {
   finish(): void {
     const files = this.#kept.map((note) => this.#readKept(note));
     const claims = [...this.#claims, ...files.filter((claim) => claim !== undefined)];
-    const tree = new GrowingTree();
+    const tree = new GrowingTree(this.#start?.size, this.#start?.subtrees);
     for (const claim of claims.toSorted((one, other) => one.size - other.size)) {
       if (claim.size > this.#leaves.size) {
         const what = `covers ${claim.size} requests, but THSM_REQ has only ${this.#leaves.size}: the stream was truncated`;
         this.#reportFinding("AUDIT_CHECKPOINT_BEYOND_STREAM", claim, what);
+        continue;
+      }
+      if (this.#start === undefined || claim.size < this.#start.size) {
+        // The caller asked for a saved checkpoint to be compared, so it must not pass in silence.
+        if (claim.node === undefined)
+          this.#reportFinding(
+            "AUDIT_CHECKPOINT_BAD",
+            claim,
+            "cannot be compared, because its requests were trimmed: add the archive with --archive",
+          );
         continue;
       }
       this.#leaves.grow(tree, claim.size);
@@ -119,6 +137,7 @@ export class CheckpointCheck {
 
   /** Undefined if the requests have not been read yet, or if the root is no longer cached. */
   #rootOf(size: number): string | undefined {
+    if (this.#start === undefined) return undefined;
     const known = this.#roots.get(size);
     if (known !== undefined || size < this.#tree.size || size > this.#leaves.size) return known;
     this.#leaves.grow(this.#tree, size);

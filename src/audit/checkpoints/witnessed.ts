@@ -27,13 +27,15 @@ interface Candidate {
 }
 
 /**
- * The newest checkpoint that `threshold` nodes have signed, as one note with all their signatures.
+ * The newest checkpoint that `threshold` nodes have signed, as one note with all their signatures. `counts` selects
+ * the signatures to consider.
  * @throws HsmError `ERR_QUORUM_NOT_REACHED` if there is none; the message shows each node's progress
  */
 export async function witnessedCheckpoint(
   source: HistorySource,
   cluster: Cluster,
   threshold: number,
+  counts: (node: string, size: number) => boolean = () => true,
 ): Promise<string> {
   /** By text, the oldest first. */
   const open = new Map<string, Candidate>();
@@ -43,6 +45,7 @@ export async function witnessedCheckpoint(
     const signed = signedIn(cluster, entry);
     if (signed === undefined || signed.size < newest.size) continue;
     const { node, size, note } = signed;
+    if (!counts(node, size)) continue;
     const { text, signatures } = note;
     newestOf.set(node, Math.max(size, newestOf.get(node) ?? 0));
     const candidate =

@@ -201,6 +201,22 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "An operator exported old entries and purged them from the streams.",
     "Confirm that the rotation was authorised. Keep the export, and add it to audits with `--with`. `thsm audit import` checks it against its manifest.",
   ),
+  AUDIT_ARCHIVED: of(
+    "An archiving auditor signed a receipt for a segment of its archive. The audit notes the newest one, and any after a change of the store.",
+    nothing,
+  ),
+  AUDIT_TRIMMED: of(
+    "The first entries of a stream were trimmed, and this audit had no archive with them. The receipts of all archiving auditors cover them.",
+    "To verify these entries too, run the audit on an archiving auditor, or add a copy of its archive with `--archive`.",
+  ),
+  AUDIT_ARCHIVE_DAMAGED: of(
+    "A segment of the archive is missing, or does not match its receipt. The audit left it out.",
+    "Restore the segment from a backup. See docs/storage.md, “A damaged archive”.",
+  ),
+  AUDIT_ARCHIVE_DIVERGED: of(
+    "The streams lost or changed entries that the auditor had archived. Archiving has continued with the new history.",
+    "Unless you have restored or recreated the store, follow docs/incidents.md, “The audit log was altered”.",
+  ),
   AUDIT_ROSTER_CHANGED: of(
     "A quorum of node administrators approved a change of the members or tokens.",
     "Compare the change with your records.",

@@ -20,7 +20,7 @@ import type { KeptStream } from "../../streams/subjects.js";
 /** More messages than this are never in flight at once. */
 const maxDeferred = 10_000;
 
-/** Whether any stream lacks its first entries, and whether an operator signed for all of them. */
+/** Whether any stream lacks its first entries, and whether an operator or the auditors signed for all of them. */
 export type Beginning = SequenceCheck["beginning"];
 
 export class AuditOutput {
@@ -39,6 +39,7 @@ export class AuditOutput {
   #outOfScope = 0;
   #notJudged = 0;
   readonly #beginning: () => Beginning;
+  readonly #archived: (stream: KeptStream) => number;
 
   /** `nowMs`: see `Recent`. */
   constructor(
@@ -46,7 +47,9 @@ export class AuditOutput {
     scope: AuditScope | undefined,
     nowMs: number | undefined,
     beginning: () => Beginning = () => "there",
+    archived: (stream: KeptStream) => number = () => 0,
   ) {
+    this.#archived = archived;
     this.#bounds = bounds;
     this.#beginning = beginning;
     this.#scope = scope;
@@ -81,7 +84,7 @@ export class AuditOutput {
       ({ stream, seq }) => stream === "THSM_DEAL" || (seq[0] ?? 0) <= this.#recent.settled(stream),
     );
     // The gap itself is reported, with the export that it needs. An audit with that export runs these checks.
-    if (this.#beginning() === "let-go") this.#notJudged = this.#maybePurged.length;
+    if (this.#beginning() === "let-go") this.#notJudged += this.#maybePurged.length;
     else for (const facts of this.#maybePurged) this.#emit(facts);
     this.#maybePurged = [];
   }
@@ -127,9 +130,25 @@ export class AuditOutput {
    * explain it.
    */
   #emitUnlessPurged(facts: FindingFacts): void {
+    if (this.#beginning() === "trimmed" && this.#isDueToTrimming(facts)) {
+      this.#notJudged++;
+      return;
+    }
     const isToWait = this.#maybePurged.length < maxDeferred && this.#beginning() !== "there";
     if (isToWait && mayBeDueToRotation(facts.code)) this.#maybePurged.push(facts);
     else this.#emit(facts);
+  }
+
+  /** An audit after trimming can be clean, so it skips less than one after a rotation, which always has a finding. */
+  #isDueToTrimming({ code, stream, seq: [seq = 0] }: FindingFacts): boolean {
+    if (
+      !mayBeDueToRotation(code) ||
+      code === "AUDIT_CHECKPOINT_WRONG_ROOT" ||
+      stream === "THSM_DEAL"
+    )
+      return false;
+    // Sessions and keys outlive the retention period.
+    return seq <= this.#archived(stream) || /^AUDIT_(SESSION|KEY)_/.test(code);
   }
 
   #flushUnsettled(isSettled: (facts: FindingFacts) => boolean): void {

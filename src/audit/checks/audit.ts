@@ -26,6 +26,7 @@ import type { SigningJob } from "../../evidence/signing-job.js";
 import { isSigningInScope } from "./scope.js";
 import { SequenceCheck } from "./sequence.js";
 import { describePurge } from "./purge-text.js";
+import { Trimming } from "./trimming.js";
 import { Sessions } from "./sessions.js";
 import type { Signing } from "./signing-record.js";
 import { Signings } from "./signings.js";
@@ -53,6 +54,7 @@ export class Audit {
   readonly #sessions: Sessions;
   readonly #signings: Signings;
   readonly #blames: Blames;
+  readonly #trimming: Trimming;
   readonly #checkpoints: CheckpointCheck;
   /** Test signatures that verify: request id → key. */
   readonly #tested = new Map<string, string>();
@@ -74,13 +76,20 @@ export class Audit {
     this.#cluster = cluster;
     this.#bounds = bounds;
     this.#options = options;
-    this.#output = new AuditOutput(bounds, options.scope, nowMs, () => this.#beginning());
+    this.#output = new AuditOutput(
+      bounds,
+      options.scope,
+      nowMs,
+      () => this.#beginning(),
+      (stream) => this.#trimming.archived(stream),
+    );
     const { report } = this.#output;
     this.#report = report;
+    this.#trimming = new Trimming(cluster, report);
     const isMarked = options.bookmark !== undefined || options.onMark !== undefined;
     this.#positions = isMarked ? new Positions(options.bookmark, report) : undefined;
     const sequence = (stream: KeptStream): SequenceCheck =>
-      new SequenceCheck(stream, bounds[stream], report);
+      new SequenceCheck(stream, bounds[stream], report, this.#trimming);
     this.#sequences = byStream(sequence);
     this.#keys = new KeyHistory(cluster, report);
     this.#objects = new TokenObjects(this.#keys);
@@ -132,6 +141,9 @@ export class Audit {
     this.#positions?.see(stream, entry);
     if (!hasTrueClaim) this.#again[stream].push(entry.seq);
     if (stream === "THSM_REQ") {
+      if (this.#messages[stream] === 1 && this.#sequences[stream].beginning === "trimmed") {
+        this.#checkpoints.startAt(this.#trimming.treeCovering(entry.seq - 1));
+      }
       this.#checkpoints.entry(entry.seq, "message" in entry ? entry.message.hash : undefined);
     }
     const admitted = admit(opened, hasTrueClaim, this.#report);
@@ -141,7 +153,11 @@ export class Audit {
     const isRepeat =
       link === undefined
         ? admitted.kind === "request" && this.#signings.takeCopy(admitted)
-        : this.#chains.add(link, message) === "repeat";
+        : this.#chains.add(
+            link,
+            message,
+            stream !== "THSM_KEY" && entry.seq > this.#trimming.archived(stream),
+          ) === "repeat";
     if (isRepeat) {
       this.#repeats++;
       return;
@@ -221,7 +237,7 @@ export class Audit {
   /** Call this after the last entry. It finalises all signings that are still in memory. */
   finish(): void {
     for (const stream of keptStreams) this.#sequences[stream].finish();
-    this.#positions?.finish((stream) => this.#sequences[stream].beginning === "let-go");
+    this.#positions?.finish((stream) => this.#sequences[stream].beginning);
     this.#signings.finish();
   }
 
@@ -231,12 +247,13 @@ export class Audit {
    * as clean
    */
   close(damage: readonly Damage[] = []): void {
-    for (const { stream, text } of damage) {
-      this.#report({ code: "AUDIT_EXPORT_DAMAGED", stream, seq: [], text });
+    for (const one of damage) {
+      this.#report({ code: "AUDIT_EXPORT_DAMAGED", seq: [], ...one });
     }
+    this.#trimming.finish();
     this.#checkpoints.finish();
     this.#sessions.finish((nodes) => this.#checkpoints.attestedMs(nodes));
-    this.#chainHeads = this.#chains.finish();
+    this.#chainHeads = this.#chains.finish(this.#beginning() === "trimmed");
     for (const { message, body } of this.#keys.activations()) {
       const isOfLaterScheme = this.#keys.get(body.key)?.key === undefined;
       if (isOfLaterScheme || this.#tested.get(body.rid) === body.key) continue;
@@ -299,7 +316,15 @@ export class Audit {
   #beginning(): Beginning {
     const all = keptStreams.map((stream) => this.#sequences[stream].beginning);
     if (all.includes("missing")) return "missing";
-    return all.includes("let-go") ? "let-go" : "there";
+    if (all.includes("let-go")) return "let-go";
+    // Streams are trimmed to different times, so the first entry of one may come long after those of the others.
+    const isTrimmed = (stream: KeptStream): boolean => {
+      const { first } = this.#bounds[stream];
+      return (
+        this.#messages[stream] === 0 && first > 1 && first - 1 <= this.#trimming.archived(stream)
+      );
+    };
+    return all.includes("trimmed") || keptStreams.some(isTrimmed) ? "trimmed" : "there";
   }
 
   #apply(admitted: Admitted): void {
@@ -319,6 +344,7 @@ export class Audit {
         return;
       case "cluster":
         checkRosterEvent(this.#cluster, this.#keys.rosters, admitted, this.#report);
+        this.#trimming.see(admitted, this.#keys.rosters.inForce);
         return;
       case "object":
         this.#applyObject(admitted);

@@ -104,12 +104,12 @@ export class Chain {
     return "new";
   }
 
-  /** Reports what is missing. Undefined when nothing was added. */
-  finish(): ChainEnd | undefined {
+  /** Reports what is missing after message `from`. Undefined when nothing was added. */
+  finish(from: number = 0): ChainEnd | undefined {
     let expected = 1;
     let newest: Segment | undefined;
     for (const run of this.#runs) {
-      if (run.first > expected) {
+      if (run.first > Math.max(expected, from)) {
         const last = run.first - 1;
         const which =
           last === expected ? `message ${last} is` : `messages ${expected} to ${last} are`;

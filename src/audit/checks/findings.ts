@@ -66,6 +66,10 @@ export const severities = {
   AUDIT_FALSE_BLAME: "finding",
   AUDIT_NODE_CLEARED: "note",
   AUDIT_ROTATED: "note",
+  AUDIT_ARCHIVED: "note",
+  AUDIT_TRIMMED: "note",
+  AUDIT_ARCHIVE_DAMAGED: "finding",
+  AUDIT_ARCHIVE_DIVERGED: "finding",
 
   AUDIT_ROSTER_CHANGED: "note",
   AUDIT_ROSTER_BY_HAND: "note",

@@ -44,7 +44,9 @@ export function formatSummary(summary: AuditSummary): string {
     ...(summary.notJudged === 0
       ? []
       : [
-          `${summary.notJudged} checks were skipped because they need earlier exports: specify these with --with`,
+          summary.byCode.AUDIT_TRIMMED === undefined
+            ? `${summary.notJudged} checks were skipped because they need earlier exports: specify these with --with`
+            : `${summary.notJudged} checks were skipped because they need trimmed entries: add the archive with --archive`,
         ]),
     ...(summary.verifiedBefore === 0
       ? []

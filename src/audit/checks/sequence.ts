@@ -4,6 +4,7 @@
  */
 import type { Rotated } from "../../streams/audit-events.js";
 import type { Reporter } from "./findings.js";
+import type { Trimming } from "./trimming.js";
 import type { StreamBounds } from "../history/sources.js";
 import type { KeptStream } from "../../streams/subjects.js";
 
@@ -14,12 +15,14 @@ export class SequenceCheck {
   readonly #stream: KeptStream;
   readonly #last: number;
   readonly #report: Reporter;
+  readonly #trimming: Trimming;
   #next = 1;
   /** The gaps. They are reported at the end, when all rotations are known. */
   readonly #gaps: [from: number, to: number][] = [];
   #rotated: { readonly exported: number; readonly event: Rotated } | undefined;
 
-  constructor(stream: KeptStream, { last }: StreamBounds, report: Reporter) {
+  constructor(stream: KeptStream, { last }: StreamBounds, report: Reporter, trimming: Trimming) {
+    this.#trimming = trimming;
     this.#stream = stream;
     this.#last = last;
     this.#report = report;
@@ -51,16 +54,31 @@ export class SequenceCheck {
     }
   }
 
-  /** Whether the stream's first entries are missing, and whether a signed rotation covers all of them. */
-  get beginning(): "there" | "let-go" | "missing" {
+  /** Whether the stream's first entries are missing, and whether receipts or a signed rotation cover all of them. */
+  get beginning(): "there" | "trimmed" | "let-go" | "missing" {
     const [first] = this.#gaps;
     if (first?.[0] !== 1) return "there";
+    if (first[1] <= this.#trimming.archived(this.#stream)) return "trimmed";
     return (this.#rotated?.exported ?? 0) >= first[1] ? "let-go" : "missing";
   }
 
   finish(): void {
-    for (const [from, to] of this.#gaps) this.#missing(from, to, this.#describeExport(from, to));
+    for (const [from, to] of this.#gaps) {
+      if (from === 1 && this.beginning === "trimmed") this.#trimmed(to);
+      else this.#missing(from, to, this.#describeReceipts(from) ?? this.#describeExport(from, to));
+    }
     if (this.#next <= this.#last) this.#missing(this.#next, this.#last);
+  }
+
+  #trimmed(to: number): void {
+    const text = `${this.#stream}: entries 1 to ${to} were trimmed and are not verified; ${this.#trimming.auditors.join(", ")} signed receipts for them`;
+    this.#report({ code: "AUDIT_TRIMMED", stream: this.#stream, seq: [1, to], text });
+  }
+
+  #describeReceipts(from: number): string | undefined {
+    const archived = this.#trimming.archived(this.#stream);
+    if (from > 1 || archived === 0 || this.beginning === "let-go") return undefined;
+    return `, but the receipts of the archiving auditors end at entry ${archived}`;
   }
 
   #describeExport(from: number, to: number): string | undefined {

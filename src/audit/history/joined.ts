@@ -56,9 +56,10 @@ async function* joinedEntries(
       const next = Math.min(...heads.map((head) => head?.seq ?? Infinity));
       if (next === Infinity) return;
       const yielded = new Set<string>();
+      const isShared = heads.filter((head) => head?.seq === next).length > 1;
       for (const [index, head] of heads.entries()) {
         if (head?.seq !== next) continue;
-        const line = formatEntry(head);
+        const line = isShared ? formatEntry(head) : "";
         if (!yielded.has(line)) yield head;
         yielded.add(line);
         await advance(index);

@@ -5,6 +5,7 @@
 import { hash } from "node:crypto";
 import type { Entry } from "../../streams/read.js";
 import type { Reporter } from "../checks/findings.js";
+import type { SequenceCheck } from "../checks/sequence.js";
 import { byStream } from "./sources.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
 
@@ -102,10 +103,12 @@ export class Positions {
     return this.#before?.knowsSeats === true;
   }
 
-  /** `isRotated`: whether an operator signed for all entries that are missing at the start of a stream. */
-  finish(isRotated: (stream: KeptStream) => boolean): void {
+  /** `beginningOf`: who signed for the entries that are missing at the start of a stream. */
+  finish(beginningOf: (stream: KeptStream) => SequenceCheck["beginning"]): void {
     for (const { stream, seq, what } of this.#deferred) {
-      if (isRotated(stream)) this.#isCompared = false;
+      // Trimming is routine, so an auditor without the archive gets a new mark. It has skipped no signature.
+      if (beginningOf(stream) === "trimmed") continue;
+      if (beginningOf(stream) === "let-go") this.#isCompared = false;
       else this.#differs(stream, seq, what);
     }
     for (const stream of keptStreams) {

@@ -50,6 +50,9 @@ export interface HistorySource {
 }
 
 export interface Damage {
+  /** Default `AUDIT_EXPORT_DAMAGED`. */
+  readonly code?: "AUDIT_ARCHIVE_DAMAGED" | "AUDIT_ARCHIVE_DIVERGED";
+  readonly time?: string;
   readonly stream: KeptStream;
   /** One sentence for a person. */
   readonly text: string;
@@ -63,8 +66,11 @@ export const filters: Readonly<Record<KeptStream, string>> = {
   [streamNames.audit]: allAudit,
 };
 
-/** The history that the servers hold now; what is stored later is left to the next audit. */
-export function liveHistory(connection: NatsConnection): HistorySource {
+/**
+ * The history that the servers hold now; what is stored later is left to the next audit. `isTrimmed`: agents may trim
+ * the streams meanwhile.
+ */
+export function liveHistory(connection: NatsConnection, isTrimmed: boolean = false): HistorySource {
   const reader = new StreamReader(connection);
   let found: Promise<HistoryBounds> | undefined;
   const bounds = (): Promise<HistoryBounds> => (found ??= findBounds(connection, reader));
@@ -73,9 +79,27 @@ export function liveHistory(connection: NatsConnection): HistorySource {
     bounds,
     async *entries(stream, from = 1) {
       const { first, last } = (await bounds())[stream];
-      yield* reader.replay(stream, Math.max(first, from), last);
+      const start = Math.max(first, from);
+      yield* isTrimmed
+        ? replayRemaining(reader, stream, start, last)
+        : reader.replay(stream, start, last);
     },
   };
+}
+
+const entriesPerRange = 1024;
+
+/** Skips what has been trimmed since the bounds were read, because the search for each missing entry takes many requests. */
+async function* replayRemaining(
+  reader: StreamReader,
+  stream: KeptStream,
+  from: number,
+  last: number,
+): AsyncGenerator<Entry> {
+  for (let next = from; next <= last; next += entriesPerRange) {
+    next = Math.max(next, (await reader.state(stream))?.first ?? 0);
+    yield* reader.replay(stream, next, Math.min(last, next + entriesPerRange - 1));
+  }
 }
 
 async function findBounds(

@@ -2,7 +2,7 @@
 import { oneLine } from "../../util/one-line.js";
 import type { Admitted } from "../checks/admit.js";
 import type { FindingFacts } from "../checks/findings.js";
-import { describePurge } from "../checks/purge-text.js";
+import { describePurge, describeReceipt } from "../checks/purge-text.js";
 import { custodianSetText } from "../../identity/custodian.js";
 import { namedCustodianSet } from "../../keys/backups.js";
 import { namedText } from "../../evidence/named.js";
@@ -128,6 +128,12 @@ function describe(admitted: Admitted, names: TailContext): Description {
   }
   if (admitted.kind === "cluster") {
     const { role, name } = senderOf(admitted.body);
+    if (admitted.body.type === "archived") {
+      return {
+        type: "archived",
+        text: `auditor ${name} has archived ${describeReceipt(admitted.body)}`,
+      };
+    }
     return {
       type: admitted.body.type,
       text: `${admitted.body.type.replaceAll("-", " ")} by ${role} ${name}`,

@@ -14,6 +14,7 @@ import {
 } from "../../audit/index.js";
 import { oneLine, readEvidence, weigh } from "../../client/index.js";
 import { HsmError } from "../../errors.js";
+import { addArchiveCommand } from "./archive.js";
 import { addCheckpointCommand, readCheckpoints } from "./checkpoint.js";
 import { addExplainCommand } from "./explain.js";
 import { addExportCommands } from "./export.js";
@@ -51,7 +52,7 @@ interface VerifyFlags extends SourceFlags, ScopeFlags, RecombineFlags {
 export function addAuditCommands(program: Command): void {
   const audit = program
     .command("audit")
-    .description("verify, search, export and rotate the audit log");
+    .description("verify, search, export, archive and rotate the audit log");
 
   withRecombination(withScope(withSource(audit.command("verify"))))
     .description("verify every message, hash chain and signature in the audit log")
@@ -201,6 +202,7 @@ Exit codes:
   addCheckpointCommand(program, audit);
   addExportCommands(program, audit);
   addProofCommands(program, audit);
+  addArchiveCommand(program, audit);
   addRotateCommand(program, audit);
   addExplainCommand(program, audit);
   addZoneCommand(program, audit);

@@ -93,8 +93,8 @@ manifest.
 Keep every export. Pass the earlier exports with --with, both to this command
 and to thsm audit verify. Without them, the audit reports AUDIT_SEQUENCE_GAP.
 
-By default, the provisioner may not change streams. To allow it temporarily, see
-docs/storage.md, “Stream capacity”.
+A cluster with an archiving auditor needs no rotation. By default, the
+provisioner may not change streams: see docs/storage.md, “Rotate the audit log”.
 
 Example, with the directories of all three roles on one machine:
   thsm audit rotate /archive/2026-11 --with /archive/2026-05 \\
@@ -118,7 +118,7 @@ Exit codes:
       const { dir } = auditorOf(flags);
       const provisionerFile = flags.provisioner ?? provisionerConfigOf(dir);
       const operatorFile = operatorConfigOf(flags.operator, dir);
-      await withHistory({ ...flags, with: [] }, async ({ source, cluster }) => {
+      await withHistory({ ...flags, with: [], archive: false }, async ({ source, cluster }) => {
         const progress = showProgress();
         if (!(await isCompleteExport(target))) {
           await requireReady(target, provisionerFile, operatorFile);

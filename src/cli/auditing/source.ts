@@ -26,6 +26,7 @@ export interface SourceFlags {
   readonly dir?: string;
   readonly offline?: string;
   readonly server?: string;
+  readonly archive?: string;
   readonly with?: readonly string[];
 }
 
@@ -146,12 +147,18 @@ export function withSource(
   return command
     .option("--auditor <file>", "auditor.toml (default: $THSM_AUDITOR_CONFIG)")
     .option("--dir <dir>", "directory of a development cluster, running or stopped")
-    .option("--offline <dir>", help("read this export instead of the cluster's streams"))
+    .option("--offline <dir>", help("read this export or archive instead of the cluster's streams"))
     .addOption(
       new Option(
         "--server <url>",
         help("read a scratch server filled by thsm audit replay instead of the cluster's streams"),
       ).conflicts("offline"),
+    )
+    .addOption(
+      new Option(
+        "--archive <dir>",
+        "also read this archive (default with the cluster's streams: archive in auditor.toml)",
+      ).hideHelp(liveOnly),
     )
     .option("--with <dir...>", "also read these exports from earlier rotations, oldest first");
 }
@@ -176,7 +183,7 @@ export function auditorOf(flags: Pick<SourceFlags, "auditor" | "dir">): {
 
 /** Opens the audit log that the flags name. For a stopped development cluster, runs its NATS server meanwhile. */
 export async function withHistory(
-  flags: SourceFlags,
+  flags: Omit<SourceFlags, "archive"> & { readonly archive?: string | false },
   action: (history: OpenHistory) => Promise<void>,
 ): Promise<void> {
   const { dir, configFile } = auditorOf(flags);
@@ -191,6 +198,7 @@ export async function withHistory(
       configFile,
       ...(flags.offline === undefined ? {} : { exportDir: flags.offline }),
       ...(flags.server === undefined ? {} : { server: flags.server }),
+      ...(flags.archive === undefined ? {} : { archive: flags.archive }),
       ...(flags.with === undefined ? {} : { with: flags.with }),
     });
     try {

@@ -12,6 +12,7 @@ export const warningCodes = [
   "stream-full",
   "stream-filling",
   "stream-misconfigured",
+  "archive-overdue",
   "consumer-missing",
   "permission-denied",
   "cannot-publish",

@@ -42,6 +42,7 @@ import {
 } from "./streams.js";
 import type { BlameStatus, ClusterStatus, NodeStatus, OlderShares } from "./types.js";
 import { findingsOf, notesOf } from "./warnings.js";
+import { findingsOfArchives } from "./archives.js";
 import { readKeys } from "./key-state.js";
 import { leavingNodes, notesOnProposals } from "./rosters.js";
 import { rosterFingerprint } from "../../identity/roster-text.js";
@@ -136,6 +137,7 @@ interface Observed {
   readonly streams: StreamsSeen;
   readonly endings: readonly string[];
   readonly retiredConsumers: readonly string[];
+  readonly archives: readonly StatusFinding[];
   readonly isLimited: boolean;
 }
 
@@ -148,14 +150,17 @@ async function observe(
   const reader = new StreamReader(connection);
   const isEveryServerUp = greeted.every(({ absence }) => absence === undefined);
   const { heard, settled } = listen(member, isQuick && role !== "auditor");
-  const [blames = [], lives, streams, endings, retiredConsumers] = await Promise.all([
-    unlessUnreachable(blamesOf(member, reader)),
-    unlessUnreachable(readKeys(member, reader, stateDirectory).then(summaryOf)),
-    lookAtStreams(member, isEveryServerUp),
-    certificateWarnings(member),
-    notesOnRetiredConsumers(member),
-    settled,
-  ]);
+  const [blames = [], lives, streams, endings, retiredConsumers, archives = []] = await Promise.all(
+    [
+      unlessUnreachable(blamesOf(member, reader)),
+      unlessUnreachable(readKeys(member, reader, stateDirectory).then(summaryOf)),
+      lookAtStreams(member, isEveryServerUp),
+      certificateWarnings(member),
+      notesOnRetiredConsumers(member),
+      unlessUnreachable(findingsOfArchives(member.cluster, reader)),
+      settled,
+    ],
+  );
   const isLed = (stream: string): boolean =>
     streams.views.some((one) => one.stream === stream && one.isLed);
   const isReadable = lives !== undefined && isLed(streamNames.requests);
@@ -176,6 +181,7 @@ async function observe(
     streams,
     endings,
     retiredConsumers,
+    archives,
     isLimited: await areSubscriptionsLimited(member),
   };
 }
@@ -238,6 +244,7 @@ function judge(
     ...(exclusion === undefined ? [] : [exclusion]),
     ...(observed.isLimited ? [subscriptionLimit] : []),
     ...findingsOfStreams(streams, faults, isEveryServerUp),
+    ...observed.archives,
     ...findingsOfMembers(nodes, view, requestMs),
     ...(ownOffsetMs === undefined ? [] : [ownClockFinding(ownOffsetMs)]),
     ...(advised?.findings ?? []),

@@ -20,6 +20,7 @@ import type { Logger } from "../../log.js";
 import type { NodeCheckpoint, NodeInconsistent } from "../../streams/audit-events.js";
 import type { Delivery, Junk } from "../../streams/consume.js";
 import { formatVersion } from "../../streams/fields.js";
+import type { Entry } from "../../streams/read.js";
 import { formatSubject, streamNames } from "../../streams/subjects.js";
 import {
   checkpointFiles,
@@ -130,6 +131,34 @@ export class Checkpoints {
   takeJunk(junk: Junk): void {
     const { seq, time } = junk;
     this.#take({ seq, hash: "", storedAt: Date.parse(time) }, junk, (ack) => ack());
+  }
+
+  /** Records an entry that the consumer has not delivered. Resolves when its hash is on disk. */
+  async takeRead(entry: Entry): Promise<void> {
+    const { hash = "", time = "" } = "message" in entry ? entry.message : {};
+    const seen = { seq: entry.seq, hash, storedAt: Date.parse(time) };
+    await this.#log.take(seen).catch((error: unknown) => this.#contradicted(error, seen));
+  }
+
+  /** The first request that this node lacks although it knows later ones. */
+  get missing(): number | undefined {
+    return this.#log.missing;
+  }
+
+  /** Continues from a tree that other nodes have signed. This node signs only trees that extend it. */
+  resumeAt(tree: GrowingTree): void {
+    const [from, { size }] = [this.#log.tree.size, tree];
+    if (size <= from) return;
+    this.#last = tree;
+    this.#then(async () => {
+      await this.#save(tree, []);
+      this.#signed = [];
+    });
+    this.#log.skipTo(copyOf(tree));
+    this.#options.log.info(
+      { event: "checkpoints-resumed", from, size },
+      "requests that this node has not read were trimmed; continuing from a checkpoint that a majority of the nodes signed",
+    );
   }
 
   /** Why this node has stopped signing checkpoints, or "" if it has not. */

@@ -66,8 +66,19 @@ export async function reconcile(options: ReconcileOptions): Promise<readonly Jou
       throw damaged(stream, `message ${n} of this node differs between the stream and the journal`);
     }
   }
-  const lost = entries.filter(
+  const absent = entries.filter(
     ({ n, message }) => n >= behind(message.stream) && n <= outbox.published,
+  );
+  // A stream that has an earlier message of this node cannot have trimmed the later ones.
+  const starts = new Map<string, number>();
+  for (const stream of [streamNames.shares, streamNames.audit]) {
+    const mayBeTrimmed = cluster.roster !== undefined && absent.length > 0 && behind(stream) === 1;
+    const state = mayBeTrimmed ? await reader.state(stream) : undefined;
+    if (state !== undefined && state.first > 1)
+      starts.set(stream, Date.parse(state.usage?.since ?? ""));
+  }
+  const lost = absent.filter(
+    ({ time, message }) => !(Date.parse(time) <= (starts.get(message.stream) ?? NaN)),
   );
   for (const entry of lost) void outbox.publish(entry);
   return lost;

@@ -10,7 +10,7 @@ import { LeafFile, type Leaf, type LeafFileOptions } from "./leaf-file.js";
 
 /**
  * How many entries after a gap are kept, which is more than arrive during one redelivery. A node that is
- * further behind has missed the start of the stream, and waits for it (`--accept-history`).
+ * further behind has missed the start of the stream, and waits for it (`--accept-history`, or `CheckpointResume`).
  */
 const farthest = 1 << 16;
 
@@ -30,7 +30,7 @@ export interface TimedLeaf extends Leaf {
 
 export class RequestLog {
   readonly #file: LeafFile;
-  readonly #tree: GrowingTree;
+  #tree: GrowingTree;
   readonly #onNext: RequestLogOptions["onNext"];
   /** Known, beyond the end of the tree. */
   readonly #ahead = new Map<number, TimedLeaf>();
@@ -99,6 +99,13 @@ export class RequestLog {
     this.#grow(seen);
   }
 
+  /** Continues from a larger tree, without the leaves in between. */
+  skipTo(tree: GrowingTree): void {
+    this.#tree = tree;
+    for (const seq of this.#ahead.keys()) if (seq <= tree.size) this.#ahead.delete(seq);
+    this.#appendAhead();
+  }
+
   close(): Promise<void> {
     return this.#file.close();
   }
@@ -106,6 +113,10 @@ export class RequestLog {
   #grow(seen: TimedLeaf): void {
     // Two deliveries of one message may both have written it.
     if (seen.seq > this.#tree.size) this.#ahead.set(seen.seq, seen);
+    this.#appendAhead();
+  }
+
+  #appendAhead(): void {
     for (;;) {
       const next = this.#ahead.get(this.#tree.size + 1);
       if (next === undefined) return;

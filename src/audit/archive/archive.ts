@@ -1,0 +1,232 @@
+/**
+ * @module Reads an archive as one audit log, with one open file per stream. A damaged part is reported and left out. A
+ * segment that diverged supersedes the earlier entries with the same numbers, which stay in their own segments.
+ */
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+import { reasonOf } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { isMissing } from "../../identity/secret-file.js";
+import { chainStart } from "../../streams/envelope.js";
+import type { Entry } from "../../streams/read.js";
+import type { Receipts } from "../../streams/receipts.js";
+import type { KeptStream } from "../../streams/subjects.js";
+import { manifestDigest } from "../history/export.js";
+import { exportedHistory, readBounds, unreadable } from "../history/ndjson.js";
+import { byStream, type Damage, type HistorySource } from "../history/sources.js";
+import {
+  readSegment,
+  segmentName,
+  segmentNumber,
+  type ArchivePart,
+  type Segment,
+} from "./segment.js";
+
+/** The name of an imported export is this, and the SHA-256 of its manifest. */
+export const importPrefix = "import-";
+
+export interface ArchiveOptions {
+  readonly directory: string;
+  readonly cluster: Cluster;
+  /** Whose archive it is, unless its receipts name another auditor. */
+  readonly auditor: string;
+  /** Only the receipts on THSM_KEY show that the newest segments are missing. Read them before the directory. */
+  readonly receipts?: Pick<Receipts, "of"> | undefined;
+  /** Ignore the segments after this one. */
+  readonly upTo?: number | undefined;
+}
+
+/** The entries of one stream that a part contributes. */
+interface Range {
+  readonly part: ArchivePart;
+  readonly first: number;
+  readonly last: number;
+}
+
+export class Archive {
+  readonly directory: string;
+  readonly #segments: Segment[] = [];
+  readonly #imports: ArchivePart[] = [];
+  readonly #faults: string[] = [];
+  readonly #checks = new Map<ArchivePart, Promise<boolean>>();
+  #highest = 0;
+
+  private constructor(directory: string) {
+    this.directory = directory;
+  }
+
+  /** A directory that does not exist is an empty archive. @throws HsmError `ERR_INVALID_ARGUMENT` */
+  static async open({
+    directory,
+    cluster,
+    auditor,
+    receipts,
+    upTo = Infinity,
+  }: ArchiveOptions): Promise<Archive> {
+    const archive = new Archive(directory);
+    const names = await readdir(directory).catch((cause: unknown) => {
+      if (isMissing(cause)) return [];
+      throw unreadable(directory, cause);
+    });
+    for (const name of names.filter((one) => one.startsWith(importPrefix)))
+      await archive.#readImport(name);
+    const numbers = names.flatMap((name) => segmentNumber(name) ?? []).filter((one) => one <= upTo);
+    for (const number of numbers.toSorted((one, other) => one - other))
+      await archive.add(number, cluster);
+    const stored = receipts?.of(archive.#segments.at(-1)?.receipt.auditor ?? auditor);
+    if (stored !== undefined) archive.#expect(stored.event.segment, stored.message.hash);
+    return archive;
+  }
+
+  /** Those with a valid receipt, oldest first. */
+  get segments(): readonly Segment[] {
+    return this.#segments;
+  }
+
+  /** The highest segment number that was ever used. */
+  get highest(): number {
+    return this.#highest;
+  }
+
+  get isEmpty(): boolean {
+    return this.#highest + this.#imports.length + this.#faults.length === 0;
+  }
+
+  /** Whether damage has been found so far. Files are checked only when they are needed. */
+  get isDamaged(): boolean {
+    return this.#faults.length > 0;
+  }
+
+  /** Reads the next segment's receipt. */
+  async add(number: number, cluster: Cluster): Promise<void> {
+    this.#expect(number - 1);
+    this.#highest = number;
+    try {
+      const segment = await readSegment(this.directory, number, cluster);
+      this.#expect(number - 1, segment.receipt.previous);
+      this.#segments.push(segment);
+    } catch (error) {
+      this.#damaged(join(this.directory, segmentName(number)), reasonOf(error));
+    }
+  }
+
+  /** The first entry from `from` on that no intact part has. */
+  async firstLacking(stream: KeptStream, from: number): Promise<number> {
+    let next = from;
+    for (const { part, first, last } of this.#ranges(stream)) {
+      if (first <= next && last >= next && (await this.#isIntact(part))) next = last + 1;
+    }
+    return next;
+  }
+
+  /** Where the unbroken run of entries begins that ends just before `next`. */
+  startOfRun(stream: KeptStream, next: number): number {
+    return this.#ranges(stream).reduceRight(
+      (start, { first, last }) => (last + 1 >= start ? Math.min(first, start) : start),
+      next,
+    );
+  }
+
+  get source(): HistorySource {
+    const newest = this.#segments.at(-1) ?? this.#imports.at(-1);
+    const bounds = byStream((stream) => {
+      const ranges = this.#ranges(stream);
+      const last = ranges.reduce((most, one) => Math.max(most, one.last), 0);
+      return { first: ranges[0]?.first ?? 1, settled: newest?.bounds[stream].settled ?? 0, last };
+    });
+    return {
+      bounds: () => Promise.resolve(bounds),
+      entries: (stream, from) => this.#entries(stream, from),
+      damage: () => this.#damage(),
+    };
+  }
+
+  async *#entries(stream: KeptStream, from = 1): AsyncGenerator<Entry> {
+    let next = from;
+    for (const { part, last } of this.#ranges(stream)) {
+      if (last < next || !(await this.#isIntact(part))) continue;
+      for await (const entry of exportedHistory(part.directory).entries(stream, next)) {
+        if (entry.seq > last) break;
+        next = entry.seq + 1;
+        yield entry;
+      }
+    }
+  }
+
+  /** Sorted by their first entries. They may overlap. */
+  #ranges(stream: KeptStream): Range[] {
+    const diverged = new Set<ArchivePart>(this.#segments.filter(({ receipt }) => receipt.diverged));
+    const ranges: Range[] = [];
+    let limit = Infinity;
+    for (const part of [...this.#imports, ...this.#segments].toReversed()) {
+      const { first, last } = part.bounds[stream];
+      if (first <= Math.min(last, limit)) ranges.push({ part, first, last: Math.min(last, limit) });
+      if (diverged.has(part)) limit = Math.min(limit, first - 1);
+    }
+    return ranges.toReversed().toSorted((one, other) => one.first - other.first);
+  }
+
+  async #damage(): Promise<Damage[]> {
+    for (const part of [...this.#imports, ...this.#segments]) await this.#isIntact(part);
+    const stream = "THSM_KEY";
+    return [
+      ...this.#faults.map((text): Damage => ({ code: "AUDIT_ARCHIVE_DAMAGED", stream, text })),
+      ...this.#segments
+        .filter(({ receipt }) => receipt.diverged)
+        .map(({ receipt: { segment, time } }): Damage => {
+          const before = join(this.directory, segmentName(segment - 1));
+          const text = `at ${time}, the streams no longer had the entries that were archived before: the store was replaced or rolled back; read the earlier history with --offline ${before}`;
+          return { code: "AUDIT_ARCHIVE_DIVERGED", stream, text, time };
+        }),
+    ];
+  }
+
+  #isIntact(part: ArchivePart): Promise<boolean> {
+    const check = this.#checks.get(part) ?? this.#check(part);
+    this.#checks.set(part, check);
+    return check;
+  }
+
+  async #check({ directory, manifest }: ArchivePart): Promise<boolean> {
+    try {
+      if ((await manifestDigest(directory)) === manifest) return true;
+      this.#damaged(directory, `its manifest.json does not have the SHA-256 ${manifest}`);
+    } catch (error) {
+      this.#damaged(directory, reasonOf(error));
+    }
+    return false;
+  }
+
+  async #readImport(name: string): Promise<void> {
+    const directory = join(this.directory, name);
+    try {
+      const bounds = await readBounds(join(directory, "bounds.json"));
+      this.#imports.push({ directory, bounds, manifest: name.slice(importPrefix.length) });
+    } catch (error) {
+      this.#damaged(directory, reasonOf(error));
+    }
+  }
+
+  /** The segments up to `number` must exist, and the last of them must have the receipt with this hash. */
+  #expect(number: number, hash?: string): void {
+    const from = this.#highest + 1;
+    if (number >= from) {
+      const which = number === from ? `segment ${from} is` : `segments ${from} to ${number} are`;
+      this.#faults.push(`${which} missing from the archive ${this.directory}`);
+      this.#highest = number;
+    }
+    const segment = this.#segments.findLast(({ receipt }) => receipt.segment === number);
+    if (
+      segment === undefined ||
+      hash === undefined ||
+      hash === chainStart ||
+      hash === segment.message.hash
+    )
+      return;
+    this.#damaged(segment.directory, "the auditor has also signed another receipt for it");
+  }
+
+  #damaged(directory: string, reason: string): void {
+    this.#faults.push(`${directory} is damaged: ${reason}`);
+  }
+}

@@ -1,0 +1,166 @@
+/**
+ * @module One run of `thsm audit archive`. The receipt is handed over before the audit: findings never block it, and an
+ * audit takes longer as the archive grows, while the streams may be filling.
+ */
+import { mkdir } from "node:fs/promises";
+import { dirname } from "node:path";
+import { HsmError, reasonOf } from "../../errors.js";
+import { readIdentityFile } from "../../identity/identity-file.js";
+import { lockDirectory, type Release } from "../../identity/process-lock.js";
+import { syncDirectory } from "../../identity/secret-file.js";
+import { silentLogger } from "../../log.js";
+import { connectMember } from "../../members/member.js";
+import { StreamReader } from "../../streams/read.js";
+import { fractionOf, rangeOf, Receipts } from "../../streams/receipts.js";
+import { rotatedStreams } from "../../streams/shrink.js";
+import { dayMs, hourMs } from "../../util/durations.js";
+import { identityFileOf, readAuditor } from "../auditor.js";
+import type { VerifyProgress } from "../checks/audit-items.js";
+import type { AuditReport } from "../checks/report.js";
+import { appendSegment, hasDiverged, importExport, type Archiver } from "./append.js";
+import { Archive } from "./archive.js";
+import { auditArchive, forgetLastAudit, readLastAudit } from "./archive-audit.js";
+import { handOver, type HandOver } from "./hand-over.js";
+
+/** Slightly less than a day, so that an hourly timer stays at the same hour. */
+const dailyMs = dayMs - hourMs / 2;
+/** A segment is also due when the entries that are not archived take this fraction of a stream's capacity. */
+const dueFraction = 0.15;
+
+export interface ArchiveRunOptions {
+  /** Path of auditor.toml. */
+  readonly configFile: string;
+  /** Default: `archive` in auditor.toml. */
+  readonly directory?: string | undefined;
+  /** Exports to copy into the archive. */
+  readonly imports?: readonly string[] | undefined;
+  /** Archive and audit even if nothing is due. */
+  readonly isForced?: boolean | undefined;
+  readonly threads?: number;
+  /** How long the agents have to store the receipt. Default 30 s. */
+  readonly handOverMs?: number;
+  readonly onProgress?: (step: "exported" | "verified", at: VerifyProgress) => void;
+}
+
+export interface ArchiveRun {
+  readonly outcome: "archived" | "not-due" | "not-archiving";
+  /** The directory of the newest segment, and what became of its receipt. */
+  readonly segment?: string;
+  readonly receipt?: HandOver;
+  /** Absent if no audit was due. */
+  readonly audit?: AuditReport;
+  /** Of the latest audit, which may be that of an earlier run. */
+  readonly findings: number;
+}
+
+/** @throws HsmError `ERR_CONFLICT` while another run has the archive, `ERR_INVALID_CONFIG`, `ERR_BROKER_UNREACHABLE` */
+export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun> {
+  const { configFile, imports = [] } = options;
+  const { config, cluster } = await readAuditor(configFile);
+  const auditor = config.name;
+  const connection = await connectMember({ config, cluster }, silentLogger);
+  let release: Release | undefined;
+  try {
+    if (cluster.roster?.archiving.includes(auditor) !== true) {
+      if (options.isForced !== true && imports.length === 0)
+        return { outcome: "not-archiving", findings: 0 };
+      throw new HsmError(
+        "ERR_INVALID_CONFIG",
+        `no roster marks auditor ${auditor} as archiving: see docs/storage.md, “Archiving auditors”`,
+      );
+    }
+    const directory = options.directory ?? config.archive;
+    if (directory === undefined) {
+      throw new HsmError(
+        "ERR_INVALID_CONFIG",
+        `specify the archive's directory: set archive in ${configFile}, or use --archive`,
+      );
+    }
+    const key = (await readIdentityFile(identityFileOf(config, configFile))).openUnprotected();
+    if (key.publicKey.text !== cluster.find("auditor", auditor)?.identity.text) {
+      throw new HsmError(
+        "ERR_INVALID_CONFIG",
+        `${configFile}: identityFile is not the identity of auditor ${auditor}`,
+      );
+    }
+    release = await lock(directory);
+    if (imports.length > 0) await forgetLastAudit(directory);
+    for (const exported of imports) await importExport(directory, exported);
+    const reader = new StreamReader(connection);
+    const receipts = await new Receipts(cluster, reader).update();
+    const archive = await Archive.open({ directory, cluster, auditor, receipts });
+    return await run({ auditor, key, cluster, connection, reader, receipts, archive }, options);
+  } finally {
+    await connection.close();
+    await release?.();
+  }
+}
+
+async function run(archiver: Archiver, options: ArchiveRunOptions): Promise<ArchiveRun> {
+  const { isForced = false, threads = 1, handOverMs = 30_000, onProgress } = options;
+  const { archive } = archiver;
+  const time = new Date().toISOString();
+  const diverged = await hasDiverged(archiver);
+  if (diverged) await forgetLastAudit(archive.directory);
+  const last = await readLastAudit(archive.directory);
+  const isAuditDue = (): boolean =>
+    isForced ||
+    last === undefined ||
+    Math.abs(Date.parse(time) - Date.parse(last.time)) >= dailyMs ||
+    (archive.isDamaged && last.findings === 0);
+  const isDue = isAuditDue() || (await isSegmentDue(archiver));
+  if (isDue) await appendSegment(archiver, diverged, (at) => onProgress?.("exported", at));
+  const newest = archive.segments.at(-1);
+  const handed = newest && {
+    segment: newest.directory,
+    receipt: await handOver(archiver, newest, handOverMs),
+  };
+  const audit = isAuditDue()
+    ? await auditArchive(archiver, time, {
+        threads,
+        onProgress: (at) => onProgress?.("verified", at),
+      })
+    : undefined;
+  const findings = (audit?.summary ?? last)?.findings ?? 0;
+  return { outcome: isDue ? "archived" : "not-due", ...handed, ...(audit && { audit }), findings };
+}
+
+async function isSegmentDue({ auditor, archive, reader, receipts }: Archiver): Promise<boolean> {
+  const receipt = archive.segments.at(-1)?.receipt;
+  if (receipt?.auditor !== auditor) return true;
+  for (const stream of rotatedStreams) {
+    const state = await reader.state(stream);
+    const { last } = rangeOf(receipt, stream);
+    if (fractionOf(state, (state?.last ?? 0) - last) >= dueFraction) return true;
+    // A receipt that has waited must not be handed over if its entries were damaged meanwhile.
+    if (
+      receipts.isNew(receipt) &&
+      (await archive.firstLacking(stream, Math.max(1, state?.first ?? 1))) <= last
+    )
+      return true;
+  }
+  return false;
+}
+
+async function lock(directory: string): Promise<Release> {
+  try {
+    if ((await mkdir(directory, { recursive: true })) !== undefined)
+      await syncDirectory(dirname(directory));
+    // A killed run may have renamed a segment without syncing.
+    await syncDirectory(directory);
+    return await lockDirectory(directory);
+  } catch (cause) {
+    if (cause instanceof HsmError && cause.code === "ERR_CONFLICT") {
+      throw new HsmError(
+        "ERR_CONFLICT",
+        `another thsm audit archive is using ${directory}: wait until it has finished`,
+        { cause },
+      );
+    }
+    throw new HsmError(
+      "ERR_INVALID_CONFIG",
+      `cannot write to the archive ${directory}: ${reasonOf(cause)}`,
+      { cause },
+    );
+  }
+}

@@ -1,0 +1,86 @@
+/** @module Works out from the receipts on THSM_KEY how far each stream may have been trimmed. */
+import type { GrowingTree } from "../../checkpoint/merkle.js";
+import type { Cluster } from "../../identity/cluster.js";
+import type { Roster } from "../../identity/roster.js";
+import type { ClusterEvent } from "../../streams/cluster-events.js";
+import type { Archived } from "../../streams/receipt-event.js";
+import { rangeOf, witnessedTree } from "../../streams/receipts.js";
+import { rotatedStreams } from "../../streams/shrink.js";
+import type { KeptStream } from "../../streams/subjects.js";
+import { byStream } from "../history/sources.js";
+import type { Read } from "./admit.js";
+import type { Reporter } from "./findings.js";
+import { describeReceipt } from "./purge-text.js";
+
+export class Trimming {
+  readonly #cluster: Cluster;
+  readonly #report: Reporter;
+  readonly #receipts: Archived[] = [];
+  readonly #newest = new Map<string, Read<Archived>>();
+  /** The last entry that all archiving auditors had at some time. */
+  readonly #agreed = byStream(() => 0);
+  /** Up to here, every entry is in some auditor's archive. */
+  readonly #unbroken = byStream(() => 0);
+
+  constructor(cluster: Cluster, report: Reporter) {
+    this.#cluster = cluster;
+    this.#report = report;
+  }
+
+  /** Call this with every cluster event, and the roster in force after it. */
+  see({ message, body }: Read<ClusterEvent>, roster: Roster | undefined): void {
+    const archiving = roster?.archiving ?? [];
+    if (archiving.length === 0) return;
+    if (body.type === "archived" && archiving.includes(body.auditor)) this.#take({ message, body });
+    for (const stream of rotatedStreams) {
+      const lasts = archiving.map(
+        (name) => rangeOf(this.#newest.get(name)?.body ?? { streams: [] }, stream).last,
+      );
+      this.#agreed[stream] = Math.max(this.#agreed[stream], Math.min(...lasts));
+    }
+  }
+
+  /** The last entry that the receipts account for, or 0. */
+  archived(stream: KeptStream): number {
+    return Math.min(this.#agreed[stream], this.#unbroken[stream]);
+  }
+
+  get auditors(): string[] {
+    return [...this.#newest.keys()];
+  }
+
+  /** The tree of the first receipt's checkpoint that covers at least this many requests. */
+  treeCovering(size: number): GrowingTree | undefined {
+    for (const receipt of this.#receipts) {
+      if (rangeOf(receipt, "THSM_REQ").last < size) continue;
+      const tree = witnessedTree(this.#cluster, receipt);
+      if (tree !== undefined && tree.size >= size) return tree;
+    }
+    return undefined;
+  }
+
+  /** Notes only each auditor's newest receipt, because daily ones would crowd out all other notes. */
+  finish(): void {
+    for (const read of this.#newest.values()) if (!read.body.diverged) this.#note(read);
+  }
+
+  #take(read: Read<Archived>): void {
+    const receipt = read.body;
+    const { auditor, segment } = receipt;
+    if (segment <= (this.#newest.get(auditor)?.body.segment ?? 0)) return;
+    this.#newest.set(auditor, read);
+    this.#receipts.push(receipt);
+    for (const stream of rotatedStreams) {
+      const { first, last } = rangeOf(receipt, stream);
+      if (first <= this.#unbroken[stream] + 1)
+        this.#unbroken[stream] = Math.max(this.#unbroken[stream], last);
+    }
+    if (receipt.diverged) this.#note(read);
+  }
+
+  #note({ message: { seq }, body: receipt }: Read<Archived>): void {
+    const { auditor, time } = receipt;
+    const text = `at ${time}, auditor ${auditor} archived ${describeReceipt(receipt)}; its manifest.json has SHA-256 ${receipt.manifest}`;
+    this.#report({ code: "AUDIT_ARCHIVED", stream: "THSM_KEY", seq: [seq], time, text });
+  }
+}

@@ -1,0 +1,32 @@
+/** @module Tells a trim that overtakes a reader from a deletion, which leaves the same gap. */
+import { HsmError } from "../../errors.js";
+import type { StreamReader } from "../../streams/read.js";
+import type { HistorySource } from "./sources.js";
+
+/** Fails with `ERR_CONFLICT` if `source` lacks entries that were within the bounds of `live`, and are trimmed now. */
+export function unlessOvertaken(
+  source: HistorySource,
+  live: HistorySource,
+  reader: Pick<StreamReader, "state">,
+): HistorySource {
+  return {
+    ...source,
+    async *entries(stream, from = 1) {
+      const { first, last } = (await live.bounds())[stream];
+      let next = Math.max(from, first);
+      const requireUntrimmed = async (): Promise<void> => {
+        if (((await reader.state(stream))?.first ?? 0) <= next) return;
+        throw new HsmError(
+          "ERR_CONFLICT",
+          `${stream} was trimmed while this command read it: repeat the command`,
+        );
+      };
+      for await (const entry of source.entries(stream, from)) {
+        if (entry.seq > next) await requireUntrimmed();
+        next = Math.max(next, entry.seq + 1);
+        yield entry;
+      }
+      if (next <= last) await requireUntrimmed();
+    },
+  };
+}

@@ -1,0 +1,155 @@
+/**
+ * `thsm audit archive`: adds the new entries to the auditor's archive, so that the agents can trim the streams.
+ *
+ * @module
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import type { Command } from "commander";
+import { formatFinding, formatSummary, runArchive, type ArchiveRun } from "../../audit/index.js";
+import { describeError, HsmError } from "../../errors.js";
+import { print, printMessage, type GlobalOptions } from "../context.js";
+import { integerBetween } from "../parse.js";
+import { showProgress, type Progress } from "../progress.js";
+import { auditMetrics, writeMetrics } from "../status/metrics-file.js";
+import {
+  auditorOf,
+  jobsOf,
+  withArithmetic,
+  type ArithmeticFlags,
+  type SourceFlags,
+} from "./source.js";
+
+/** With --every, a failed run is repeated after this time at the latest. */
+const retrySeconds = 60;
+
+interface ArchiveFlags extends SourceFlags, ArithmeticFlags {
+  readonly now?: boolean;
+  readonly import?: readonly string[];
+  readonly every?: number;
+  readonly metrics?: string;
+}
+
+export function addArchiveCommand(program: Command, audit: Command): void {
+  withArithmetic(audit.command("archive"))
+    .description("add new entries to this auditor's archive, so that the streams can be trimmed")
+    .option("--auditor <file>", "auditor.toml (default: $THSM_AUDITOR_CONFIG)")
+    .option("--archive <dir>", "the archive (default: archive in auditor.toml)")
+    .option("--now", "archive and audit even if nothing is due")
+    .option(
+      "--import <dir...>",
+      "first copy these exports of earlier rotations, or another auditor's segments, into the archive",
+    )
+    .option(
+      "--every <seconds>",
+      "repeat at this interval until stopped, in place of a timer",
+      integerBetween(1, 86_400),
+    )
+    .option("--metrics <file>", "write each audit's result to this file as Prometheus metrics")
+    .addHelpText(
+      "after",
+      `
+A timer runs this command every hour. Once a day, and whenever new entries take
+15 % of a stream, it exports them as a segment, reads that back, and hands a
+signed receipt to the agents of the NATS servers. The agents trim only entries
+that every archiving auditor has. Once a day, the command also audits the whole
+archive. Findings do not stop archiving.
+
+The command does nothing unless the roster marks this auditor as archiving. If
+it is interrupted, run it again. See docs/storage.md.
+
+Examples:
+  thsm audit archive --auditor /etc/thsm-auditor/auditor.toml --now
+  thsm audit archive --import /archive/2026-05 /archive/2026-11
+
+Exit codes:
+  0  the archive is up to date, and its latest audit was clean
+  1  usage error
+  2  archiving failed, or no agent stored the receipt
+  3  the latest audit of the archive had findings`,
+    )
+    .action(async (flags: ArchiveFlags) => {
+      const options = program.opts<GlobalOptions>();
+      if (flags.every !== undefined) return await repeat(flags, flags.every, options);
+      const run = await runOnce(flags);
+      print(options, { version: 1, ...run }, describeRun(run));
+      process.exitCode = run.receipt === "unanswered" ? 2 : run.findings > 0 ? 3 : 0;
+    });
+}
+
+async function repeat(
+  first: ArchiveFlags,
+  seconds: number,
+  options: GlobalOptions,
+): Promise<never> {
+  // A run may end at any instant. The first process of a container has no default handlers.
+  for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(0));
+  for (let flags = first; ;) {
+    let hasFailed = true;
+    try {
+      const run = await runOnce(flags);
+      hasFailed = run.receipt === "unanswered";
+      const isNews = flags === first || run.outcome === "archived";
+      if (hasFailed || (isNews && (options.quiet !== true || run.findings > 0))) {
+        print({ ...options, quiet: false }, { version: 1, ...run }, describeRun(run));
+      }
+      flags = { ...first, now: false, import: [] };
+    } catch (error) {
+      if (
+        flags === first &&
+        error instanceof HsmError &&
+        /^ERR_INVALID_(CONFIG|ARGUMENT)$/.test(error.code)
+      )
+        throw error;
+      printMessage(`archiving failed, and will be repeated: ${describeError(error)}`);
+    }
+    await delay(1000 * (hasFailed ? Math.min(seconds, retrySeconds) : seconds));
+  }
+}
+
+async function runOnce(flags: ArchiveFlags): Promise<ArchiveRun> {
+  let progress: Progress | undefined;
+  try {
+    const run = await runArchive({
+      configFile: auditorOf(flags).configFile,
+      directory: flags.archive,
+      imports: flags.import,
+      isForced: flags.now,
+      threads: jobsOf(flags.jobs),
+      onProgress: (step, { done, total }) =>
+        (progress ??= showProgress()).update(
+          `${step} ${Math.floor((100 * done) / Math.max(1, total))} %`,
+        ),
+    });
+    if (flags.metrics !== undefined && run.audit !== undefined)
+      await writeMetrics(flags.metrics, auditMetrics(run.audit.summary));
+    return run;
+  } finally {
+    progress?.end("ended");
+  }
+}
+
+const receiptTexts = {
+  stored: "its receipt is on THSM_KEY",
+  deferred: "a later run hands over its receipt, because the agents take only a few per day",
+  unanswered:
+    "NO AGENT STORED ITS RECEIPT, so nothing more is trimmed: check the log of thsm-agent on the NATS servers",
+} as const;
+
+function describeRun({
+  outcome,
+  segment,
+  receipt = "unanswered",
+  audit,
+  findings,
+}: ArchiveRun): string {
+  if (outcome === "not-archiving")
+    return "nothing to do: no roster marks this auditor as archiving";
+  const lines = [
+    `${outcome === "archived" ? "wrote" : "nothing is due after"} ${segment}; ${receiptTexts[receipt]}`,
+  ];
+  if (audit !== undefined)
+    lines.push(...audit.findings.map(formatFinding), formatSummary(audit.summary).trimEnd());
+  else if (findings > 0)
+    lines.push(`the latest audit had ${findings} findings: add --now to audit again`);
+  return lines.join("\n");
+}

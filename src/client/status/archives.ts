@@ -1,0 +1,47 @@
+/** @module Warns of archiving auditors without a recent receipt, each of which stops all trimming. */
+import type { Cluster } from "../../identity/cluster.js";
+import type { StreamReader } from "../../streams/read.js";
+import { Receipts } from "../../streams/receipts.js";
+import { allKeys, streamNames } from "../../streams/subjects.js";
+import { dayMs, hourMs } from "../../util/durations.js";
+import type { StatusFinding } from "./findings.js";
+
+const overdueMs = 2 * dayMs;
+/** In a new cluster, the hourly timer may not have run yet. */
+const firstRunMs = 2 * hourMs;
+
+export async function findingsOfArchives(
+  cluster: Cluster,
+  reader: StreamReader,
+  nowMs: number = Date.now(),
+): Promise<StatusFinding[]> {
+  const archiving = cluster.roster?.archiving ?? [];
+  if (archiving.length === 0) return [];
+  const receipts = await new Receipts(cluster, reader).update();
+  const findings: StatusFinding[] = [];
+  for (const auditor of archiving) {
+    const stored = receipts.of(auditor);
+    // The earlier of two clocks, so that neither the auditor nor a replay can make a receipt look recent.
+    const sinceMs =
+      stored === undefined
+        ? await startOfLog(reader)
+        : Math.min(Date.parse(stored.event.time), Date.parse(stored.message.time) || Infinity);
+    if (!(nowMs - sinceMs >= (stored === undefined ? firstRunMs : overdueMs))) continue;
+    const what =
+      stored === undefined
+        ? "has not archived anything yet"
+        : `last archived ${Math.floor((nowMs - sinceMs) / dayMs)} days ago`;
+    findings.push({
+      code: "archive-overdue",
+      text: `auditor ${auditor} ${what}, so the streams are not trimmed: run thsm audit archive on its host, and check thsm-archive.timer`,
+    });
+  }
+  return findings;
+}
+
+/** NaN while THSM_KEY is empty. */
+async function startOfLog(reader: StreamReader): Promise<number> {
+  const first = await reader.nextEntry(streamNames.keys, allKeys);
+  if (first === undefined) return NaN;
+  return "message" in first ? Date.parse(first.message.time) : 0;
+}
