@@ -1,7 +1,9 @@
 # Installs and uninstalls the output of `npm run build`:
 #   make install [DESTDIR=/stage] [PREFIX=/usr/local] [LIBDIR=…] [SYSCONFDIR=/etc] [UNITDIR=…]
-# There are two parts, as in the Debian packages. install-module installs the PKCS#11 module with its
-# p11-kit and AppArmor files. install-programs installs thsm, thsm-node and thsm-pkcs11d.
+# There are three parts, as in the Debian packages:
+#   install-module                 the PKCS#11 module with its p11-kit and AppArmor files
+#   install-programs [NODE=FILE]   the programs, which run on a copy of FILE, or else on the Node.js in the PATH
+#   install-nats NATS_SERVER=FILE  a copy of FILE, and the units of a NATS server; not a part of `install`
 PREFIX ?= /usr/local
 SYSCONFDIR ?= /etc
 UNITDIR ?= /lib/systemd/system
@@ -12,12 +14,19 @@ P11_KIT_MODULES ?= $(shell pkg-config --variable=p11_module_configs p11-kit-1)
 PROGRAMS := $(PREFIX)/lib/threshold-hsm
 DOC := $(PREFIX)/share/doc/threshold-hsm
 MODULE_DOC := $(PREFIX)/share/doc/threshold-hsm-module
-COMMANDS := thsm thsm-node thsm-pkcs11d
+COMMANDS := thsm thsm-node thsm-pkcs11d thsm-agent
+NATS_UNITS := packaging/systemd/thsm-nats.service packaging/systemd/thsm-agent.service
+# npm exports NODE. Only a value on the command line counts.
+NODE :=
+
+install_units = for unit in $(1); do \
+	  sed 's|/usr/|$(PREFIX)/|g' "$$unit" | install -D -m 644 /dev/stdin "$(DESTDIR)$(UNITDIR)/$${unit\#\#*/}" || exit 1; \
+	done
 
 SHELL := /bin/bash -o pipefail
 
 all:
-	@echo "usage: make install | install-module | install-programs | uninstall" >&2; exit 1
+	@echo "usage: make install | install-module | install-programs | install-nats | uninstall" >&2; exit 1
 
 install: install-module install-programs
 
@@ -40,10 +49,11 @@ install-programs:
 	  chmod 755 "$(DESTDIR)$(PROGRAMS)/dist/programs/$$command.js" && \
 	  ln -sf "../lib/threshold-hsm/dist/programs/$$command.js" "$(DESTDIR)$(PREFIX)/bin/$$command" || exit 1; \
 	done
-	for unit in packaging/systemd/*; do \
-	  sed 's|/usr/bin/|$(PREFIX)/bin/|; s|/usr/share/|$(PREFIX)/share/|' "$$unit" | \
-	    install -D -m 644 /dev/stdin "$(DESTDIR)$(UNITDIR)/$${unit##*/}" || exit 1; \
-	done
+ifneq ($(NODE),)
+	install -D -m 755 "$(NODE)" "$(DESTDIR)$(PROGRAMS)/bin/node"
+	sed -i '1s| node\b| $(PROGRAMS)/bin/node|' $(COMMANDS:%="$(DESTDIR)$(PROGRAMS)/dist/programs/%.js")
+endif
+	$(call install_units,$(filter-out $(NATS_UNITS),$(wildcard packaging/systemd/*)))
 	install -D -m 644 packaging/sysusers.conf "$(DESTDIR)$(PREFIX)/lib/sysusers.d/threshold-hsm.conf"
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/examples" packaging/examples/pkcs11d.toml examples/*
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/monitoring" packaging/monitoring/*
@@ -51,13 +61,19 @@ install-programs:
 	  install -D -m 644 "$$page" "$(DESTDIR)$(DOC)/$$page" || exit 1; \
 	done
 
+install-nats:
+	@[ -n "$(NATS_SERVER)" ] || { echo "specify the nats-server to install: NATS_SERVER=FILE" >&2; exit 1; }
+	install -D -m 755 "$(NATS_SERVER)" "$(DESTDIR)$(PROGRAMS)/bin/nats-server"
+	$(call install_units,$(NATS_UNITS))
+	install -D -m 644 packaging/sysusers-nats.conf "$(DESTDIR)$(PREFIX)/lib/sysusers.d/threshold-hsm-nats.conf"
+
 # Configuration and data are not removed.
 uninstall:
 	rm -rf "$(DESTDIR)$(PROGRAMS)" "$(DESTDIR)$(DOC)" "$(DESTDIR)$(MODULE_DOC)"
 	rm -f "$(DESTDIR)$(LIBDIR)/libthsm-pkcs11.so" "$(DESTDIR)$(P11_KIT_MODULES)/threshold-hsm.module"
 	rm -f "$(DESTDIR)$(SYSCONFDIR)/apparmor.d/abstractions/threshold-hsm"
-	rm -f "$(DESTDIR)$(PREFIX)/lib/sysusers.d/threshold-hsm.conf"
+	rm -f "$(DESTDIR)$(PREFIX)"/lib/sysusers.d/threshold-hsm{,-nats}.conf
 	rm -f $(COMMANDS:%="$(DESTDIR)$(PREFIX)/bin/%")
 	rm -f $(foreach unit,$(notdir $(wildcard packaging/systemd/*)),"$(DESTDIR)$(UNITDIR)/$(unit)")
 
-.PHONY: all install install-module install-programs uninstall
+.PHONY: all install install-module install-programs install-nats uninstall

@@ -94,7 +94,7 @@ describe("the daemon under systemd", function () {
 
   it("has its memory neither swapped nor dumped, nor have a node and the containers", () => {
     const services = readdirSync(units).filter((name) => name.endsWith(".service"));
-    expect(services).to.have.lengthOf(2);
+    expect(services).to.have.lengthOf(6);
     for (const name of services) {
       expect(readFileSync(join(units, name), "utf8"), name)
         .to.match(/^MemorySwapMax=0$/m)
@@ -120,11 +120,11 @@ describe("the daemon under systemd", function () {
     const names = readdirSync(units);
     for (const name of names) copyFileSync(join(units, name), join(directory, name));
     // The programs of the units need to exist.
-    const replace = `s|/usr/bin/thsm|${process.execPath} thsm|`;
+    const replace = `s|^ExecStart=/usr/|ExecStart=${process.execPath} |`;
     await run("sed", ["-i", replace, ...names.map((name) => join(directory, name))]);
     const instances = names.map((name) => join(directory, name.replace("@.", "@node.")));
-    const [template = ""] = names.filter((name) => name.includes("@"));
-    copyFileSync(join(directory, template), join(directory, template.replace("@.", "@node.")));
+    for (const template of names.filter((name) => name.includes("@")))
+      copyFileSync(join(directory, template), join(directory, template.replace("@.", "@node.")));
     const verified = await run("systemd-analyze", ["verify", "--man=no", ...instances]);
     expect(verified.text).not.to.match(new RegExp(`${directory}|thsm`));
     expect(verified.code).to.equal(0);

@@ -3,6 +3,7 @@
  * against one 2-of-3 cluster. Everything they do is what docs/guides tells to do.
  * name-servers.test.ts has the programs that sign zones.
  */
+import { spawnSync } from "node:child_process";
 import { expect } from "chai";
 import { userInfo } from "node:os";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -28,8 +29,15 @@ describe("programs of Debian", function () {
   after(() => site?.close());
 
   describe("The packages", () => {
+    const hasGo = spawnSync("go", ["version"]).status === 0;
+    const names = [
+      "threshold-hsm",
+      "threshold-hsm-module",
+      ...(hasGo ? ["threshold-hsm-nats"] : []),
+    ];
+
     it("are built, and install without enabling anything", async () => {
-      expect(site.packages).to.have.length(2);
+      expect(site.packages).to.have.length(names.length);
       const { text } = await machine.succeed("thsm-pkcs11d", ["--check"]);
       expect(text).not.to.contain("BAD");
       await machine.succeed("thsm-node", ["--help"]);
@@ -52,7 +60,6 @@ describe("programs of Debian", function () {
       const other = await site.install("purged");
       // A program that has run may have left files that dpkg does not know.
       expect((await other.succeed("thsm-pkcs11d", ["--check"])).text).not.to.contain("BAD");
-      const names = ["threshold-hsm", "threshold-hsm-module"];
       const { text } = await other.succeed("dpkg", ["--listfiles", ...names]);
       await other.succeed("dpkg", ["--purge", ...names]);
       // Folders of others stay; one of them, /lib, is a link.
