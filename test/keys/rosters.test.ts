@@ -97,7 +97,12 @@ class History {
 
   /** After a restart, and after the recovery of a lost store, members start with the newest roster. */
   expectSameVerdicts(): void {
-    const { append } = planRecovery(this.cluster, [{ name: "n1", messages: this.messages }], []);
+    const { append, keys } = planRecovery(
+      this.cluster,
+      [{ name: "n1", messages: this.messages }],
+      [],
+    );
+    expect(keys).to.deep.equal([this.record]);
     for (const messages of [this.messages, append]) {
       const replay = new KeyTracker(this.cluster);
       for (const message of messages) unlessRefused(() => replay.apply(message));

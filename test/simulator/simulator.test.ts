@@ -73,7 +73,7 @@ const chosenJointSeeds = [
 ];
 
 /** The same for the rules of rosters. */
-const chosenRosterSeeds = [2_000_338];
+const chosenRosterSeeds = [2_000_076, 2_000_162, 2_000_189, 2_000_338];
 
 /** Defect → the seeds that found it. */
 const regressions = {
