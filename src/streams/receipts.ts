@@ -103,7 +103,7 @@ export interface StoredReceipt {
 export class Receipts {
   readonly #cluster: Cluster;
   readonly #reader: StreamReader;
-  readonly #topic: TopicReader;
+  #topic: TopicReader;
   /** By auditor, newest first. */
   readonly #latest = new Map<string, StoredReceipt[]>();
 
@@ -115,12 +115,25 @@ export class Receipts {
 
   /** Reads the receipts stored since the last call. @throws HsmError `ERR_BROKER`, `ERR_BROKER_UNREACHABLE` */
   async update(): Promise<this> {
+    if (!(await this.#isStillStored())) {
+      this.#latest.clear();
+      this.#topic = new TopicReader(this.#cluster, this.#reader, "receipt");
+    }
     for await (const { event, message } of this.#topic.read()) {
       if (event.type !== "archived" || !this.isNew(event)) continue;
       const earlier = this.#latest.get(event.auditor) ?? [];
       this.#latest.set(event.auditor, [{ event, message }, ...earlier].slice(0, receiptsPerDay));
     }
     return this;
+  }
+
+  /** False after a rollback of the store. */
+  async #isStillStored(): Promise<boolean> {
+    for (const { message } of [...this.#latest.values()].flatMap(([newest]) => newest ?? [])) {
+      const entry = await this.#reader.nextEntry("THSM_KEY", message.subject, message.seq);
+      if (entryHash(entry) !== message.hash) return false;
+    }
+    return true;
   }
 
   of(auditor: string): StoredReceipt | undefined {
@@ -151,8 +164,9 @@ export class Receipts {
     // An auditor could otherwise go back and forth, and claim the same growth many times.
     if (rotatedStreams.some((stream) => growthOf(stream) < 0)) return false;
     for (const stream of rotatedStreams) {
-      if (fractionOf(await this.#reader.state(stream), growthOf(stream)) >= notableGrowth)
-        return true;
+      const state = await this.#reader.state(stream);
+      const untrimmed = rangeOf(receipt, stream).last - (state?.first ?? 1) + 1;
+      if (fractionOf(state, Math.min(growthOf(stream), untrimmed)) >= notableGrowth) return true;
     }
     return false;
   }

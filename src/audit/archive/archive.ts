@@ -110,10 +110,11 @@ export class Archive {
     }
   }
 
-  /** The first entry from `from` on that no intact part has. */
+  /** The first entry from `from` on that no intact segment has. Imports were never compared with the streams. */
   async firstLacking(stream: KeptStream, from: number): Promise<number> {
     let next = from;
     for (const { part, first, last } of this.#ranges(stream)) {
+      if (!("receipt" in part)) continue;
       if (first <= next && last >= next && (await this.#isIntact(part))) next = last + 1;
     }
     return next;
@@ -161,7 +162,8 @@ export class Archive {
     for (const part of [...this.#imports, ...this.#segments].toReversed()) {
       const { first, last } = part.bounds[stream];
       if (first <= Math.min(last, limit)) ranges.push({ part, first, last: Math.min(last, limit) });
-      if (diverged.has(part)) limit = Math.min(limit, first - 1);
+      // An earlier part that reaches further is of another history, even if the segment that diverged is lost.
+      if ("receipt" in part) limit = Math.min(limit, diverged.has(part) ? first - 1 : last);
     }
     return ranges.toReversed().toSorted((one, other) => one.first - other.first);
   }

@@ -41,7 +41,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_SEQUENCE_GAP: of(
     "Entries of a stream are missing or out of order. They were deleted, or purged by a rotation whose export was not given to the audit.",
-    "After a rotation, add every export with `--with`. Otherwise follow docs/incidents.md, “The audit log was altered”.",
+    "After a rotation, add every export with `--with`, or with `thsm audit archive --import`. Otherwise follow docs/incidents.md, “The audit log was altered”.",
   ),
   AUDIT_ROLLED_BACK: of(
     "A stream differs from what an earlier audit read. It was truncated, restored from a backup, or rewritten.",

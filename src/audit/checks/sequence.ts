@@ -65,7 +65,8 @@ export class SequenceCheck {
   finish(): void {
     for (const [from, to] of this.#gaps) {
       if (from === 1 && this.beginning === "trimmed") this.#trimmed(to);
-      else this.#missing(from, to, this.#describeReceipts(from) ?? this.#describeExport(from, to));
+      else
+        this.#missing(from, to, this.#describeReceipts(from, to) ?? this.#describeExport(from, to));
     }
     if (this.#next <= this.#last) this.#missing(this.#next, this.#last);
   }
@@ -75,8 +76,9 @@ export class SequenceCheck {
     this.#report({ code: "AUDIT_TRIMMED", stream: this.#stream, seq: [1, to], text });
   }
 
-  #describeReceipts(from: number): string | undefined {
+  #describeReceipts(from: number, to: number): string | undefined {
     const archived = this.#trimming.archived(this.#stream);
+    if (to <= archived) return ": receipts cover them; add a complete archive with --archive";
     if (from > 1 || archived === 0 || this.beginning === "let-go") return undefined;
     return `, but the receipts of the archiving auditors end at entry ${archived}`;
   }

@@ -1,0 +1,324 @@
+/** @module How far an agent trims with two archiving auditors, and what audits and nodes make of the result. */
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { connect, type NatsConnection } from "nats";
+import { planTrim } from "../../src/agent/trim-plan.js";
+import { Trimmer } from "../../src/agent/trimmer.js";
+import { unlessOvertaken } from "../../src/audit/history/overtaken.js";
+import { liveHistory, verifyHistory } from "../../src/audit/index.js";
+import {
+  checkpointDigest,
+  checkpointText,
+  leafOfMessage,
+  nodeNoteKey,
+  originOf,
+  signCheckpoint,
+} from "../../src/checkpoint/checkpoint.js";
+import { GrowingTree } from "../../src/checkpoint/merkle.js";
+import { formatNote } from "../../src/checkpoint/note.js";
+import type { Cluster } from "../../src/identity/cluster.js";
+import { silentLogger } from "../../src/log.js";
+import { CheckpointResume } from "../../src/node/storage/checkpoint-resume.js";
+import { Checkpoints } from "../../src/node/storage/checkpoints.js";
+import { signClusterEvent } from "../../src/streams/cluster-events.js";
+import {
+  chainStart,
+  messageHeaders,
+  signMessage,
+  type SignedMessage,
+} from "../../src/streams/envelope.js";
+import { provision } from "../../src/streams/provision.js";
+import { StreamReader } from "../../src/streams/read.js";
+import type { Archived } from "../../src/streams/receipt-event.js";
+import { entryHash, witnessedTree } from "../../src/streams/receipts.js";
+import {
+  restoreLimits,
+  rotatedStreams,
+  shrink,
+  type RotatedStream,
+} from "../../src/streams/shrink.js";
+import { keptStreams } from "../../src/streams/subjects.js";
+import { toHex } from "../../src/util/encoding.js";
+import { failure } from "../support/errors.js";
+import { eventually } from "../support/eventually.js";
+import { startNatsServer, type NatsServer } from "../support/nats-server.js";
+import { adding, adoption, advance, entryOf, keyOf, rosterCluster } from "../support/rosters.js";
+
+const origin = originOf("test");
+const time = new Date().toISOString();
+
+function noteOf(tree: GrowingTree, nodes: readonly string[]): string {
+  const text = checkpointText({ origin, size: tree.size, root: tree.root() });
+  return formatNote({
+    text,
+    signatures: nodes.map((node) =>
+      signCheckpoint(text, nodeNoteKey("test", node, keyOf(node).publicKey), keyOf(node)),
+    ),
+  });
+}
+
+describe("the plan of a trim", () => {
+  const facts = { first: 1, last: 8000, used: 0.1, archived: 8000, expired: 0, unneeded: Infinity };
+  for (const [title, change, upTo] of [
+    ["keeps the retention period", { expired: 3000, used: 0.69 }, 3000],
+    ["shortens it for a stream that fills", { used: 0.8 }, 3000],
+    ["leaves a margin of archived entries", { used: 0.99, archived: 2809 }, 2000],
+    ["keeps 1000 entries", { expired: 8000 }, 7000],
+    ["keeps what members need", { used: 0.8, unneeded: 500 }, 500],
+    ["gives that up before signing stops", { used: 1, unneeded: 500 }, 4000],
+  ] as const) {
+    it(title, () => void expect(planTrim({ ...facts, ...change })).to.equal(upTo));
+  }
+});
+
+describe("trimming", function () {
+  this.timeout(60_000);
+  let dir: string;
+  let server: NatsServer;
+  let connection: NatsConnection;
+  let reader: StreamReader;
+  let cluster: Cluster;
+  let requests: SignedMessage[];
+
+  const store = (message: SignedMessage): Promise<unknown> =>
+    connection.request(message.subject, message.payload, {
+      headers: messageHeaders(message),
+      timeout: 30_000,
+    });
+  const firsts = (): Promise<number[]> =>
+    Promise.all(rotatedStreams.map(async (stream) => (await reader.state(stream))!.first));
+
+  /** Each stream has 200 entries, and is about half full. Entry 31 of THSM_AUDIT reports n1. */
+  beforeEach(async () => {
+    dir = await mkdtemp(join(tmpdir(), "thsm-trim-"));
+    server = await startNatsServer({ dir });
+    connection = await connect({ servers: server.url });
+    reader = new StreamReader(connection);
+    cluster = rosterCluster({
+      auditor: ["aud", "aud2"].map(entryOf),
+      roster: { quorum: 3, archiving: ["aud", "aud2"] },
+    });
+    await provision(connection, { requests: 110_000, shares: 110_000, audit: 110_000 }, [], 1);
+    const fillers = (stream: RotatedStream, subject: string): SignedMessage[] =>
+      Array.from({ length: 200 }, (_, i) =>
+        signMessage(keyOf("alice"), stream, `thsm.v1.${subject}`, { i }),
+      );
+    requests = fillers("THSM_REQ", "req.alice.s.0");
+    const report = {
+      version: 1,
+      type: "misbehaviour",
+      client: "alice",
+      node: "n1",
+      verdict: "suspect",
+      code: "not-stored",
+      text: "",
+      time,
+    };
+    const blame = signMessage(keyOf("alice"), "THSM_AUDIT", "thsm.v1.audit.blame.alice.n1", report);
+    await Promise.all(
+      [
+        ...requests,
+        ...fillers("THSM_SHARE", "share.n1.alice.s.0"),
+        ...fillers("THSM_AUDIT", "audit.client.alice.s").with(30, blame),
+      ].map(store),
+    );
+  });
+  afterEach(async () => {
+    await connection.close();
+    await server.kill();
+    await rm(dir, { recursive: true, force: true });
+  });
+
+  function treeOf(size: number): GrowingTree {
+    const tree = new GrowingTree();
+    for (const { hash } of requests.slice(0, size)) tree.append(leafOfMessage(hash));
+    return tree;
+  }
+
+  function checkpointOf(nodes: readonly string[]): Pick<Archived, "checkpoint" | "subtrees"> {
+    return {
+      checkpoint: noteOf(treeOf(50), nodes),
+      subtrees: treeOf(50).subtrees.map((one) => toHex(one)),
+    };
+  }
+
+  /** Stores it past the agents' checks, as any client can. */
+  async function receipt(
+    auditor: string,
+    segment: number,
+    last: number,
+    { signer = auditor, hash = "" } = {},
+  ): Promise<void> {
+    const streams = await Promise.all(
+      keptStreams.map(async (stream) =>
+        stream === "THSM_KEY"
+          ? `${stream} 1 0 ${chainStart}`
+          : `${stream} 1 ${last} ${hash || entryHash(await reader.at(stream, last))}`,
+      ),
+    );
+    const hashes = {
+      previous: chainStart,
+      manifest: chainStart,
+      bounds: chainStart,
+      roster: cluster.roster!.hash,
+    };
+    await store(
+      signClusterEvent(keyOf(signer), {
+        type: "archived",
+        auditor,
+        segment,
+        streams,
+        diverged: false,
+        ...hashes,
+        ...checkpointOf(["n1", "n2", "n3"]),
+      }),
+    );
+  }
+
+  /** Runs an agent's trimmer for a whole pass. A limit that is set during one pass is removed in the next. */
+  async function trim(retentionMs = 0): Promise<number[]> {
+    let restored = 0;
+    const log = {
+      ...silentLogger,
+      info: (fields: object) =>
+        void (restored += Number(Reflect.get(fields, "event") === "stream-limit-restored")),
+    };
+    const trimmer = new Trimmer({
+      cluster,
+      connection,
+      auditors: connection,
+      name: "agent",
+      serverName: connection.info!.server_name,
+      retentionMs: () => retentionMs,
+      log,
+    });
+    await shrink(connection, "THSM_REQ", 1000);
+    trimmer.start();
+    try {
+      await eventually("the first pass", () => restored > 0);
+      // A trim also removes the limit.
+      await eventually(
+        "the second pass",
+        async () => restored > 1 || void (await shrink(connection, "THSM_REQ", 1000)),
+      );
+    } finally {
+      await trimmer.stop();
+    }
+    return await firsts();
+  }
+
+  async function cut(stream: RotatedStream, upTo: number): Promise<void> {
+    await shrink(connection, stream, 200 - upTo);
+    await restoreLimits(connection, stream);
+  }
+
+  async function audit(
+    codes: RegExp = /TRIMMED|SEQUENCE/,
+    source = liveHistory(connection),
+  ): Promise<string> {
+    const found: string[] = [];
+    for await (const { code, text } of verifyHistory(source, cluster))
+      if (codes.test(code)) found.push(`${code} ${text}`);
+    return found.join("\n");
+  }
+
+  it("needs a genuine receipt of every archiving auditor for this history", async () => {
+    await receipt("aud", 1, 200);
+    await receipt("aud2", 1, 200, { signer: "aud" });
+    expect(await trim()).to.deep.equal([1, 1, 1]);
+    await receipt("aud2", 2, 200, { hash: "1".repeat(64) });
+    await receipt("aud2", 1, 200);
+    expect(await trim()).to.deep.equal([1, 1, 1]);
+  });
+
+  it("stops at the lowest receipt, the checkpoint and an open report, and ignores a retired auditor", async () => {
+    await receipt("aud", 1, 200);
+    await receipt("aud2", 1, 120);
+    expect(await trim(3_600_000)).to.deep.equal([1, 1, 1]);
+    const [ofRequests, ofShares, ofAudit] = await trim();
+    expect([ofRequests, ofAudit]).to.deep.equal([51, 31]);
+    expect(ofShares).to.be.within(70, 100);
+    await store(adoption(advance(cluster, { retire: ["aud2"] }).step!));
+    expect((await trim())[1]).to.be.within(150, 180);
+    await store(
+      adoption(advance(cluster, adding("auditor", "aud3", { archiving: ["aud", "aud3"] })).step!),
+    );
+    expect(await audit()).to.match(/^(AUDIT_TRIMMED.*\n?){3}$/);
+  });
+
+  it("is a finding beyond the lowest receipt", async () => {
+    await receipt("aud", 1, 200);
+    await receipt("aud2", 1, 120);
+    await cut("THSM_SHARE", 120);
+    expect(await audit()).to.match(/^AUDIT_TRIMMED.*$/);
+    await cut("THSM_SHARE", 121);
+    expect(await audit()).to.match(/^AUDIT_SEQUENCE_GAP.* end at entry 120$/);
+  });
+
+  it("hides no wrong checkpoint and no gap in a chain after the receipts", async () => {
+    for (const auditor of ["aud", "aud2"]) await receipt(auditor, 1, 200);
+    await cut("THSM_REQ", 40);
+    const wrong = treeOf(99);
+    wrong.append(leafOfMessage(chainStart));
+    for (const [n, tree] of [
+      [7, treeOf(90)],
+      [9, wrong],
+    ] as const) {
+      const body = {
+        version: 1,
+        type: "checkpoint",
+        node: "n1",
+        size: tree.size,
+        note: noteOf(tree, ["n1"]),
+        time,
+        n,
+        prev: chainStart,
+      };
+      await store(signMessage(keyOf("n1"), "THSM_AUDIT", "thsm.v1.audit.node.n1.checkpoint", body));
+    }
+    expect(await audit(/CHECKPOINT|CHAIN/)).to.match(
+      /^AUDIT_CHECKPOINT_WRONG_ROOT.* for 100 requests.*\nAUDIT_CHAIN_GAP.*message 8 is missing$/,
+    );
+  });
+
+  it("makes a reader that it overtakes fail, instead of reporting a deletion", async () => {
+    const live = liveHistory(connection, true);
+    await live.bounds();
+    await cut("THSM_SHARE", 100);
+    await failure(audit(/./, unlessOvertaken(live, live, reader)), "ERR_CONFLICT");
+  });
+
+  it("lets a new node continue from a checkpoint of an earlier roster's nodes", async () => {
+    await receipt("aud", 1, 200);
+    await cut("THSM_REQ", 40);
+    advance(cluster, adding("node", "n6", { replaces: "n1" }));
+    expect(witnessedTree(cluster, checkpointOf(["n1", "n2", "n6"]))).to.equal(undefined);
+    const open = (): Promise<Checkpoints> =>
+      Checkpoints.open({
+        dataDir: dir,
+        node: "n6",
+        cluster,
+        key: keyOf("n6"),
+        intervalMs: 3_600_000,
+        log: silentLogger,
+        gatherMs: 1,
+        now: () => Date.now() + 7_200_000,
+        onFailure: (error) => expect.fail(error.message),
+      });
+    const first = await open();
+    await first.takeRead((await reader.at("THSM_REQ", 200))!);
+    const resume = new CheckpointResume(cluster, reader, first);
+    await resume.tick();
+    await resume.tick();
+    await first.close();
+    const restarted = await open();
+    restarted.tick();
+    await restarted.close();
+    const digestOf = (size: number): string =>
+      checkpointDigest({ origin, size, root: treeOf(size).root() });
+    restarted.requireSigned([digestOf(200)]);
+    expect(() => restarted.requireSigned([digestOf(50)])).to.throw("does not match");
+  });
+});
