@@ -199,10 +199,11 @@ describe("trimming", function () {
     try {
       await eventually("the first pass", () => restored > 0);
       // A trim also removes the limit.
-      await eventually(
-        "the second pass",
-        async () => restored > 1 || void (await shrink(connection, "THSM_REQ", 1000)),
-      );
+      await eventually("the second pass", async () => {
+        if (restored > 1) return true;
+        await shrink(connection, "THSM_REQ", 1000);
+        return false;
+      });
     } finally {
       await trimmer.stop();
     }

@@ -26,7 +26,9 @@ export function verdict({ summary, isRecombined }: Report): Html {
       : [`${counted(summary.inFlight, "check")} deferred to the next audit`]),
     ...(summary.notJudged === 0
       ? []
-      : [`${counted(summary.notJudged, "check")} that need the exports of earlier rotations`]),
+      : [
+          `${counted(summary.notJudged, "check")} that need the exports of earlier rotations, or the archive`,
+        ]),
   ];
   return markup`<section class="verdict ${isClean ? "good" : "bad"}" aria-label="Verdict">
 <span class="sign" aria-hidden="true">${isClean ? "✓" : "✗"}</span>
