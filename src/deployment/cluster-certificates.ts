@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { readSecretFile, writeSecretFile } from "../identity/secret-file.js";
 import { folder, isRetired, ofRole, type ClusterPlan } from "./cluster-plan.js";
 import type { PublicPart } from "./public-part.js";
-import type { Authority } from "./tls.js";
+import type { Authority, TlsUsage } from "./tls.js";
 
 /** The CA's folder in a cluster's directory. It belongs to no member. */
 export const caFolder = "ca";
@@ -39,6 +39,48 @@ export async function writeCertificates(
     const route = routeCa.certify(routeRequest, { name, hosts, usage: "route" });
     await writeFile(join(at, "tls", "route.crt"), route);
   }
+}
+
+/** One of a participant's certificates. Both files are relative to its directory. */
+export interface CertificateSlot {
+  readonly usage: TlsUsage;
+  readonly file: string;
+  readonly caFile: string;
+}
+
+const memberSlot: CertificateSlot = { usage: "member", file: "cert.pem", caFile: "ca.pem" };
+
+/** The agent's certificate is for the server's own key, so that existing servers need no new request. */
+export function serverSlots(hasRoutes: boolean): CertificateSlot[] {
+  const route = { usage: "route", file: "tls/route.crt", caFile: "tls/route-ca.crt" } as const;
+  return [
+    { usage: "server", file: "tls/server.crt", caFile: "tls/ca.crt" },
+    { usage: "member", file: "tls/agent.crt", caFile: "tls/ca.crt" },
+    ...(hasRoutes ? [route] : []),
+  ];
+}
+
+/** New certificates for a participant of a cluster with a roster, from the CAs in `dir`. Creates a missing CA. */
+export async function issueCertificates(
+  dir: string,
+  part: PublicPart,
+  hasRoutes: boolean,
+): Promise<(CertificateSlot & { readonly cert: string; readonly ca: string })[]> {
+  const issued = [];
+  for (const slot of part.role === "server" ? serverSlots(hasRoutes) : [memberSlot]) {
+    const { usage } = slot;
+    const [ca, request = ""] =
+      usage === "route"
+        ? [await authority(dir, "route-ca", "Threshold HSM routes"), part.routeRequest]
+        : [await authority(dir, "ca", "Threshold HSM members"), part.tlsRequest];
+    const hosts = usage === "member" ? [] : certifiedHosts(part.hosts ?? []);
+    issued.push({
+      ...slot,
+      cert: ca.certify(request, { name: part.name, hosts, usage }),
+      ca: ca.pem.cert,
+    });
+  }
+  return issued;
 }
 
 /** When nats.js 3.3 connects to an IP address, it checks the server's certificate against "localhost". */

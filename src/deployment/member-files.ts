@@ -42,7 +42,7 @@ export async function createMember(plan: MemberPlan): Promise<PublicPart> {
 }
 
 /** Generates an NKey, writes its seed and returns its public key. */
-async function createLogin(file: string): Promise<string> {
+export async function createLogin(file: string): Promise<string> {
   const pair = createUser();
   const publicKey = pair.getPublicKey();
   await writeSecretFile(file, pair.getSeed());

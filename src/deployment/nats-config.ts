@@ -5,6 +5,12 @@
 import { HsmError } from "../errors.js";
 import { isLoopback } from "../identity/names.js";
 import {
+  agentPermissions,
+  receiptPermissions,
+  withAgent,
+  type AgentInput,
+} from "./agent-permissions.js";
+import {
   archiverPermissions,
   auditorPermissions,
   clientPermissions,
@@ -82,6 +88,8 @@ export interface NatsConfigInput {
   readonly archivers: readonly NatsUser[];
   /** Users of the system account. They can run `nats server report`, and control all accounts. */
   readonly systemUsers?: readonly NatsUser[];
+  /** Present if an agent maintains the file. */
+  readonly agent?: AgentInput;
 }
 
 /**
@@ -89,7 +97,12 @@ export interface NatsConfigInput {
  * limit a sealed dealing to 64 KiB and a request to 32 KiB. The rest is headroom.
  */
 export const maxPayload: number = 512 * 1024;
-const defaultMaxBytes = 2 * 1024 ** 3;
+export const defaultMaxBytes: number = 2 * 1024 ** 3;
+/**
+ * With an agent, only the accounts limit the storage. After a change of the server's own limit, nats-server 2.10
+ * refuses every reload until it restarts, and so would keep admitting retired members.
+ */
+export const unlimitedBytes: number = 1024 ** 5;
 
 /**
  * Renders a nats-server configuration file.
@@ -99,18 +112,19 @@ const defaultMaxBytes = 2 * 1024 ** 3;
 export function renderNatsConfig(cluster: NatsConfigInput): string {
   checkMembers(cluster);
   checkEncryption(cluster);
-  const { monitorPort, portsFileDir, tls } = cluster;
+  const { monitorPort, portsFileDir, tls, agent } = cluster;
   const maxBytes = positive("maxBytes", cluster.maxBytes ?? defaultMaxBytes);
   const auditMaxBytes = positive("auditMaxBytes", cluster.auditMaxBytes ?? maxBytes);
   // An account's limit counts every replica of a stream.
   const servers = (cluster.cluster?.routes.length ?? 0) + 1;
   return [
-    "# nats-server configuration for Threshold HSM. This file is generated: thsm cluster change replaces it.",
+    `# nats-server configuration for Threshold HSM. This file is generated: ${agent ? "thsm-agent" : "thsm cluster change"} replaces it.`,
     "# nats/README.md explains every permission.",
     `server_name: ${quoted(checkedName(cluster.serverName))}`,
     `listen: ${quoted(address(cluster.host, cluster.port))}`,
     ...(monitorPort === undefined ? [] : [`http: ${quoted(address("127.0.0.1", monitorPort))}`]),
     ...(portsFileDir === undefined ? [] : [`ports_file_dir: ${path(portsFileDir)}`]),
+    ...(agent === undefined ? [] : [`pid_file: ${path(agent.pidFile)}`]),
     `max_payload: ${maxPayload}`,
     "max_connections: 256",
     ...(tls === undefined ? [] : renderTls(tls, "")),
@@ -118,14 +132,15 @@ export function renderNatsConfig(cluster: NatsConfigInput): string {
     "jetstream {",
     `  store_dir: ${path(cluster.storeDir)}`,
     "  max_mem: 64M",
-    `  max_file: ${maxBytes + auditMaxBytes}`,
+    `  max_file: ${agent ? unlimitedBytes : maxBytes + auditMaxBytes}`,
     `  ${cluster.syncAlways === true ? "" : "# With nats-server 2.10 or newer: "}sync_interval: always`,
     "}",
     "system_account: SYS",
     "accounts {",
     ...renderSystemAccount(cluster.systemUsers ?? []),
     ...renderHsmAccount(cluster, maxBytes * servers),
-    ...renderAuditAccount(auditMaxBytes * servers),
+    // Without a limit for the server, all of this could end up on one disk.
+    ...renderAuditAccount(auditMaxBytes * (agent ? 1 : servers)),
     ...renderReaders(cluster),
     "}",
     "",
@@ -175,7 +190,7 @@ function renderSystemAccount(systems: readonly NatsUser[]): string[] {
 }
 
 function renderHsmAccount(cluster: NatsConfigInput, maxBytes: number): string[] {
-  const { nodes, clients, operators } = cluster;
+  const { nodes, clients, operators, agent } = cluster;
   const nodeNames = nodes.map(({ name }) => name);
   return [
     "  THSM {",
@@ -184,11 +199,18 @@ function renderHsmAccount(cluster: NatsConfigInput, maxBytes: number): string[] 
     ...renderUser(
       "provisioner",
       { name: provisioner, nkey: cluster.provisioner },
-      provisionerPermissions(nodeNames),
+      withAgent(agent, "provisioner", provisioner, provisionerPermissions(nodeNames)),
     ),
+    ...(agent === undefined ? [] : renderUser("agent", agent.user, agentPermissions(agent))),
     ...nodes.flatMap((user) => renderUser("node", user, nodePermissions(user.name))),
     ...clients.flatMap((user) => renderUser("client", user, clientPermissions(user.name))),
-    ...operators.flatMap((user) => renderUser("operator", user, operatorPermissions(user.name))),
+    ...operators.flatMap((user) =>
+      renderUser(
+        "operator",
+        user,
+        withAgent(agent, "operator", user.name, operatorPermissions(user.name)),
+      ),
+    ),
     "    ]",
     "    exports: [",
     `      { stream: "thsm.v1.stored.>", accounts: [AUDIT, AUDITORS] }`,
@@ -264,13 +286,20 @@ function imports(account: string, streams: readonly string[], calls: readonly st
  * Readers have separate accounts. The server publishes a reply on any subject that the request names, but in
  * the requester's account. There it reaches no stream, and only the calls that the reader already has.
  */
-function renderReaders({ auditors, archivers }: NatsConfigInput): string[] {
+function renderReaders({ auditors, archivers, agent }: NatsConfigInput): string[] {
   return [
     "  # Read-only access to the streams.",
     "  AUDITORS {",
     ...imports("THSM", ["thsm.v1.stored.>", ...readableSubjects], readingCalls),
     "    users: [",
-    ...auditors.flatMap((user) => renderUser("auditor", user, auditorPermissions(user.name))),
+    ...auditors.flatMap((user) =>
+      renderUser(
+        "auditor",
+        user,
+        withAgent(agent, "auditor", user.name, auditorPermissions(user.name)),
+      ),
+    ),
+    ...(agent === undefined ? [] : renderUser("agent", agent.receiptUser, receiptPermissions)),
     "    ]",
     "  }",
     "  # Creates the mirrors, and reads them with any read command of the nats CLI.",
@@ -316,6 +345,7 @@ function checkMembers(cluster: NatsConfigInput): void {
     ...cluster.auditors,
     ...cluster.archivers,
     ...(cluster.systemUsers ?? []),
+    ...(cluster.agent === undefined ? [] : [cluster.agent.user, cluster.agent.receiptUser]),
   ];
   const seen = new Set<string>();
   for (const { name, nkey } of users) {

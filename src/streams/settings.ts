@@ -50,6 +50,18 @@ const percentages = { requests: 13, shares: 62, audit: 18, keys: 1 } as const;
 export type SizedStream = keyof typeof percentages;
 export const sizedStreams: readonly SizedStream[] = ["requests", "shares", "audit", "keys"];
 
+/** The capacities that an agent gives the streams. With little storage, THSM_KEY gets some of the headroom. */
+export function limitsFor(storage: number): StreamLimits {
+  const part = (percent: number): number => Math.floor((storage * percent) / 100 / 1024) * 1024;
+  return {
+    requests: part(percentages.requests),
+    shares: part(percentages.shares),
+    audit: part(percentages.audit),
+    keys: Math.max(part(percentages.keys), Math.min(developmentLimits.keys, part(3))),
+    deals: Math.min(developmentLimits.deals, part(3)),
+  };
+}
+
 /** Flags of `thsm provision` that divide this much storage among the streams. */
 export function sizeFlags(storage: number, kinds: readonly SizedStream[] = sizedStreams): string {
   const flags = kinds.map((kind) => {

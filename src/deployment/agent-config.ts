@@ -1,0 +1,157 @@
+/** @module agent.toml, and the names of the other files in a NATS server's configuration directory. */
+import { isIP } from "node:net";
+import { dirname } from "node:path";
+import { stringify } from "smol-toml";
+import { HsmError } from "../errors.js";
+import { memberName, userNKey } from "../identity/names.js";
+import { writeFileDurably } from "../identity/secret-file.js";
+import { readConfig } from "../identity/settings-file.js";
+import { dayMs, hourMs } from "../util/durations.js";
+import { Setting } from "../validation/setting.js";
+import { validated } from "../validation/validate.js";
+import {
+  Equals,
+  IsArray,
+  IsBoolean,
+  IsInt,
+  IsOptional,
+  IsString,
+  Matches,
+  Max,
+  Min,
+} from "../validation/validators.js";
+import { defaultMaxBytes, unlimitedBytes } from "./nats-config.js";
+
+export const agentFiles = {
+  config: "agent.toml",
+  cluster: "cluster.toml",
+  serverConf: "server.conf",
+  login: "agent.nk",
+  receiptLogin: "agent-receipts.nk",
+  /** Exists from a new installation until the streams do. */
+  createStreams: "agent.create-streams",
+  state: "agent-state.json",
+  lock: "agent.lock",
+} as const;
+
+export const retentionForm: RegExp = /^\d{1,5}[smhd]$/;
+const unitMs: Record<string, number> = { s: 1000, m: 60_000, h: hourMs, d: dayMs };
+
+export class AgentConfig {
+  @Setting("file format version; must be 1")
+  @Equals(1)
+  readonly version!: number;
+
+  @Setting("the NATS server's name")
+  @Matches(memberName)
+  readonly name!: string;
+
+  @Setting("this server's entry of hosts, to which the agent connects")
+  @IsString()
+  readonly host!: string;
+
+  @Setting("host names or addresses of all NATS servers, in the same order on each")
+  @IsArray()
+  @IsString({ each: true })
+  readonly hosts!: readonly string[];
+
+  @Setting("the address on which the server listens, or `host` for the setting host", "0.0.0.0")
+  @IsOptional()
+  @IsString()
+  readonly listen?: string | undefined;
+
+  @Setting("the port for members")
+  @IsInt()
+  readonly port!: number;
+
+  @Setting("the port for routes between the servers")
+  @IsInt()
+  readonly routePort: number = 6222;
+
+  @Setting("the port for HTTP monitoring, on 127.0.0.1")
+  @IsOptional()
+  @IsInt()
+  readonly monitorPort?: number | undefined;
+
+  @Setting("whether the server uses the certificates in `tls/`")
+  @IsBoolean()
+  readonly tls!: boolean;
+
+  @Setting("whether the server syncs each message before it acknowledges it")
+  @IsBoolean()
+  readonly syncAlways: boolean = false;
+
+  @Setting("absolute path of the server's store")
+  @Matches(/^\//)
+  readonly storeDir!: string;
+
+  @Setting("public NKey of the provisioner")
+  @Matches(userNKey)
+  readonly provisioner!: string;
+
+  @Setting("public NKey of `agent.nk`")
+  @Matches(userNKey)
+  readonly login!: string;
+
+  @Setting("public NKey of `agent-receipts.nk`")
+  @Matches(userNKey)
+  readonly receiptLogin!: string;
+
+  @Setting("disk space for the streams, in bytes; `thsm agent set --storage`")
+  @IsInt()
+  @Min(1 << 20)
+  @Max(unlimitedBytes / 8)
+  readonly storage: number = defaultMaxBytes;
+
+  @Setting(
+    "how long archived entries stay in the streams, in s, m, h or d; `thsm agent set --retention`",
+  )
+  @Matches(retentionForm)
+  readonly retention: string = "30d";
+
+  @Setting("members that this server does not admit; `thsm agent set --block`")
+  @IsArray()
+  @Matches(memberName, { each: true })
+  readonly blocked: readonly string[] = [];
+
+  @Setting("until when the provisioner may change streams; `thsm agent set --unlock`")
+  @IsOptional()
+  @Matches(/^\d{4}-\d\d-\d\dT[\d:.]+Z$/)
+  readonly unlockedUntil?: string | undefined;
+}
+
+/** Undefined values get their defaults. @throws HsmError `ERR_INVALID_CONFIG` */
+export function agentConfigOf(...layers: readonly object[]): AgentConfig {
+  const merged = new Map<string, unknown>(layers.flatMap((layer) => Object.entries(layer)));
+  const given = [...merged].filter(([, value]) => value !== undefined);
+  const config = validated(AgentConfig, Object.fromEntries(given), "ERR_INVALID_CONFIG");
+  if (config.hosts.includes(config.host)) return config;
+  throw new HsmError(
+    "ERR_INVALID_CONFIG",
+    `${agentFiles.config}: hosts must include ${config.host}`,
+  );
+}
+
+/** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
+export async function readAgentConfig(path: string): Promise<AgentConfig> {
+  return agentConfigOf(await readConfig(AgentConfig, path));
+}
+
+export async function writeAgentConfig(path: string, config: AgentConfig): Promise<void> {
+  const text = `# Settings of thsm-agent. To change them, use thsm agent set.\n${stringify(config)}`;
+  await writeFileDurably(path, text, 0o644, dirname(path));
+}
+
+export function retentionMsOf({ retention }: AgentConfig): number {
+  return parseInt(retention, 10) * (unitMs[retention.slice(-1)] ?? dayMs);
+}
+
+/** A clock that was wrong at the time of `--unlock` must not leave the server unlocked for years. */
+export function isUnlocked({ unlockedUntil = "" }: AgentConfig, nowMs: number): boolean {
+  const leftMs = Date.parse(unlockedUntil) - nowMs;
+  return leftMs > 0 && leftMs <= dayMs + hourMs;
+}
+
+export function hostAndPort(host: string, port: number): string {
+  return `${isIP(host) === 6 ? `[${host}]` : host}:${port}`;
+}

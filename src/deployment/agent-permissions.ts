@@ -1,0 +1,85 @@
+/**
+ * @module The permissions of an agent's two logins, and those that others gain on a server with an agent. An agent
+ * never replies to a message, so no member can borrow its permissions through a reply subject.
+ */
+import { agentBeatSubject } from "../streams/agent-beats.js";
+import { handOverSubject } from "../streams/receipts.js";
+import { keptStreams, keySubject, streamNames } from "../streams/subjects.js";
+import type { NatsPermissions } from "./nats-permissions.js";
+
+export interface AgentInput {
+  readonly serverName: string;
+  /** In the accounts THSM and AUDITORS. */
+  readonly user: { readonly name: string; readonly nkey: string };
+  readonly receiptUser: { readonly name: string; readonly nkey: string };
+  readonly pidFile: string;
+  /** Only this version of the file lets the agent publish there, which shows whether the server has loaded it. */
+  readonly probe: string;
+  /** The nodes that need consumers, and those that no longer do. */
+  readonly nodes: readonly string[];
+  readonly formerNodes: readonly string[];
+  readonly createsStreams: boolean;
+  readonly isUnlocked: boolean;
+}
+
+const updates = keptStreams.map((stream) => `$JS.API.STREAM.UPDATE.${stream}`);
+
+function deletions(nodes: readonly string[]): string[] {
+  return nodes.flatMap((node) =>
+    ["THSM_REQ", "THSM_DEAL"].map((stream) => `$JS.API.CONSUMER.DELETE.${stream}.node-${node}`),
+  );
+}
+
+export function agentPermissions(agent: AgentInput): NatsPermissions {
+  const created = agent.createsStreams ? Object.values(streamNames) : [];
+  return {
+    publish: {
+      allow: [
+        agent.probe,
+        agentBeatSubject(agent.serverName),
+        keySubject("receipt"),
+        "$JS.API.STREAM.INFO.*",
+        "$JS.API.CONSUMER.NAMES.*",
+        ...keptStreams.map((stream) => `$JS.API.DIRECT.GET.${stream}`),
+        "$JS.API.DIRECT.GET.THSM_KEY.>",
+        "$JS.API.DIRECT.GET.THSM_AUDIT.>",
+        ...updates,
+        ...created.map((stream) => `$JS.API.STREAM.CREATE.${stream}`),
+        ...agent.nodes.flatMap((node) => [
+          `$JS.API.CONSUMER.CREATE.THSM_REQ.node-${node}.thsm.v1.req.>`,
+          `$JS.API.CONSUMER.CREATE.THSM_DEAL.node-${node}.thsm.v1.deal.${node}.>`,
+        ]),
+        ...deletions(agent.formerNodes),
+      ],
+    },
+    subscribe: { allow: [`_INBOX_${agent.user.name}.>`, agentBeatSubject("*")] },
+  };
+}
+
+/** An empty `allow` list alone would allow everything. */
+export const receiptPermissions: NatsPermissions = {
+  publish: { allow: [], deny: [">"] },
+  subscribe: { allow: [handOverSubject("*")] },
+};
+
+export function withAgent(
+  agent: AgentInput | undefined,
+  role: "provisioner" | "operator" | "auditor",
+  name: string,
+  { publish, subscribe }: NatsPermissions,
+): NatsPermissions {
+  if (agent === undefined) return { publish, subscribe };
+  const published = {
+    provisioner: agent.isUnlocked
+      ? [...updates, "$JS.API.STREAM.UPDATE.THSM_DEAL", ...deletions(agent.nodes)]
+      : [],
+    // A recovery republishes the objects of retired clients.
+    operator: agent.isUnlocked ? ["thsm.v1.key.object.>"] : [],
+    auditor: [handOverSubject(name)],
+  }[role];
+  const subscribed = role === "operator" ? [agentBeatSubject("*")] : [];
+  return {
+    publish: { ...publish, allow: [...publish.allow, ...published] },
+    subscribe: { ...subscribe, allow: [...subscribe.allow, ...subscribed] },
+  };
+}

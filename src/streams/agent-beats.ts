@@ -1,0 +1,57 @@
+/** @module The agents' heartbeats. An agent has no identity key, so they are unsigned, and any NATS server can forge them. */
+import type { NatsConnection, Subscription } from "nats";
+import { unlessRefused } from "../errors.js";
+import { parseJson, validated } from "../validation/validate.js";
+import {
+  ArrayMaxSize,
+  IsArray,
+  IsInt,
+  IsString,
+  Matches,
+  MaxLength,
+} from "../validation/validators.js";
+import { formatVersion, IsName, IsVersion } from "./fields.js";
+
+export const agentBeatMs = 500;
+
+export function agentBeatSubject(server: string): string {
+  return `thsm.v1.agent.${server}`;
+}
+
+export class AgentBeat {
+  @IsVersion() readonly version: number = formatVersion;
+  @IsName() readonly server!: string;
+  /** The position of the server among all servers, and their number. */
+  @IsInt() readonly index!: number;
+  @IsInt() readonly servers!: number;
+  /** `version hash` of the roster that the server has loaded. Empty until the agent has checked that. */
+  @Matches(/^(\d+ [0-9a-f]{64})?$/) readonly roster!: string;
+  /** The storage that the server allows, in bytes. */
+  @IsInt() readonly storage!: number;
+  @IsArray()
+  @ArrayMaxSize(16)
+  @IsString({ each: true })
+  @MaxLength(1000, { each: true })
+  readonly warnings!: readonly string[];
+}
+
+export function onAgentBeat(
+  connection: NatsConnection,
+  listener: (beat: AgentBeat) => void,
+): Subscription {
+  const fields = new Set(Object.keys(new AgentBeat()));
+  return connection.subscribe(agentBeatSubject("*"), {
+    callback(error, message) {
+      // A member can have a stored message sent here as a reply. That has headers, or keeps its own subject.
+      if (error !== null || message.headers !== undefined) return;
+      const beat = unlessRefused(() => {
+        // Later versions may add fields.
+        const known = Object.entries(parseJson(message.data) ?? {}).filter(([name]) =>
+          fields.has(name),
+        );
+        return validated(AgentBeat, Object.fromEntries(known), "ERR_INVALID_MESSAGE");
+      });
+      if (beat !== undefined && message.subject === agentBeatSubject(beat.server)) listener(beat);
+    },
+  });
+}
