@@ -141,12 +141,8 @@ export class AuditOutput {
 
   /** An audit after trimming can be clean, so it skips less than one after a rotation, which always has a finding. */
   #isDueToTrimming({ code, stream, seq: [seq = 0] }: FindingFacts): boolean {
-    if (
-      !mayBeDueToRotation(code) ||
-      code === "AUDIT_CHECKPOINT_WRONG_ROOT" ||
-      stream === "THSM_DEAL"
-    )
-      return false;
+    if (code === "AUDIT_CHECKPOINT_WRONG_ROOT" || stream === "THSM_DEAL") return false;
+    if (!mayBeDueToRotation(code) && code !== "AUDIT_REQUEST_WITHOUT_RESULT") return false;
     // Sessions and keys outlive the retention period.
     return seq <= this.#archived(stream) || /^AUDIT_(SESSION|KEY)_/.test(code);
   }
