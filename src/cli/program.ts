@@ -19,6 +19,7 @@ const commands: Record<string, (parent: Command) => Promise<unknown>> = {
   cluster: async (parent) => (await import("./cluster.js")).addClusterCommands(parent),
   init: async (parent) => (await import("./init.js")).addInitCommand(parent),
   provision: async (parent) => (await import("./provision.js")).addProvisionCommand(parent),
+  agent: async (parent) => (await import("./agent.js")).addAgentCommands(parent),
   node: async (parent) => (await import("./node.js")).addNodeCommands(parent),
   custodian: async (parent) => (await import("./custodian.js")).addCustodianCommands(parent),
   status: async (parent) => (await import("./status/command.js")).addStatusCommand(parent),

@@ -7,6 +7,7 @@ import type { Logger } from "../log.js";
 import type { ThresholdKey } from "../scheme/index.js";
 import { connectNats, isConnected } from "../streams/connection.js";
 import { Publisher } from "../streams/publish.js";
+import { keepCertificate } from "../streams/renewals.js";
 import { StreamReader } from "../streams/read.js";
 import { snapshotPath } from "../streams/snapshot-file.js";
 import { BlameBook } from "./blame/blame-book.js";
@@ -81,6 +82,7 @@ export async function openBus(
     log,
   });
   const rosterFiles = keepRosters(cluster, config.cluster, log);
+  void keepCertificate({ cluster, connection, name: client, log }, cluster.tlsOf(config));
   const keys = new KeyRecords(cluster, connection, reader, log, snapshot);
   const collector = new Collector(cluster, config.name, connection, reader, log);
   const health = new NodeHealth(cluster, connection);

@@ -1,7 +1,7 @@
 /** @module Installs the agent of a NATS server: its logins, agent.toml and the first server.conf. */
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { HsmError } from "../errors.js";
+import { ErrorWithLog, HsmError } from "../errors.js";
 import { readCluster } from "../identity/cluster.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
 import {
@@ -64,7 +64,7 @@ export async function installAgent(
   const conf = await serverConfOf(dir, config, cluster);
   const edits = found === undefined ? [] : editsOf(found, conf);
   if (edits.length > 0) {
-    throw new HsmError(
+    throw new ErrorWithLog(
       "ERR_CONFLICT",
       `${at("serverConf")} differs from the generated file. The agent would remove (-) or add (+) these lines:\n${edits.slice(0, mostShown).map(withoutSecret).join("\n")}\n` +
         "To accept that, rename the file and repeat this command",

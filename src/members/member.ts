@@ -14,6 +14,7 @@ import { IsOptional, Matches } from "../validation/validators.js";
 import { keepRosters } from "../identity/roster-files.js";
 import { syncRosters } from "../keys/roster-tracker.js";
 import { StreamReader } from "../streams/read.js";
+import { keepCertificate } from "../streams/renewals.js";
 
 /** What client.toml, operator.toml and auditor.toml have in common. */
 export class MemberConfig extends LoginSettings {
@@ -96,7 +97,9 @@ export async function connectMember(
   const rosterFiles = keepRosters(cluster, config.cluster, log);
   void connection.closed().then(() => rosterFiles.close());
   // The caller finds and explains a stream that cannot be read.
-  const synced = syncRosters(cluster, new StreamReader(connection)).catch(() => undefined);
+  const synced = syncRosters(cluster, new StreamReader(connection))
+    .then(() => keepCertificate({ cluster, connection, name, log }, cluster.tlsOf(config)))
+    .catch(() => undefined);
   await Promise.race([synced, delay(overrides.timeoutMs ?? connectMs, undefined, { ref: false })]);
   return connection;
 }

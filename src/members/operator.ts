@@ -2,6 +2,7 @@
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { readIdentityFile } from "../identity/identity-file.js";
+import { signClusterEvent, type ClusterEventFields } from "../streams/cluster-events.js";
 import { signMessage } from "../streams/envelope.js";
 import { Publisher, type Stored } from "../streams/publish.js";
 import { StreamReader } from "../streams/read.js";
@@ -15,6 +16,8 @@ export interface Operator {
   readonly reader: StreamReader;
   /** Signs `body` and stores it in THSM_AUDIT. */
   readonly say: (subject: Subject, body: object) => Promise<Stored>;
+  /** Signs a cluster event and stores it in THSM_KEY. */
+  readonly announce: (event: ClusterEventFields) => Promise<Stored>;
 }
 
 /**
@@ -41,6 +44,7 @@ export async function withOperator<T>(
         name,
         cluster,
         reader,
+        announce: (event) => publisher.publish(signClusterEvent(identity, event)),
         say: (subject, body) =>
           publisher.publish(signMessage(identity, streamNames.audit, formatSubject(subject), body)),
       });

@@ -9,6 +9,7 @@ import { describeError, HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Logger } from "../log.js";
 import { connectNats } from "../streams/connection.js";
+import { keepCertificate } from "../streams/renewals.js";
 import type { NodeConfig } from "./config.js";
 
 const startRetryMs = 1000;
@@ -31,15 +32,18 @@ export async function connectUnlessStopped({
   log,
   signal,
 }: BrokerOptions): Promise<NatsConnection> {
+  const tls = cluster.tlsOf({ tlsCert: config.tls?.certFile, tlsKey: config.tls?.keyFile });
   const connecting = connectNats({
     servers: cluster.servers,
     name: config.name,
     loginFile: config.loginFile,
-    tls: cluster.tlsOf({ tlsCert: config.tls?.certFile, tlsKey: config.tls?.keyFile }),
+    tls,
     log,
     signal,
   });
-  return await unlessStopped(signal, connecting);
+  const connection = await unlessStopped(signal, connecting);
+  void keepCertificate({ cluster, connection, name: config.name, log }, tls);
+  return connection;
 }
 
 /** Retries a start-up step while NATS is unreachable or has no leader. */

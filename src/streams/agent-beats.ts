@@ -21,9 +21,8 @@ export function agentBeatSubject(server: string): string {
 export class AgentBeat {
   @IsVersion() readonly version: number = formatVersion;
   @IsName() readonly server!: string;
-  /** The position of the server among all servers, and their number. */
+  /** The position of the server among all servers. */
   @IsInt() readonly index!: number;
-  @IsInt() readonly servers!: number;
   /** `version hash` of the roster that the server has loaded. Empty until the agent has checked that. */
   @Matches(/^(\d+ [0-9a-f]{64})?$/) readonly roster!: string;
   /** The storage that the server allows, in bytes. */

@@ -19,6 +19,7 @@ import type { StreamReader } from "./read.js";
 import * as receipts from "./receipt-event.js";
 import * as rosters from "./roster-events.js";
 import { keySubject, streamNames } from "./subjects.js";
+import * as tls from "./tls-event.js";
 
 /** Wire name → topic, the sender's role, and format. The format names the sender in the field of that role. */
 export const clusterEventTypes = {
@@ -26,10 +27,11 @@ export const clusterEventTypes = {
   "roster-approved": ["proposal", "node", "RosterApproved"],
   "roster-adopted": ["roster", "node", "RosterAdopted"],
   archived: ["receipt", "auditor", "Archived"],
+  "tls-renewed": ["tls", "operator", "TlsRenewed"],
 } as const;
 
-type Formats = typeof rosters & typeof receipts;
-const formats: Formats = { ...rosters, ...receipts };
+type Formats = typeof rosters & typeof receipts & typeof tls;
+const formats: Formats = { ...rosters, ...receipts, ...tls };
 
 type Table = typeof clusterEventTypes;
 export type ClusterEventType = keyof Table;

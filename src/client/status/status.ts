@@ -42,6 +42,8 @@ import {
 } from "./streams.js";
 import type { BlameStatus, ClusterStatus, NodeStatus, OlderShares } from "./types.js";
 import { findingsOf, notesOf } from "./warnings.js";
+import { agentFindings } from "./agents.js";
+import { overdueCertificate } from "../../streams/renewals.js";
 import { findingsOfArchives } from "./archives.js";
 import { readKeys } from "./key-state.js";
 import { leavingNodes, notesOnProposals } from "./rosters.js";
@@ -138,6 +140,7 @@ interface Observed {
   readonly endings: readonly string[];
   readonly retiredConsumers: readonly string[];
   readonly archives: readonly StatusFinding[];
+  readonly agents: readonly StatusFinding[];
   readonly isLimited: boolean;
 }
 
@@ -150,17 +153,17 @@ async function observe(
   const reader = new StreamReader(connection);
   const isEveryServerUp = greeted.every(({ absence }) => absence === undefined);
   const { heard, settled } = listen(member, isQuick && role !== "auditor");
-  const [blames = [], lives, streams, endings, retiredConsumers, archives = []] = await Promise.all(
-    [
+  const [blames = [], lives, streams, endings, retiredConsumers, archives = [], agents] =
+    await Promise.all([
       unlessUnreachable(blamesOf(member, reader)),
       unlessUnreachable(readKeys(member, reader, stateDirectory).then(summaryOf)),
       lookAtStreams(member, isEveryServerUp),
       certificateWarnings(member),
       notesOnRetiredConsumers(member),
       unlessUnreachable(findingsOfArchives(member.cluster, reader)),
+      role === "operator" ? agentFindings(member.cluster, connection, greeted) : [],
       settled,
-    ],
-  );
+    ]);
   const isLed = (stream: string): boolean =>
     streams.views.some((one) => one.stream === stream && one.isLed);
   const isReadable = lives !== undefined && isLed(streamNames.requests);
@@ -182,6 +185,7 @@ async function observe(
     endings,
     retiredConsumers,
     archives,
+    agents,
     isLimited: await areSubscriptionsLimited(member),
   };
 }
@@ -245,6 +249,7 @@ function judge(
     ...(observed.isLimited ? [subscriptionLimit] : []),
     ...findingsOfStreams(streams, faults, isEveryServerUp),
     ...observed.archives,
+    ...observed.agents,
     ...findingsOfMembers(nodes, view, requestMs),
     ...(ownOffsetMs === undefined ? [] : [ownClockFinding(ownOffsetMs)]),
     ...(advised?.findings ?? []),
@@ -365,7 +370,10 @@ async function nodesOf(
 /** Warns of certificates that expire soon: the member's own, and the servers', which nothing else monitors. */
 async function certificateWarnings({ cluster, tls }: OpenMember): Promise<string[]> {
   if (tls === undefined) return [];
-  return (await Promise.all([expiringFiles(tls), expiringServers(cluster.servers, tls)])).flat();
+  const overdue = cluster.roster === undefined ? [] : overdueCertificate(tls.certFile);
+  return (
+    await Promise.all([overdue, expiringFiles(tls), expiringServers(cluster.servers, tls)])
+  ).flat();
 }
 
 async function blamesOf({ cluster }: OpenMember, reader: StreamReader): Promise<BlameStatus[]> {

@@ -1,0 +1,146 @@
+/**
+ * @module The agent's main loop, which keeps the server at the configuration that the local files give. It does not
+ * wait for NATS, so `--block` and a roster installed by hand also work while the streams do not.
+ */
+import { rm } from "node:fs/promises";
+import { agentFiles, isUnlocked } from "../deployment/agent-config.js";
+import { settingsDigest, type AgentState } from "../deployment/agent-state.js";
+import { serverConfOf } from "../deployment/server-conf.js";
+import { asHsmError, reasonOf } from "../errors.js";
+import { lockDirectory } from "../identity/process-lock.js";
+import { storeRosters } from "../identity/roster-files.js";
+import { eraseDrafts, writeFileDurably } from "../identity/secret-file.js";
+import type { Logger } from "../log.js";
+import { overdueCertificate } from "../streams/renewals.js";
+import { LocalFiles } from "./local-files.js";
+import { Reloader } from "./reloader.js";
+import { pause, runSession, type AgentContext } from "./session.js";
+import { Warnings } from "./warnings.js";
+
+const passMs = 1000;
+const reloadMs = 250;
+
+/** Runs until `signal` fires. @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`; `ERR_CONFLICT` if an agent is running */
+export async function runAgent(
+  configFile: string,
+  parentLog: Logger,
+  signal: AbortSignal,
+): Promise<void> {
+  const files = await LocalFiles.open(configFile);
+  const log = parentLog.child({ natsServer: files.config.name });
+  await claimDirectory(files);
+  const warnings = new Warnings(log);
+  const context: AgentContext = { files, warnings, log };
+  const reloader = new Reloader(files.path("serverConf"), log);
+  let outdated = new AbortController();
+  const sessions = (async () => {
+    while (!signal.aborted) {
+      outdated = new AbortController();
+      const over = AbortSignal.any([signal, outdated.signal]);
+      await runSession(context, over).catch((error: unknown) => {
+        if (!over.aborted) warnings.set("connect", `cannot connect: ${reasonOf(error)}`);
+      });
+      await pause(passMs, over);
+    }
+  })();
+  let saved = "";
+  while (!signal.aborted) {
+    const before = sessionBasis(files);
+    await warnings.attempt("read the settings", () => files.refresh());
+    if (sessionBasis(files).some((value, i) => value !== before[i])) outdated.abort();
+    // A roster that cannot be stored still applies, because it may retire an attacker.
+    await warnings.attempt("store the roster", () =>
+      storeRosters(files.cluster, files.path("cluster")),
+    );
+    let isReloading = false;
+    await warnings.attempt(
+      "configure the server",
+      async () => (isReloading = !(await configure(context, reloader))),
+    );
+    await warnings.attempt("save the agent's state", async () => {
+      const state = JSON.stringify(stateOf(context));
+      if (state !== saved) await writeFileDurably(files.path("state"), state, 0o644);
+      saved = state;
+    });
+    await pause(isReloading ? reloadMs : passMs, signal);
+  }
+  await sessions;
+}
+
+async function claimDirectory(files: LocalFiles): Promise<void> {
+  try {
+    await lockDirectory(files.dir, agentFiles.lock);
+    await rm(files.path("state"), { force: true });
+    for (const name of [agentFiles.state, `${agentFiles.serverConf}.new`])
+      await eraseDrafts(files.dir, name);
+  } catch (error) {
+    throw asHsmError(
+      error,
+      "ERR_INVALID_CONFIG",
+      `cannot write to ${files.dir}: ${reasonOf(error)}; it must belong to the NATS server's user`,
+    );
+  }
+}
+
+/** A session must start again if one of these changes. */
+function sessionBasis({ cluster, config }: LocalFiles): unknown[] {
+  return [
+    cluster,
+    config.name,
+    config.host,
+    config.hosts.length,
+    config.port,
+    config.tls,
+    config.login,
+    config.receiptLogin,
+  ];
+}
+
+/** Returns whether the server has loaded the configuration. */
+async function configure(context: AgentContext, reloader: Reloader): Promise<boolean> {
+  const { files, warnings, log } = context;
+  const { config, cluster } = files;
+  const roster = `${cluster.roster?.version} ${cluster.roster?.hash}`;
+  const conf = await serverConfOf(files.dir, config, cluster);
+  const blocked = config.blocked.filter((name) =>
+    cluster.members.some((one) => one.name === name && !one.retired),
+  );
+  const overdue = await Promise.all(
+    files.certificates.map(({ certFile }) => overdueCertificate(certFile)),
+  );
+  const warnIf = (task: string, isSo: boolean, text: string): void =>
+    warnings.set(task, isSo ? text : undefined);
+  warnIf(
+    "logins",
+    conf.omitted.length > 0,
+    `it cannot admit ${conf.omitted.join(", ")}, whose login is invalid or already in use: retire that member, and add it with a new identity`,
+  );
+  warnIf(
+    "block",
+    blocked.length > 0,
+    `it blocks ${blocked.join(", ")}: retire that member, or run thsm agent set --unblock`,
+  );
+  warnIf(
+    "unlock",
+    isUnlocked(config, Date.now()),
+    `the provisioner can erase the audit log until ${config.unlockedUntil}: when you have finished, run thsm agent set --lock`,
+  );
+  warnings.set("certificates", overdue.flat()[0]);
+  if (!(await reloader.apply(conf, context.connection))) return false;
+  if (context.loaded?.agent.probe !== conf.agent.probe || context.loaded.roster !== roster)
+    log.info(
+      { event: "server-configured", roster: parseInt(roster, 10) },
+      "the server has loaded the current server.conf",
+    );
+  context.loaded = { config, roster, agent: conf.agent };
+  return true;
+}
+
+function stateOf({ loaded, streams, warnings }: AgentContext): AgentState {
+  return {
+    settings: loaded ? settingsDigest(loaded.config) : "",
+    roster: loaded?.roster ?? "",
+    capacity: streams?.capacity ?? 0,
+    warnings: warnings.all,
+  };
+}

@@ -1,0 +1,66 @@
+/** @module The agent's settings and rosters, which `thsm agent set` and `thsm join` change while it runs. */
+import { readdir, readFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { agentFiles, readAgentConfig, type AgentConfig } from "../deployment/agent-config.js";
+import { serverSlots } from "../deployment/cluster-certificates.js";
+import { HsmError } from "../errors.js";
+import { readCluster, type Cluster } from "../identity/cluster.js";
+
+export class LocalFiles {
+  readonly dir: string;
+  config: AgentConfig;
+  cluster: Cluster;
+  readonly #configFile: string;
+  #stamp = "";
+
+  private constructor(configFile: string, config: AgentConfig, cluster: Cluster) {
+    this.#configFile = configFile;
+    this.dir = dirname(configFile);
+    this.config = config;
+    this.cluster = cluster;
+  }
+
+  /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
+  static async open(configFile: string): Promise<LocalFiles> {
+    return new LocalFiles(
+      configFile,
+      await readAgentConfig(configFile),
+      await clusterIn(dirname(configFile)),
+    );
+  }
+
+  path(file: keyof typeof agentFiles): string {
+    return join(this.dir, agentFiles[file]);
+  }
+
+  get certificates(): { certFile: string; caFile: string }[] {
+    const slots = this.config.tls ? serverSlots(this.config.hosts.length > 1) : [];
+    return slots.map(({ file, caFile }) => ({
+      certFile: join(this.dir, file),
+      caFile: join(this.dir, caFile),
+    }));
+  }
+
+  /** After a failure, the previous values stay. @throws as `open` */
+  async refresh(): Promise<void> {
+    const texts = await Promise.all(
+      [this.#configFile, this.path("cluster")].map((file) => readFile(file, "utf8")),
+    );
+    const stamp = [...texts, ...(await readdir(this.dir))].join();
+    if (stamp === this.#stamp) return;
+    this.config = await readAgentConfig(this.#configFile);
+    const read = await clusterIn(this.dir);
+    if (!this.cluster.rosters.some(({ hash }) => hash === read.roster?.hash)) this.cluster = read;
+    this.#stamp = stamp;
+  }
+}
+
+async function clusterIn(dir: string): Promise<Cluster> {
+  const file = join(dir, agentFiles.cluster);
+  const cluster = await readCluster(file);
+  if (cluster.roster !== undefined) return cluster;
+  throw new HsmError(
+    "ERR_INVALID_CONFIG",
+    `${file} has no [roster]: install this server's bundle with thsm join`,
+  );
+}

@@ -1,0 +1,101 @@
+/** @module Brings server.conf, and then the running server, to the wanted configuration. Every step can be repeated. */
+import { randomUUID } from "node:crypto";
+import { rename, rm } from "node:fs/promises";
+import { dirname } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import type { NatsConnection } from "nats";
+import { isWrittenByAgent, type ServerConf } from "../deployment/server-conf.js";
+import { HsmError } from "../errors.js";
+import { readIfPresent, syncDirectory, writeFileDurably } from "../identity/secret-file.js";
+import type { Logger } from "../log.js";
+import { isConnected } from "../streams/connection.js";
+import { signalReload, testConfiguration } from "./server-process.js";
+
+/** How long a server gets to start or to reload. */
+const loadMs = 5000;
+const repeatMs = 30_000;
+
+export class Reloader {
+  readonly #file: string;
+  readonly #log: Logger;
+  /** The configuration that the server has not confirmed yet. */
+  #pending: { readonly probe: string; readonly since: number; signalledAt: number } | undefined;
+
+  constructor(file: string, log: Logger) {
+    this.#file = file;
+    this.#log = log;
+  }
+
+  /**
+   * Returns whether the server has loaded `conf`. If not, call it again soon.
+   * @throws HsmError if the configuration is invalid, or the server does not load it in time
+   */
+  async apply(
+    { text, agent }: ServerConf,
+    connection: NatsConnection | undefined,
+  ): Promise<boolean> {
+    const { probe, pidFile } = agent;
+    const isNew = await this.#install(text);
+    const isUp = connection !== undefined && isConnected(connection);
+    if (!isNew && isUp && (await echoes(connection, probe))) {
+      this.#pending = undefined;
+      return true;
+    }
+    const now = performance.now();
+    if (isNew || this.#pending?.probe !== probe)
+      this.#pending = { probe, since: now, signalledAt: -Infinity };
+    const isLate = now - this.#pending.since > loadMs;
+    // Without a connection, the server may be running with a file that lacks the agent's login.
+    if ((isNew || isUp || isLate) && now - this.#pending.signalledAt > repeatMs) {
+      await signalReload(pidFile);
+      this.#pending.signalledAt = now;
+    }
+    if (!isLate) return false;
+    const what = isUp ? `has not loaded ${this.#file}` : "is down, or does not admit its agent";
+    throw new HsmError(
+      "ERR_BROKER",
+      `the server ${what}: see journalctl -u thsm-nats, and run systemctl restart thsm-nats`,
+    );
+  }
+
+  /** Returns whether the file has changed. */
+  async #install(text: string): Promise<boolean> {
+    const found = (await readIfPresent(this.#file))?.toString("utf8");
+    if (found === text) return false;
+    const draft = `${this.#file}.new`;
+    try {
+      await writeFileDurably(draft, text, 0o644);
+      await testConfiguration(draft);
+      // If an edit stopped the agent, this server would keep admitting retired members.
+      if (found !== undefined && !isWrittenByAgent(found)) {
+        const copy = `${this.#file}.edited`;
+        await writeFileDurably(copy, found, 0o600);
+        this.#log.warn(
+          { event: "server-conf-edited", copy },
+          "replacing an edited server.conf; use thsm agent set",
+        );
+      }
+      await rename(draft, this.#file);
+    } finally {
+      await rm(draft, { force: true });
+    }
+    await syncDirectory(dirname(this.#file));
+    return true;
+  }
+}
+
+/** Whether the server permits the agent to publish on `subject`. It reports a failed reload only in its log. */
+async function echoes(connection: NatsConnection, subject: string): Promise<boolean> {
+  const nonce = randomUUID();
+  let isHeard = false;
+  const subscription = connection.subscribe(subject, {
+    callback: (error, message) => void (isHeard ||= error === null && message.string() === nonce),
+  });
+  connection.publish(subject, nonce);
+  await Promise.race([
+    connection.flush().catch(() => undefined),
+    delay(loadMs, undefined, { ref: false }),
+  ]);
+  subscription.unsubscribe();
+  return isHeard;
+}

@@ -1,0 +1,45 @@
+/** @module Finds the nats-server program, tests a configuration with it, and signals the running server. */
+import { execFile } from "node:child_process";
+import { existsSync } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { promisify } from "node:util";
+import { HsmError, reasonOf } from "../errors.js";
+
+const packaged = "/usr/lib/threshold-hsm/bin/nats-server";
+const testMs = 30_000;
+
+export function natsServerProgram(): string {
+  return process.env["THSM_NATS_SERVER"] || (existsSync(packaged) ? packaged : "nats-server");
+}
+
+/** @throws HsmError `ERR_INVALID_CONFIG` */
+export async function testConfiguration(file: string): Promise<void> {
+  try {
+    await promisify(execFile)(natsServerProgram(), ["-t", "-c", file], {
+      timeout: testMs,
+      killSignal: "SIGKILL",
+    });
+  } catch (cause) {
+    const reason = reasonOf(cause).trim().split("\n").at(-1);
+    throw new HsmError(
+      "ERR_INVALID_CONFIG",
+      `the new server.conf fails nats-server -t, so the old one stays: ${reason}`,
+      { cause },
+    );
+  }
+}
+
+/** @throws HsmError `ERR_BROKER_UNREACHABLE` if the file names no running server */
+export async function signalReload(pidFile: string): Promise<void> {
+  try {
+    const pid = Number(await readFile(pidFile, "utf8"));
+    // The file outlives the server, and SIGHUP would end most programs that got its id.
+    const args = (await readFile(`/proc/${pid}/cmdline`, "utf8")).split("\0");
+    if (!args[0]?.includes("nats-server") && args[0] !== natsServerProgram())
+      throw new Error(`process ${pid} is another program`);
+    process.kill(pid, "SIGHUP");
+  } catch (cause) {
+    const text = `cannot reload the server that ${pidFile} names (${reasonOf(cause)}): run systemctl restart thsm-nats`;
+    throw new HsmError("ERR_BROKER_UNREACHABLE", text, { cause });
+  }
+}

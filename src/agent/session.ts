@@ -1,0 +1,197 @@
+/** @module The agent's work on NATS: heartbeats, rosters, renewals, streams and trimming. It connects only to its own server. */
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { jetstreamManager } from "@nats-io/jetstream";
+import type { NatsConnection } from "nats";
+import { hostAndPort, retentionMsOf, type AgentConfig } from "../deployment/agent-config.js";
+import type { AgentInput } from "../deployment/agent-permissions.js";
+import { agentNames } from "../deployment/server-conf.js";
+import { syncRosters } from "../keys/roster-tracker.js";
+import type { Logger } from "../log.js";
+import {
+  agentBeatMs,
+  agentBeatSubject,
+  onAgentBeat,
+  type AgentBeat,
+} from "../streams/agent-beats.js";
+import { TopicReader } from "../streams/cluster-events.js";
+import { connectNats, isConnected } from "../streams/connection.js";
+import { formatVersion } from "../streams/fields.js";
+import { StreamReader } from "../streams/read.js";
+import { Renewals } from "../streams/renewals.js";
+import { formatBytes } from "../util/byte-sizes.js";
+import type { LocalFiles } from "./local-files.js";
+import { StreamKeeper, type StreamGoal } from "./stream-keeper.js";
+import { Trimmer } from "./trimmer.js";
+import type { Warnings } from "./warnings.js";
+
+const passMs = 1000;
+const silenceMs = 5000;
+/** Longer than most elections of a stream's leader. */
+const graceMs = 5000;
+/** A recovered stream can have an unread roster at a position that was read before. */
+const rereadMs = 60_000;
+
+/** What the server was last seen to have loaded. */
+export interface Loaded {
+  readonly config: AgentConfig;
+  readonly agent: AgentInput;
+  /** `version hash`. */
+  readonly roster: string;
+}
+
+/** Shared with the loop that maintains server.conf. */
+export interface AgentContext {
+  readonly files: LocalFiles;
+  readonly warnings: Warnings;
+  readonly log: Logger;
+  loaded?: Loaded;
+  streams?: StreamKeeper;
+  connection?: NatsConnection | undefined;
+}
+
+/** Runs until `signal` fires. @throws HsmError if a login or key cannot be read; `ERR_ABORTED` */
+export async function runSession(context: AgentContext, signal: AbortSignal): Promise<void> {
+  const { files, log } = context;
+  const { config, cluster } = files;
+  const { user: name, receiptUser } = agentNames(config);
+  const tls = (file: string): string => join(files.dir, "tls", file);
+  const common = {
+    servers: [`${config.tls ? "tls" : "nats"}://${hostAndPort(config.host, config.port)}`],
+    tls: config.tls
+      ? { caFile: tls("ca.crt"), certFile: tls("agent.crt"), keyFile: tls("server.key") }
+      : undefined,
+    log,
+    signal,
+  };
+  const undo: (() => unknown)[] = [];
+  try {
+    const connection = await connectNats({ ...common, name, loginFile: files.path("login") });
+    undo.push(() => connection.close());
+    context.connection = connection;
+    const auditors = await connectNats({
+      ...common,
+      name: receiptUser,
+      loginFile: files.path("receiptLogin"),
+    });
+    undo.push(() => auditors.close());
+    context.warnings.set("connect", undefined);
+    const timer = setInterval(() => sendHeartbeat(context, connection), agentBeatMs);
+    undo.push(() => clearInterval(timer));
+    const retentionMs = (): number => retentionMsOf(files.config);
+    const trimmer = new Trimmer({
+      cluster,
+      connection,
+      auditors,
+      name,
+      serverName: config.name,
+      retentionMs,
+      log,
+    });
+    trimmer.start();
+    undo.push(() => trimmer.stop());
+    const ended = new AbortController();
+    undo.push(() => ended.abort());
+    for (const [task, work] of Object.entries(await tasksOf(context, connection)))
+      void repeat(() => context.warnings.attempt(task, work, graceMs), ended.signal);
+    while (!signal.aborted && !connection.isClosed() && !auditors.isClosed())
+      await pause(passMs, signal);
+  } finally {
+    context.connection = undefined;
+    for (const step of undo.toReversed()) await step();
+  }
+}
+
+export function pause(ms: number, signal: AbortSignal): Promise<void> {
+  return delay(ms, undefined, { signal }).catch(() => undefined);
+}
+
+async function repeat(work: () => Promise<void>, signal: AbortSignal): Promise<void> {
+  while (!signal.aborted) {
+    await work();
+    await pause(passMs, signal);
+  }
+}
+
+/** Each runs in its own loop, so that junk on one topic or a stream without a leader does not delay a roster. */
+async function tasksOf(
+  context: AgentContext,
+  connection: NatsConnection,
+): Promise<Record<string, () => Promise<void>>> {
+  const { files, log } = context;
+  const { cluster, config } = files;
+  const reader = new StreamReader(connection);
+  const renewals = new Renewals(
+    { cluster, connection, name: config.name, log },
+    files.certificates,
+  );
+  const manager = await jetstreamManager(connection, { checkAPI: false, timeout: 5000 });
+  const keeper = new StreamKeeper(connection, manager, files.path("createStreams"), log);
+  context.streams = keeper;
+  const heard = new Map<number, { beat: AgentBeat; at: number }>();
+  onAgentBeat(connection, (beat) => {
+    const { hosts, host } = files.config;
+    if ((hosts[beat.index] ?? host) !== host)
+      heard.set(beat.index, { beat, at: performance.now() });
+  });
+  const rosters = new TopicReader(cluster, reader, "roster");
+  let rereadAt = performance.now();
+  return {
+    "read the rosters": () => syncRosters(cluster, rosters),
+    "read all rosters again": async () => {
+      if (performance.now() < rereadAt + rereadMs) return;
+      // The task above reports the same failures.
+      await syncRosters(cluster, reader).catch(() => undefined);
+      rereadAt = performance.now();
+    },
+    ...(config.tls && { "renew the certificates": () => renewals.install() }),
+    "maintain the streams": async () => {
+      const peers = [...heard.values()].flatMap(({ beat, at }) =>
+        performance.now() - at < silenceMs ? [beat] : [],
+      );
+      if (context.loaded === undefined) return;
+      context.warnings.set("storage", storageWarning(context.loaded, peers));
+      await keeper.maintain(goalOf(context.loaded, peers));
+    },
+  };
+}
+
+function goalOf({ agent, config, roster }: Loaded, peers: readonly AgentBeat[]): StreamGoal {
+  const { hosts, host, storage } = config;
+  const others = peers.map((peer) => peer.storage).filter((bytes) => bytes > 0);
+  return {
+    agent,
+    servers: hosts.length,
+    storage,
+    commonStorage: others.length === hosts.length - 1 ? Math.min(storage, ...others) : undefined,
+    isRosterAgreed: peers.every((peer) => peer.roster === roster),
+    rank: peers.filter(({ index }) => index < hosts.indexOf(host)).length,
+  };
+}
+
+function storageWarning(
+  { config: { storage } }: Loaded,
+  peers: readonly AgentBeat[],
+): string | undefined {
+  const larger = peers.find((peer) => peer.storage > storage);
+  return (
+    larger &&
+    `its storage is ${formatBytes(storage)}, but ${larger.server} has ${formatBytes(larger.storage)}: run thsm agent set --storage with the same size on every server`
+  );
+}
+
+function sendHeartbeat(
+  { files: { config }, loaded, warnings }: AgentContext,
+  connection: NatsConnection,
+): void {
+  const beat: AgentBeat = {
+    version: formatVersion,
+    server: config.name,
+    index: config.hosts.indexOf(config.host),
+    roster: loaded?.roster ?? "",
+    storage: loaded?.config.storage ?? 0,
+    warnings: warnings.all,
+  };
+  if (isConnected(connection))
+    connection.publish(agentBeatSubject(config.name), JSON.stringify(beat));
+}

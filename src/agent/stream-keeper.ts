@@ -1,0 +1,203 @@
+/**
+ * @module Creates the streams once, grows them, and maintains the nodes' consumers. It never recreates a lost stream:
+ * an empty one would hide the loss, and get in the way of restoring the store.
+ */
+import { existsSync } from "node:fs";
+import { rm } from "node:fs/promises";
+import { dirname } from "node:path";
+import {
+  DiscardPolicy,
+  JetStreamApiCodes,
+  JetStreamApiError,
+  type JetStreamManager,
+  type StreamInfo,
+} from "@nats-io/jetstream";
+import type { NatsConnection } from "nats";
+import type { AgentInput } from "../deployment/agent-permissions.js";
+import { HsmError } from "../errors.js";
+import { syncDirectory } from "../identity/secret-file.js";
+import type { Logger } from "../log.js";
+import {
+  limitsFor,
+  nodeConsumer,
+  nodeConsumers,
+  sizedStreams,
+  streamSettings,
+  type StreamLimits,
+} from "../streams/settings.js";
+import { streamNames } from "../streams/subjects.js";
+
+export interface StreamGoal {
+  /** As the server has loaded it. */
+  readonly agent: AgentInput;
+  readonly servers: number;
+  readonly storage: number;
+  /** The lowest storage of all servers. Undefined while an agent is silent. */
+  readonly commonStorage: number | undefined;
+  /** No running agent has another roster, in which a former node might be reinstated. */
+  readonly isRosterAgreed: boolean;
+  /** This agent's position among the running ones. Later ones wait longer, so that they rarely act at once. */
+  readonly rank: number;
+}
+
+const rankMs = 3000;
+
+export class StreamKeeper {
+  /** Of all streams together, in bytes; 0 while unknown. */
+  capacity = 0;
+  readonly #connection: NatsConnection;
+  readonly #manager: JetStreamManager;
+  readonly #marker: string;
+  readonly #log: Logger;
+  #dueSince: number | undefined;
+
+  /** The file `marker` exists until the streams of a new cluster do. */
+  constructor(connection: NatsConnection, manager: JetStreamManager, marker: string, log: Logger) {
+    this.#connection = connection;
+    this.#manager = manager;
+    this.#marker = marker;
+    this.#log = log;
+  }
+
+  /** @throws HsmError `ERR_BROKER` if a stream is missing, and what JetStream throws */
+  async maintain(goal: StreamGoal): Promise<void> {
+    const streams = await this.#streams();
+    if (existsSync(this.#marker)) await this.#create(goal, streams);
+    const missing = Object.values(streamNames).filter((name) => !streams.has(name));
+    if (missing.length > 0) {
+      throw new HsmError(
+        "ERR_BROKER",
+        `NATS has no ${missing.join(", ")}. A new cluster gets its streams once all servers have joined; for lost streams, see docs/recovery.md`,
+      );
+    }
+    this.capacity = [...streams.values()].reduce((sum, { config }) => sum + config.max_bytes, 0);
+    const growth = this.#growthSteps(goal, streams);
+    const steps = [...(await this.#consumerSteps(goal)), ...growth];
+    this.#dueSince = steps.length === 0 ? undefined : (this.#dueSince ?? performance.now());
+    if (performance.now() < (this.#dueSince ?? Infinity) + goal.rank * rankMs) return;
+    for (const step of steps) await step();
+    if (growth.length > 0) this.capacity = 0;
+  }
+
+  async #streams(): Promise<Map<string, StreamInfo>> {
+    const found = new Map<string, StreamInfo>();
+    for (const name of Object.values(streamNames)) {
+      try {
+        found.set(name, await this.#manager.streams.info(name));
+      } catch (error) {
+        if (
+          !(error instanceof JetStreamApiError) ||
+          error.code !== JetStreamApiCodes.StreamNotFound
+        )
+          throw error;
+      }
+    }
+    return found;
+  }
+
+  async #create(
+    { storage, commonStorage, servers }: StreamGoal,
+    streams: Map<string, StreamInfo>,
+  ): Promise<void> {
+    // Consumers come last. With one, this is a running cluster whose server was reinstalled from its first bundle.
+    const isInUse = [...streams.values()].some(({ state }) => state.consumer_count > 0);
+    for (const { name = "", ...settings } of streamSettings(
+      limitsFor(commonStorage ?? storage),
+      servers >= 3 ? 3 : 1,
+    )) {
+      if (isInUse || streams.has(name)) continue;
+      streams.set(name, await this.#manager.streams.add({ name, ...settings }));
+      this.#log.info(
+        { event: "stream-created", stream: name, bytes: settings.max_bytes },
+        "created a stream",
+      );
+    }
+    await rm(this.#marker);
+    await syncDirectory(dirname(this.#marker));
+  }
+
+  /** A new consumer starts at the oldest request. Its node skips those that it has answered and those that have expired. */
+  async #consumerSteps({ agent, isRosterAgreed }: StreamGoal): Promise<(() => Promise<void>)[]> {
+    const { consumers } = this.#manager;
+    const steps = [];
+    for (const stream of [streamNames.deals, streamNames.requests]) {
+      const present = await this.#consumersOf(stream);
+      for (const [of, settings] of agent.nodes.flatMap(nodeConsumers)) {
+        const consumer = settings.durable_name ?? "";
+        if (of !== stream || present.includes(consumer)) continue;
+        steps.push(async () => {
+          await consumers.add(stream, settings);
+          this.#log.info(
+            { event: "consumer-created", stream, consumer },
+            "created a node's consumer",
+          );
+        });
+      }
+      for (const consumer of agent.formerNodes.map(nodeConsumer)) {
+        if (!isRosterAgreed || !present.includes(consumer)) continue;
+        steps.push(async () => {
+          await consumers.delete(stream, consumer);
+          this.#log.info(
+            { event: "consumer-removed", stream, consumer },
+            "removed a retired node's consumer",
+          );
+        });
+      }
+    }
+    return steps;
+  }
+
+  /** The library's list would ask each consumer's leader, and leave out those that have none. */
+  async #consumersOf(stream: string): Promise<unknown[]> {
+    const reply = await this.#connection.request(`$JS.API.CONSUMER.NAMES.${stream}`, "", {
+      timeout: 5000,
+    });
+    const { consumers, error } = reply.json<{
+      consumers?: unknown;
+      error?: { description?: string };
+    }>();
+    if (error === undefined) return Array.isArray(consumers) ? consumers : [];
+    throw new HsmError(
+      "ERR_BROKER",
+      `cannot list the consumers of ${stream}: ${error.description}`,
+    );
+  }
+
+  #growthSteps(
+    { commonStorage }: StreamGoal,
+    streams: ReadonlyMap<string, StreamInfo>,
+  ): (() => Promise<void>)[] {
+    if (commonStorage === undefined) return [];
+    const growth = growthFor(
+      commonStorage,
+      (kind) => streams.get(streamNames[kind])?.config.max_bytes ?? 0,
+    );
+    return growth.map(([kind, bytes]) => async () => {
+      const stream = streamNames[kind];
+      // An update writes back all settings, which may include the temporary limit of a trim.
+      await this.#manager.streams.update(stream, {
+        max_bytes: bytes,
+        max_msgs: -1,
+        discard: DiscardPolicy.New,
+      });
+      this.#log.info({ event: "stream-grown", stream, bytes }, "raised a stream's capacity");
+    });
+  }
+}
+
+/** The capacities to raise. None is lowered, so if one stream has more than its part, the others share what is left. */
+export function growthFor(
+  storage: number,
+  sizeOf: (kind: keyof StreamLimits) => number,
+): [keyof StreamLimits, number][] {
+  const wanted = limitsFor(storage);
+  const lackOf = (kind: keyof StreamLimits): number =>
+    sizeOf(kind) > 0 ? Math.max(0, wanted[kind] - sizeOf(kind)) : 0;
+  const sum = (of: typeof sizeOf): number =>
+    sizedStreams.reduce((total, kind) => total + of(kind), 0);
+  const scale = Math.min(1, (0.99 * storage - sum(sizeOf) - sizeOf("deals")) / sum(lackOf));
+  return sizedStreams.flatMap((kind): [keyof StreamLimits, number][] => {
+    const more = Math.floor((lackOf(kind) * scale) / 1024) * 1024;
+    return more > Math.abs(sizeOf(kind)) / 1000 ? [[kind, sizeOf(kind) + more]] : [];
+  });
+}

@@ -1,0 +1,49 @@
+/** @module Runs nats-server and the agent as two children, so that the agent's death does not end their container. */
+import { spawn } from "node:child_process";
+import { mkdir } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { agentFiles, readAgentConfig } from "../deployment/agent-config.js";
+import { HsmError } from "../errors.js";
+import type { Logger } from "../log.js";
+import { natsServerProgram } from "./server-process.js";
+
+const restartMs = 2000;
+const stopMs = 60_000;
+
+/** @throws HsmError `ERR_BROKER` if the server exits by itself; `ERR_INVALID_CONFIG` */
+export async function supervise(configFile: string, log: Logger, stop: AbortSignal): Promise<void> {
+  await mkdir((await readAgentConfig(configFile)).storeDir, { recursive: true, mode: 0o700 });
+  const [serverEnded, agentEnded] = [new AbortController(), new AbortController()];
+  const signal = AbortSignal.any([stop, serverEnded.signal]);
+  const conf = join(dirname(configFile), agentFiles.serverConf);
+  // The agent stops first, because it needs the server to finish a trim.
+  const server = run(natsServerProgram(), ["-c", conf], agentEnded.signal).finally(() =>
+    serverEnded.abort(),
+  );
+  const args = [...process.execArgv, process.argv[1] ?? "", "--config", configFile];
+  while (!signal.aborted) {
+    const reason = await run(process.execPath, args, signal);
+    if (!signal.aborted)
+      log.error({ event: "agent-exited", reason }, "the agent has exited; restarting it");
+    await delay(restartMs, undefined, { signal }).catch(() => undefined);
+  }
+  agentEnded.abort();
+  const reason = await server;
+  if (!stop.aborted)
+    throw new HsmError("ERR_BROKER", `nats-server has stopped (${reason}): see its log above`);
+}
+
+/** Resolves with the reason why the child has ended. */
+function run(program: string, args: readonly string[], signal: AbortSignal): Promise<string> {
+  const child = spawn(program, args, { stdio: "inherit" });
+  const end = (): void => {
+    child.kill("SIGTERM");
+    setTimeout(() => child.kill("SIGKILL"), stopMs).unref();
+  };
+  signal.addEventListener("abort", end);
+  return new Promise<string>((resolve) => {
+    child.on("error", ({ message }) => resolve(message));
+    child.once("exit", (code, name) => resolve(name ?? `exit status ${code}`));
+  }).finally(() => signal.removeEventListener("abort", end));
+}

@@ -1,0 +1,42 @@
+/** @module The agent's current warnings, by task. A task that fails does not stop the others. */
+import { reasonOf } from "../errors.js";
+import type { Logger } from "../log.js";
+
+export class Warnings {
+  readonly #log: Logger;
+  readonly #texts = new Map<string, string>();
+  readonly #failingSince = new Map<string, number>();
+
+  constructor(log: Logger) {
+    this.#log = log;
+  }
+
+  get all(): string[] {
+    return [...this.#texts.values()].map((text) => text.slice(0, 1000));
+  }
+
+  set(task: string, reason: string | undefined): void {
+    if (reason === undefined) return void this.#texts.delete(task);
+    if (!this.#texts.has(task))
+      this.#log.warn({ event: "agent-warning", task, reason }, "the NATS server needs attention");
+    this.#texts.set(task, reason);
+  }
+
+  /** Runs `work`, and warns once it has failed for `graceMs`. `task` completes "cannot …". */
+  async attempt(
+    task: string,
+    work: () => Promise<unknown> | void,
+    graceMs: number = 0,
+  ): Promise<void> {
+    try {
+      await work();
+      this.#failingSince.delete(task);
+      this.set(task, undefined);
+    } catch (error) {
+      const since = this.#failingSince.get(task) ?? performance.now();
+      this.#failingSince.set(task, since);
+      if (performance.now() - since >= graceMs)
+        this.set(task, `cannot ${task}: ${reasonOf(error)}`);
+    }
+  }
+}

@@ -1,0 +1,213 @@
+/** @module `thsm agent set` and `show`: the local settings of a NATS server. They read no secret, so root can run them. */
+import { statfs } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { InvalidArgumentError, Option, type Command } from "commander";
+import {
+  agentConfigOf,
+  agentFiles,
+  isUnlocked,
+  readAgentConfig,
+  retentionForm,
+  writeAgentConfig,
+  type AgentConfig,
+} from "../deployment/agent-config.js";
+import { readAgentState, settingsDigest, type AgentState } from "../deployment/agent-state.js";
+import { HsmError, reasonOf } from "../errors.js";
+import { readCluster } from "../identity/cluster.js";
+import { formatBytes } from "../util/byte-sizes.js";
+import { dayMs } from "../util/durations.js";
+import { parseBytes } from "./bytes.js";
+import { print, printIfTerminal, type GlobalOptions } from "./context.js";
+
+interface Flags {
+  readonly storage?: number;
+  readonly retention?: string;
+  readonly block?: readonly string[];
+  readonly unblock?: readonly string[];
+  readonly unlock?: boolean;
+  readonly lock?: boolean;
+}
+
+const defaultConfig = "/etc/nats/agent.toml";
+const applyMs = 20_000;
+const exitCodes = `Exit codes: 0 success, 1 usage error, 2 failure, 3 the agent is not running or
+has not applied the settings.`;
+
+export function addAgentCommands(program: Command): void {
+  const agent = program
+    .command("agent")
+    .description("show or change the settings of the NATS server on this machine");
+  const options = (): GlobalOptions => program.opts<GlobalOptions>();
+  const file = (): string => resolve(options().config ?? defaultConfig);
+  agent
+    .command("show")
+    .description("show the NATS server's settings, its roster and its agent's warnings")
+    .addHelpText(
+      "after",
+      `
+The command reads the agent.toml given by --config (default:
+${defaultConfig}).
+
+Example:
+  thsm agent show
+
+${exitCodes}`,
+    )
+    .action(async () =>
+      show(options(), await readAgentConfig(file()), await readAgentState(dirname(file()))),
+    );
+  agent
+    .command("set")
+    .description("change the NATS server's settings, and wait until its agent has applied them")
+    .option(
+      "--storage <size>",
+      "raise the disk space for the streams, which grow once all servers allow it",
+      parseBytes,
+    )
+    .option(
+      "--retention <time>",
+      "how long archived entries stay in the streams, such as 12h (initially 30d)",
+      parseRetention,
+    )
+    .option("--block <name>", "disconnect a member, and refuse its login (repeatable)", collect)
+    .option("--unblock <name>", "admit a blocked member again (repeatable)", collect)
+    .option(
+      "--unlock",
+      "for a day, let the provisioner change streams and delete consumers, and operators republish token objects",
+    )
+    .addOption(new Option("--lock", "end --unlock now").conflicts("unlock"))
+    .addHelpText(
+      "after",
+      `
+A setting applies to this server only, so run the same command on every NATS
+server, as root or as the server's user. No restart is needed. The command
+changes the agent.toml given by --config (default: ${defaultConfig}).
+
+Warning: while a server is unlocked, the provisioner can erase the audit log.
+
+Examples:
+  thsm agent set --storage 200GiB
+  thsm agent set --block alice
+
+${exitCodes}`,
+    )
+    .action(async (flags: Flags, command: Command) => {
+      if (Object.keys(flags).length === 0) command.error("error: specify at least one setting");
+      const config = await change(file(), flags);
+      show(options(), config, await whenApplied(dirname(file()), config));
+    });
+}
+
+async function change(file: string, flags: Flags): Promise<AgentConfig> {
+  const old = await readAgentConfig(file);
+  const { storage = old.storage, retention = old.retention, block = [], unblock = [] } = flags;
+  const { members } = await readCluster(join(dirname(file), agentFiles.cluster));
+  const names = new Set([...members.map(({ name }) => name), ...old.blocked]);
+  const unknown = [...block, ...unblock].find((name) => !names.has(name));
+  if (unknown !== undefined)
+    throw invalid(`the roster has no member ${unknown}: choose from ${[...names].join(", ")}`);
+  if (block.some((name) => unblock.includes(name)))
+    throw invalid("--block and --unblock name the same member: omit one");
+  if (storage !== old.storage)
+    await checkStorage(old, storage, await readAgentState(dirname(file)));
+  const config = agentConfigOf(old, {
+    storage,
+    retention,
+    blocked: [...new Set([...old.blocked, ...block])].filter((name) => !unblock.includes(name)),
+    ...(flags.unlock && { unlockedUntil: new Date(Date.now() + dayMs).toISOString() }),
+    ...(flags.lock && { unlockedUntil: undefined }),
+  });
+  await writeAgentConfig(file, config).catch((cause: unknown) => {
+    throw new HsmError(
+      "ERR_INVALID_CONFIG",
+      `cannot write ${file}: ${reasonOf(cause)}; run this command as root`,
+      { cause },
+    );
+  });
+  return config;
+}
+
+/** A limit below the streams' capacity, or above the disk's, would stop signing when the streams fill. */
+async function checkStorage(
+  { storage: old, storeDir }: AgentConfig,
+  storage: number,
+  state: AgentState | undefined,
+): Promise<void> {
+  const least = state?.capacity || old;
+  if (storage < Math.min(least, old))
+    throw invalid(
+      `streams cannot shrink: specify a storage of at least ${Math.ceil(least / 2 ** 20)}MiB`,
+    );
+  const disk = await statfs(storeDir).then(
+    ({ blocks, bsize }) => blocks * bsize,
+    () => Infinity,
+  );
+  if (storage > Math.max(disk, old))
+    throw invalid(
+      `the file system of ${storeDir} holds only ${Math.floor(disk / 2 ** 20)} MiB: enlarge it first`,
+    );
+}
+
+async function whenApplied(dir: string, config: AgentConfig): Promise<AgentState | undefined> {
+  printIfTerminal("waiting for the agent");
+  for (const deadline = performance.now() + applyMs; ; await delay(100)) {
+    const state = await readAgentState(dir);
+    if (
+      state === undefined ||
+      state.settings === settingsDigest(config) ||
+      performance.now() > deadline
+    )
+      return state;
+  }
+}
+
+function show(options: GlobalOptions, config: AgentConfig, state: AgentState | undefined): void {
+  const { name, storage, retention, blocked } = config;
+  const [isRunning, isApplied] = [state !== undefined, state?.settings === settingsDigest(config)];
+  const unlockedUntil = isUnlocked(config, Date.now()) ? config.unlockedUntil : undefined;
+  const roster = parseInt(state?.roster ?? "", 10) || undefined;
+  const warnings = state?.warnings ?? [
+    "these settings apply once the agent runs: run systemctl start thsm-agent",
+  ];
+  const lines = [
+    `server     ${name}`,
+    `agent      ${isApplied ? "running" : isRunning ? "running, but has not applied these settings" : "not running"}`,
+    `roster     ${roster ?? "unknown"}`,
+    `storage    ${formatBytes(storage)}`,
+    `retention  ${retention}`,
+    `blocked    ${blocked.join(", ") || "nobody"}`,
+    `unlocked   ${unlockedUntil === undefined ? "no" : `until ${unlockedUntil}`}`,
+    ...warnings.map((text) => `WARNING ${text}`),
+  ];
+  if (!isApplied) process.exitCode = 3;
+  print(
+    options,
+    {
+      version: 1,
+      name,
+      isRunning,
+      isApplied,
+      roster,
+      storage,
+      retention,
+      blocked,
+      unlockedUntil,
+      warnings,
+    },
+    lines.join("\n"),
+  );
+}
+
+function parseRetention(text: string): string {
+  if (retentionForm.test(text)) return text;
+  throw new InvalidArgumentError("expected a number with s, m, h or d, such as 30d");
+}
+
+function collect(name: string, names: readonly string[] = []): string[] {
+  return [...names, name];
+}
+
+function invalid(message: string): HsmError {
+  return new HsmError("ERR_INVALID_ARGUMENT", message);
+}

@@ -1,0 +1,31 @@
+/** @module What a running agent has applied, in a file for `thsm agent` and `thsm doctor`, which need no login for it. */
+import { hash } from "node:crypto";
+import { join } from "node:path";
+import { unlessRefused } from "../errors.js";
+import { isLocked } from "../identity/process-lock.js";
+import { readIfPresent } from "../identity/secret-file.js";
+import { parseJson, validated } from "../validation/validate.js";
+import { IsArray, IsInt, IsString } from "../validation/validators.js";
+import { agentFiles, type AgentConfig } from "./agent-config.js";
+
+export class AgentState {
+  /** The `settingsDigest`, and the roster as `version hash`, that the server has loaded. Empty until that is known. */
+  @IsString() readonly settings: string = "";
+  @IsString() readonly roster: string = "";
+  /** Of all streams together, in bytes; 0 while unknown. */
+  @IsInt() readonly capacity: number = 0;
+  @IsArray() @IsString({ each: true }) readonly warnings: readonly string[] = [];
+}
+
+export function settingsDigest(config: AgentConfig): string {
+  return hash("sha256", JSON.stringify(config));
+}
+
+/** Undefined if no agent is running. */
+export async function readAgentState(dir: string): Promise<AgentState | undefined> {
+  if (!(await isLocked(dir, agentFiles.lock))) return undefined;
+  const bytes = await readIfPresent(join(dir, agentFiles.state));
+  const state =
+    bytes && unlessRefused(() => validated(AgentState, parseJson(bytes), "ERR_INVALID_CONFIG"));
+  return state ?? new AgentState();
+}
