@@ -1,0 +1,129 @@
+/** @module A cluster with a roster, small streams, agents, three nodes and a client that signs. */
+import { randomBytes } from "node:crypto";
+import { appendFile, rm } from "node:fs/promises";
+import type { NatsConnection } from "nats";
+import {
+  auditReport,
+  openHistory,
+  verifyHistory,
+  type AuditReport,
+  type Finding,
+  type VerifyOptions,
+} from "../../../src/audit/index.js";
+import type { HistoryOptions } from "../../../src/audit/auditor.js";
+import { agentFiles } from "../../../src/deployment/agent-config.js";
+import { connect } from "../../../src/index.js";
+import { provision } from "../../../src/streams/provision.js";
+import { StreamReader } from "../../../src/streams/read.js";
+import { nodeNames, spawnNode, type NodeProcess } from "../../node/harness.js";
+import type { TestCluster } from "../../support/cluster.js";
+import { AgentCluster } from "../../support/agents.js";
+
+const storage = 64 << 20;
+
+export interface Rig extends Pick<TestCluster, "dir" | "cluster" | "key" | "stop"> {
+  readonly hosts: AgentCluster;
+  readonly auditorFile: string;
+  readonly archive: string;
+  readonly reader: StreamReader;
+  /** May change the streams. */
+  readonly admin: NatsConnection;
+  readonly nodes: Map<string, NodeProcess>;
+  startNode(name: string): Promise<NodeProcess>;
+  sign(count: number): Promise<void>;
+  audit(source?: Partial<HistoryOptions>, options?: VerifyOptions): Promise<AuditReport>;
+}
+
+/** Each stream holds about `capacity` signatures. */
+export async function startRig(capacity: number, copies = 1): Promise<Rig> {
+  const hosts = new AgentCluster({ servers: copies, storage, isArchiving: true });
+  try {
+    await startStreams(hosts, capacity);
+    return await startMembers(hosts);
+  } catch (error) {
+    await hosts.close();
+    throw error;
+  }
+}
+
+async function startStreams(hosts: AgentCluster, capacity: number): Promise<void> {
+  const small = {
+    requests: 660 * capacity,
+    shares: 1700 * capacity,
+    audit: 700 * capacity,
+    deals: 1 << 20,
+  };
+  // THSM_KEY takes the rest, which the agents would otherwise give to the small streams.
+  const keys = Object.values(small).reduce(
+    (rest, bytes) => rest - bytes,
+    Math.ceil(0.99 * storage),
+  );
+  await hosts.install();
+  await rm(hosts.at("s1", agentFiles.createStreams));
+  for (const server of hosts.servers) hosts.startServer(server);
+  const provisioner = await hosts.until("NATS", () =>
+    hosts.connect("provisioner").catch(() => undefined),
+  );
+  // Several servers elect a leader first.
+  await hosts.until("the streams", () =>
+    provision(provisioner, { ...small, keys }, nodeNames, hosts.servers.length).catch(
+      () => undefined,
+    ),
+  );
+  await hosts.thsm("s1/agent.toml", "agent", "set", "--unlock");
+  for (const server of hosts.servers) hosts.startAgent(server);
+  await hosts.applied();
+}
+
+async function startMembers(hosts: AgentCluster): Promise<Rig> {
+  const { dir, cluster } = hosts;
+  for (const name of nodeNames)
+    await appendFile(hosts.at(name, "node.toml"), "checkpointSeconds = 1\nworkers = 1\n");
+  const nodes = new Map<string, NodeProcess>();
+  const startNode = async (name: string): Promise<NodeProcess> => {
+    const node = spawnNode(hosts.at(name, "node.toml"));
+    nodes.set(name, node);
+    await node.logged("serving");
+    return node;
+  };
+  await Promise.all(nodeNames.map(startNode));
+  const client = await connect({ configFile: hosts.at("alice", "client.toml") });
+  const { keyId } = await client.generateKey({ token: "zones", label: "one", modulusBits: 1024 });
+  const session = await client.openSession("zones", "archive test");
+  const auditorFile = hosts.at("aud", "auditor.toml");
+  await appendFile(auditorFile, 'archive = "../archive"\n');
+  return {
+    dir,
+    key: (name) => hosts.keys.get(name)!,
+    hosts,
+    cluster,
+    auditorFile,
+    archive: hosts.at("archive"),
+    reader: new StreamReader(await hosts.connect("aud")),
+    admin: await hosts.connect("provisioner"),
+    nodes,
+    startNode,
+    async sign(count) {
+      for (let i = 0; i < count; i++)
+        await session.sign({ keyId, encoding: "pkcs1v15", hash: "sha256", data: randomBytes(32) });
+    },
+    async audit(source = {}, options = {}) {
+      const history = await openHistory({ configFile: auditorFile, ...source });
+      try {
+        const findings: Finding[] = [];
+        for (const run = verifyHistory(history.source, history.cluster, options); ;) {
+          const { done, value } = await run.next();
+          if (done === true) return auditReport(value, findings);
+          if (value.severity === "finding") findings.push(value);
+        }
+      } finally {
+        await history.close();
+      }
+    },
+    async stop() {
+      await client.close();
+      for (const node of nodes.values()) await node.kill();
+      await hosts.close();
+    },
+  };
+}
