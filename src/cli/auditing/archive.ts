@@ -11,13 +11,7 @@ import { print, printMessage, type GlobalOptions } from "../context.js";
 import { integerBetween } from "../parse.js";
 import { showProgress, type Progress } from "../progress.js";
 import { auditMetrics, writeMetrics } from "../status/metrics-file.js";
-import {
-  auditorOf,
-  jobsOf,
-  withArithmetic,
-  type ArithmeticFlags,
-  type SourceFlags,
-} from "./source.js";
+import { jobsOf, withArithmetic, type ArithmeticFlags, type SourceFlags } from "./source.js";
 
 /** With --every, a failed run is repeated after this time at the latest. */
 const retrySeconds = 60;
@@ -107,10 +101,13 @@ async function repeat(
 }
 
 async function runOnce(flags: ArchiveFlags): Promise<ArchiveRun> {
+  const configFile = flags.auditor ?? process.env["THSM_AUDITOR_CONFIG"];
+  if (configFile === undefined)
+    throw new HsmError("ERR_INVALID_CONFIG", "specify the auditor: --auditor auditor.toml");
   let progress: Progress | undefined;
   try {
     const run = await runArchive({
-      configFile: auditorOf(flags).configFile,
+      configFile,
       directory: flags.archive,
       imports: flags.import,
       isForced: flags.now,
