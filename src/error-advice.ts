@@ -186,7 +186,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     meaning: "NATS refused the operation, or gave an unexpected answer.",
     causes: "`server.conf` lacks a permission, or a stream or consumer has the wrong settings.",
     advice:
-      "Run `thsm doctor`, which checks permissions and streams. Install the `server.conf` from the latest `thsm cluster change`, and reload the servers.",
+      "Run `thsm doctor`, which checks permissions and streams. Then run it on each NATS server.",
   },
   ERR_STREAM_FULL: {
     meaning: "A stream has reached its size limit, or a token its maximum number of objects.",

@@ -178,7 +178,7 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           command: thsm cluster renew
-          manual: docs/members.md#certificates
+          manual: docs/certificates.md#warnings
       - alert: ThsmRecordWaits
         expr: min_over_time(thsm_client_unstored_messages[15m]) > 0 or min_over_time(thsm_node_unpublished_messages[15m]) > 100
         labels: { severity: ticket }

@@ -3,13 +3,15 @@ import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { promisify } from "node:util";
+import { packagedServer } from "../deployment/agent-config.js";
 import { HsmError, reasonOf } from "../errors.js";
 
-const packaged = "/usr/lib/threshold-hsm/bin/nats-server";
 const testMs = 30_000;
 
 export function natsServerProgram(): string {
-  return process.env["THSM_NATS_SERVER"] || (existsSync(packaged) ? packaged : "nats-server");
+  return (
+    process.env["THSM_NATS_SERVER"] || (existsSync(packagedServer) ? packagedServer : "nats-server")
+  );
 }
 
 /** @throws HsmError `ERR_INVALID_CONFIG` */

@@ -134,15 +134,13 @@ async function tasksOf(
     if ((hosts[beat.index] ?? host) !== host)
       heard.set(beat.index, { beat, at: performance.now() });
   });
-  const rosters = new TopicReader(cluster, reader, "roster");
-  let rereadAt = performance.now();
+  let rosters: { readonly topic: TopicReader; readonly since: number } | undefined;
   return {
-    "read the rosters": () => syncRosters(cluster, rosters),
-    "read all rosters again": async () => {
-      if (performance.now() < rereadAt + rereadMs) return;
-      // The task above reports the same failures.
-      await syncRosters(cluster, reader).catch(() => undefined);
-      rereadAt = performance.now();
+    "read the rosters": async () => {
+      const kept = rosters && performance.now() < rosters.since + rereadMs ? rosters : undefined;
+      const topic = kept?.topic ?? new TopicReader(cluster, reader, "roster");
+      await syncRosters(cluster, topic);
+      rosters = kept ?? { topic, since: performance.now() };
     },
     ...(config.tls && { "renew the certificates": () => renewals.install() }),
     "maintain the streams": async () => {

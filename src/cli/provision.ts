@@ -128,10 +128,11 @@ export function addProvisionCommand(program: Command): void {
       "after",
       `
 The command logs in with the provisioner.toml given by --config (default:
-${defaultConfig}). Run it after the NATS servers have started for the
-first time, after you add a node, and after an upgrade. It is safe to repeat.
+${defaultConfig}). It is safe to repeat. With a roster, the agents do
+this work, and you need the command only for lost streams. Otherwise run it
+after the first start of NATS, after you add a node, and after an upgrade.
 Existing streams keep their capacity unless you specify --grow, which needs a
-temporary permission in server.conf.
+temporary permission (thsm agent set --unlock).
 
 Warning: a full stream can stop signing. To choose and change the sizes,
 see docs/storage.md, “Stream capacity”.

@@ -34,6 +34,8 @@ export const agentFiles = {
   lock: "agent.lock",
 } as const;
 
+export const packagedServer = "/usr/lib/threshold-hsm/bin/nats-server";
+
 export const retentionForm: RegExp = /^\d{1,5}[smhd]$/;
 const unitMs: Record<string, number> = { s: 1000, m: 60_000, h: hourMs, d: dayMs };
 

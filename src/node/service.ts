@@ -466,7 +466,15 @@ async function watchHealth(
     threads: () => pool.progress,
     journal: () => outbox.progress,
   });
-  return new Health({ ...parts, cluster, maxRequestLifetimeMs, shares, path, log });
+  return new Health({
+    ...parts,
+    cluster,
+    maxRequestLifetimeMs,
+    shares,
+    path,
+    certFile: config.tls?.certFile,
+    log,
+  });
 }
 
 /** Consumes signing requests, and the shares that are dealt to this node. */

@@ -71,7 +71,7 @@ function expiryWarning(
     remedy === "renew"
       ? "issue new certificates with thsm cluster renew"
       : "replace the CA on all machines";
-  return [`${what} ${when}: ${todo} (docs/members.md, “Certificates”)`];
+  return [`${what} ${when}: ${todo} (docs/certificates.md)`];
 }
 
 /** A file holds several certificates while a CA is being replaced. The latest expiry counts. */

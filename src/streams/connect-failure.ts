@@ -82,13 +82,13 @@ const failures: readonly (readonly [RegExp, FailureKind, cause: string, advice: 
     /Authorization Violation|Authentication (Expired|Revoked)/i,
     "login",
     "the server rejects the login",
-    "check that loginFile is this member's, that the member is not retired, and that the server has loaded the current server.conf",
+    "check that loginFile is this member's, that the member is not retired or blocked, and that the server has loaded the current server.conf",
   ],
   [
     /maximum (account active )?connections/i,
     "connections",
     "the server has reached its connection limit",
-    "raise max_connections in server.conf, or stop the program that holds the connections",
+    "stop the program that holds the connections or, without a roster, raise max_connections in server.conf",
   ],
   [
     /timeout|ETIMEDOUT|EHOSTUNREACH|ENETUNREACH|no response/i,

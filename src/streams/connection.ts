@@ -98,7 +98,7 @@ export function diagnoseConnection(connection: NatsConnection): string | undefin
   const link = linkOf(connection);
   if (!isConnected(connection)) return link?.failure;
   if (link?.isInboxDenied === true) {
-    return "NATS does not permit this login to subscribe to its replies: install the current server.conf, and reload the servers";
+    return "NATS does not permit this login to subscribe to its replies: run thsm doctor on the NATS servers, to check their server.conf";
   }
   if (connection.info === undefined || connection.info.jetstream === true) return undefined;
   return `JetStream is disabled on the NATS server ${connection.getServer()}: check its disk and the jetstream section of its server.conf, and restart it`;
@@ -151,7 +151,9 @@ async function firstConnection(
       const failure = explainFailure(cause);
       const reason = `${failure.cause}; ${expired.join("; ") || failure.advice}`;
       const text = `cannot connect to NATS at ${servers.join(", ")}: ${reason}`;
-      const shouldRetry = timeoutMs === undefined || isLoginTimeout(cause);
+      // A server that reloads its configuration rejects the logins that are in progress.
+      const mayBeReload = tries === 1 && failure.kind === "login";
+      const shouldRetry = timeoutMs === undefined || isLoginTimeout(cause) || mayBeReload;
       if (!shouldRetry || Date.now() >= deadlineMs) {
         throw new HsmError("ERR_BROKER_UNREACHABLE", text, { cause });
       }

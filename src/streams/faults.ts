@@ -9,6 +9,7 @@ export const faultCodes = [
   "permission-denied",
   "cannot-publish",
   "node-files",
+  "certificate-ends",
   "stream-missing",
   "stream-full",
   "stream-misconfigured",

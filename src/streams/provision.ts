@@ -187,7 +187,7 @@ function withAdvice(error: unknown, wanted: StreamLimits, copies: number): unkno
   if (!(error instanceof HsmError) || !(error.cause instanceof JetStreamApiError)) return error;
   if (error.cause.code !== apiErrors.insufficientStorage) return error;
   const sum = Object.values(wanted).reduce((total: number, limit: number) => total + limit, 0);
-  const advice = `with replication factor ${copies}, the streams reserve ${formatBytes(sum * copies)}: choose smaller limits, or raise max_file for jetstream and for account THSM in server.conf, keeping it below the free disk space`;
+  const advice = `with replication factor ${copies}, the streams reserve ${formatBytes(sum * copies)}: choose smaller limits, or run thsm agent set --storage on every NATS server. Without a roster, raise max_file for jetstream and for account THSM in server.conf, keeping it below the free disk space`;
   return new HsmError("ERR_BROKER", `${error.message}; ${advice}`, { cause: error });
 }
 
@@ -237,7 +237,7 @@ export async function changing<T>(
     const reason = reasonOf(cause);
     const calls = streams.map((name) => `"$JS.API.STREAM.UPDATE.${name}"`).join(", ");
     const advice = /permission/i.test(reason)
-      ? `; temporarily add ${calls} to the provisioner's publish permissions in server.conf, reload the servers, and run this command again`
+      ? `; first run thsm agent set --unlock on every NATS server. Without a roster, temporarily add ${calls} to the provisioner's publish permissions in server.conf, reload the servers, and run this command again`
       : "";
     throw new HsmError("ERR_BROKER", `cannot ${what}: ${reason}${advice}`, { cause });
   }
@@ -340,7 +340,7 @@ async function attempt<T>(what: string, action: () => Promise<T>): Promise<T> {
       cause instanceof errors.TimeoutError
         ? "; JetStream has no leader until most NATS servers run and reach each other"
         : /permission/i.test(reasonOf(cause))
-          ? "; install the current server.conf on every NATS server, and reload it"
+          ? "; run thsm doctor on the NATS servers. Without a roster, install the current server.conf on every NATS server, and reload it"
           : "";
     throw new HsmError("ERR_BROKER", `cannot ${what}: ${reasonOf(cause)}${advice}`, { cause });
   }

@@ -9,7 +9,7 @@ const page = "docs/cli.md";
 
 const introduction = `# Command reference
 
-This page contains the \`--help\` output of \`thsm\`, \`thsm-node\` and \`thsm-pkcs11d\`. The options of [\`thsm\`](#thsm) itself
+This page contains the \`--help\` output of \`thsm\`, \`thsm-node\`, \`thsm-agent\` and \`thsm-pkcs11d\`. The options of [\`thsm\`](#thsm) itself
 apply to all of its commands.
 
 <!-- Generated. To update it, run: npx tsc && THSM_UPDATE_EXAMPLES=1 npx mocha dist/test/docs/cli.test.js -->`;
@@ -79,6 +79,7 @@ describe(page, () => {
       await Promise.all([
         thsmHelp(),
         daemonHelp("thsm-node", "node", "run a node, which holds key shares and signs with them"),
+        daemonHelp("thsm-agent", "agent", "maintain a NATS server"),
         daemonHelp("thsm-pkcs11d", "pkcs11-bridge", "run the daemon behind the PKCS#11 module"),
       ])
     ).flat();

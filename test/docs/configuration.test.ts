@@ -6,6 +6,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { ProvisionerConfig } from "../../src/cli/provision.js";
+import { AgentConfig } from "../../src/deployment/agent-config.js";
 import { ClientConfig } from "../../src/client/config.js";
 import { MemberConfig } from "../../src/members/member.js";
 import { ClusterFile } from "../../src/identity/cluster.js";
@@ -28,6 +29,7 @@ const tables: Readonly<Record<string, () => readonly SettingText[]>> = {
   "pkcs11d.toml": () => settingsOf(DaemonConfig),
   "auditor.toml, operator.toml": () => settingsOf(MemberConfig),
   "provisioner.toml": () => settingsOf(ProvisionerConfig),
+  "agent.toml": () => settingsOf(AgentConfig),
   "cluster.toml": () => settingsOf(ClusterFile),
   "cluster.toml, node": () => settingsOf(NodeEntry),
   "cluster.toml, token": () => settingsOf(TokenEntry),

@@ -11,6 +11,7 @@ const speakers: Readonly<Record<string, string>> = {
   node: "node",
   "pkcs11-bridge": "daemon",
   client: "daemon",
+  agent: "agent",
   streams: "both",
   metrics: "both",
 };

@@ -244,8 +244,8 @@ export class AgentCluster {
     condition: () => Promise<T | undefined> | T | undefined,
   ): Promise<T> {
     return await eventually(what, condition, 45_000).catch((cause: Error) => {
-      const logs = [...this.logs].map(([name, text]) => `--- ${name}\n${text.slice(-1500)}`);
-      throw new Error([cause.message, ...logs].join("\n"), { cause });
+      const logs = [...this.logs].map(([name, text]) => `--- ${name}\n${text.slice(-800)}`);
+      throw new Error([cause.message, ...logs].join("\n"));
     });
   }
 

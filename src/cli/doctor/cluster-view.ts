@@ -41,6 +41,13 @@ export const fixes: Partial<Record<WarningCode, readonly [DoctorCode, command: s
     "JETSTREAM_OFF",
     `thsm doctor; ${restart}    # on that server; correct its findings before the restart`,
   ],
+  "agent-down": ["AGENT", onServers],
+  "agent-behind": ["AGENT", onServers],
+  "agent-warning": ["AGENT", onServers],
+  "archive-overdue": [
+    "STATUS",
+    "systemctl enable --now thsm-archive.timer    # on that auditor's host",
+  ],
   "server-behind": ["STATUS", onServers],
   "permission-denied": ["PERMISSION_MISSING", onServers],
   "node-away": [
@@ -126,7 +133,7 @@ function relay(run: DoctorRun, finding: StatusFinding, status: ClusterStatus): v
   else if (code === "stream-misconfigured") reportAltered(run, stream, text);
   else if (code === "stream-full" || code === "stream-filling") reportFull(run, stream, text);
   else if (code === "consumer-missing") reportNoConsumer(run, node ?? text, text);
-  else if (code === "certificate-ends") reportExpiries(run, [text]);
+  else if (code === "certificate-ends" && node === undefined) reportExpiries(run, [text]);
   else {
     const [found, command] = fixes[code] ?? ["STATUS", node ? onItsHost : "thsm status"];
     const isOurFileOld = status.findings.some(

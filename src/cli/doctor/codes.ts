@@ -69,8 +69,8 @@ export const doctorCodes = {
   },
   CERTIFICATE_ENDS: {
     meaning:
-      "A TLS certificate has expired, or expires within 30 days. Connections to NATS fail once it has expired.",
-    advice: "Run `thsm cluster renew`: see docs/members.md, “Certificates”.",
+      "A TLS certificate has expired, expires within 30 days, or is overdue for renewal. Connections to NATS fail once it has expired.",
+    advice: "Run `thsm cluster renew`: see docs/certificates.md.",
   },
   CERTIFICATE_CA: {
     meaning: "A member's certificate was not issued by the CA that the member trusts.",
@@ -79,11 +79,16 @@ export const doctorCodes = {
   CERTIFICATE_WRONG: {
     meaning:
       "A certificate or its key is damaged, they do not belong together, or the host name differs.",
-    advice: "Copy the certificate from the admin workstation again.",
+    advice: "Install the certificate again, with `thsm join` if the cluster has a roster.",
   },
   SERVER_AWAY: {
     meaning: "A NATS server is down or unreachable, or the network to it is slow or loses packets.",
     advice: "See docs/troubleshooting.md, “NATS is unreachable”.",
+  },
+  AGENT: {
+    meaning:
+      "The agent of a NATS server is down, has not applied the newest roster, or has a warning.",
+    advice: "See docs/troubleshooting.md, “An agent is down or behind”.",
   },
   SERVER_OLD: {
     meaning: "A NATS server runs a version with published vulnerabilities.",
@@ -92,15 +97,16 @@ export const doctorCodes = {
   SERVER_REFUSES: {
     meaning: "NATS rejects a member's connection or login.",
     advice:
-      "Install the `server.conf` from the latest `thsm cluster change`, and reload the servers.",
+      "Check that the member is not retired or blocked, and run `thsm doctor` on each NATS server.",
   },
   PERMISSION_MISSING: {
     meaning: "NATS does not allow a member to publish or subscribe to a subject that it needs.",
-    advice: "Regenerate `server.conf` with `thsm cluster change`, and reload the servers.",
+    advice: "Run `thsm doctor` on each NATS server.",
   },
   PERMISSION_LEFT: {
     meaning: "A temporary permission to change streams is still in `server.conf`.",
-    advice: "Remove it, and reload the servers.",
+    advice:
+      "Run `thsm agent set --lock` on that server. Without a roster, follow the printed command.",
   },
   JETSTREAM_OFF: {
     meaning: "NATS answers, but JetStream is disabled or has no leader.",

@@ -92,11 +92,15 @@ async function filesIn(run: DoctorRun, path: string, depth: number): Promise<str
   }
   // On the admin workstation, the members' folders only hold copies for other machines, without the keys.
   const plan = join(path, "plan.toml");
+  const keyed = entries.filter(({ name }) => existsSync(join(path, name, "identity.json")));
   if (
     existsSync(plan) &&
-    !entries.some(({ name }) => existsSync(join(path, name, "identity.json")))
+    keyed.every(({ name }) => existsSync(join(path, name, "operator.toml")))
   ) {
-    return [plan, ...(await filesIn(run, join(path, "provisioner"), 0))];
+    const own = [plan];
+    for (const name of ["provisioner", ...keyed.map((one) => one.name)])
+      own.push(...(await filesIn(run, join(path, name), 0)));
+    return own;
   }
   const files: string[] = [];
   for (const entry of entries) {
@@ -106,7 +110,7 @@ async function filesIn(run: DoctorRun, path: string, depth: number): Promise<str
   }
   const hasKeys = entries.some(({ name }) => name === "login.nk");
   if (hasKeys && !(await classifyFiles(run, files)).some((one) => one.kind === "member")) {
-    const text = `${path} has a member's keys, but not its node.toml, client.toml, operator.toml or auditor.toml: copy the member's directory from the admin workstation`;
+    const text = `${path} has a member's keys, but not its node.toml, client.toml, operator.toml or auditor.toml: run thsm join with its bundle or, without a roster, copy the member's directory from the admin workstation`;
     run.report("FILE_MISSING", text, copy(currentUser(), "cluster/NAME/.", path));
   }
   return files;
@@ -116,6 +120,10 @@ async function filesIn(run: DoctorRun, path: string, depth: number): Promise<str
 async function classifyFiles(run: DoctorRun, paths: readonly string[]): Promise<ConfigFile[]> {
   const configFiles: ConfigFile[] = [];
   for (const path of paths) {
+    if (basename(path) === "agent.toml" && existsSync(join(dirname(path), "agent.nk"))) {
+      configFiles.push({ kind: "server", path: join(dirname(path), "server.conf") });
+      continue;
+    }
     const isFile = (await stat(path).catch(() => undefined))?.isFile() === true;
     const author = authorsOf(path).findLast((uid) => uid !== anybody);
     const reader = author === undefined ? currentUser() : asAuthor(author);

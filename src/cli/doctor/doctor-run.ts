@@ -3,6 +3,7 @@ import { reasonOf } from "../../errors.js";
 import type { DoctorCode } from "./codes.js";
 import { chain, chmod, chown } from "./fix-commands.js";
 import { currentUser, type Owner } from "./owner.js";
+import { cureWithRoster } from "./roster-cures.js";
 
 export interface DoctorFinding {
   readonly code: DoctorCode;
@@ -21,6 +22,7 @@ export const hardeningCodes: ReadonlySet<DoctorCode> = new Set<DoctorCode>([
   "CORE_DUMPS",
   "DISK_SMALL",
   "PERMISSION_LEFT",
+  "AGENT",
 ]);
 
 export class DoctorRun {
@@ -31,6 +33,8 @@ export class DoctorRun {
   readonly logged: string[] = [];
   /** The user whose configuration is being checked. Suggested commands depend on the paths that user controls. */
   user: Owner = currentUser();
+  /** Set once a configuration shows that the cluster has a roster. */
+  hasRoster = false;
   readonly #findings = new Map<string, DoctorFinding>();
   /** The restart that must follow a finding's command, by the finding's key. */
   readonly #restarts = new Map<string, string>();
@@ -43,14 +47,19 @@ export class DoctorRun {
   get findings(): readonly DoctorFinding[] {
     const all = [...this.#findings];
     const faults = all.filter(([, { code }]) => !hardeningCodes.has(code));
-    return all.map(([key, found]) => {
-      const restart = this.#restarts.get(key);
+    return all.map(([key, original]) => {
+      const { code, text, command } = original;
+      const found = this.hasRoster
+        ? { code, text, command: cureWithRoster(code, command) }
+        : original;
+      // thsm join and the agent apply what they write.
+      const restart = found.command === command ? this.#restarts.get(key) : undefined;
       if (restart === undefined) return found;
       // `namei` only inspects a path, so it leaves the fault in place.
       const isLast =
         faults.every(([other]) => other === key) && !found.command.startsWith("namei ");
       const step = isLast ? restart : `    # after the last correction: ${restart}`;
-      return { code: found.code, text: found.text, command: chain(found.command, step) };
+      return { code, text, command: chain(found.command, step) };
     });
   }
 

@@ -16,12 +16,14 @@ import { IsInt, IsOptional, IsString } from "../../validation/validators.js";
 import { checkCertificates } from "./certificates.js";
 import { copy, edit, folderOf, restore, substitute, shellQuote } from "./fix-commands.js";
 import { canRead, checkSecret, checkSettings } from "./files.js";
+import { checkDirectory } from "./directories.js";
+import { mayLogIn } from "../../identity/membership.js";
 import { checkLink } from "./link.js";
 import { checkPath } from "./network.js";
 import { asOwner, packagedUser, type Owner } from "./owner.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { checkServers, type Login, type Unreachable } from "./servers.js";
-import { ownService, type Service } from "./service.js";
+import { ownService, sandboxOf, type Service } from "./service.js";
 import { checkStreams } from "./streams.js";
 import { ownerOf, statOf } from "./trust.js";
 
@@ -76,6 +78,11 @@ export async function readMember(
   }
   const { service, owner } = ownService(run, found, reader, packaged, filesOwner);
   const member = { path, file, owner, service, login: undefined };
+  // From the text, so that this also works while the file is invalid.
+  const isFile = statOf(file.cluster)?.isFile() === true;
+  run.hasRoster ||=
+    isFile &&
+    /^\[roster\]/m.test(await asOwner(reader, () => readText(file.cluster)).catch(() => ""));
   const isReadable = await run.passes(path, async () => {
     for (const secret of secrets) await checkSecret(run, owner, secret);
     for (const one of [path, file.cluster, file.tlsCert ?? []].flat()) {
@@ -98,6 +105,15 @@ async function readLoginOf(run: DoctorRun, member: Member): Promise<Login | unde
     run.attempt("SETTING_WRONG", fetch, () => readCluster(clusterFile)),
   );
   if (cluster === undefined) return undefined;
+  const written = cluster.roster === undefined ? [] : [clusterFile, file.tlsCert ?? clusterFile];
+  for (const directory of new Set(written.map((one) => dirname(one)))) {
+    const setting = "for new rosters and certificates";
+    await checkDirectory(run, owner, {
+      path: directory,
+      setting,
+      service: sandboxOf(member.service),
+    });
+  }
   const role = cluster.members.find((one) => one.name === name)?.role ?? "provisioner";
   let login: Login | undefined;
   const isOwn = await run.passes(`the keys of ${name}`, () =>
@@ -145,10 +161,15 @@ async function checkKeys(run: DoctorRun, member: Member, cluster: Cluster): Prom
     const lack = listed === undefined ? `has no member ${name}` : `lists other keys for ${name}`;
     const text = `${clusterFile} ${lack}: the file is outdated or from another cluster, or the keys were generated again and never added with thsm cluster change`;
     run.report("SETTING_WRONG", text, copyCommand(member, clusterFile));
-  } else if (listed.retired) {
+  } else if (!mayLogIn(listed, Date.now())) {
     const text = `${clusterFile} lists ${name} as retired, so it cannot log in; disable its service, or add this machine under a new name (docs/members.md)`;
-    const unit = listed.role === "node" ? "thsm-node@node" : "thsm-pkcs11d.socket thsm-pkcs11d";
-    run.report("KEY_WRONG", text, `systemctl disable --now ${unit}`);
+    const command = {
+      node: "systemctl disable --now thsm-node@node",
+      client: "systemctl disable --now thsm-pkcs11d.socket thsm-pkcs11d",
+      auditor: "systemctl disable --now thsm-archive.timer",
+      operator: "thsm identity create --role operator --name NAME --dir DIR --line",
+    }[listed.role];
+    run.report("KEY_WRONG", text, command);
   } else {
     const keys = [
       ["login key", nkey && loginFile, byLogin],

@@ -6,11 +6,13 @@ import { connect, isIP } from "node:net";
 import { dirname } from "node:path";
 import { json } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
+import { storageIn } from "../../deployment/server-conf.js";
 import { readText } from "../../identity/settings-file.js";
 import { readCertificates } from "../../streams/certificates.js";
 import { explainFailure } from "../../streams/connect-failure.js";
 import { greetings } from "../../streams/greetings.js";
 import { codeOf } from "../../errors.js";
+import { checkAgent, hasAgent } from "./agent.js";
 import { readerFor } from "./authors.js";
 import { checkCertificates } from "./certificates.js";
 import { chain, copy, edit, runAs, shellQuote } from "./fix-commands.js";
@@ -54,6 +56,8 @@ export async function checkNatsServer(run: DoctorRun, path: string): Promise<voi
     packagedUser("nats", path, "/etc/nats"),
     ownerOf([...config.paths("key_file"), ...config.paths("store_dir"), path]),
   );
+  const isManaged = hasAgent(path);
+  run.hasRoster ||= isManaged;
   const isValid = await run.passes(path, () =>
     run.withRestart(applyCommand(service, owner), () => checkFiles(run, config, owner, service)),
   );
@@ -66,7 +70,12 @@ export async function checkNatsServer(run: DoctorRun, path: string): Promise<voi
   const changes = config.text.match(
     /\$JS\.API\.(STREAM\.(UPDATE|DELETE|PURGE|MSG\.DELETE)|CONSUMER\.DELETE)\.[^"\s]+/g,
   );
-  if (changes !== null) reportLeftovers(run, path, [...new Set(changes)]);
+  // An agent has such permissions itself, and warns while the provisioner does.
+  if (isManaged)
+    await run.passes("the agent", () =>
+      checkAgent(run, dirname(path), owner, service.unit !== undefined),
+    );
+  else if (changes !== null) reportLeftovers(run, path, [...new Set(changes)]);
   const [, host = "", port] = /^(?:(.*):)?(\d+)$/.exec(config.values("listen")[0] ?? "") ?? [];
   if (port === undefined) {
     run.note(
@@ -170,11 +179,14 @@ async function checkFiles(
   await checkDirectory(run, owner, directory);
   const used = await checkContents(run, owner, store);
   const disk = await statfs(store).catch(() => undefined);
-  const limit = config.amount("max_file");
+  const storage = hasAgent(path)
+    ? storageIn(config.text, config.text.split("nats-route:").length)
+    : undefined;
+  const limit = storage === undefined ? config.amount("max_file") : 2 * storage;
   if (disk === undefined || limit === undefined) return;
   const capacity = used + disk.bavail * disk.bsize;
   if (limit <= capacity) return;
-  const text = `${path} lets JetStream store ${roughly(limit)} (max_file, twice --storage), but the disk of ${store} has room for only ${roughly(capacity)}. A full disk disables JetStream: enlarge the disk, or keep the streams' capacities and max_file below its size (docs/storage.md, “Stream capacity”)`;
+  const text = `${path} lets JetStream store ${roughly(limit)} (max_file, twice --storage), but the disk of ${store} has room for only ${roughly(capacity)}. A full disk disables JetStream: enlarge the disk, or keep the streams' capacities and ${storage ? "any mirrors" : "max_file"} below its size (docs/storage.md, “Stream capacity”)`;
   run.report("DISK_SMALL", text, `df -h ${shellQuote(store)}`);
 }
 
@@ -241,14 +253,18 @@ async function checkRunning(
     ...["cert_file", "key_file", "ca_file"].flatMap((name) => config.paths(name)),
   ];
   const changed = await changedSince(files, Date.parse(String(varz["config_load_time"])) + 1000);
-  if (changed.length > 0 && isValid) {
+  if (changed.length > 0 && isValid && !hasAgent(path)) {
     const text = `${changed.join(", ")} changed after nats-server last loaded its configuration${logged(/reload/)}`;
     run.report("RESTART_NEEDED", text, changed.includes(path) ? restart : reload);
   }
   const [connections, limit] = [Number(varz["connections"]), Number(varz["max_connections"])];
   if (connections >= 0.9 * limit) {
-    const text = `nats-server has ${connections} connections, and max_connections is ${limit}: raise it, or stop the program that holds them`;
-    run.report("SERVER_REFUSES", text, chain(edit(path), reload));
+    const text = `nats-server has ${connections} connections, and max_connections is ${limit}: ${hasAgent(path) ? "" : "raise it, or "}stop the program that holds them`;
+    run.report(
+      "SERVER_REFUSES",
+      text,
+      hasAgent(path) ? "ss -tnp state established" : chain(edit(path), reload),
+    );
   }
   const routes = [...config.text.matchAll(/nats-route:\/\/([^"\s]+)/g)].map(
     ([, one]) => `nats://${one}`,
@@ -288,7 +304,8 @@ async function checkRunning(
   const text = `no node is connected to nats-server. ${facts.join(", and ")}. If the nodes are running, compare this with servers in their cluster.toml (the default port is 4222), and check the firewall${logged(/./)}`;
   const compare = `${edit(path)}    # only if it differs from ${folder}/server.conf on the admin workstation; otherwise run thsm doctor on a node`;
   const check = `${runAs(owner)}nats-server -t -c ${shellQuote(path)}`;
-  run.reportWithRestart("SERVER_REFUSES", text, compare, chain(check, restart));
+  if (hasAgent(path)) run.report("NODE_AWAY", text, "thsm doctor    # on each node");
+  else run.reportWithRestart("SERVER_REFUSES", text, compare, chain(check, restart));
 }
 
 /** Shortly after the server's start, waits for the nodes to reconnect. */

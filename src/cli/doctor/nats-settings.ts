@@ -50,7 +50,8 @@ export class ServerConfig {
 
   /** The provisioner's permissions name each node, even if the node's own entry has been removed. */
   get nodes(): string[] {
-    return [...new Set(this.text.match(/(?<=\.THSM_REQ\.node-)[\w-]+/g))];
+    // An agent's permissions also name retired and blocked nodes, but not with INFO.
+    return [...new Set(this.text.match(/(?<=\.INFO\.THSM_REQ\.node-)[\w-]+/g))];
   }
 
   /** The top-level settings that `thsm` never writes. */
@@ -60,7 +61,7 @@ export class ServerConfig {
 }
 
 const generated =
-  /^(server_name|listen|http|ports_file_dir|max_payload|max_connections|tls|cluster|jetstream|system_account|accounts)$/;
+  /^(server_name|listen|http|ports_file_dir|pid_file|max_payload|max_connections|tls|cluster|jetstream|system_account|accounts)$/;
 const seconds: Readonly<Record<string, number>> = { ns: 1e-9, us: 1e-6, ms: 1e-3, s: 1 };
 
 /** Converts a size to bytes, and a duration to seconds. K is 1000, and KB is 1024. */

@@ -87,8 +87,9 @@ export async function checkPermissions(
   const [token] = cluster.tokens;
   const same = `--token ${shellQuote(`${token?.name}=${token?.clients.join(",")}`)}`;
   const command = onWorkstation(`thsm cluster change --dir ./cluster ${same}`);
-  const remedy =
-    "regenerate server.conf on the admin workstation, copy it to that server, and restart the server";
+  const remedy = cluster.roster
+    ? "its agent may be down"
+    : "regenerate server.conf on the admin workstation, copy it to that server, and restart the server";
   if (limit !== undefined) {
     run.report(
       "SERVER_REFUSES",
@@ -103,7 +104,7 @@ export async function checkPermissions(
 }
 
 export function reportLeftovers(run: DoctorRun, where: string, subjects: readonly string[]): void {
-  const text = `${where} still permits ${subjects.join(", ")}, which can erase the audit log: unless a rotation or a repair is in progress, remove these lines from server.conf`;
+  const text = `${where} still permits ${subjects.join(", ")}, which can erase the audit log: unless a rotation or a repair is in progress, ${run.hasRoster ? "lock the server" : "remove these lines from server.conf"}`;
   run.report(
     "PERMISSION_LEFT",
     text,

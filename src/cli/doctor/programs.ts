@@ -12,9 +12,11 @@ import { errorAdvice } from "../../error-advice.js";
 import { describeError } from "../../errors.js";
 import { packageFolder } from "../../package.js";
 import { validated } from "../../validation/validate.js";
+import { packagedServer } from "../../deployment/agent-config.js";
 import { findProgram } from "../programs.js";
 import { IsBoolean, IsString } from "../../validation/validators.js";
 import { edit, shellQuote } from "./fix-commands.js";
+import { hasAgent } from "./agent.js";
 import type { DoctorRun } from "./doctor-run.js";
 
 const childMs = 30_000;
@@ -139,7 +141,10 @@ export async function runNatsServerCheck(
   configFile: string,
   command: string,
 ): Promise<void> {
-  const program = findProgram("nats-server");
+  const program =
+    hasAgent(configFile) && existsSync(packagedServer)
+      ? packagedServer
+      : findProgram("nats-server");
   if (program === undefined) {
     run.note(`did not check the syntax of ${configFile}: nats-server is not on the PATH`);
     return;

@@ -12,6 +12,7 @@ import { asOwner, type Owner } from "./owner.js";
 import { runProgram } from "./programs.js";
 import { checkMemory, ownProcesses, processesOf, readProc, type Running } from "./processes.js";
 import type { DoctorRun } from "./doctor-run.js";
+import { hasAgent } from "./agent.js";
 import { fatalLineOf, readLog } from "./service-log.js";
 import { resolvePath, statOf } from "./trust.js";
 
@@ -41,7 +42,11 @@ export async function findService(
   const units = {
     "thsm-node": instance && `thsm-node@${instance}`,
     "thsm-pkcs11d": configFile === daemonConfig ? program : undefined,
-    "nats-server": configFile.startsWith("/etc/nats/") ? program : undefined,
+    "nats-server": configFile.startsWith("/etc/nats/")
+      ? hasAgent(configFile)
+        ? "thsm-nats"
+        : program
+      : undefined,
   };
   const unit = findProgram("systemctl") === undefined ? undefined : units[program];
   const byDefault = program === "thsm-pkcs11d" ? daemonConfig : undefined;

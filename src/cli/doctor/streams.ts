@@ -109,7 +109,7 @@ export function reportMissing(
   const start = `missing streams: ${missing.join(", ")}`;
   const create = `${provision} ${flags}`.trim();
   if (missing.includes(streamNames.keys)) {
-    const text = `${start}. If the cluster has had keys, ${putBack}. Only for a new cluster, run ${create}`;
+    const text = `${start}. If the cluster has had keys, ${putBack}. ${run.hasRoster ? "A new cluster gets its streams once all NATS servers have joined" : `Only for a new cluster, run ${create}`}`;
     run.report("STREAM_MISSING", text, findStore, "streams");
     return;
   }
@@ -152,7 +152,12 @@ export function reportFull(run: DoctorRun, stream: string, text: string): void {
     kind === "keys"
       ? `${grow}    # on the admin workstation`
       : `thsm audit rotate /archive/$(date +%F)    # as the auditor; or on the admin workstation: ${grow}`;
-  run.report("STREAM_FILLS", `${text}; do the following ${permitChanges}`, command, stream);
+  run.report(
+    "STREAM_FILLS",
+    run.hasRoster ? text : `${text}; do the following ${permitChanges}`,
+    command,
+    stream,
+  );
 }
 
 function checkStream(run: DoctorRun, info: StreamInfo, servers: number): void {
@@ -218,7 +223,7 @@ export function reportNoConsumer(run: DoctorRun, node: string, text: string): vo
 async function checkAccount(run: DoctorRun, manager: JetStreamManager): Promise<void> {
   const { storage, limits } = await manager.getAccountInfo();
   if (limits.max_storage <= 0 || storage < alarmFraction * limits.max_storage) return;
-  const text = `the streams take ${roughly(storage)} of the ${roughly(limits.max_storage)} that max_file of the account THSM allows: raise it in each server.conf (docs/storage.md, “Enlarge the streams”)`;
+  const text = `the streams take ${roughly(storage)} of the ${roughly(limits.max_storage)} that max_file of the account THSM allows: raise it ${run.hasRoster ? "on each server" : "in each server.conf"} (docs/storage.md, “Enlarge the streams”)`;
   run.report("STREAM_FILLS", text, `${editAndRestart}    # on each NATS server`);
 }
 

@@ -195,7 +195,7 @@ export function findingsOfStreams(
 ): StatusFinding[] {
   return [
     ...denied.map((what): StatusFinding => {
-      const text = `NATS does not permit this client to ${what}: restore its permissions in server.conf, and reload the NATS servers`;
+      const text = `NATS does not permit this client to ${what}: run thsm doctor on the NATS servers, to restore its permissions in server.conf`;
       return { code: "permission-denied", text };
     }),
     ...faults

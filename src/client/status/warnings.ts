@@ -151,7 +151,7 @@ function findingsOfServers({
 
 function missingText(missing: readonly string[]): string {
   const remedy = missing.includes(streamNames.keys)
-    ? "If the cluster has signed before, mount or put back the store of the NATS servers; if the store is lost, run thsm cluster recover (docs/recovery.md). For a new cluster, run thsm provision"
+    ? "If the cluster has signed before, mount or put back the store of the NATS servers; if the store is lost, run thsm cluster recover (docs/recovery.md). For a new cluster, run thsm provision or, with a roster, thsm join on all NATS servers"
     : "Signing stops soon, if it has not already. Confirm this with an operator's thsm status, then run thsm provision with the sizes that you chose at installation (docs/recovery.md)";
   return `missing streams: ${missing.join(", ")}. ${remedy}`;
 }

@@ -4,6 +4,7 @@ import type { Logger } from "../../log.js";
 import { mostGrants, type NodeHealthReport, type ShareCause } from "../../streams/beats.js";
 import { clusterDigest, grantsOf } from "../../streams/cluster-digest.js";
 import { formatFault, isClusterFault, mostFaults, type Fault } from "../../streams/faults.js";
+import { overdueCertificate } from "../../streams/renewals.js";
 import { streamNames } from "../../streams/subjects.js";
 import type { Denials } from "./denials.js";
 import type { KeyLog } from "../keys/key-log.js";
@@ -29,12 +30,14 @@ export interface HealthParts extends ShareGapParts {
   readonly outbox: Pick<NodeOutbox, "failures">;
   readonly keyLog: Pick<KeyLog, "writeFailure">;
   readonly rosterFiles: Pick<RosterKeeper, "failure">;
+  readonly certFile: string | undefined;
   readonly log: Logger;
 }
 
 export class Health {
   readonly #parts: HealthParts;
   #logged: ReadonlySet<string> = new Set();
+  #overdue: readonly string[] = [];
   #checkedMs = -Infinity;
 
   constructor(parts: HealthParts) {
@@ -69,16 +72,19 @@ export class Health {
       ...denials.faults.filter(({ stops }) => stops !== "rounds" || this.#hasRounds),
       ...path.faults,
       ...outbox.failures.flatMap(faultsOfLane),
+      ...this.#overdue.map((text): Fault => ({ code: "certificate-ends", stops: "nothing", text })),
       ...files.map((text): Fault => ({ code: "node-files", stops: "nothing", text })),
     ];
   }
 
   /** Resolves with false at once if a check has just started. Never rejects. */
   async check(): Promise<boolean> {
-    const { shares, path, denials } = this.#parts;
+    const { shares, path, denials, cluster, certFile } = this.#parts;
     if (performance.now() - this.#checkedMs < minPauseMs) return false;
     this.#checkedMs = performance.now();
     await Promise.all([denials.probe(this.#hasRounds), shares.check(sharesPerCheck), path.check()]);
+    if (cluster.roster && certFile)
+      this.#overdue = await overdueCertificate(certFile).catch(() => []);
     this.#logNewFaults();
     return true;
   }

@@ -203,6 +203,6 @@ function silentReplicas({ cluster }: StreamInfo): string[] {
 }
 
 function missingConsumer(stream: StreamName, stops: Fault["stops"]): Fault {
-  const text = `its consumer on ${stream} does not exist: run thsm provision`;
+  const text = `its consumer on ${stream} does not exist: run thsm provision, unless an agent creates it`;
   return { code: "consumer-missing", stops, text };
 }

@@ -1,14 +1,17 @@
 /** Three servers with agents, on each release of nats-server from 2.10 on. */
+import { randomBytes } from "node:crypto";
 import { expect } from "chai";
-import { agentFindings } from "../../../src/client/index.js";
+import { agentFindings, connect } from "../../../src/client/index.js";
 import { isConnected } from "../../../src/streams/connection.js";
 import { greetings } from "../../../src/streams/greetings.js";
 import { limitsFor } from "../../../src/streams/settings.js";
 import { AgentCluster } from "../../support/agents.js";
 import { failure } from "../../support/errors.js";
 import { natsServers, versionOf } from "../../support/nats-servers.js";
+import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 
+const nodes = ["n1", "n2", "n3"];
 const recent = natsServers.filter((binary) => !versionOf(binary).startsWith("2.9."));
 
 for (const binary of recent.length > 0 ? recent : natsServers) {
@@ -31,6 +34,37 @@ for (const binary of recent.length > 0 ? recent : natsServers) {
       await site.start();
       const { config } = await (await site.manager()).streams.info("THSM_SHARE");
       expect(config).to.include({ num_replicas: 3, max_bytes: limitsFor(64 << 20).shares });
+    });
+
+    step("fail no signature while all servers reload", async () => {
+      site.startNodes();
+      await site.until("the nodes", () =>
+        nodes.every((node) => site.logs.get(node)?.includes('"serving"')),
+      );
+      const client = await connect({ configFile: site.at("alice/client.toml") });
+      try {
+        const { keyId } = await client.generateKey({
+          token: "zones",
+          label: "k",
+          algorithm: "ed25519",
+        });
+        const session = await client.openSession("zones", "test");
+        const done = new AbortController();
+        const sign = async (): Promise<void> => {
+          while (!done.signal.aborted)
+            await session.sign({ keyId, encoding: "eddsa", data: randomBytes(32) });
+        };
+        const change = async (): Promise<void> => {
+          for (let i = 0; i < (isSlow ? 10 : 1); i++) {
+            await site.adopt(await site.adding("client", `c${i}`));
+            await site.applied();
+          }
+        };
+        await Promise.all([sign(), change().finally(() => done.abort())]);
+      } finally {
+        await client.close();
+        for (const node of nodes) await site.stop(node);
+      }
     });
 
     step("admit a new node, disconnect the retired one, and keep other connections", async () => {

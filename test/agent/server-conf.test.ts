@@ -1,0 +1,134 @@
+import { existsSync } from "node:fs";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { growthFor } from "../../src/agent/stream-keeper.js";
+import { agentConfigOf, readAgentConfig } from "../../src/deployment/agent-config.js";
+import { installAgent, type AgentSettings } from "../../src/deployment/agent-files.js";
+import { ofRole, readPlan } from "../../src/deployment/cluster-plan.js";
+import { serverConfOf } from "../../src/deployment/server-conf.js";
+import { packageFolder } from "../../src/package.js";
+import { limitsFor } from "../../src/streams/settings.js";
+import { dayMs } from "../../src/util/durations.js";
+import { AgentCluster } from "../support/agents.js";
+import { failure } from "../support/errors.js";
+import { succeed } from "../support/run.js";
+
+for (const release of ["0.1.0", "0.2.0"]) {
+  describe(`installing an agent over the server.conf of release ${release}`, () => {
+    let root: string, dir: string, original: string, settings: AgentSettings;
+    const install = async (text: string): Promise<void> => {
+      await writeFile(join(dir, "server.conf"), text);
+      await installAgent(dir, settings);
+    };
+    beforeEach(async () => {
+      root = await mkdtemp(join(tmpdir(), "thsm-released-"));
+      await succeed("tar", [
+        "xzf",
+        join(packageFolder, `test/released/${release}.tar.gz`),
+        "--no-same-owner",
+        "-C",
+        root,
+      ]);
+      dir = join(root, "cluster/nats");
+      original = (await readFile(join(dir, "server.conf"), "utf8")).replaceAll("@DIR@", root);
+      const { plan, parts } = await readPlan(join(root, "cluster"));
+      const members = (await readFile(join(root, "cluster/operator/cluster.toml"), "utf8")).replace(
+        "[[auditor]]",
+        `$&\narchiver = "${ofRole(parts, "auditor")[0]!.archiver}"`,
+      );
+      await writeFile(join(dir, "cluster.toml"), `${members}\n[roster]\nquorum = 3\n`, {
+        mode: 0o644,
+      });
+      const { name, hosts = [] } = ofRole(parts, "server")[0]!;
+      const { port, monitorPort, syncAlways, tls } = plan;
+      const storeDir = plan.natsStoreDir.replace("@DIR@", root);
+      settings = {
+        name,
+        host: hosts[0]!,
+        hosts,
+        port,
+        monitorPort,
+        syncAlways,
+        tls,
+        storeDir,
+        provisioner: ofRole(parts, "provisioner")[0]!.login!,
+        isNew: true,
+      };
+    });
+    afterEach(() => rm(root, { recursive: true, force: true }));
+
+    it("accepts the generated file, and creates no streams", async () => {
+      await install(original);
+      expect(await readFile(join(dir, "server.conf"), "utf8")).to.include("# agent agent-");
+      expect(existsSync(join(dir, "agent.create-streams"))).to.equal(false);
+    });
+
+    it("keeps a storage limit that was raised as the manual said", async () => {
+      await install(original.replaceAll(/max_file: \d+/g, "max_file: 7GB"));
+      expect((await readAgentConfig(join(dir, "agent.toml"))).storage).to.equal(7 * 2 ** 30);
+    });
+
+    it("shows other edits, and leaves the file alone", async () => {
+      const edits = {
+        "- max_connections: 999": original.replace("max_connections: 256", "max_connections: 999"),
+        '- "$JS.API.STREAM.UPDATE.THSM_REQ"': original.replace(
+          '"$JS.API.INFO"',
+          '$&\n"$JS.API.STREAM.UPDATE.THSM_REQ"',
+        ),
+        "+ { nkey": original.replace(/# node n2\n[^]*?\} \}/, ""),
+        "- { user: me, password: …\n": `${original}{ user: me, password: secret }\n`,
+      };
+      for (const [shown, text] of Object.entries(edits)) {
+        expect((await failure(install(text), "ERR_CONFLICT")).message).to.include(shown);
+        expect(await readFile(join(dir, "server.conf"), "utf8")).to.equal(text);
+      }
+    });
+  });
+}
+
+describe("an agent's server.conf", () => {
+  const site = new AgentCluster();
+  after(() => site.close());
+
+  it("ends a replaced node's login, and the unlocking, on time", async () => {
+    await site.install();
+    const until = new Date(Date.now() + dayMs).toISOString();
+    const step = site.step({
+      ...(await site.adding("node", "n4")),
+      replaces: "n3",
+      loginUntil: until,
+    });
+    site.cluster.adopt(site.cluster.roster!.successor(step, "untrusted"));
+    const config = agentConfigOf(await readAgentConfig(site.at("s1/agent.toml")), {
+      unlockedUntil: until,
+    });
+    const at = async (offsetMs: number): Promise<boolean[]> => {
+      const { text } = await serverConfOf(
+        site.at("s1"),
+        config,
+        site.cluster,
+        Date.parse(until) + offsetMs,
+      );
+      return ["# node n3", '"thsm.v1.key.object.>"'].map((part) => text.includes(part));
+    };
+    expect(await at(-1)).to.deep.equal([true, true]);
+    expect(await at(0)).to.deep.equal([false, false]);
+    expect(await at(-30 * dayMs)).to.deep.equal([true, false]);
+  });
+});
+
+describe("the growth of the streams", () => {
+  it("stays within the storage if one stream has more than its part, and then ends", () => {
+    const sizes = { ...limitsFor(2 ** 30), keys: 3 * 2 ** 30 };
+    for (const [kind, bytes] of growthFor(2 ** 33, (one) => sizes[one])) sizes[kind] = bytes;
+    expect(sizes.keys).to.equal(3 * 2 ** 30);
+    expect(Object.values(sizes).reduce((sum, one) => sum + one)).to.be.within(
+      0.98 * 2 ** 33,
+      2 ** 33,
+    );
+    expect(growthFor(2 ** 33, (one) => sizes[one])).to.deep.equal([]);
+    expect(growthFor(2 ** 30, (one) => sizes[one])).to.deep.equal([]);
+  });
+});

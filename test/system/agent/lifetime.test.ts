@@ -1,0 +1,223 @@
+/** Renewals, crashes and supervision, with nodes that sign. */
+import { X509Certificate } from "node:crypto";
+import { readFile, rm, writeFile } from "node:fs/promises";
+import { processesOf } from "../../../src/cli/doctor/processes.js";
+import { openMember } from "../../../src/members/member.js";
+import { expect } from "chai";
+import { renewCertificates } from "../../../src/cli/cluster-renew.js";
+import { provisionCluster } from "../../../src/cli/provision.js";
+import { clusterStatus } from "../../../src/client/index.js";
+import { Authority } from "../../../src/deployment/tls.js";
+import { expiringServers } from "../../../src/streams/certificates.js";
+import { limitsFor } from "../../../src/streams/settings.js";
+import { dayMs } from "../../../src/util/durations.js";
+import { AgentCluster } from "../../support/agents.js";
+import { natsServers } from "../../support/nats-servers.js";
+import { isSlow } from "../../support/slow.js";
+import { procedure } from "../../support/steps.js";
+
+const binary = natsServers.at(-1)!;
+
+async function daysAgo<T>(days: number, work: () => Promise<T>): Promise<T> {
+  const now = Date.now.bind(Date);
+  Date.now = () => now() - days * dayMs;
+  return await work().finally(() => (Date.now = now));
+}
+
+async function authorityOf(site: AgentCluster): Promise<Authority> {
+  return new Authority({
+    cert: await readFile(site.at("ca/ca.crt"), "utf8"),
+    key: await readFile(site.at("ca/ca.key"), "utf8"),
+  });
+}
+
+// nats-server's clock cannot be set. So the workstation lives in the past, and the first certificates last until today.
+describe("three years of certificates", function () {
+  this.timeout(180_000);
+  const site = new AgentCluster({ binary });
+  const step = procedure();
+  const renew = async (days: number) =>
+    (await daysAgo(days, () => renewCertificates(site.dir, true))).published;
+  const everyone = ["s1", "n1", "n2", "n3", "alice", "bob", "aud"];
+  const online = [
+    "s1/tls/server.crt",
+    "s1/tls/agent.crt",
+    "n1/cert.pem",
+    "n2/cert.pem",
+    "op/cert.pem",
+    "provisioner/cert.pem",
+  ];
+  const ageOf = async (file: string): Promise<number> =>
+    Math.floor(
+      (Date.now() - Date.parse(new X509Certificate(await readFile(site.at(file))).validFrom)) /
+        dayMs,
+    );
+  const reachAge = (days: number, files: string[]) =>
+    Promise.all(files.map((file) => site.until(file, async () => (await ageOf(file)) === days)));
+  const overdue = async (): Promise<string> => {
+    const { warnings } = await clusterStatus(site.at("op/operator.toml"), { isQuick: true });
+    return warnings
+      .flatMap(
+        (text) => /\/(\w+)\/(?:tls\/)?\w+\.\w+ is older than 14 months/.exec(text)?.[1] ?? [],
+      )
+      .toSorted()
+      .join();
+  };
+  const expiring = () =>
+    expiringServers(
+      site.cluster.servers,
+      {
+        caFile: site.at("op/ca.pem"),
+        certFile: site.at("op/cert.pem"),
+        keyFile: site.at("op/key.pem"),
+      },
+      30_000,
+    );
+  const asAlice = async (...args: string[]): Promise<void> => {
+    const { code, text } = await site.thsm("alice/client.toml", ...args);
+    expect(code, text).to.equal(0);
+  };
+  const sign = () =>
+    asAlice("sign", "--key", "k", "-o", site.at("signature"), site.at("ca/ca.crt"));
+  after(() => site.close());
+
+  step("nothing is due in the first year, and status warns after 14 months", async () => {
+    await daysAgo(1098, async () => {
+      await site.install();
+      const ca = await authorityOf(site);
+      for (const { name, role, tlsRequest = "" } of site.parts) {
+        const subject = { name, hosts: [], usage: "member", validDays: 1100 } as const;
+        await writeFile(
+          site.at(name, role === "server" ? "tls/agent.crt" : "cert.pem"),
+          ca.certify(tlsRequest, subject),
+        );
+        if (role !== "server") continue;
+        await writeFile(
+          site.at(name, "tls/server.crt"),
+          ca.certify(tlsRequest, {
+            ...subject,
+            usage: "server",
+            hosts: ["127.0.0.1", "localhost"],
+          }),
+        );
+      }
+    });
+    await site.start();
+    site.startNodes();
+    expect(await renew(800)).to.deep.equal([]);
+    await site.until("warnings", async () => (await overdue()) === "n1,n2,n3,op,s1");
+    expect(await expiring()).to.have.length(1);
+    await asAlice("key", "generate", "--label", "k", "--algorithm", "ed25519");
+  });
+
+  step(
+    "running machines install each year's certificates, and the server loads its own",
+    async () => {
+      for (const days of [732, 366, 0]) {
+        expect(await renew(days)).to.deep.equal(everyone);
+        expect(await renew(days)).to.deep.equal([]);
+        await reachAge(days, days === 732 ? [...online, "n3/cert.pem"] : online);
+        await site.stop("n3");
+      }
+      await site.until("the reload", async () => (await expiring()).length === 0);
+    },
+  );
+
+  step("machines that were offline for over a year catch up", async () => {
+    expect(await ageOf("n3/cert.pem")).to.equal(732);
+    site.startNodes(["n3"]);
+    await sign();
+    const { code, text } = await site.thsm(
+      "aud/auditor.toml",
+      "audit",
+      "verify",
+      "--auditor",
+      site.at("aud/auditor.toml"),
+    );
+    expect(code, text).to.equal(0);
+    await reachAge(0, ["n3/cert.pem", "alice/cert.pem", "aud/cert.pem"]);
+    await site.until("no warnings", async () => (await overdue()) === "");
+  });
+
+  step("a certificate that ends sooner or has another usage is ignored", async () => {
+    const [ca, before] = [await authorityOf(site), await readFile(site.at("aud/cert.pem"), "utf8")];
+    const { tlsRequest = "" } = site.parts.find(({ name }) => name === "aud")!;
+    for (const more of [
+      { usage: "member", validDays: 1 },
+      { usage: "server", validDays: 900 },
+    ] as const) {
+      const certificate = ca.certify(tlsRequest, { name: "aud", hosts: [], ...more });
+      await site.publish("op", { type: "tls-renewed", operator: "op", holder: "aud", certificate });
+    }
+    await (await openMember(site.at("aud/auditor.toml"))).connection.close();
+    expect(await readFile(site.at("aud/cert.pem"), "utf8")).to.equal(before);
+  });
+
+  step("signing continues without the agent", async () => {
+    await site.stop("agent-s1");
+    await sign();
+  });
+
+  step("renewals that a lost store had are published again", async () => {
+    for (const name of ["n1", "n2", "n3", "s1"]) await site.stop(name);
+    await rm(site.at("s1/store/jetstream"), { recursive: true });
+    site.startServer("s1");
+    await provisionCluster({
+      configFile: site.at("provisioner/provisioner.toml"),
+      limits: limitsFor(64 << 20),
+      waitMs: 30_000,
+    });
+    expect(await renew(0)).to.deep.equal(everyone);
+  });
+});
+
+describe("an agent that is killed", function () {
+  this.timeout(300_000);
+  let site: AgentCluster;
+  beforeEach(() => (site = new AgentCluster({ binary })).install());
+  afterEach(() => site.close());
+
+  it("finishes a roster and a renewal, whichever write it died at", async () => {
+    await site.start();
+    // Before and after the renames of two certificates, the roster, the draft and server.conf.
+    for (const point of isSlow ? [1, 2, 3, 4, 5, 6, 7, 8, 9, 10] : [2, 10]) {
+      await site.stop("agent-s1");
+      const files = ["server", "agent"].map((name) => site.at(`s1/tls/${name}.crt`));
+      const read = () => Promise.all(files.map((file) => readFile(file, "utf8")));
+      const before = await read();
+      await site.adopt(await site.adding("client", `c${point}`));
+      // Each renewal must end at least a second later.
+      await daysAgo(-point / 86_400, () => renewCertificates(site.dir));
+      const preload = `--import=${new URL("kill-at-write.js", import.meta.url).href}`;
+      const agent = site.startAgent("s1", [], {
+        NODE_OPTIONS: preload,
+        THSM_TEST_KILL_AT: `${point}`,
+      });
+      await site.until(`the kill at ${point}`, () => agent.signalCode === "SIGKILL");
+      site.startAgent("s1");
+      await site.applied();
+      await site.connect(`c${point}`);
+      await site.until("the renewal", async () =>
+        (await read()).every((pem) => !before.includes(pem)),
+      );
+    }
+  });
+
+  it("is restarted by --supervise, which exits only with the server", async () => {
+    const supervisor = site.startAgent("s1", ["--supervise"]);
+    await site.applied();
+    const server = Number(await readFile(site.at("s1/store/nats-server.pid"), "utf8"));
+    const [agent] = (await processesOf("thsm-agent", site.at("s1/agent.toml"))).filter(
+      ({ pid }) => pid !== supervisor.pid,
+    );
+    process.kill(agent!.pid, "SIGKILL");
+    const { consumers } = await site.manager();
+    await site.until("the consumers", () =>
+      consumers.info("THSM_REQ", "node-n3").catch(() => undefined),
+    );
+    await site.adopt({ retire: ["bob"] });
+    await site.applied();
+    process.kill(server, "SIGKILL");
+    await site.until("the exit", () => supervisor.exitCode === 2);
+  });
+});

@@ -1,0 +1,168 @@
+/** One real server with its agent. */
+import { existsSync } from "node:fs";
+import { appendFile, chown, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { expect } from "chai";
+import { stringify } from "smol-toml";
+import { readAgentConfig } from "../../../src/deployment/agent-config.js";
+import { installAgent } from "../../../src/deployment/agent-files.js";
+import { readCluster } from "../../../src/identity/cluster.js";
+import { agentBeatSubject, onAgentBeat } from "../../../src/streams/agent-beats.js";
+import { AgentCluster } from "../../support/agents.js";
+import { failure } from "../../support/errors.js";
+import { keyOf, stepOf } from "../../support/rosters.js";
+import { procedure } from "../../support/steps.js";
+
+describe("an agent", function () {
+  this.timeout(180_000);
+  const site = new AgentCluster();
+  const step = procedure();
+  const isRefused = (name: string) => failure(site.connect(name), "ERR_BROKER_UNREACHABLE");
+  const warning = (pattern: RegExp) =>
+    site.until(`${pattern}`, async () =>
+      (await site.state())?.warnings.find((one) => pattern.test(one)),
+    );
+  const set = async (code: number, ...flags: string[]): Promise<string> => {
+    const outcome = await site.thsm("s1/agent.toml", "agent", "set", ...flags);
+    expect(outcome.code, outcome.text).to.equal(code);
+    return outcome.text;
+  };
+  const doctor = async (folder: string): Promise<string[]> => {
+    const { stdout } = await site.thsm(folder, "--json", "doctor", site.at(folder));
+    const { findings } = JSON.parse(stdout.toString()) as {
+      findings: { code: string; command: string }[];
+    };
+    return findings
+      .filter(({ code }) => !/SERVER_OLD|SWAP|CORE/.test(code))
+      .map(({ code, command }) => `${code} ${command}`);
+  };
+  before(async () => {
+    await site.install();
+    await site.start();
+  });
+  after(() => site.close());
+
+  step("ignores forged, under-approved and unapproved rosters", async () => {
+    const change = { ...(await site.adding("client", "eve")), retire: ["bob"] };
+    await site.publishStep(stepOf(site.cluster.roster!, change, ["n1", "n2"], keyOf));
+    await site.publishStep(site.step(change, ["n1"]));
+    await site.publishStep(site.step(change, ["n1", "n1"]));
+    await site.publishStep(site.step({ ...change, byHand: true }));
+    await site.adopt(await site.adding("client", "carol"));
+    await site.applied();
+    await isRefused("eve");
+    await site.connect("bob");
+    await site.connect("carol");
+    expect((await readCluster(site.at("s1/cluster.toml"))).roster?.hash).to.equal(
+      site.cluster.roster?.hash,
+    );
+  });
+
+  step("leaves out members with a reused or invalid login, and applies later rosters", async () => {
+    const { provisioner, login } = await readAgentConfig(site.at("s1/agent.toml"));
+    for (const [i, nkey] of [provisioner, login, `U${"A".repeat(55)}`].entries())
+      await site.adopt(await site.adding("client", `c${i}`, nkey));
+    await site.adopt({ retire: ["carol"] });
+    await site.applied();
+    await warning(/cannot admit c0, c1, c2/);
+    await isRefused("carol");
+    await site.adopt({ retire: ["c0", "c1", "c2"] });
+  });
+
+  step("blocks, unlocks, and recreates a consumer from the first request", async () => {
+    const { streams, consumers } = await site.manager("provisioner");
+    const update = () =>
+      streams.update("THSM_AUDIT", { description: "changed" }).then(() => "done", String);
+    expect(await update()).to.match(/permission/i);
+    await (await site.connect("alice")).request("thsm.v1.req.alice.x", "", { timeout: 30_000 });
+    await set(0, "--block", "bob", "--unlock");
+    await isRefused("bob");
+    expect(await update()).to.equal("done");
+    await consumers.delete("THSM_REQ", "node-n1");
+    const created = await site.until("the consumer", () =>
+      consumers.info("THSM_REQ", "node-n1").catch(() => undefined),
+    );
+    expect(created.num_pending).to.equal(1);
+    await set(0, "--unblock", "bob", "--lock");
+    await site.connect("bob");
+    expect(await update()).to.match(/permission/i);
+  });
+
+  step("refuses unknown members, and storage that the streams or the disk do not fit", async () => {
+    const before = await readFile(site.at("s1/agent.toml"), "utf8");
+    expect(await set(2, "--block", "nobody")).to.include("no member nobody");
+    expect(await set(2, "--storage", "32MiB")).to.include("cannot shrink");
+    expect(await set(2, "--storage", "100TiB")).to.include("holds only");
+    expect(await readFile(site.at("s1/agent.toml"), "utf8")).to.equal(before);
+  });
+
+  step("has no heartbeat that a member can imitate with a reply subject", async () => {
+    const [operator, client] = [await site.connect("op"), await site.connect("bob")];
+    const [heard, subject] = [new Set<string>(), agentBeatSubject("s9")];
+    onAgentBeat(operator, ({ server }) => heard.add(server));
+    const raw = operator.subscribe(subject);
+    await operator.flush();
+    const beat = { version: 1, server: "s9", index: 1, roster: "", storage: 1, warnings: [] };
+    await client.request("thsm.v1.key.x", JSON.stringify(beat), { timeout: 30_000 });
+    client.publish("$JS.API.DIRECT.GET.THSM_KEY.thsm.v1.key.x", "", { reply: subject });
+    await site.until("both messages", () => raw.getReceived() > 0 && heard.has("s1"));
+    await operator.flush();
+    expect([...heard]).to.deep.equal(["s1"]);
+  });
+
+  step("applies a roster from its own file, and replaces an edited server.conf", async () => {
+    await appendFile(site.at("s1/server.conf"), "debug: true\n");
+    const byHand = site.step({ retire: ["bob"], byHand: true });
+    site.cluster.adopt(site.cluster.roster!.successor(byHand, "own-file"));
+    const steps = site.cluster.rosters
+      .slice(1)
+      .map((one) => `[[roster.change]]\n${stringify(one.step!)}\n`);
+    await appendFile(site.at("s1/cluster.toml"), steps.join(""));
+    await site.applied();
+    await isRefused("bob");
+    expect(await readFile(site.at("s1/server.conf.edited"), "utf8")).to.include("debug: true");
+  });
+
+  step("is checked by the doctor, whose cures copy and edit nothing", async () => {
+    expect(await doctor("s1")).to.deep.equal([]);
+    await site.stop("agent-s1");
+    expect(await doctor("s1/agent.toml")).to.deep.equal([
+      `AGENT thsm-agent --config ${site.at("s1/agent.toml")}`,
+    ]);
+    expect((await doctor("bob")).join()).to.include("SERVER_REFUSES thsm doctor");
+    await rm(site.at("aud/cert.pem"));
+    expect((await doctor("aud")).join()).to.match(/^FILE_MISSING thsm join BUNDLE/);
+  });
+
+  step("keeps settings for a stopped agent, and their owner if root changes them", async () => {
+    const { uid, gid } = await stat(site.at("s1"));
+    await chown(site.at("s1"), uid || 65_534, gid);
+    await set(3, "--retention", "5s");
+    expect((await stat(site.at("s1/agent.toml"))).uid).to.equal(uid || 65_534);
+    await chown(site.at("s1"), uid, gid);
+    await installAgent(site.at("s1"), { ...site.settings.get("s1")!, storage: 1 << 30 });
+    expect(await readAgentConfig(site.at("s1/agent.toml"))).to.include({
+      retention: "5s",
+      storage: 64 << 20,
+    });
+  });
+
+  step("recreates no lost stream, and reports a reload that the server refuses", async () => {
+    await site.stop("s1");
+    await rm(site.at("s1/store/jetstream"), { recursive: true });
+    site.startServer("s1");
+    site.startAgent("s1");
+    await site.until(
+      "the agent's start",
+      () => site.logs.get("s1")?.split("Server is ready").length === 3,
+    );
+    await warning(/NATS has no THSM_/);
+    expect(await (await site.manager()).streams.names().next()).to.deep.equal([]);
+    expect(existsSync(site.at("s1/agent.create-streams"))).to.equal(false);
+    const file = site.at("s1/agent.toml");
+    await writeFile(
+      file,
+      (await readFile(file, "utf8")).replace('name = "s1"', 'name = "s1"\nmonitorPort = -1'),
+    );
+    await warning(/has not loaded/);
+  });
+});
