@@ -1,57 +1,7 @@
 #!/usr/bin/env -S node --max-semi-space-size=2 --v8-pool-size=1
 /** @module The entry point of `thsm-agent`. */
-import { resolve } from "node:path";
-import { parseArgs } from "node:util";
-import { describeError } from "../errors.js";
-import { createLogger } from "../log.js";
 import { concealProcess } from "../process/conceal.js";
-
-const help = `usage: thsm-agent [--config FILE] [--supervise]
-
-Maintains the NATS server on this machine: its server.conf, its certificates, the
-streams and the nodes' consumers. Run it as the server's user. Signing does not
-depend on it. thsm join installs it, and thsm agent set changes its settings.
-
-  --config FILE  agent.toml (default: /etc/nats/agent.toml)
-  --supervise    also run nats-server, and exit when it does; for containers
-
-$THSM_NATS_SERVER names the nats-server program. The agent logs JSON lines to stderr.
-exit status: 0 stopped normally, 1 usage error, 2 other error (printed to stderr with its code).
-`;
+import { runToEnd } from "../process/unfinished.js";
 
 concealProcess();
-// An unexpected error ends the process, which is safe at any point.
-process.on("uncaughtException", (error) => process.exit(report(error)));
-process.exit(await main().catch(report));
-
-async function main(): Promise<number> {
-  let values;
-  try {
-    ({ values } = parseArgs({
-      options: {
-        config: { type: "string", default: "/etc/nats/agent.toml" },
-        supervise: { type: "boolean", default: false },
-        help: { type: "boolean", short: "h", default: false },
-      },
-    }));
-  } catch (error) {
-    process.stderr.write(`thsm-agent: ${describeError(error)}\n\n${help}`);
-    return 1;
-  }
-  if (values.help) {
-    process.stdout.write(help);
-    return 0;
-  }
-  const stopping = new AbortController();
-  for (const name of ["SIGTERM", "SIGINT"]) process.on(name, () => stopping.abort());
-  const run = values.supervise
-    ? (await import("./supervise.js")).supervise
-    : (await import("./agent.js")).runAgent;
-  await run(resolve(values.config), createLogger("thsm-agent"), stopping.signal);
-  return 0;
-}
-
-function report(error: unknown): number {
-  process.stderr.write(`thsm-agent: ${describeError(error)}\n`);
-  return 2;
-}
+await runToEnd("thsm-agent", () => import("./command.js"));

@@ -1,6 +1,6 @@
 /** One real server with its agent. */
 import { existsSync } from "node:fs";
-import { appendFile, chown, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { appendFile, chmod, chown, cp, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import { stringify } from "smol-toml";
 import { readAgentConfig } from "../../../src/deployment/agent-config.js";
@@ -10,6 +10,7 @@ import { agentBeatSubject, onAgentBeat } from "../../../src/streams/agent-beats.
 import { AgentCluster } from "../../support/agents.js";
 import { failure } from "../../support/errors.js";
 import { keyOf, stepOf } from "../../support/rosters.js";
+import { succeed } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 
 describe("an agent", function () {
@@ -132,6 +133,27 @@ describe("an agent", function () {
     await rm(site.at("aud/cert.pem"));
     expect((await doctor("aud")).join()).to.match(/^FILE_MISSING thsm join BUNDLE/);
   });
+
+  step(
+    "the doctor finds a retired operator, and a directory that cannot take rosters",
+    async () => {
+      const retiring = site.step({ ...(await site.adding("operator", "op2")), retire: ["op"] });
+      const text = await readFile(site.at("s1/cluster.toml"), "utf8");
+      await cp(site.at("op"), site.at("former"), { recursive: true });
+      await writeFile(
+        site.at("former/cluster.toml"),
+        `${text}[[roster.change]]\n${stringify(retiring)}`,
+      );
+      // Root can write to any directory.
+      if (process.getuid?.() === 0) await succeed("chown", ["-R", "nobody", site.at("former")]);
+      await chmod(site.dir, 0o755);
+      await chmod(site.at("former"), 0o500);
+      const found = await doctor("former").finally(() => chmod(site.at("former"), 0o700));
+      expect(found.join()).to.match(
+        /^FILE_MODE .*chmod u\+rwx .*former,KEY_WRONG thsm identity create/,
+      );
+    },
+  );
 
   step("keeps settings for a stopped agent, and their owner if root changes them", async () => {
     const { uid, gid } = await stat(site.at("s1"));

@@ -1,6 +1,7 @@
 /** Three servers with agents, on each release of nats-server from 2.10 on. */
 import { randomBytes } from "node:crypto";
 import { expect } from "chai";
+import { renewCertificates } from "../../../src/cli/cluster-renew.js";
 import { agentFindings, connect } from "../../../src/client/index.js";
 import { isConnected } from "../../../src/streams/connection.js";
 import { greetings } from "../../../src/streams/greetings.js";
@@ -36,7 +37,7 @@ for (const binary of recent.length > 0 ? recent : natsServers) {
       expect(config).to.include({ num_replicas: 3, max_bytes: limitsFor(64 << 20).shares });
     });
 
-    step("fail no signature while all servers reload", async () => {
+    step("fail no signature while all servers load new certificates and rosters", async () => {
       site.startNodes();
       await site.until("the nodes", () =>
         nodes.every((node) => site.logs.get(node)?.includes('"serving"')),
@@ -55,6 +56,12 @@ for (const binary of recent.length > 0 ? recent : natsServers) {
             await session.sign({ keyId, encoding: "eddsa", data: randomBytes(32) });
         };
         const change = async (): Promise<void> => {
+          await renewCertificates(site.dir);
+          await site.until("the route certificates", () =>
+            site.servers.every((name) =>
+              /certificate-renewed.*route\.crt/.test(site.logs.get(`agent-${name}`) ?? ""),
+            ),
+          );
           for (let i = 0; i < (isSlow ? 10 : 1); i++) {
             await site.adopt(await site.adding("client", `c${i}`));
             await site.applied();
