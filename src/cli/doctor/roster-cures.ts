@@ -36,10 +36,6 @@ export function cureWithRoster(code: DoctorCode, command: string): string {
   return (cure ?? command)
     .replace(/; then install the files that it names.*/, "")
     .replace(/--retire (\S+) NEW\.public\.toml/, "--replace $1 --lost PART")
-    .replace(
-      "install -m 755 nats-server-v*/nats-server /usr/local/bin/",
-      "apt install ./threshold-hsm-nats_*.deb",
-    )
     .replaceAll("nats-server --signal reload", "systemctl reload thsm-nats")
     .replaceAll(/(?<=systemctl (?:re)?start )nats-server/g, "thsm-nats");
 }

@@ -140,8 +140,9 @@ export function checkVersion(run: DoctorRun, { server, version = "" }: Greeting)
   const vulnerabilities = knownVulnerabilities(version);
   if (vulnerabilities === undefined) return;
   const text = `the NATS server ${addressOf(server)}: ${vulnerabilities} (docs/upgrade.md, “nats-server”)`;
-  const install = "install -m 755 nats-server-v*/nats-server /usr/local/bin/";
-  run.report("SERVER_OLD", text, on(server, `${install} && ${restart}`));
+  const install =
+    "apt install ./threshold-hsm-nats_*.deb && (systemctl disable --now nats-server; systemctl enable thsm-nats)";
+  run.report("SERVER_OLD", text, on(server, `${install} && systemctl restart thsm-nats`));
 }
 
 /** The member's own files were checked before, so the cause is probably on the server. */
