@@ -82,7 +82,10 @@ export async function openBus(
     log,
   });
   const rosterFiles = keepRosters(cluster, config.cluster, log);
-  void keepCertificate({ cluster, connection, name: client, log }, cluster.tlsOf(config));
+  const renewal = keepCertificate(
+    { cluster, connection, name: client, log },
+    cluster.tlsOf(config),
+  );
   const keys = new KeyRecords(cluster, connection, reader, log, snapshot);
   const collector = new Collector(cluster, config.name, connection, reader, log);
   const health = new NodeHealth(cluster, connection);
@@ -121,7 +124,7 @@ export async function openBus(
     log,
     async close() {
       await storedCheck.settle(isConnected(connection) ? settleMs : 0);
-      const publications = Promise.all([book.idle(), orphanedFiles.idle()]);
+      const publications = Promise.all([book.idle(), orphanedFiles.idle(), renewal]);
       await Promise.race([publications, delay(settleMs, undefined, { ref: false })]);
       orphanedFiles.stop();
       await outbox.drain(isConnected(connection) ? settleMs : 0);

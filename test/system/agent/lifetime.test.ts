@@ -6,7 +6,7 @@ import { openMember } from "../../../src/members/member.js";
 import { expect } from "chai";
 import { renewCertificates } from "../../../src/cli/cluster-renew.js";
 import { provisionCluster } from "../../../src/cli/provision.js";
-import { clusterStatus } from "../../../src/client/index.js";
+import { clusterStatus, connect } from "../../../src/client/index.js";
 import { Authority } from "../../../src/deployment/tls.js";
 import { expiringServers } from "../../../src/streams/certificates.js";
 import { limitsFor } from "../../../src/streams/settings.js";
@@ -135,7 +135,12 @@ describe("three years of certificates", function () {
       site.at("aud/auditor.toml"),
     );
     expect(code, text).to.equal(0);
-    await reachAge(0, ["n3/cert.pem", "alice/cert.pem", "aud/cert.pem"]);
+    const client = await connect({ configFile: site.at("bob/client.toml") });
+    try {
+      await reachAge(0, ["n3/cert.pem", "bob/cert.pem", "aud/cert.pem"]);
+    } finally {
+      await client.close();
+    }
     await site.until("no warnings", async () => (await overdue()) === "");
   });
 

@@ -148,7 +148,8 @@ describe("an agent", function () {
       if (process.getuid?.() === 0) await succeed("chown", ["-R", "nobody", site.at("former")]);
       await chmod(site.dir, 0o755);
       await chmod(site.at("former"), 0o500);
-      const found = await doctor("former").finally(() => chmod(site.at("former"), 0o700));
+      const found = await doctor("former");
+      await chmod(site.at("former"), 0o700);
       expect(found.join()).to.match(
         /^FILE_MODE .*chmod u\+rwx .*former,KEY_WRONG thsm identity create/,
       );
