@@ -1,26 +1,11 @@
-/**
- * `thsm cluster change` and `renew`: add members, retire members and renew certificates, using the directory
- * from `thsm cluster create`. Both print which files to copy where, and in which order.
- *
- * @module
- */
-import { access } from "node:fs/promises";
-import { join, resolve } from "node:path";
-import type { Command } from "commander";
+/** @module `thsm cluster change` in a cluster without a roster: it rewrites the directory, and lists which files to copy where. */
+import { resolve } from "node:path";
 import { HsmError } from "../errors.js";
-import { caFolder, writeCertificates } from "../deployment/cluster-certificates.js";
 import { extendCluster } from "../deployment/cluster-files.js";
 import { readPlan, tokensOf, type TokenPlan } from "../deployment/cluster-plan.js";
 import { majorityOf } from "../util/threshold.js";
-import { print, type GlobalOptions } from "./context.js";
-import { exitCodes } from "./exit-codes.js";
-import {
-  custodiansOption,
-  custodianThresholdOption,
-  keysIn,
-  type KeysFlags,
-} from "./keys-flags.js";
-import { collect, parseToken } from "./parse.js";
+import { requireAuthorities } from "../deployment/workstation.js";
+import { keysIn, type KeysFlags } from "./keys-flags.js";
 import { chooseThreshold } from "./parties.js";
 import { fingerprintOf, readPart, type PublicPart } from "../deployment/public-part.js";
 
@@ -41,101 +26,18 @@ export interface ChangedCluster {
   readonly warning?: string;
 }
 
-export function addChangeCommands(program: Command, cluster: Command): void {
-  const show = ({ steps, ...changed }: ChangedCluster): void => {
-    const added = changed.added.map(
-      ({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`,
-    );
-    const todo = steps.map((step, index) => `${index + 1}. ${step}`);
-    const heading =
-      changed.warning === undefined
-        ? [
-            "Next steps, in this order (signing continues if each key can spare a node, which thsm status shows):",
-          ]
-        : [`WARNING ${changed.warning}`, "Next steps, in this order:"];
-    const text = [...added, ...heading, ...todo].join("\n");
-    print(program.opts<GlobalOptions>(), { steps, ...changed }, text);
-  };
-  const directory =
-    "the cluster directory from 'thsm cluster create' or 'thsm init', including ca/ (required)";
-  cluster
-    .command("change")
-    .description(
-      "add or retire members of a running cluster, or change a token's clients or [keys]",
-    )
-    .argument("[public...]", "the NAME.public.toml file of each new member")
-    .requiredOption("--dir <dir>", directory)
-    .option(
-      "--retire <name>",
-      "retire a node or client that is permanently gone or compromised (repeatable)",
-      collect,
-      [],
-    )
-    .option(
-      "--token <name=clients>",
-      "set the complete list of a token's clients (repeatable)",
-      parseToken,
-      [],
-    )
-    .option(
-      "--threshold <k>",
-      "number of nodes needed to sign with new keys (default: unchanged)",
-      Number,
-    )
-    .option(
-      "--dealerless",
-      "add or update [keys] in cluster.toml, so that the nodes generate and move keys without a dealer",
-    )
-    .addOption(custodiansOption())
-    .addOption(custodianThresholdOption())
-    .addHelpText(
-      "after",
-      `
-Run this on the admin workstation. The command updates the files in --dir and
-prints which of them to copy to which host. A new member first runs
-'thsm identity create' on its own host, and sends you only its NAME.public.toml.
-
-A new node has no share of an existing key until you redeal that key. The last
-printed steps show how, and 'thsm key list' shows which nodes lack a share.
-Redeal promptly: a key is lost if fewer than k of its nodes remain.
-
-A retired node stays in cluster.toml, because older keys refer to it, but it
-cannot log in and receives no new keys. A retired client loses its login and all
-its tokens. Upgrade all members before you retire a client: releases up to 0.2.0
-reject a cluster.toml that has one. See docs/members.md.
-
-Upgrade all members before you specify --dealerless, too. Later changes keep the
-section [keys], and its threshold follows --threshold. See docs/upgrade.md.
-
-Examples:
-  # Let the nodes generate and move keys
-  thsm cluster change --dir ./cluster --dealerless --custodians *.custodian.toml
-  # Add a second name server
-  thsm cluster change --dir ./cluster --token dns=alice,bob bob.public.toml
-  # Replace the failed node n2 with n6
-  thsm cluster change --dir ./cluster --retire n2 n6.public.toml
-
-${exitCodes}`,
-    )
-    .action(async (files: string[], flags: ChangeFlags) => show(await changeCluster(files, flags)));
-  cluster
-    .command("renew")
-    .description("renew the TLS certificates of all members and NATS servers for 825 days")
-    .requiredOption("--dir <dir>", directory)
-    .addHelpText(
-      "after",
-      `
-Run this on the admin workstation before the certificates expire, because a
-member with an expired certificate cannot connect. The private keys do not
-change. The command prints which files to copy to which host. See
-docs/members.md, “Certificates”.
-
-Example:
-  thsm cluster renew --dir ./cluster
-
-${exitCodes}`,
-    )
-    .action(async ({ dir }: Pick<ChangeFlags, "dir">) => show(await renewCertificates(dir)));
+export function describeSteps({ steps, added, warning }: ChangedCluster): string {
+  const heading =
+    warning === undefined
+      ? [
+          "Next steps, in this order (signing continues if each key can spare a node, which thsm status shows):",
+        ]
+      : [`WARNING ${warning}`, "Next steps, in this order:"];
+  return [
+    ...added.map(({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`),
+    ...heading,
+    ...steps.map((step, index) => `${index + 1}. ${step}`),
+  ].join("\n");
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`; in both cases nothing has been changed */
@@ -181,7 +83,7 @@ export async function changeCluster(
       clients: one.clients.filter((name) => !retired.includes(name)),
     }));
   const tokens = [...unchanged, ...flags.token];
-  if (plan.tls) await requireAuthority(plan.dir);
+  requireAuthorities(plan, added);
   const next = {
     ...plan,
     ...keys,
@@ -279,38 +181,6 @@ function redealSteps(added: readonly string[], retired: readonly string[]): stri
   ];
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` */
-export async function renewCertificates(dir: string): Promise<ChangedCluster> {
-  const { plan, parts } = await readPlan(resolve(dir));
-  if (!plan.tls)
-    throw new HsmError(
-      "ERR_INVALID_ARGUMENT",
-      "this cluster does not use TLS, so it has no certificates to renew",
-    );
-  await requireAuthority(plan.dir);
-  await writeCertificates(plan, parts);
-  const steps = [
-    `Copy each NATS server's tls/*.crt from ${plan.dir} to that server, and run there: nats-server --signal reload`,
-    "Copy each member's cert.pem to its host. No restart is needed: the member reads the file when it next connects",
-    "Run thsm status, which warns about certificates that expire within 30 days",
-  ];
-  return { dir: plan.dir, added: [], retired: plan.retired ?? [], steps };
-}
-
 function shown(part: PublicPart): ChangedCluster["added"][number] {
   return { role: part.role, name: part.name, fingerprint: fingerprintOf(part) };
-}
-
-/** Without this check, a missing CA key would be replaced by a new one that no member trusts. */
-async function requireAuthority(dir: string): Promise<void> {
-  const file = join(dir, caFolder, "ca.key");
-  await access(file).catch((cause) => {
-    throw new HsmError(
-      "ERR_INVALID_ARGUMENT",
-      `the CA key ${file} is missing: restore ${caFolder}/ from offline storage and run the command again`,
-      {
-        cause,
-      },
-    );
-  });
 }

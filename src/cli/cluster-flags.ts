@@ -1,7 +1,7 @@
 /** @module The flags that `thsm init` and `thsm cluster create` share. */
 import { Option } from "commander";
 import { parseBytes } from "./bytes.js";
-import { parseListen, parseMetrics, parsePort } from "./parse.js";
+import { integerBetween, parseListen, parseMetrics, parseName, parsePort } from "./parse.js";
 
 export const portOption = (): Option =>
   new Option("--port <port>", "the port on which NATS listens").argParser(parsePort).default(4222);
@@ -29,3 +29,20 @@ export const metricsOption = (): Option =>
     "--metrics <address>",
     "port or address:port on which nodes and daemons serve Prometheus metrics, such as 9748 (default: disabled)",
   ).argParser(parseMetrics);
+
+export const quorumOption = (byDefault: string): Option =>
+  new Option(
+    "--quorum <q>",
+    `how many node administrators must approve a change of the roster (default: ${byDefault})`,
+  ).argParser(integerBetween(2, 32));
+
+export const archivingOption = (byDefault: string): Option =>
+  new Option(
+    "--archiving <auditors>",
+    `the auditors that archive the audit log, separated by commas, or '' for none (default: ${byDefault})`,
+  ).argParser((text) =>
+    text
+      .split(",")
+      .filter(Boolean)
+      .map((name) => parseName(name)),
+  );

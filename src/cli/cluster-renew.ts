@@ -4,11 +4,7 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Command } from "commander";
 import { withOperator, type Operator } from "../client/index.js";
-import {
-  caFolder,
-  issueCertificates,
-  writeCertificates,
-} from "../deployment/cluster-certificates.js";
+import { issueCertificates, writeCertificates } from "../deployment/cluster-certificates.js";
 import { isRetired, ofRole, readPlan, type ClusterPlan } from "../deployment/cluster-plan.js";
 import type { PublicPart } from "../deployment/public-part.js";
 import { HsmError } from "../errors.js";
@@ -19,6 +15,7 @@ import { TopicReader } from "../streams/cluster-events.js";
 import { dayMs } from "../util/durations.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
+import { requireAuthorities } from "../deployment/workstation.js";
 
 export interface Renewal {
   readonly steps: readonly string[];
@@ -76,6 +73,10 @@ export async function renewCertificates(dir: string, isDueOnly: boolean = false)
   const result = { steps: [], dir: plan.dir, added: [], retired: plan.retired ?? [] };
   const operator = await rosterOperator(plan, parts);
   if (operator === undefined) {
+    if (plan.operator !== undefined)
+      throw invalid(
+        `the operator ${plan.operator} is retired, or its keys are missing: use thsm cluster rebuild`,
+      );
     if (isDueOnly)
       throw invalid(
         "--due needs a roster, because nothing else delivers the certificates: omit it",
@@ -161,16 +162,6 @@ async function rosterOperator(
     if (cluster.roster?.find("operator", part.name)?.retired === false) return part;
   }
   return undefined;
-}
-
-/** Without this check, a missing CA key would be replaced by a new one that no member trusts. */
-function requireAuthorities({ dir }: ClusterPlan, parts: readonly PublicPart[]): void {
-  const names = ofRole(parts, "server").length > 1 ? ["ca.key", "route-ca.key"] : ["ca.key"];
-  const missing = names.map((name) => join(dir, caFolder, name)).find((file) => !existsSync(file));
-  if (missing !== undefined)
-    throw invalid(
-      `the CA key ${missing} is missing: restore ${caFolder}/ from offline storage and run the command again`,
-    );
 }
 
 function fileOf({ dir, folderOf }: ClusterPlan, part: PublicPart, name: string): string {

@@ -7,12 +7,25 @@ import { resolve } from "node:path";
 import type { Command } from "commander";
 import { HsmError } from "../errors.js";
 import { sizeFlags } from "../streams/settings.js";
-import { addChangeCommands } from "./cluster-change.js";
+import { addBundleCommands } from "./cluster-bundle.js";
+import { addChangeCommand } from "./cluster-change-command.js";
+import { addRenewCommand } from "./cluster-renew.js";
 import { addRecoverCommand } from "./cluster-recover.js";
 import { caFolder } from "../deployment/cluster-certificates.js";
 import { assembleCluster } from "../deployment/cluster-files.js";
 import { fillDirectory } from "../deployment/new-directory.js";
-import type { TokenPlan } from "../deployment/cluster-plan.js";
+import {
+  ofRole,
+  productionPaths,
+  type ClusterPlan,
+  type TokenPlan,
+} from "../deployment/cluster-plan.js";
+import {
+  saveWorkstation,
+  startRoster,
+  type RosterTerms,
+  type WrittenBundle,
+} from "../deployment/workstation.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import {
@@ -26,6 +39,8 @@ import { destroyDelayOption, productionDelayDays, parseName, parseToken } from "
 import { chooseThreshold } from "./parties.js";
 import { fingerprintOf, readPart } from "../deployment/public-part.js";
 import {
+  archivingOption,
+  quorumOption,
   listenOption,
   metricsOption,
   portOption,
@@ -33,7 +48,8 @@ import {
   syncAlwaysOption,
 } from "./cluster-flags.js";
 
-export interface ClusterFlags extends KeysFlags {
+export interface ClusterFlags extends KeysFlags, RosterTerms {
+  readonly bundles?: boolean;
   readonly out: string;
   readonly name: string;
   readonly token: readonly TokenPlan[];
@@ -60,7 +76,7 @@ export function addClusterCommands(program: Command): void {
     )
     .argument(
       "<public...>",
-      "the NAME.public.toml file of every member and server; the order of the nodes determines their share numbers",
+      "the line or the NAME.public.toml file of every member and server; the order of the nodes determines their share numbers",
     )
     .requiredOption("--out <dir>", "output directory; must be empty or not exist (required)")
     .requiredOption("--name <name>", "the cluster's name (required)", parseName)
@@ -74,6 +90,12 @@ export function addClusterCommands(program: Command): void {
       "--server <urls...>",
       "NATS URLs for the members (default: tls:// with each server's first host)",
     )
+    .option(
+      "--bundles",
+      "create a roster, and one bundle with which every host runs 'thsm join' (recommended)",
+    )
+    .addOption(quorumOption("the threshold"))
+    .addOption(archivingOption("all"))
     .addOption(portOption())
     .addOption(listenOption())
     .option(
@@ -91,19 +113,20 @@ export function addClusterCommands(program: Command): void {
     .addHelpText(
       "after",
       `
-Run this on the admin workstation. It creates one directory for each member and
-server, with cluster.toml, a configuration file and a certificate. These files
-are not secret. Copy each directory's contents to its host, next to the keys
-from 'thsm identity create'. The CA and the provisioner's login stay in the
-output directory: keep it offline.
+Run this on the admin workstation. With --bundles, it writes cluster.bundle,
+which has no secrets. The CAs, the provisioner and the workstation's own
+operator stay in the output directory. See docs/install.md.
 
-Warning: anyone who replaces a NAME.public.toml file takes that member's place.
-Compare the printed fingerprints with those that each host showed.
+Without --bundles, the cluster has no roster. You then copy a directory to each
+host, and new files to all hosts after every change.
+
+Warning: anyone who replaces a host's line or file takes that member's place.
+The code that 'thsm join' shows exposes this. Without --bundles, compare the
+printed fingerprints with those that each host showed.
 
 Example:
-  thsm cluster create --out ./cluster --name zones --token dns=alice,bob \\
-    *.public.toml
-  scp cluster/n1/* n1.example.net:/etc/thsm/
+  thsm cluster create --out ./cluster --name zones --token dns=alice \\
+    --storage 100GiB --bundles thsm1:n1:... thsm1:n2:... thsm1:nats-1:...
 
 ${exitCodes}`,
     )
@@ -112,10 +135,19 @@ ${exitCodes}`,
       const lines = created.members.map(
         ({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`,
       );
-      const text = [...lines, stepsAfterCreation(created.dir, flags)].join("\n");
+      const steps =
+        created.bundle === undefined
+          ? stepsAfterCreation(created.dir, flags)
+          : `code: ${created.code}
+Run thsm join with ${created.bundle} on every host. Their administrators compare its code with each other.
+To renew the certificates automatically, run as root:
+  systemctl enable --now "thsm-renew@$(systemd-escape --path ${created.dir}).timer"`;
+      const text = [...lines, steps].join("\n");
       print(program.opts<GlobalOptions>(), created, text);
     });
-  addChangeCommands(program, cluster);
+  addChangeCommand(program, cluster);
+  addBundleCommands(program, cluster);
+  addRenewCommand(cluster, program);
   addRecoverCommand(program, cluster);
 }
 
@@ -135,7 +167,7 @@ Then move ${dir} to offline storage.
 ${purpose}`;
 }
 
-export interface CreatedCluster {
+export interface CreatedCluster extends Partial<WrittenBundle> {
   readonly dir: string;
   readonly members: readonly {
     readonly role: string;
@@ -164,37 +196,40 @@ export async function createCluster(
     );
   }
   const keys = await keysIn(flags);
-  await fillDirectory(dir, () =>
-    assembleCluster(
-      {
-        dir,
-        folderOf: ({ name }) => name,
-        name: flags.name,
-        tokens: flags.token,
-        ...keys,
-        ...(servers === undefined ? {} : { servers }),
-        ...(threshold === undefined ? {} : { threshold }),
-        ...(storage === undefined ? {} : { natsBytes: storage }),
-        port: flags.port,
-        ...(flags.listen === undefined ? {} : { listen: flags.listen }),
-        natsDir: "/etc/nats",
-        natsStoreDir: "/var/lib/nats",
-        syncAlways: flags.syncAlways,
-        monitorPort: 8222,
-        dataDir: "/var/lib/thsm",
-        destroyDelayDays: flags.destroyDelay ?? productionDelayDays,
-        pinAttemptsFile: "/var/lib/thsm-pkcs11d/pin.attempts",
-        socket: "/run/thsm/pkcs11d.sock",
-        ...(flags.metrics === undefined ? {} : { metrics: flags.metrics }),
-        tls: plain.length === 0,
-      },
-      parts,
-    ),
-  );
+  const { bundles = false, quorum, archiving } = flags;
+  if (!bundles && (quorum ?? archiving) !== undefined)
+    throw new HsmError("ERR_INVALID_ARGUMENT", "--quorum and --archiving need --bundles");
+  const plan: ClusterPlan = {
+    ...productionPaths,
+    dir,
+    folderOf: ({ name }) => name,
+    name: flags.name,
+    tokens: flags.token,
+    ...keys,
+    ...(servers === undefined ? {} : { servers }),
+    ...(threshold === undefined ? {} : { threshold }),
+    ...(storage === undefined ? {} : { natsBytes: storage }),
+    port: flags.port,
+    ...(flags.listen === undefined ? {} : { listen: flags.listen }),
+    syncAlways: flags.syncAlways,
+    monitorPort: 8222,
+    destroyDelayDays: flags.destroyDelay ?? productionDelayDays,
+    ...(flags.metrics === undefined ? {} : { metrics: flags.metrics }),
+    tls: plain.length === 0,
+  };
+  let written: WrittenBundle | undefined;
+  await fillDirectory(dir, async () => {
+    if (!bundles) return await assembleCluster(plan, parts);
+    const terms = {
+      quorum,
+      archiving: archiving ?? ofRole(parts, "auditor").map(({ name }) => name),
+    };
+    written = await saveWorkstation(await startRoster(plan, parts, terms), { isNew: true });
+  });
   const members = parts.map((part) => ({
     role: part.role,
     name: part.name,
     fingerprint: fingerprintOf(part),
   }));
-  return { dir, members };
+  return { dir, members, ...written };
 }

@@ -21,14 +21,16 @@ import {
   partRoles,
   readPart,
   renderPart,
-  type PartRole,
+  partLine,
   type PublicPart,
 } from "../deployment/public-part.js";
+import { layouts, type HostRole } from "./join/host.js";
 
 interface CreateFlags {
-  readonly role: PartRole;
+  readonly role: HostRole;
   readonly name: string;
-  readonly out: string;
+  readonly out?: string;
+  readonly line?: boolean;
   readonly pinSource?: string;
   readonly recoveryOut?: string;
   readonly host?: readonly string[];
@@ -51,9 +53,13 @@ export function addIdentityCommands(program: Command): void {
         .makeOptionMandatory(),
     )
     .requiredOption("--name <name>", "the name in the cluster (required)", parseName)
-    .requiredOption(
+    .option(
       "--out <dir>",
-      "output directory, usually /etc/thsm; must be empty or not exist (required)",
+      "output directory; must be empty or not exist (default: /etc/thsm; /etc/nats for a server; /etc/thsm-auditor for an auditor)",
+    )
+    .option(
+      "--line",
+      "print the public part as one line, for 'thsm cluster'; if the identity exists, print its line again",
     )
     .option("--pin-source <file>", "clients only: read the PIN from this file (default: prompt)")
     .option(
@@ -72,16 +78,16 @@ which signs its messages, a NATS login key, and a TLS key with a certificate
 request. A NATS server gets only TLS keys. A client's identity key is encrypted
 with the PIN, and also with a recovery code in case the PIN is forgotten.
 
-Only NAME.public.toml leaves this host. Send it to the person who runs
-'thsm cluster create', and confirm the fingerprint over a separate channel, such
-as a phone call. For a node, also note the identity: 'thsm node approve' shows
-that value to the other nodes' administrators.
+Only the public part leaves this host, as a line or as NAME.public.toml. Send it
+to the person at the admin workstation, and run 'thsm join' with the bundle that
+you get back. In a cluster without a roster, confirm the fingerprint over a
+separate channel instead. For a node, also note the identity: 'thsm node
+approve' shows that value to the other nodes' administrators.
 
 Examples:
-  thsm identity create --role node --name n1 --out /etc/thsm
-  thsm identity create --role client --name alice --out /etc/thsm \\
-    --pin-source pin.txt
-  thsm identity create --role server --name nats-1 --out /etc/nats \\
+  thsm identity create --role node --name n1 --line
+  thsm identity create --role client --name alice --line --pin-source pin.txt
+  thsm identity create --role server --name nats-1 --line \\
     --host nats1.example.net
 
 ${exitCodes}`,
@@ -92,7 +98,7 @@ ${exitCodes}`,
           "warning: --quiet hides the recovery code, which is needed to reset a forgotten PIN. To keep the code, specify --recovery-out",
         );
       }
-      const created = await createIdentity(flags);
+      const created = (await existingIdentity(flags)) ?? (await createIdentity(flags));
       const code =
         created.recoveryCode === undefined
           ? ""
@@ -103,7 +109,12 @@ recovery code (shown only once; do not store it on this host): ${created.recover
           ? ""
           : `\nidentity, as approvals and restore requests show it: ${created.identity}`;
       const text = `public part: ${created.publicPart}\nfingerprint: ${created.fingerprint}${approvals}${code}`;
-      print(options(), created, text);
+      if (flags.line !== true) return print(options(), created, text);
+      // Only the line goes to stdout, so that the recovery code is not sent along with it.
+      const line = partLine(await readPart(created.publicPart));
+      if (options().json !== true && options().quiet !== true)
+        printMessage(`${text}\nSend this line to the admin workstation:`);
+      print(options(), { ...created, line }, line);
     });
   identity
     .command("show")
@@ -160,7 +171,7 @@ export async function createIdentity(flags: CreateFlags): Promise<CreatedIdentit
     );
   }
   const protection = role === "client" ? await newProtection(flags) : undefined;
-  const dir = resolve(flags.out);
+  const dir = resolve(flags.out ?? layouts[role].dir);
   const publicPart = join(dir, `${name}.public.toml`);
   let fingerprint = "";
   let identity: Pick<CreatedIdentity, "identity"> = {};
@@ -183,6 +194,20 @@ export async function createIdentity(flags: CreateFlags): Promise<CreatedIdentit
     ...identity,
     ...(isShown ? { recoveryCode: protection.recoveryCode } : {}),
   };
+}
+
+/** With `--line`, the identity that the same command has created before. */
+async function existingIdentity({
+  line,
+  role,
+  name,
+  host,
+  out = layouts[role].dir,
+}: CreateFlags): Promise<CreatedIdentity | undefined> {
+  const publicPart = resolve(out, `${name}.public.toml`);
+  const part = line === true ? await readPart(publicPart).catch(() => undefined) : undefined;
+  if (part?.role !== role || part.hosts?.join() !== host?.join()) return undefined;
+  return { publicPart, fingerprint: fingerprintOf(part), ...identityOf(part) };
 }
 
 function identityOf({ role, identity }: PublicPart): Pick<CreatedIdentity, "identity"> {

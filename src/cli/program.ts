@@ -17,6 +17,7 @@ const commands: Record<string, (parent: Command) => Promise<unknown>> = {
   dev: async (parent) => (await import("./dev/commands.js")).addDevCommands(parent),
   identity: async (parent) => (await import("./identity.js")).addIdentityCommands(parent),
   cluster: async (parent) => (await import("./cluster.js")).addClusterCommands(parent),
+  join: async (parent) => (await import("./join/command.js")).addJoinCommand(parent),
   init: async (parent) => (await import("./init.js")).addInitCommand(parent),
   provision: async (parent) => (await import("./provision.js")).addProvisionCommand(parent),
   agent: async (parent) => (await import("./agent.js")).addAgentCommands(parent),
@@ -28,7 +29,7 @@ const commands: Record<string, (parent: Command) => Promise<unknown>> = {
 };
 
 /** These commands read no client.toml, or take their configuration from a flag of their own. */
-const withoutConfig = /^(audit|cluster|custodian|dev|identity|init|node clear)\b/;
+const withoutConfig = /^(audit|cluster|custodian|dev|identity|init|join|node clear)\b/;
 
 /** A warning and not an error, because scripts put the same --config in front of every command. */
 function warnOfUnusedConfig(program: Command, action: Command): void {

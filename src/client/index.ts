@@ -21,6 +21,8 @@ export { readEvidence } from "../evidence/evidence-file.js";
 export { signedByCluster } from "./cluster-checkpoint.js";
 export { clearNode, type Cleared } from "./clear-node.js";
 export { withOperator, type Operator } from "../members/operator.js";
+export { followRosters } from "../members/member.js";
+export { RosterWatch, type RosterProgress } from "./status/roster-progress.js";
 export { agentFindings } from "./status/agents.js";
 export { clusterStatus, UnseenStatusError, type StatusOptions } from "./status/status.js";
 export type {

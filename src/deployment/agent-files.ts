@@ -24,6 +24,8 @@ export interface AgentSettings extends Pick<
   readonly storage?: number | undefined;
   /** The cluster is new, so the agent of its first server creates the streams. */
   readonly isNew: boolean;
+  /** Logins that an existing server.conf may lack without having been edited. */
+  readonly newLogins?: readonly string[];
 }
 
 const mostShown = 30;
@@ -34,7 +36,7 @@ const mostShown = 30;
  */
 export async function installAgent(
   directory: string,
-  { isNew, ...settings }: AgentSettings,
+  { isNew, newLogins = [], ...settings }: AgentSettings,
 ): Promise<void> {
   const dir = resolve(directory);
   const at = (file: keyof typeof agentFiles): string => join(dir, agentFiles[file]);
@@ -62,7 +64,7 @@ export async function installAgent(
   if (isNew && old === undefined && found === undefined && config.host === config.hosts[0])
     await writeFileDurably(at("createStreams"), "", 0o644, dir);
   const conf = await serverConfOf(dir, config, cluster);
-  const edits = found === undefined ? [] : editsOf(found, conf);
+  const edits = found === undefined ? [] : editsOf(found, conf, newLogins);
   if (edits.length > 0) {
     throw new ErrorWithLog(
       "ERR_CONFLICT",

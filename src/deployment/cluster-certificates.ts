@@ -48,7 +48,7 @@ export interface CertificateSlot {
   readonly caFile: string;
 }
 
-const memberSlot: CertificateSlot = { usage: "member", file: "cert.pem", caFile: "ca.pem" };
+export const memberSlot: CertificateSlot = { usage: "member", file: "cert.pem", caFile: "ca.pem" };
 
 /** The agent's certificate is for the server's own key, so that existing servers need no new request. */
 export function serverSlots(hasRoutes: boolean): CertificateSlot[] {

@@ -21,6 +21,7 @@ import { renderNatsConfig } from "./nats-config.js";
 import { natsConfig, serversOf, writeNatsContexts } from "./nats-files.js";
 import { provisioner } from "./nats-permissions.js";
 import { type PartRole, type PublicPart } from "./public-part.js";
+import { writeFileDurably } from "../identity/secret-file.js";
 
 /** These files decide whom a program trusts, so only the owner may write them, regardless of the umask. */
 const settings = { mode: 0o644 } as const;
@@ -98,7 +99,7 @@ async function writeClusterFiles(
 }
 
 /** Names must be unique, because each is used as a folder, a NATS inbox and a certificate subject. */
-function requireDistinctNames(parts: readonly PublicPart[]): void {
+export function requireDistinctNames(parts: readonly PublicPart[]): void {
   const seen = new Set([caFolder]);
   for (const { name } of parts) {
     if (seen.has(name)) {
@@ -143,7 +144,7 @@ function clusterText(plan: ClusterPlan, parts: readonly PublicPart[]): string {
   return text;
 }
 
-async function writeConfigs(plan: ClusterPlan, parts: readonly PublicPart[]): Promise<void> {
+export async function writeConfigs(plan: ClusterPlan, parts: readonly PublicPart[]): Promise<void> {
   const { pinSource, pinAttemptsFile, threshold } = plan;
   const login = {
     version: 1,
@@ -165,7 +166,7 @@ async function writeConfigs(plan: ClusterPlan, parts: readonly PublicPart[]): Pr
     node: (name) => ({
       "node.toml": { ...member, name, dataDir: plan.dataDir, ...delay, ...metricsSetting },
     }),
-    client: (name) => ({ "client.toml": { ...client, name }, "pkcs11d.toml": daemon }),
+    client: (name) => ({ "pkcs11d.toml": daemon, "client.toml": { ...client, name } }),
     operator: (name) => ({ "operator.toml": { ...member, name } }),
     auditor: (name) => ({ "auditor.toml": { ...login, name } }),
     provisioner: () => ({ "provisioner.toml": login }),
@@ -173,7 +174,11 @@ async function writeConfigs(plan: ClusterPlan, parts: readonly PublicPart[]): Pr
   };
   for (const part of parts) {
     for (const [file, config] of Object.entries(configs[part.role](part.name))) {
-      await writeFile(join(await folder(plan, part), file), stringify(config), settings);
+      await writeFileDurably(
+        join(await folder(plan, part), file),
+        stringify(config),
+        settings.mode,
+      );
     }
   }
 }

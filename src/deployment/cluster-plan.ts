@@ -3,7 +3,7 @@
  * operator add members and renew certificates without collecting all public parts again.
  */
 import { existsSync } from "node:fs";
-import { mkdir, writeFile } from "node:fs/promises";
+import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { stringify } from "smol-toml";
 import { HsmError } from "../errors.js";
@@ -23,6 +23,7 @@ import {
   Matches,
 } from "../validation/validators.js";
 import { checkedPart, type PartRole, type PublicPart } from "./public-part.js";
+import { writeFileDurably } from "../identity/secret-file.js";
 
 /** The folder of each participant below a cluster's directory. */
 export type FolderOf = (part: Pick<PublicPart, "role" | "name">) => string;
@@ -46,6 +47,8 @@ export interface ClusterPlan {
   readonly threshold?: number;
   /** If absent, clients deal all keys. */
   readonly keys?: KeysPlan;
+  /** The workstation's own operator. If it is set, the cluster has a roster, which overrides `tokens` and `retired`. */
+  readonly operator?: string;
   readonly tokens: readonly TokenPlan[];
   /** Permanently removed nodes and clients. They stay listed for the audit log, but cannot log in. */
   readonly retired?: readonly string[];
@@ -81,6 +84,15 @@ export interface ClusterPlan {
   readonly tls: boolean;
 }
 
+/** Where the packages keep their files. */
+export const productionPaths = {
+  natsDir: "/etc/nats",
+  natsStoreDir: "/var/lib/nats",
+  dataDir: "/var/lib/thsm",
+  pinAttemptsFile: "/var/lib/thsm-pkcs11d/pin.attempts",
+  socket: "/run/thsm/pkcs11d.sock",
+} as const;
+
 const fileName = "plan.toml";
 
 class PlanFile {
@@ -88,6 +100,7 @@ class PlanFile {
   @Matches(memberName) readonly name!: string;
   @IsOptional() @IsInt() readonly threshold?: number;
   @IsOptional() @IsObject() readonly keys?: KeysPlan;
+  @IsOptional() @Matches(memberName) readonly operator?: string;
   @IsArray() readonly tokens!: TokenPlan[];
   @IsOptional() @IsString({ each: true }) readonly servers?: string[];
   @IsInt() readonly port!: number;
@@ -113,9 +126,11 @@ export async function writePlan(plan: ClusterPlan, parts: readonly PublicPart[])
   const { dir, folderOf, memberDir: _, ...settings } = plan;
   const members = Object.fromEntries(parts.map((part) => [folderOf(part), part]));
   const text = stringify({ version: 1, ...settings, members });
-  await writeFile(
+  await writeFileDurably(
     join(dir, fileName),
     `# Input for thsm cluster change and thsm cluster renew. This file is not secret. Keep it with the CA.\n${text}`,
+    0o644,
+    dir,
   );
 }
 
@@ -126,7 +141,7 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
       `${file} does not exist: --dir must be the directory that thsm cluster create or thsm init created. If the file is lost, run ` +
-        "thsm cluster create --out ./next and complete all steps in docs/members.md, “If plan.toml is lost”. Otherwise retired members get their logins back, and [keys] may change",
+        "thsm cluster rebuild. Without a roster, run thsm cluster create --out ./next and complete all steps in docs/upgrade.md, “If plan.toml is lost”. Otherwise retired members get their logins back, and [keys] may change",
     );
   }
   try {

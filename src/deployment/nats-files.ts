@@ -1,11 +1,11 @@
 /** @module Derives the NATS servers' settings, and contexts for the nats CLI, from a cluster plan. */
-import { writeFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
 import { isLoopback } from "../identity/names.js";
 import { folder, isRetired, ofRole, type ClusterPlan } from "./cluster-plan.js";
 import type { NatsConfigInput, ServerTlsFiles } from "./nats-config.js";
 import { directoryOf, type PartRole, type PublicPart } from "./public-part.js";
+import { writeFileDurably } from "../identity/secret-file.js";
 
 const routePort = 6222;
 
@@ -41,9 +41,10 @@ export async function writeNatsContexts(
           ? { ca: join(at, "ca.pem"), cert: join(at, "cert.pem"), key: join(at, "key.pem") }
           : {}),
       };
-      await writeFile(
+      await writeFileDurably(
         join(await folder(plan, part), file),
         `${JSON.stringify(context, null, 2)}\n`,
+        0o644,
       );
     };
     await write("nats-context.json", name, "login.nk");

@@ -3,6 +3,7 @@
  * participant's host, and `thsm cluster create` reads it. It holds no secret.
  */
 import { createHash } from "node:crypto";
+import { deflateSync, inflateSync } from "node:zlib";
 import { stringify } from "smol-toml";
 import { HsmError } from "../errors.js";
 import { roles, type Role } from "../identity/cluster.js";
@@ -96,10 +97,38 @@ export function fingerprintOf(part: PublicPart): string {
   return (hex.slice(0, 32).match(/.{4}/g) ?? []).join(" ");
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` naming the file */
+const linePrefix = "thsm1:";
+
+/** The part as one word, for pasting into a command line. The compression's checksum detects a damaged copy. */
+export function partLine(part: PublicPart): string {
+  return `${linePrefix}${part.name}:${deflateSync(stringify(part)).toString("base64url")}`;
+}
+
+function partIn(line: string): PublicPart {
+  const [, name = "", data = ""] = line.split(":");
+  try {
+    const part = checkedPart(
+      parseToml(
+        inflateSync(Buffer.from(data, "base64url"), { maxOutputLength: 1 << 16 }).toString("utf8"),
+      ),
+    );
+    if (part.name !== name) throw new RangeError("the names differ");
+    return part;
+  } catch (cause) {
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      `the line of ${name.slice(0, 64)} is incomplete or altered: copy it again, without line breaks`,
+      { cause },
+    );
+  }
+}
+
+/** Reads a public file, or a `partLine` in place of its path or its content. @throws HsmError `ERR_INVALID_ARGUMENT` */
 export async function readPart(path: string): Promise<PublicPart> {
+  if (path.startsWith(linePrefix)) return partIn(path);
   try {
     const text = await readText(path);
+    if (text.trimStart().startsWith(linePrefix)) return partIn(text.trim());
     const part = checkedPart(parseToml(text));
     const place = text.split("\n").find((line) => line.startsWith(`${directoryComment}/`));
     if (place !== undefined) directories.set(part, place.slice(directoryComment.length).trim());

@@ -169,10 +169,14 @@ export function isWrittenByAgent(text: string): boolean {
  * The edits that replacing `found` would undo: lines that would go (`-`), and logins that would return (`+`). Every
  * release has only added permissions, so other missing lines are not edits. The caller keeps the storage limit.
  */
-export function editsOf(found: string, wanted: ServerConf): string[] {
+export function editsOf(
+  found: string,
+  wanted: ServerConf,
+  newLogins: readonly string[] = [],
+): string[] {
   if (isWrittenByAgent(found)) return [];
   const [before, after] = [linesOf(found), linesOf(wanted.text)];
-  const own = [wanted.agent.user.nkey, wanted.agent.receiptUser.nkey];
+  const own = [wanted.agent.user.nkey, wanted.agent.receiptUser.nkey, ...newLogins];
   const isMember = (line: string): boolean =>
     line.startsWith("{ nkey") && !own.some((nkey) => line.includes(nkey));
   return [

@@ -16,7 +16,7 @@ export class KeysSection {
   @Setting("the custodians who may get a backup of such a key, each with `name` and `key`", "none")
   @IsOptional()
   @IsArray()
-  readonly custodians?: object[];
+  readonly custodians?: readonly object[];
 
   @Setting("the lowest number of custodians that such a backup must need")
   @IsInt()

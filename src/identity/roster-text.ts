@@ -12,6 +12,20 @@ export function rosterFingerprint({ hash }: Pick<Roster, "hash">): string {
   return inGroups(hash.slice(40));
 }
 
+/** The members that are not retired, and their rights. */
+export function describeRoster({ members, tokens, quorum, parties, archiving }: Roster): string[] {
+  return [
+    ...members.flatMap(({ role, name, identity, retired }) =>
+      retired ? [] : row(role, `${name}, identity ${identityFingerprint(identity.text)}`),
+    ),
+    ...tokens.map(({ name, clients }) =>
+      row("token", `${name}, used by ${clients.join(", ") || "no client"}`),
+    ),
+    row("quorum", `${quorum} of ${parties.length} nodes approve changes`),
+    row("archiving", `by ${archiving.join(", ") || "no auditor"}`),
+  ];
+}
+
 /** One line per difference. It compares the results, so no field of a proposal can have an effect that is not shown. */
 export function describeChange(before: Roster, after: Roster): string[] {
   const lines = after.members.flatMap((one) => memberLines(before.find(one.role, one.name), one));
@@ -91,6 +105,6 @@ function memberLines(before: Member | undefined, after: Member): string[] {
   return lines;
 }
 
-function row(label: string, text: string): string {
+export function row(label: string, text: string): string {
   return `${label.padEnd(10)} ${text}`;
 }

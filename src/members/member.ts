@@ -120,3 +120,24 @@ export async function readMember(
     throw settingsError(path, cause);
   }
 }
+
+/** Reads the rosters on THSM_KEY once, for a member that has no configuration yet. @throws as `connectMember` */
+export async function followRosters(
+  cluster: Cluster,
+  login: Pick<MemberConfig, "name" | "loginFile" | "tlsCert" | "tlsKey">,
+): Promise<void> {
+  const { name, loginFile } = login;
+  const connection = await connectNats({
+    servers: cluster.servers,
+    name,
+    loginFile,
+    tls: cluster.tlsOf(login),
+    log: silentLogger,
+    timeoutMs: connectMs,
+  });
+  try {
+    await syncRosters(cluster, new StreamReader(connection));
+  } finally {
+    await connection.close();
+  }
+}

@@ -1,4 +1,5 @@
 /** @module Publishes an operator's signed events in THSM_AUDIT. */
+import type { NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { readIdentityFile } from "../identity/identity-file.js";
@@ -13,6 +14,7 @@ import { openMember } from "./member.js";
 export interface Operator {
   readonly name: string;
   readonly cluster: Cluster;
+  readonly connection: NatsConnection;
   readonly reader: StreamReader;
   /** Signs `body` and stores it in THSM_AUDIT. */
   readonly say: (subject: Subject, body: object) => Promise<Stored>;
@@ -43,6 +45,7 @@ export async function withOperator<T>(
       return await action({
         name,
         cluster,
+        connection,
         reader,
         announce: (event) => publisher.publish(signClusterEvent(identity, event)),
         say: (subject, body) =>

@@ -33,6 +33,7 @@ import { isStep } from "../../streams/keys.js";
 import { SnapshotFile } from "../../streams/snapshot-file.js";
 import { Snapshots } from "../../streams/snapshots.js";
 import { encodings, hashes, type KeyInfo, type RateLimit, type RecordedBackup } from "../api.js";
+import type { RosterTracker } from "../../keys/roster-tracker.js";
 
 interface ClientKeyState {
   readonly keys: TrackerState;
@@ -152,6 +153,10 @@ export class KeyRecords {
     this.#keys.delete(hash);
     this.#sequences.delete(hash);
     for (const index of parties.keys()) this.#sequences.delete(`${hash} ${index + 1}`);
+  }
+
+  get rosters(): RosterTracker {
+    return this.#lives.rosters;
   }
 
   /** Increases with every event. */

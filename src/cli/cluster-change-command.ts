@@ -1,0 +1,153 @@
+/** @module The command line of `thsm cluster change`. */
+import { resolve } from "node:path";
+import type { Command } from "commander";
+import { readPlan } from "../deployment/cluster-plan.js";
+import { readPart } from "../deployment/public-part.js";
+import { HsmError } from "../errors.js";
+import { changeCluster, describeSteps } from "./cluster-change.js";
+import { archivingOption, quorumOption } from "./cluster-flags.js";
+import { print, type GlobalOptions } from "./context.js";
+import { custodiansOption, custodianThresholdOption } from "./keys-flags.js";
+import { collect, integerBetween, parseToken } from "./parse.js";
+import { changeRoster, describeResult, migrate, type RosterFlags } from "./roster-change.js";
+
+const withoutRoster = [
+  "--dir",
+  "--retire",
+  "--token",
+  "--threshold",
+  "--dealerless",
+  "--custodians",
+  "--custodian-threshold",
+];
+const ofMigration = ["--dir", "--roster", "--quorum", "--archiving"];
+
+export function addChangeCommand(program: Command, cluster: Command): void {
+  cluster
+    .command("change")
+    .description(
+      "add, replace or retire members of a running cluster, or change its tokens or settings",
+    )
+    .argument(
+      "[public...]",
+      "the line or NAME.public.toml file of a new member, or of a NATS server's replacement",
+    )
+    .requiredOption(
+      "--dir <dir>",
+      "the cluster directory from 'thsm cluster create' or 'thsm init', including ca/ (required)",
+    )
+    .option("--replace <node>", "retire this node, and move its shares to the new one")
+    .option(
+      "--lost",
+      "with --replace: the old node is dead or compromised, so its login ends at once and not after seven days",
+    )
+    .option(
+      "--retire <name>",
+      "retire a member that is permanently gone or compromised (repeatable)",
+      collect,
+      [],
+    )
+    .option("--reinstate <node>", "let a retired node serve again (repeatable)", collect, [])
+    .option(
+      "--token <name=clients>",
+      "set the complete list of a token's clients (repeatable)",
+      parseToken,
+      [],
+    )
+    .addOption(quorumOption("unchanged, but at least a majority"))
+    .addOption(archivingOption("unchanged"))
+    .option(
+      "--wait <minutes>",
+      "how long to wait for the change; with 0, only propose it (default: 60)",
+      integerBetween(0, 99_999),
+    )
+    .option(
+      "--by-hand",
+      "change the roster without approvals; every machine must then run 'thsm join'",
+    )
+    .option(
+      "--roster-version <n>",
+      "with --by-hand: overrule other rosters below this version",
+      integerBetween(2, 999_999),
+    )
+    .option("--roster", "migrate a cluster that has no roster")
+    .option("--new-ca", "replace the CAs; every machine must then run 'thsm join'")
+    .option(
+      "--threshold <k>",
+      "number of nodes needed to sign with new keys (default: unchanged)",
+      Number,
+    )
+    .option(
+      "--destroy-delay <days>",
+      "the deletion delay of new nodes, and of those that run 'thsm join --settings'",
+      integerBetween(0, 365),
+    )
+    .option(
+      "--dealerless",
+      "add or update [keys] in cluster.toml, so that the nodes generate and move keys without a dealer",
+    )
+    .addOption(custodiansOption())
+    .addOption(custodianThresholdOption())
+    .addHelpText(
+      "after",
+      `
+Run this on the admin workstation. The command proposes a roster, writes the
+bundle for a new host, and waits until enough node administrators have run
+'thsm node approve'. If it is interrupted, repeat it: the approvals stay valid.
+See docs/members.md.
+
+--threshold, --destroy-delay and --dealerless change settings that each host
+controls. They take effect where an administrator runs 'thsm join --settings'.
+
+In a cluster without a roster, the command prints which files to copy to which
+host. Upgrade all members before you retire a client or specify --dealerless
+there. See docs/upgrade.md.
+
+Examples:
+  # Replace the dead node n2 with n6
+  thsm cluster change --dir ./cluster --replace n2 --lost thsm1:n6:...
+  # Add a second name server
+  thsm cluster change --dir ./cluster --token dns=alice,bob thsm1:bob:...
+  # Allow backups of keys that the nodes generate
+  thsm cluster change --dir ./cluster --dealerless --custodians *.custodian.toml
+
+Exit codes: 0 success, 1 usage error, 2 failure, 3 the roster is in force, but
+a machine or a key has yet to follow it.`,
+    )
+    .action(
+      async (files: string[], flags: RosterFlags & { roster?: boolean }, command: Command) => {
+        const options = program.opts<GlobalOptions>();
+        const given = command.options.flatMap((one) =>
+          command.getOptionValueSource(one.attributeName()) === "cli" ? (one.long ?? []) : [],
+        );
+        if (
+          flags.roster === true &&
+          (files.length > 0 || given.some((one) => !ofMigration.includes(one)))
+        ) {
+          throw new HsmError(
+            "ERR_INVALID_ARGUMENT",
+            "--roster takes only --quorum and --archiving: make other changes afterwards",
+          );
+        }
+        if (
+          flags.roster !== true &&
+          (await readPlan(resolve(flags.dir))).plan.operator === undefined
+        ) {
+          const other = given.find((one) => !withoutRoster.includes(one));
+          if (other !== undefined)
+            throw new HsmError(
+              "ERR_INVALID_ARGUMENT",
+              `${other} needs a roster: migrate with --roster first (docs/upgrade.md)`,
+            );
+          const changed = await changeCluster(files, flags);
+          return print(options, changed, describeSteps(changed));
+        }
+        const result =
+          flags.roster === true
+            ? await migrate(flags.dir, flags)
+            : await changeRoster(await Promise.all(files.map((file) => readPart(file))), flags);
+        print(options, result, describeResult(result));
+        if (result.warnings.length > 0) process.exitCode = 3;
+      },
+    );
+}

@@ -1,0 +1,180 @@
+/** @module `thsm join`: installs or updates this machine's configuration from a bundle, and starts its services. */
+import { existsSync } from "node:fs";
+import { rm } from "node:fs/promises";
+import { join, resolve } from "node:path";
+import { createInterface } from "node:readline/promises";
+import { setTimeout as delay } from "node:timers/promises";
+import type { Command } from "commander";
+import { parseBundle, type Bundle } from "../../deployment/bundle.js";
+import { HsmError } from "../../errors.js";
+import { rosterFingerprint } from "../../identity/roster-text.js";
+import { writeFileDurably } from "../../identity/secret-file.js";
+import { fileProblem, readText } from "../../identity/settings-file.js";
+import { oneLine } from "../../util/one-line.js";
+import { print, printMessage, prompted, type GlobalOptions } from "../context.js";
+import { examine } from "../doctor/examine.js";
+import { bareFingerprint, integerBetween } from "../parse.js";
+import { findHosts, layouts, type Host } from "./host.js";
+import { install, type InstallOptions } from "./install.js";
+import { review, type Review } from "./review.js";
+import { requireServices, startServices } from "./services.js";
+
+interface JoinFlags extends InstallOptions {
+  readonly dir?: string;
+  readonly code?: string;
+  readonly services: boolean;
+}
+
+const maxBundleLength = 4 << 20;
+/** The time that a service gets to start before the doctor examines it. */
+const startMs = 3000;
+/** These findings are about this machine. The others are expected while other machines have yet to join. */
+const localFinding =
+  /^(FILE_|DISK_|CERTIFICATE_|SOCKET_|PROGRAM_|SETTING_|KEY_WRONG|NODE_DATA|MODULE|CLOCK_OFF)/;
+
+export function addJoinCommand(program: Command): void {
+  program
+    .command("join")
+    .description(
+      "install or update this machine's configuration from a bundle, and start its services",
+    )
+    .argument("<bundle>", "cluster.bundle from the admin workstation, or - to paste or pipe it")
+    .option("--code <code>", "continue without a prompt if the bundle has this code")
+    .option("--settings", "also replace this host's [keys], deletion delay and NATS addresses")
+    .option(
+      "--wait <minutes>",
+      "how long a new host waits for the approvals",
+      integerBetween(0, 99_999),
+      60,
+    )
+    .option("--no-services", "only write the files, as the calling user")
+    .option("--dir <dir>", "the directory from 'thsm identity create' (default: all usual ones)")
+    .option("--state <dir>", "with --no-services: the directory for data (default: in /var/lib)")
+    .addHelpText(
+      "after",
+      `
+Run this as root, after 'thsm identity create'. The command checks that the
+bundle has this host's own keys, and shows the members and a code. At an
+installation, all administrators compare that code. On a host that joins later,
+read the code to the node administrators. Never pass it through the workstation.
+
+The command then writes the configuration, sets its owner, starts the units and
+runs the doctor. You can repeat it at any time. On an installed host, it keeps
+the local settings, never returns to an earlier roster, and asks before it
+accepts anything that the nodes have not approved. It restarts the service if a
+change needs that, so run it on one machine at a time.
+
+Examples:
+  thsm join cluster.bundle
+  thsm join -    # then paste the bundle
+
+Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
+    )
+    .action(async (source: string, flags: JoinFlags) => {
+      const bundle = parseBundle(await readBundle(source), source === "-" ? "the input" : source);
+      const hosts = await findHosts(flags.dir && resolve(flags.dir));
+      const joined = [];
+      for (const host of hosts)
+        joined.push(
+          await joinAs(host, bundle, { ...flags, state: flags.state && resolve(flags.state) }),
+        );
+      const { findings = [] } = flags.services
+        ? await delay(startMs).then(() =>
+            examine(
+              hosts.map(({ dir }) => dir),
+              {},
+            ),
+          )
+        : {};
+      const local = findings.filter(({ code }) => localFinding.test(code));
+      const others = new Set(findings.flatMap((one) => (local.includes(one) ? [] : one.code)));
+      const lines = [
+        ...joined.map(
+          ({ role, name, roster, fingerprint, units }) =>
+            `${role} ${name} has roster ${roster}, fingerprint ${fingerprint}${units.length > 0 ? `; started ${units.join(", ")}` : ""}`,
+        ),
+        ...local.map(
+          ({ code, text, command }) => `${code}  ${oneLine(text)}\n    ${oneLine(command)}`,
+        ),
+        ...(others.size === 0
+          ? []
+          : [
+              `note: the doctor reports ${[...others].join(", ")}, as it may until all machines have joined. Run thsm doctor then`,
+            ]),
+      ];
+      print(program.opts<GlobalOptions>(), { joined, findings }, lines.join("\n"));
+      if (local.length > 0) process.exitCode = 3;
+    });
+}
+
+interface Joined extends Pick<Host, "role" | "name" | "dir"> {
+  readonly roster: number;
+  readonly fingerprint: string;
+  readonly units: readonly string[];
+}
+
+async function joinAs(host: Host, bundle: Bundle, flags: JoinFlags): Promise<Joined> {
+  const { role, name, dir } = host;
+  if (flags.services) await requireServices(host, flags.state);
+  const reviewed = await review(host, bundle, flags.settings === true);
+  if (reviewed.lines.length > 0) await confirm(host, reviewed, flags.code);
+  // A repetition after a crash would find nothing new, and would not restart the service.
+  const marker = join(dir, "join.restart");
+  if (reviewed.needsRestart) await writeFileDurably(marker, "", 0o644, dir);
+  const roster = await install(host, bundle, reviewed, flags);
+  if (flags.services) await startServices(host, existsSync(marker));
+  else if (existsSync(marker) && !reviewed.isFresh) printMessage(`restart the services of ${name}`);
+  await rm(marker, { force: true });
+  return {
+    role,
+    name,
+    dir,
+    roster: roster.version,
+    fingerprint: rosterFingerprint(roster),
+    units: flags.services ? layouts[role].units : [],
+  };
+}
+
+async function confirm(
+  { role, name }: Host,
+  { lines, code, admission, local }: Review,
+  given: string | undefined,
+): Promise<void> {
+  printMessage(
+    [
+      `${role} ${name} in the cluster ${local.name}:`,
+      ...lines.map((line) => `  ${oneLine(line)}`),
+      `code: ${code}`,
+    ].join("\n"),
+  );
+  if (given !== undefined && bareFingerprint(given) === bareFingerprint(code)) return;
+  const task =
+    admission === undefined
+      ? "Check every line, and compare the code with the other administrators, never through the workstation."
+      : "Read the code to the node administrators, never through the workstation. Continue once thsm node approve has accepted it.";
+  const isAsked = given === undefined && process.stdin.isTTY;
+  if (isAsked && (await prompted(`${task}\nType "yes" to continue: `)).trim() === "yes") return;
+  const reason =
+    given === undefined
+      ? `${task} Then answer "yes" on a terminal, or specify --code`
+      : "This bundle has another code than --code. It may be outdated or forged";
+  throw new HsmError("ERR_INVALID_ARGUMENT", `nothing was changed. ${reason}`);
+}
+
+/** A pasted bundle ends with its last line, so that the terminal stays open for the confirmation. */
+async function readBundle(source: string): Promise<string> {
+  if (source !== "-") {
+    return await readText(source).catch((cause: unknown) => {
+      throw new HsmError("ERR_INVALID_ARGUMENT", fileProblem(source, cause), { cause });
+    });
+  }
+  if (process.stdin.isTTY) printMessage("Paste the bundle:");
+  const lines = createInterface({ input: process.stdin, terminal: process.stdin.isTTY });
+  let text = "";
+  for await (const line of lines) {
+    text += `${line}\n`;
+    if (line.trimEnd() === "}" || text.length > maxBundleLength) break;
+  }
+  lines.close();
+  return text.trim();
+}

@@ -1,0 +1,177 @@
+/** @module Where each role lives on a machine, and which of a bundle's members or servers this machine is. */
+import { createPrivateKey, X509Certificate } from "node:crypto";
+import { existsSync } from "node:fs";
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+import { serversIn, type Bundle } from "../../deployment/bundle.js";
+import { memberSlot, serverSlots } from "../../deployment/cluster-certificates.js";
+import { readPart, type PartRole, type PublicPart } from "../../deployment/public-part.js";
+import { HsmError } from "../../errors.js";
+import { readCluster, roles } from "../../identity/cluster.js";
+import { reissueOf } from "../../identity/reissue.js";
+import { parseToml, readText } from "../../identity/settings-file.js";
+import { readSmallFile } from "../../util/small-file.js";
+
+export type HostRole = Exclude<PartRole, "provisioner">;
+
+export interface Layout {
+  readonly dir: string;
+  readonly state: string;
+  /** Undefined if the files stay with the user who created them. */
+  readonly user?: string;
+  readonly units: readonly string[];
+}
+
+export const layouts: Readonly<Record<HostRole, Layout>> = {
+  server: {
+    dir: "/etc/nats",
+    state: "/var/lib/nats",
+    user: "nats",
+    units: ["thsm-nats.service", "thsm-agent.service"],
+  },
+  node: {
+    dir: "/etc/thsm",
+    state: "/var/lib/thsm",
+    user: "thsm-node",
+    units: ["thsm-node@node.service"],
+  },
+  client: {
+    dir: "/etc/thsm",
+    state: "/var/lib/thsm-pkcs11d",
+    user: "thsm",
+    units: ["thsm-pkcs11d.socket", "thsm-pkcs11d.service"],
+  },
+  auditor: {
+    dir: "/etc/thsm-auditor",
+    state: "/var/lib/thsm-archive",
+    user: "thsm-auditor",
+    units: ["thsm-archive.timer"],
+  },
+  operator: { dir: "/etc/thsm", state: "", units: [] },
+};
+
+export interface Host extends Omit<PublicPart, "version" | "role"> {
+  readonly dir: string;
+  readonly role: HostRole;
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` if there is none */
+export async function findHosts(given: string | undefined): Promise<Host[]> {
+  const dirs =
+    given === undefined ? [...new Set(Object.values(layouts).map(({ dir }) => dir))] : [given];
+  const hosts = (await Promise.all(dirs.map(hostIn))).filter((one) => one !== undefined);
+  if (hosts.length > 0) return hosts;
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `found no identity in ${dirs.join(", ")}: run this command as root, after thsm identity create, or specify --dir`,
+  );
+}
+
+/** A machine from `thsm init` has no public file, so its configuration comes first. */
+async function hostIn(dir: string): Promise<Host | undefined> {
+  const files: string[] = await readdir(dir).catch(() => []);
+  const role = roles.find((one) => files.includes(`${one}.toml`));
+  if (role !== undefined && files.includes("cluster.toml")) {
+    const { name, cluster } = parseToml(await readText(join(dir, `${role}.toml`)));
+    const member = (await readCluster(join(dir, "cluster.toml"))).find(role, String(name));
+    if (
+      member === undefined ||
+      (cluster !== "cluster.toml" && cluster !== join(dir, "cluster.toml"))
+    ) {
+      throw new HsmError(
+        "ERR_INVALID_CONFIG",
+        `${join(dir, role)}.toml must use the cluster.toml beside it, which must list this ${role}`,
+      );
+    }
+    return { dir, role, name: member.name, identity: member.identity.text, login: member.login };
+  }
+  const own = files.filter((file) => file.endsWith(".public.toml"));
+  if (own.length > 1)
+    throw new HsmError(
+      "ERR_INVALID_CONFIG",
+      `${dir} has several public files: keep only this host's`,
+    );
+  const part = own[0] === undefined ? undefined : await readPart(join(dir, own[0]));
+  if (part !== undefined)
+    return part.role === "provisioner"
+      ? undefined
+      : Object.assign({}, part, { dir, role: part.role });
+  const conf = files.includes("server.conf") ? await readText(join(dir, "server.conf")) : "";
+  const name = conf.includes("Threshold HSM")
+    ? /^server_name: "([\w-]+)"/m.exec(conf)?.[1]
+    : undefined;
+  return name === undefined ? undefined : { dir, role: "server", name };
+}
+
+export interface CertificateUpdate {
+  /** Path → content. */
+  readonly files: ReadonlyMap<string, string>;
+  readonly changesAuthority: boolean;
+}
+
+/**
+ * Under the same CA, a certificate is replaced only by a later one with the same content, as in a renewal.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` unless the certificates are for this host's own keys
+ */
+export async function certificatesFor(
+  { dir, role, name }: Host,
+  { file: bundle }: Bundle,
+): Promise<CertificateUpdate> {
+  const files = new Map<string, string>();
+  let changesAuthority = false;
+  const slots = role === "server" ? serverSlots(serversIn(bundle).length > 1) : [memberSlot];
+  for (const { usage, file, caFile } of bundle.authorities.length > 0 ? slots : []) {
+    const [pem, caPem] = [
+      bundle.certificates[`${name} ${usage}`],
+      bundle.authorities[usage === "route" ? 1 : 0],
+    ];
+    if (pem === undefined || caPem === undefined) throw swapped(name, "certificate");
+    const [next, ca] = [new X509Certificate(pem), new X509Certificate(caPem)];
+    const secret = await readSmallFile(
+      join(
+        dir,
+        role !== "server" ? "key.pem" : usage === "route" ? "tls/route.key" : "tls/server.key",
+      ),
+    );
+    const key = createPrivateKey(secret);
+    secret.fill(0);
+    if (!next.checkPrivateKey(key) || !next.verify(ca.publicKey))
+      throw swapped(name, "certificate");
+    const [held, heldCa] = await Promise.all(
+      [file, caFile].map((one) => certificateAt(join(dir, one))),
+    );
+    if (heldCa?.raw.equals(ca.raw) !== true) {
+      files.set(join(dir, caFile), caPem);
+      changesAuthority = true;
+    }
+    const isRenewal =
+      held !== undefined &&
+      reissueOf(held, pem, [ca], Date.now()) !== undefined &&
+      Date.parse(next.validTo) > Date.parse(held.validTo);
+    if (held?.verify(ca.publicKey) === true && !isRenewal) continue;
+    if (!(Date.parse(next.validFrom) <= Date.now() && Date.now() < Date.parse(next.validTo))) {
+      throw new HsmError(
+        "ERR_INVALID_ARGUMENT",
+        `the bundle's certificate is valid from ${next.validFrom} to ${next.validTo}: check this host's clock, or run thsm cluster bundle`,
+      );
+    }
+    files.set(join(dir, file), pem);
+  }
+  return { files, changesAuthority };
+}
+
+async function certificateAt(path: string): Promise<X509Certificate | undefined> {
+  const text = existsSync(path) ? await readText(path) : "";
+  try {
+    return new X509Certificate(text);
+  } catch {
+    return undefined;
+  }
+}
+
+export function swapped(name: string, what: string): HsmError {
+  return new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `the bundle has no ${what} for the keys of ${name}. It may be outdated, or ${name} may be retired. Otherwise someone has replaced this host's public part: tell the node administrators to approve nothing`,
+  );
+}

@@ -1,0 +1,114 @@
+/**
+ * @module A bundle: the one file from which every host installs its configuration. It has no secrets. The workstation
+ * that writes it is not trusted, so it has only validated values, and no paths or configuration text.
+ */
+import { hash, X509Certificate } from "node:crypto";
+import { HsmError, reasonOf } from "../errors.js";
+import { Cluster, ClusterFile } from "../identity/cluster.js";
+import { userNKey } from "../identity/names.js";
+import { codeOfHash, StartingSettings } from "../identity/roster-change.js";
+import { MetricsAddress } from "../metrics/endpoint.js";
+import { parseJson, validated } from "../validation/validate.js";
+import {
+  ArrayMinSize,
+  Equals,
+  IsArray,
+  IsBoolean,
+  IsInt,
+  IsObject,
+  IsOptional,
+  IsString,
+  Matches,
+} from "../validation/validators.js";
+import { checkedPart, type PublicPart } from "./public-part.js";
+
+/** In the workstation's cluster directory, and in each host's configuration directory. */
+export const bundleName = "cluster.bundle";
+const code = "ERR_INVALID_ARGUMENT";
+
+export class ServerSettings {
+  @IsInt() readonly port!: number;
+  @IsOptional() @Matches(/^[A-Za-z0-9:.-]{1,253}$/) readonly listen?: string | undefined;
+  @IsOptional() @IsInt() readonly monitorPort?: number | undefined;
+  @IsBoolean() readonly syncAlways!: boolean;
+  @IsOptional() @IsInt() readonly storage?: number | undefined;
+  @Matches(userNKey) readonly provisioner!: string;
+}
+
+export class BundleFile {
+  @Equals(1) readonly version: number = 1;
+  @Equals("thsm-bundle") readonly type: string = "thsm-bundle";
+  /** The cluster has no streams yet. */
+  @IsBoolean() readonly isNew!: boolean;
+  /** cluster.toml with all rosters, but without `tlsCa` and `[keys]`. */
+  @IsObject() readonly cluster!: ClusterFile;
+  /** A successor of the newest roster that awaits its approvals. */
+  @IsOptional() @IsString() readonly proposal?: string | undefined;
+  @IsObject() readonly settings!: StartingSettings;
+  /** Of the keys that a client deals, in a cluster without `[keys]`. */
+  @IsOptional() @IsInt() readonly threshold?: number | undefined;
+  @MetricsAddress() readonly metrics?: string | undefined;
+  @IsObject() readonly nats!: ServerSettings;
+  /** With these, another workstation can take over. */
+  @IsArray() @ArrayMinSize(1) readonly parts!: readonly PublicPart[];
+  /** The CA of the members, and that of the routes if there are several servers. Empty without TLS. */
+  @IsArray() @IsString({ each: true }) readonly authorities!: readonly string[];
+  /** By `name usage`. */
+  @IsObject() readonly certificates!: Readonly<Record<string, string>>;
+}
+
+export interface Bundle {
+  readonly file: BundleFile;
+  /** Its rosters have their approvals, except those by hand. Nothing has shown yet that roster 1 is the right one. */
+  readonly cluster: Cluster;
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` */
+export function parseBundle(text: string, source: string): Bundle {
+  try {
+    const file = validated(BundleFile, parseJson(Buffer.from(text)), code);
+    const { keys } = validated(StartingSettings, file.settings, code);
+    validated(ServerSettings, file.nats, code);
+    for (const part of file.parts) checkedPart(part);
+    for (const pem of [...file.authorities, ...Object.values(file.certificates)]) {
+      // Text after the first certificate could be a second CA, which no fingerprint would show.
+      if (new X509Certificate(pem).toString() !== pem)
+        throw new HsmError(code, "a certificate is malformed");
+    }
+    const members = validated(ClusterFile, file.cluster, code);
+    if (members.roster === undefined || members.tlsCa !== undefined || members.keys !== undefined) {
+      throw new HsmError(code, "its cluster has no roster, or has local settings");
+    }
+    return { file, cluster: new Cluster(Object.assign(members, { keys }), "/") };
+  } catch (cause) {
+    throw new HsmError(
+      code,
+      `${source} is not a complete bundle from thsm cluster: ${reasonOf(cause)}`,
+      { cause },
+    );
+  }
+}
+
+export function formatBundle(file: BundleFile): string {
+  return `${JSON.stringify(file, undefined, 1)}\n`;
+}
+
+export function serversIn({ parts }: Pick<BundleFile, "parts">): PublicPart[] {
+  return parts.filter(({ role }) => role === "server");
+}
+
+/** Administrators compare this code with each other. It covers all that a host takes on trust, and survives new certificates. */
+export function bundleCode({ file, cluster }: Bundle): string {
+  const { settings, threshold, metrics, nats, authorities } = file;
+  const meaning = [
+    cluster.roster?.hash,
+    cluster.servers,
+    settings,
+    threshold,
+    metrics,
+    nats,
+    serversIn(file),
+    authorities,
+  ];
+  return codeOfHash(hash("sha256", `thsm/v1 bundle\0${JSON.stringify(meaning)}`));
+}

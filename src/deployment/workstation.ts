@@ -1,0 +1,216 @@
+/**
+ * @module The admin workstation's directory in a cluster with a roster. The rosters are those of its own operator. plan.toml
+ * supplies only the public parts and the settings, so a proposal that is never approved changes no membership here.
+ */
+import { X509Certificate } from "node:crypto";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { HsmError } from "../errors.js";
+import { readCluster } from "../identity/cluster.js";
+import { mayLogIn, memberOf, Membership } from "../identity/membership.js";
+import { rostersOf, type Roster } from "../identity/roster.js";
+import type { AddedMember, StartingSettings } from "../identity/roster-change.js";
+import { writeFileDurably } from "../identity/secret-file.js";
+import { majorityOf } from "../util/threshold.js";
+import { bundleCode, bundleName, formatBundle, parseBundle, type BundleFile } from "./bundle.js";
+import { caFolder, issueCertificates } from "./cluster-certificates.js";
+import { requireDistinctNames, writeConfigs } from "./cluster-files.js";
+import {
+  folder,
+  isRetired,
+  ofRole,
+  readPlan,
+  writePlan,
+  type ClusterPlan,
+} from "./cluster-plan.js";
+import { createMember } from "./member-files.js";
+import { serversOf, writeNatsContexts } from "./nats-files.js";
+import { provisioner } from "./nats-permissions.js";
+import { isMemberRole, type PublicPart } from "./public-part.js";
+import { clusterFileOf, writeClusterToml } from "./roster-toml.js";
+
+export interface Workstation {
+  readonly plan: ClusterPlan;
+  readonly parts: readonly PublicPart[];
+  readonly rosters: readonly Roster[];
+}
+
+export interface WrittenBundle {
+  readonly bundle: string;
+  readonly code: string;
+}
+
+export interface RosterTerms {
+  readonly quorum?: number | undefined;
+  readonly archiving?: readonly string[] | undefined;
+}
+
+export function operatorFile(
+  { dir, operator = "" }: ClusterPlan,
+  name: string = "operator.toml",
+): string {
+  return join(dir, operator, name);
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG` */
+export async function openWorkstation(dir: string): Promise<Workstation> {
+  const { plan, parts } = await readPlan(dir);
+  if (plan.operator === undefined) {
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      "this cluster has no roster: see docs/upgrade.md, and thsm cluster change --roster",
+    );
+  }
+  const { rosters } = await readCluster(operatorFile(plan, "cluster.toml"));
+  return { plan, parts, rosters };
+}
+
+/** Creates the workstation's operator under a name that is not `taken`, and a provisioner unless there is one. */
+export async function withOwnMembers(
+  plan: ClusterPlan,
+  parts: readonly PublicPart[],
+  taken: readonly { readonly name: string }[] = parts,
+): Promise<Omit<Workstation, "rosters">> {
+  const names = new Set(taken.map(({ name }) => name));
+  let operator = "workstation";
+  for (let count = 2; names.has(operator); count++) operator = `workstation-${count}`;
+  const create = (role: "operator" | "provisioner", name: string): Promise<PublicPart> =>
+    createMember({ role, name, dir: join(plan.dir, name), tls: plan.tls });
+  const all = [...parts, await create("operator", operator)];
+  if (ofRole(parts, "provisioner").length === 0) all.push(await create("provisioner", provisioner));
+  requireDistinctNames(all);
+  return { plan: { ...plan, operator }, parts: all };
+}
+
+/** Makes the plan's members, and a new operator for the workstation, roster 1. */
+export async function startRoster(
+  given: ClusterPlan,
+  members: readonly PublicPart[],
+  terms: RosterTerms,
+): Promise<Workstation> {
+  const { plan, parts } = await withOwnMembers(given, members);
+  const first = new Membership(
+    parts
+      .flatMap(addedMember)
+      .map(({ role, ...entry }) =>
+        memberOf(role, isRetired(plan, entry.name) ? { ...entry, retired: true } : entry),
+      ),
+    plan.tokens,
+  );
+  const { quorum = plan.threshold ?? majorityOf(first.parties.length), archiving = [] } = terms;
+  return { plan, parts, rosters: rostersOf(plan.name, first, { quorum, archiving }) };
+}
+
+/** Empty for a server or the provisioner. */
+export function addedMember({
+  role,
+  name,
+  identity = "",
+  login = "",
+  archiver,
+}: PublicPart): AddedMember[] {
+  return isMemberRole(role) ? [{ role, name, identity, login, ...(archiver && { archiver }) }] : [];
+}
+
+export function startingSettings({
+  destroyDelayDays = 0,
+  keys,
+  threshold,
+}: ClusterPlan): StartingSettings {
+  return { destroyDelayDays, ...(keys && { keys: { ...(threshold && { threshold }), ...keys } }) };
+}
+
+/** Without this check, a missing CA key would be replaced by a new one that no member trusts. */
+export function requireAuthorities({ dir, tls }: ClusterPlan, parts: readonly PublicPart[]): void {
+  const names = ofRole(parts, "server").length > 1 ? ["ca.key", "route-ca.key"] : ["ca.key"];
+  const missing = names.map((name) => join(dir, caFolder, name)).find((file) => !existsSync(file));
+  if (!tls || missing === undefined) return;
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `the CA key ${missing} is missing: restore ${caFolder}/ from offline storage and run the command again`,
+  );
+}
+
+/** Writes the workstation's own configuration, plan.toml and the bundle. It creates a missing CA, and can be repeated. */
+export async function saveWorkstation(
+  workstation: Workstation,
+  { proposal, isNew = false }: { proposal?: string | undefined; isNew?: boolean } = {},
+): Promise<WrittenBundle> {
+  const { plan, parts, rosters } = workstation;
+  const { name, dir, port, listen, monitorPort, syncAlways = false, natsBytes: storage } = plan;
+  const [settings, servers] = [startingSettings(plan), serversOf(plan, parts)];
+  const text = formatBundle({
+    version: 1,
+    type: "thsm-bundle",
+    isNew,
+    cluster: clusterFileOf({ name, servers }, rosters),
+    proposal,
+    settings,
+    threshold: plan.keys === undefined ? plan.threshold : undefined,
+    metrics: plan.metrics,
+    nats: {
+      port,
+      listen,
+      monitorPort,
+      syncAlways,
+      storage,
+      provisioner: ofRole(parts, "provisioner")[0]?.login ?? "",
+    },
+    ...(await certified(workstation, proposal)),
+  });
+  const bundle = join(dir, bundleName);
+  const code = bundleCode(parseBundle(text, bundle));
+  for (const part of parts.filter((one) => isOwn(plan, one))) {
+    const at = await folder(plan, part);
+    for (const { file, cert, caFile, ca } of plan.tls
+      ? await issueCertificates(dir, part, false)
+      : []) {
+      await writeFileDurably(join(at, caFile), ca, 0o644, at);
+      await writeFileDurably(join(at, file), cert, 0o644, at);
+    }
+    if (!existsSync(join(at, `${part.role}.toml`))) await writeConfigs(plan, [part]);
+    await writeNatsContexts({ ...plan, memberDir: () => at }, parts, [part]);
+    await writeClusterToml(
+      at,
+      { name, servers, tlsCa: plan.tls ? "ca.pem" : undefined, keys: settings.keys },
+      rosters,
+    );
+  }
+  await writePlan(plan, parts);
+  await writeFileDurably(bundle, text, 0o644, dir);
+  return { bundle, code };
+}
+
+function isOwn({ operator }: ClusterPlan, { role, name }: PublicPart): boolean {
+  return role === "provisioner" || name === operator;
+}
+
+/** The hosts that the bundle serves, and their certificates. */
+async function certified(
+  { plan, parts: all, rosters }: Workstation,
+  proposal: string | undefined,
+): Promise<Pick<BundleFile, "parts" | "authorities" | "certificates">> {
+  const newest = rosters.at(-1);
+  const candidates = [newest, proposal === undefined ? undefined : newest?.preview(proposal)];
+  const admitted = new Set(
+    candidates
+      .flatMap((one) => one?.members ?? [])
+      .flatMap((one) => (mayLogIn(one, Date.now()) ? one.name : [])),
+  );
+  const parts = all.filter(
+    (one) => !isOwn(plan, one) && (one.role === "server" || admitted.has(one.name)),
+  );
+  const authorities: string[] = [];
+  const certificates: Record<string, string> = {};
+  for (const part of plan.tls ? parts : []) {
+    for (const { usage, cert, ca } of await issueCertificates(
+      plan.dir,
+      part,
+      ofRole(parts, "server").length > 1,
+    )) {
+      authorities[usage === "route" ? 1 : 0] = new X509Certificate(ca).toString();
+      certificates[`${part.name} ${usage}`] = new X509Certificate(cert).toString();
+    }
+  }
+  return { parts, authorities, certificates };
+}
