@@ -171,9 +171,9 @@ describe("thsm audit archive", function () {
   });
 
   step("finishes the job after a kill at any write", async () => {
+    await rig.sign(5);
     let kills = 0;
     for (let at = 1; ; at += isSlow ? 1 : 4, kills++) {
-      await rig.sign(1);
       const preload = new URL(`kill-at-write.js?at=${at}`, import.meta.url).href;
       const { code, text } = await run(process.execPath, [
         "--import",
@@ -203,9 +203,11 @@ describe("thsm audit archive", function () {
     await rig.audit({ archive: false }, { onMark });
     for (const stream of rotatedStreams)
       expect((await rig.reader.state(stream))?.first).to.equal(1);
-    await rig.sign(160 - (await rig.reader.state("THSM_REQ"))!.last);
-    await checkpointed();
-    await now();
+    for (const requests of [120, 160]) {
+      await rig.sign(requests - (await rig.reader.state("THSM_REQ"))!.last);
+      await checkpointed();
+      await now();
+    }
     for (const stream of rotatedStreams) {
       await eventually("a trim", async () => {
         const { state, config } = await infoOf(rig.admin, stream);
@@ -244,11 +246,14 @@ describe("thsm audit archive", function () {
     expect(textOf(lost.audit)).to.match(/^AUDIT_ARCHIVE_DAMAGED segments 1 to \d+ are missing.*$/);
     expect(lost.audit?.summary.byCode.AUDIT_TRIMMED).to.equal(3);
     const segments = (await readdir(rig.archive)).filter((name) => segmentNumber(name));
-    const exports = [join(rig.dir, "export"), join(rig.archive, segments.at(-1)!)];
+    const exports = [
+      join(rig.dir, "export"),
+      ...segments.slice(-2).map((name) => join(rig.archive, name)),
+    ];
     const { audit } = await archive({ directory, imports: [...exports, ...exports] });
     expect(audit?.summary).to.include({ findings: 1, notJudged: 0 });
     expect((await readdir(directory)).filter((name) => name.startsWith("import-"))).to.have.length(
-      2,
+      3,
     );
   });
 
