@@ -3,7 +3,7 @@
  * files, and several agents may act at once.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import type { StreamInfo } from "@nats-io/jetstream";
+import { JetStreamApiCodes, JetStreamApiError, type StreamInfo } from "@nats-io/jetstream";
 import type { Msg, NatsConnection } from "nats";
 import { describeError, reasonOf } from "../errors.js";
 import { Ledger, ledgerSubjects, readLedger } from "../evidence/ledger.js";
@@ -232,6 +232,10 @@ export class Trimmer {
     try {
       await task();
     } catch (error) {
+      // A new installation has no streams yet, and `thsm status` reports a lost one.
+      const cause = error instanceof Error ? error.cause : undefined;
+      if (cause instanceof JetStreamApiError && cause.code === JetStreamApiCodes.StreamNotFound)
+        return;
       if (this.#stopping.signal.aborted || !this.#isLogDue(stream)) return;
       this.#options.log.warn(
         { event: "trimming-failed", stream, error: describeError(error) },

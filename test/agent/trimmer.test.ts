@@ -88,7 +88,7 @@ describe("trimming", function () {
       timeout: 30_000,
     });
   const firsts = (): Promise<number[]> =>
-    Promise.all(rotatedStreams.map(async (stream) => (await reader.state(stream))!.first));
+    Promise.all(rotatedStreams.map(async (stream) => (await reader.state(stream))?.first ?? 0));
 
   /** Each stream has 200 entries, and is about half full. Entry 31 of THSM_AUDIT reports n1. */
   beforeEach(async () => {
@@ -180,8 +180,10 @@ describe("trimming", function () {
   /** Runs an agent's trimmer for a whole pass. A limit that is set during one pass is removed in the next. */
   async function trim(retentionMs = 0): Promise<number[]> {
     let restored = 0;
+    const warnings: object[] = [];
     const log = {
       ...silentLogger,
+      warn: (fields: object) => void warnings.push(fields),
       info: (fields: object) =>
         void (restored += Number(Reflect.get(fields, "event") === "stream-limit-restored")),
     };
@@ -207,6 +209,7 @@ describe("trimming", function () {
     } finally {
       await trimmer.stop();
     }
+    expect(warnings).to.deep.equal([]);
     return await firsts();
   }
 
@@ -247,6 +250,11 @@ describe("trimming", function () {
       adoption(advance(cluster, adding("auditor", "aud3", { archiving: ["aud", "aud3"] })).step!),
     );
     expect(await audit()).to.match(/^(AUDIT_TRIMMED.*\n?){3}$/);
+  });
+
+  it("logs no warning for a stream that does not exist yet", async () => {
+    await connection.request("$JS.API.STREAM.DELETE.THSM_SHARE", "", { timeout: 30_000 });
+    expect(await trim()).to.deep.equal([1, 0, 1]);
   });
 
   it("is a finding beyond the lowest receipt", async () => {
