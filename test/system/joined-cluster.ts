@@ -95,7 +95,7 @@ export class Machines {
       THSM_PIN: "48291673",
       THSM_CONFIG: this.at("client", "client.toml"),
       THSM_AUDITOR_CONFIG: this.at("aud", "auditor.toml"),
-      THSM_PKCS11_CONFIG: this.at("client", "pkcs11.conf"),
+      THSM_PKCS11_CONF: this.at("client", "pkcs11.conf"),
       THSM_PKCS11_MODULE: join(packageFolder, "dist/module/libthsm-pkcs11.so"),
     });
   }
