@@ -68,7 +68,7 @@ export function ownService(
   ]);
   if (unit !== undefined && packaged && packaged.uid !== user.uid && running.length === 0) {
     run.note(
-      `checked ${configFile} as ${user.name}, who can modify it; if ${unit} runs as ${packaged.name}, that user must own it (docs/install.md, “Start the services”)`,
+      `checked ${configFile} as ${user.name}, who can modify it; if ${unit} runs as ${packaged.name}, that user must own it (docs/packages.md, “Units”)`,
     );
   }
   return { service: { ...found, running }, owner: user };
