@@ -4,7 +4,8 @@
  */
 import type { DoctorCode } from "./codes.js";
 
-export const rejoin = "thsm join BUNDLE    # with a new bundle from thsm cluster bundle, on the admin workstation";
+export const rejoin =
+  "thsm join BUNDLE    # with a new bundle from thsm cluster bundle, on the admin workstation";
 const onServers = "thsm doctor    # on each NATS server, whose agent maintains its configuration";
 
 /** The first match of `CODE command` applies. */

@@ -17,12 +17,6 @@ export async function requireServices(
 ): Promise<void> {
   const layout = layouts[role];
   if (layout.user === undefined) return;
-  const refuse = (text: string): never => {
-    throw new HsmError(
-      "ERR_INVALID_ARGUMENT",
-      `${text}. To only write the files, specify --no-services`,
-    );
-  };
   if (process.geteuid?.() !== 0) refuse("run this command as root");
   if (dir !== layout.dir) refuse(`the units of this role use ${layout.dir}: move ${dir} there`);
   if (state !== undefined && state !== layout.state)
@@ -77,5 +71,12 @@ function succeeds(program: string, ...words: string[]): Promise<boolean> {
   return run(program, ...words).then(
     () => true,
     () => false,
+  );
+}
+
+function refuse(text: string): never {
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `${text}. To only write the files, specify --no-services`,
   );
 }

@@ -1,0 +1,316 @@
+/** @module What `thsm join` accepts from a workstation that is not trusted. No NATS server runs. */
+import files, { cp, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { syncBuiltinESMExports } from "node:module";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { createCluster } from "../../src/cli/cluster.js";
+import { findHosts } from "../../src/cli/join/host.js";
+import { install } from "../../src/cli/join/install.js";
+import { review, type Review } from "../../src/cli/join/review.js";
+import { migrate } from "../../src/cli/roster-change.js";
+import { proposalOf } from "../../src/cli/roster-proposal.js";
+import { parseBundle, type Bundle } from "../../src/deployment/bundle.js";
+import { createMember } from "../../src/deployment/member-files.js";
+import {
+  partLine,
+  readPart,
+  renderPart,
+  type PartRole,
+  type PublicPart,
+} from "../../src/deployment/public-part.js";
+import {
+  addedMember,
+  openWorkstation,
+  saveWorkstation,
+  type Workstation,
+} from "../../src/deployment/workstation.js";
+import { readCluster } from "../../src/identity/cluster.js";
+import { readIdentityFile } from "../../src/identity/identity-file.js";
+import type { IdentityKey } from "../../src/identity/identity-key.js";
+import { codeOfHash, proposalHash } from "../../src/identity/roster-change.js";
+import { readNodeConfig } from "../../src/node/config.js";
+import { programOf } from "../support/agents.js";
+import { failure } from "../support/errors.js";
+import { stepOf, type Change } from "../support/rosters.js";
+import { run } from "../support/run.js";
+import { savedVariants } from "../support/saved-variants.js";
+
+describe("thsm join", function () {
+  this.timeout(120_000);
+  const keys = new Map<string, IdentityKey>();
+  let dir: string, parts: PublicPart[], admin: Workstation, first: Bundle;
+  const at = (...names: string[]): string => join(dir, ...names);
+  const text = (file: string): Promise<string> => readFile(at(file), "utf8");
+  const versionOn = async (host: string) =>
+    (await readCluster(at(host, "cluster.toml"))).roster?.version;
+  const bundleIn = async (folder: string): Promise<Bundle> =>
+    parseBundle(await text(`${folder}/cluster.bundle`), folder);
+  const altered = ({ file }: Bundle, more: object): Bundle =>
+    parseBundle(JSON.stringify(Object.assign({}, file, more)), "altered");
+
+  async function identity(role: PartRole, name: string, folder = name): Promise<PublicPart> {
+    const part = await createMember({
+      dir: at(folder),
+      role,
+      name,
+      tls: true,
+      hosts: role === "server" ? ["127.0.0.1"] : undefined,
+    });
+    await writeFile(at(folder, `${name}.public.toml`), renderPart(part));
+    if (role === "node")
+      keys.set(folder, (await readIdentityFile(at(folder, "identity.json"))).openUnprotected());
+    return part;
+  }
+
+  async function create(folder: string, members = parts, bundles = true): Promise<void> {
+    const token = [{ name: "dns", clients: ["alice"] }];
+    await createCluster(members.map(partLine), {
+      out: at(folder),
+      name: "zones",
+      token,
+      port: 4222,
+      syncAlways: true,
+      bundles,
+    });
+  }
+
+  /** The bundle after these changes of roster 1. */
+  async function bundleAfter(
+    changes: Change[],
+    added: PublicPart[] = [],
+    proposal?: string,
+  ): Promise<Bundle> {
+    const rosters = [...admin.rosters];
+    for (const change of changes)
+      rosters.push(
+        rosters.at(-1)!.successor(
+          stepOf(rosters.at(-1)!, change, undefined, (node) => keys.get(node)!),
+          "own-file",
+        ),
+      );
+    await saveWorkstation({ ...admin, parts: [...admin.parts, ...added], rosters }, { proposal });
+    return await bundleIn("admin");
+  }
+
+  const reviewOn = async (host: string, bundle: Bundle, settings = false): Promise<Review> =>
+    await review((await findHosts(at(host)))[0]!, bundle, settings);
+
+  /** Returns what the administrator had to confirm. */
+  async function joinOn(host: string, bundle: Bundle, settings = false): Promise<string> {
+    const reviewed = await reviewOn(host, bundle, settings);
+    await install((await findHosts(at(host)))[0]!, bundle, reviewed, { wait: 0, settings });
+    return reviewed.lines.join("\n");
+  }
+
+  beforeEach(async () => {
+    dir = await mkdtemp(join(tmpdir(), "thsm-join-"));
+    parts = await Promise.all([
+      ...["n1", "n2", "n3"].map((name) => identity("node", name)),
+      identity("client", "alice"),
+      identity("auditor", "aud"),
+      identity("server", "s1"),
+    ]);
+    await create("admin");
+    [admin, first] = [await openWorkstation(at("admin")), await bundleIn("admin")];
+  });
+  afterEach(() => rm(dir, { recursive: true }));
+
+  it("shows every host the same code, which covers the settings, the servers and the CA", async () => {
+    const codes = await Promise.all(
+      parts.map(async ({ name }) => (await reviewOn(name, first)).code),
+    );
+    expect(new Set([...codes, (await reviewOn("n1", await bundleAfter([]))).code]).size).to.equal(
+      1,
+    );
+    await rm(at("admin", "ca"), { recursive: true });
+    for (const other of [
+      altered(first, { settings: { destroyDelayDays: 0, keys: {} } }),
+      altered(first, { settings: { destroyDelayDays: 7 } }),
+      altered(first, {
+        cluster: Object.assign({}, first.file.cluster, { servers: ["tls://127.0.0.2:1"] }),
+      }),
+      await bundleAfter([{ byHand: true }]),
+      await bundleAfter([]),
+    ]) {
+      expect((await reviewOn("n1", other)).code).to.not.equal(codes[0]);
+    }
+  });
+
+  it("writes nothing without the code, and takes a bundle as editors save it", async () => {
+    const thsm = (source: string, flags: string[], input = "") =>
+      run(
+        process.execPath,
+        [...programOf("thsm"), "join", source, "--dir", at("n1"), "--no-services", ...flags],
+        { input },
+      );
+    const [before, bundle] = [await readdir(at("n1")), await text("admin/cluster.bundle")];
+    for (const flags of [[], ["--code", "0".repeat(40)]])
+      expect((await thsm("-", flags, bundle)).text).to.include("nothing was changed");
+    expect((await thsm("-", [], bundle.slice(0, -200))).text).to.include("not a complete bundle");
+    expect(await readdir(at("n1"))).to.deep.equal(before);
+    const { code } = await reviewOn("n1", first);
+    for (const [name, bytes] of Object.entries(savedVariants(bundle))) {
+      await writeFile(at("saved"), bytes);
+      expect((await thsm(at("saved"), ["--code", code])).text, name).to.include(
+        "node n1 has roster 1",
+      );
+    }
+  });
+
+  it("refuses a damaged line, and a bundle with a path, a second CA or a roster without approvals", async () => {
+    const line = partLine(parts[0]!);
+    for (const damaged of [line.slice(0, -3), line.replace(":n1:", ":n2:")])
+      await failure(readPart(damaged), "ERR_INVALID_ARGUMENT");
+    const roster = {
+      quorum: 2,
+      archiving: ["aud"],
+      change: [stepOf(admin.rosters[0]!, {}, ["n1"], (node) => keys.get(node)!)],
+    };
+    for (const more of [{ tlsCa: "/etc/passwd" }, { roster }]) {
+      await failure(
+        () => altered(first, { cluster: Object.assign({}, first.file.cluster, more) }),
+        "ERR_INVALID_ARGUMENT",
+      );
+    }
+    await failure(
+      () => altered(first, { authorities: [first.file.authorities[0]!.repeat(2)] }),
+      "ERR_INVALID_ARGUMENT",
+    );
+  });
+
+  it("shows no code if the workstation has swapped any of the host's keys", async () => {
+    const other = await identity("node", "n1", "impostor");
+    for (const field of ["identity", "login", "tlsRequest"] as const) {
+      await create(field, parts.with(0, Object.assign({}, parts[0], { [field]: other[field] })));
+      await failure(reviewOn("n1", await bundleIn(field)), "ERR_INVALID_ARGUMENT");
+    }
+  });
+
+  it("gives a new host the code and the settings of its proposal, which a repeated command keeps", async () => {
+    const n4 = await identity("node", "n4");
+    const flags = { token: [], retire: [], replace: "n2" };
+    const proposal = await proposalOf(admin, [n4], flags);
+    expect(await proposalOf(admin, [n4], flags)).to.equal(proposal);
+    expect(await proposalOf(admin, [n4], { ...flags, lost: true })).to.not.equal(proposal);
+    const reviewed = await reviewOn(
+      "n4",
+      altered(await bundleAfter([], [n4], proposal), { settings: { destroyDelayDays: 0 } }),
+    );
+    expect(reviewed.code).to.equal(codeOfHash(proposalHash(proposal)));
+    expect([reviewed.settings.destroyDelayDays, reviewed.local.keys]).to.deep.equal([7, {}]);
+  });
+
+  it("does not show a proposal's code if a change by hand follows it", async () => {
+    const n4 = await identity("node", "n4");
+    const bundle = await bundleAfter(
+      [{ add: addedMember(n4), settings: first.file.settings, replaces: "n2" }, { byHand: true }],
+      [n4],
+    );
+    expect((await reviewOn("n4", bundle)).code).to.not.equal(
+      codeOfHash(bundle.cluster.rosters[1]!.hash),
+    );
+  });
+
+  it("takes approved rosters silently, never goes back, and asks before a change by hand", async () => {
+    await joinOn("n1", first);
+    expect(await joinOn("n1", await bundleAfter([{ retire: ["aud"] }]))).to.equal("");
+    await joinOn("n1", first);
+    expect(await versionOn("n1")).to.equal(2);
+    await create("other");
+    for (const rival of [
+      await bundleIn("other"),
+      await bundleAfter([{}, {}]),
+      await bundleAfter([{ byHand: true }]),
+    ])
+      await failure(reviewOn("n1", rival), "ERR_CONFLICT");
+    expect(await joinOn("n1", await bundleAfter([{ byHand: true, version: 3 }]))).to.match(
+      /^BY HAND.*ADDS +auditor aud/s,
+    );
+    expect(await versionOn("n1")).to.equal(3);
+  });
+
+  it("keeps local settings unless the administrator asks for the bundle's, and asks before a new CA", async () => {
+    await joinOn("n1", first);
+    const own = async () => [
+      (await readNodeConfig(at("n1", "node.toml"))).destroyDelayDays,
+      (await readCluster(at("n1", "cluster.toml"))).keys?.threshold,
+    ];
+    const weaker = altered(first, { settings: { destroyDelayDays: 0 } });
+    expect(await joinOn("n1", weaker)).to.equal("");
+    expect(await own()).to.deep.equal([7, 2]);
+    expect(await joinOn("n1", weaker, true)).to.include("deletion delay of 0 days");
+    expect(await own()).to.deep.equal([0, undefined]);
+    await rm(at("admin", "ca"), { recursive: true });
+    expect(await joinOn("n1", await bundleAfter([]))).to.include("NEW CA");
+  });
+
+  it("migrates only if the roster has the host's members and tokens, and no node's key is on the workstation", async () => {
+    await create("old", parts, false);
+    for (const host of ["n1", "n2"]) await cp(at("old", host), at(host), { recursive: true });
+    await writeFile(
+      at("n2", "cluster.toml"),
+      (await text("n2/cluster.toml")).replace(/clients = .*/, "clients = []"),
+    );
+    await cp(at("n3", "identity.json"), at("old", "n3", "identity.json"));
+    await failure(migrate(at("old"), {}), "ERR_INVALID_ARGUMENT");
+    await rm(at("old", "n3", "identity.json"));
+    await migrate(at("old"), {});
+    expect(await joinOn("n1", await bundleIn("old"))).to.match(/^MIGRATES.*operator workstation/);
+    expect(
+      (await failure(reviewOn("n2", await bundleIn("old")), "ERR_CONFLICT")).message,
+    ).to.include("only in the bundle: token dns=alice");
+  });
+
+  for (const host of ["n1", "alice", "aud", "s1"]) {
+    it(`finishes the installation of ${host} after it has stopped at any write`, async () => {
+      const offered =
+        host === "s1"
+          ? first
+          : await bundleAfter([{ tokens: [{ name: "more", clients: ["alice"] }] }]);
+      const contents = async (): Promise<string[]> => {
+        const names = (await readdir(at(host), { recursive: true })).filter(
+          (name) => name.includes(".") && !name.endsWith(".tmp"),
+        );
+        // The agent's logins are random.
+        return await Promise.all(
+          names
+            .toSorted()
+            .map(
+              async (name) =>
+                name +
+                (await text(`${host}/${name}`)).replaceAll(/\bS?U[A-Z2-7]{55,}|[0-9a-f]{64}/g, ""),
+            ),
+        );
+      };
+      await cp(at(host), at("fresh"), { recursive: true });
+      await joinOn(host, offered);
+      const wanted = await contents();
+      let writes = 0;
+      for (let isStopped = true; isStopped; writes++) {
+        await rm(at(host), { recursive: true });
+        await cp(at("fresh"), at(host), { recursive: true });
+        isStopped = await stopsAt(writes, () => joinOn(host, offered));
+        await joinOn(host, offered);
+        expect(await contents(), `after ${writes} writes`).to.deep.equal(wanted);
+      }
+      expect(writes).to.be.above(4);
+    });
+  }
+});
+
+/** Lets the work complete so many atomic writes, and then never continue. Returns false if it needed no more. */
+async function stopsAt(writes: number, work: () => Promise<unknown>): Promise<boolean> {
+  const { rename } = files;
+  let left = writes;
+  const stopped = new Promise<boolean>((resolve) => {
+    files.rename = (from, to) => (left-- > 0 ? rename(from, to) : new Promise(() => resolve(true)));
+  });
+  syncBuiltinESMExports();
+  try {
+    return await Promise.race([stopped, work().then(() => false)]);
+  } finally {
+    files.rename = rename;
+    syncBuiltinESMExports();
+  }
+}
