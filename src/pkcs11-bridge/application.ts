@@ -93,13 +93,15 @@ export class Applications {
   readonly #byUserAndId = new Map<string, Application>();
   readonly #lingering = new Map<Application, { timer: NodeJS.Timeout; forget: () => void }>();
   readonly #limits: ApplicationLimits;
+  readonly #staysUnlocked: boolean;
   readonly #log: Logger;
   /** Signing sessions that are being closed, including those of forgotten applications. */
   readonly #closing = new Set<Promise<void>>();
   #sockets = 0;
   #isStopping = false;
 
-  constructor(limits: ApplicationLimits, log: Logger) {
+  constructor(limits: ApplicationLimits, log: Logger, staysUnlocked: boolean = false) {
+    this.#staysUnlocked = staysUnlocked;
     this.#limits = limits;
     this.#log = log;
     this.users = new Users(limits);
@@ -216,7 +218,7 @@ export class Applications {
     if (client?.unlocked !== true || this.#isUsed) return;
     await this.#closeSessions();
     // Meanwhile, an application may have logged in, or another call may have locked the key.
-    if (!client.unlocked || this.#isUsed) return;
+    if (!client.unlocked || this.#isUsed || this.#staysUnlocked) return;
     client.lock();
     this.#log.info({ event: "identity-locked" }, "identity locked");
   }

@@ -54,6 +54,7 @@ async function serve(path: string): Promise<void> {
     maxCallsPerUser: config.maxCallsPerUser,
     allowSha1: config.allowSha1,
     allowImport: config.allowImport,
+    stayUnlocked: config.stayUnlocked,
     ...(keepDestroyedDays === undefined ? {} : { keepDestroyedDays }),
     ...(refreshDays === undefined ? {} : { refreshDays }),
     ...(inherited === undefined ? {} : { inherited }),

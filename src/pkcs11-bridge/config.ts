@@ -103,6 +103,12 @@ export class DaemonConfig {
   readonly refreshDays?: number;
 
   @Setting(
+    "keep the identity key in memory after the first login, so that the daemon can refresh and move keys while no application is logged in; applications still need the PIN",
+  )
+  @IsBoolean()
+  readonly stayUnlocked: boolean = false;
+
+  @Setting(
     "allow keys that applications generate to sign SHA-1 digests; needed for zones of DNSSEC algorithms 5 and 7, and for HSM test tools",
   )
   @IsBoolean()

@@ -34,6 +34,8 @@ export interface ServerOptions extends ApplicationLimits {
   readonly allowSha1?: boolean;
   /** Whether applications may import private keys. */
   readonly allowImport?: boolean;
+  /** Whether the identity stays unlocked after the last logout. Knot is logged in only while it signs. */
+  readonly stayUnlocked?: boolean;
   /** The file descriptor of a listening socket from systemd. */
   readonly inherited?: number;
   /** How long a token's other clients can still use a key that an application destroyed; see `keepDaysOf`. */
@@ -65,7 +67,7 @@ export class Pkcs11Server {
     this.#options = options;
     // Every call in progress adds a listener.
     setMaxListeners(0, this.#stop.signal);
-    this.#applications = new Applications(options, options.log);
+    this.#applications = new Applications(options, options.log, options.stayUnlocked);
     this.#services = {
       applications: this.#applications,
       calls: allCalls(this.#applications, new ObjectDirectory(), options),

@@ -262,6 +262,20 @@ describe("the daemon", () => {
       expect((await again.call("sign", signBody(handle))).code).to.equal(ckr.OK);
     });
 
+    it("keeps the identity unlocked with stayUnlocked, but signs for no application without a login", async () => {
+      await server.close();
+      server = makeServer({ stayUnlocked: true });
+      await server.listen();
+      const [handle, module] = [await makeKey(), await open()];
+      await module.login("dns", "1234");
+      await module.call("sign", signBody(handle));
+      await module.call("logout", new Writer().text("dns"));
+      await eventually("the end of the session", () => client.closedUnlocked.length === 1);
+      expect((await module.login("dns", "4321")).code).to.equal(ckr.PIN_INCORRECT);
+      expect((await module.call("sign", signBody(handle))).code).to.equal(ckr.USER_NOT_LOGGED_IN);
+      expect(client.unlocked).to.equal(true);
+    });
+
     it("keeps the identity open as long as anybody is logged in, and for the end of sessions", async () => {
       const handle = await makeKey();
       const [a, b] = [await open(), await open()];

@@ -117,6 +117,7 @@ async function writeSettings(
     if (role === "node") await setValue(config, "destroyDelayDays", settings.destroyDelayDays);
     if (role === "client") await setValue(config, "threshold", threshold);
   }
+  if (role === "client" && isFresh) await setValue(join(dir, "pkcs11d.toml"), "stayUnlocked", true);
   if (role === "auditor" && !("archive" in parseToml(await readText(config))))
     await setValue(config, "archive", state);
   if (role === "client")
@@ -130,7 +131,7 @@ async function writeSettings(
 async function setValue(
   path: string,
   name: string,
-  value: string | number | undefined,
+  value: string | number | boolean | undefined,
 ): Promise<void> {
   const rest = (await readText(path)).replace(
     new RegExp(`^[ \\t]*${name}[ \\t]*=.*\\r?\\n?`, "m"),

@@ -72,7 +72,7 @@ export function replacementText(cluster: Cluster, record: KeyRecord): string | u
   const command = `thsm key redeal KEY${nodes === undefined ? "" : ` --nodes ${nodes.join()}`}`;
   const advice =
     reason === undefined
-      ? `A daemon does this once all new holders are up, ${record.dealing.threshold} holders have run thsm node approve, and an application is logged in on every name server of the token. Otherwise run ${command}`
+      ? `A daemon does this once all new holders are up, ${record.dealing.threshold} holders have run thsm node approve, and every daemon of the token is unlocked (stayUnlocked in pkcs11d.toml). Otherwise run ${command} on a name server`
       : `No daemon does this, because ${reason}. Run ${command}`;
   return `: a share must still move ${moves.join(", and ")}. ${advice}`;
 }
