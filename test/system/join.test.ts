@@ -4,7 +4,6 @@ import { expect } from "chai";
 import type { KeyInfo } from "../../src/client/index.js";
 import type { Knot } from "../e2e/knot.js";
 import { readPart } from "../../src/deployment/public-part.js";
-import { isSlow } from "../support/slow.js";
 import { procedure } from "../support/steps.js";
 import { hosts, Machines, servers } from "./joined-cluster.js";
 
@@ -53,8 +52,6 @@ describe("a cluster whose machines have joined", function () {
     await machines.ok("audit", "verify");
   });
 
-  if (!isSlow) return;
-
   step("replaces a NATS server", async () => {
     const { hosts: addresses = [] } = await readPart(machines.at("s1", "s1.public.toml"));
     await knot.whileSigning(async () => {
@@ -95,6 +92,6 @@ describe("a cluster whose machines have joined", function () {
     expect(
       (await machines.thsm("status", "--as", machines.at("old", "workstation", "operator.toml")))
         .text,
-    ).to.not.include("SIGNING WORKS");
+    ).to.match(/^CANNOT SEE/);
   });
 });
