@@ -13,8 +13,10 @@ export function rosterFingerprint({ hash }: Pick<Roster, "hash">): string {
 }
 
 /** The members that are not retired, and their rights. */
-export function describeRoster({ members, tokens, quorum, parties, archiving }: Roster): string[] {
+export function describeRoster(roster: Roster): string[] {
+  const { members, tokens, quorum, parties, archiving } = roster;
   return [
+    row("roster", `${roster.version}, fingerprint ${rosterFingerprint(roster)}`),
     ...members.flatMap(({ role, name, identity, retired }) =>
       retired ? [] : row(role, `${name}, identity ${identityFingerprint(identity.text)}`),
     ),

@@ -18,13 +18,21 @@ export class SnapshotFile<Content> {
   readonly path: string;
   /** Everything besides the stream on which the state depends. */
   readonly #binding: () => string;
+  readonly #cluster: Cluster;
+  #roster: Cluster["roster"];
 
   /** `reader` names the kind of state and its owner. */
   constructor(path: string, cluster: Cluster, reader: string) {
     this.path = path;
+    this.#cluster = cluster;
     const versions = [stateVersion, softwareVersion, process.versions.v8];
     this.#binding = () =>
       JSON.stringify([versions, clusterDigest(cluster), cluster.roster?.hash, reader]);
+  }
+
+  /** Whether the file was last read or written under an earlier roster, so that the next start would refuse it. */
+  get isObsolete(): boolean {
+    return this.#roster !== this.#cluster.roster;
   }
 
   /** Undefined if the file is missing or damaged, was written under another binding, or another user can write it. */
@@ -33,12 +41,14 @@ export class SnapshotFile<Content> {
     if (bytes === undefined) return undefined;
     const body = bytes.subarray(digestBytes);
     if (!this.#digestOf(body).equals(bytes.subarray(0, digestBytes))) return undefined;
+    this.#roster = this.#cluster.roster;
     return { content: deserialize(body), bytes: body.length };
   }
 
   /** Copies the content before it returns, so the caller may go on changing it. */
   write(content: Content): { bytes: number; written: Promise<void> } {
     const body = serialize(content);
+    this.#roster = this.#cluster.roster;
     return {
       bytes: body.length,
       written: this.#store(Buffer.concat([this.#digestOf(body), body])),

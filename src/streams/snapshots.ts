@@ -104,7 +104,8 @@ export class Snapshots<State = unknown> {
     const { file, projection, interval = defaultInterval } = this.#options;
     const [{ seq }, saved, checkedAt] = [this.#position, this.#saved, this.#checkedAt];
     const isOutdated = seq - saved.seq >= Math.max(interval, saved.bytes / bytesPerEvent);
-    const isDue = isOutdated || (saved.seq > 0 && saved.checkedAt !== checkedAt);
+    const isDue =
+      isOutdated || (saved.seq > 0 && (saved.checkedAt !== checkedAt || file.isObsolete));
     if (!isDue || this.#isStopped || this.#writing !== undefined) return;
     const state = projection.snapshot();
     if (state === undefined) return;

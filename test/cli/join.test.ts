@@ -33,7 +33,7 @@ import { readNodeConfig } from "../../src/node/config.js";
 import { programOf } from "../support/agents.js";
 import { failure } from "../support/errors.js";
 import { stepOf, type Change } from "../support/rosters.js";
-import { run } from "../support/run.js";
+import { run, succeed } from "../support/run.js";
 import { savedVariants } from "../support/saved-variants.js";
 
 describe("thsm join", function () {
@@ -157,6 +157,28 @@ describe("thsm join", function () {
       );
     }
   });
+
+  if (process.geteuid?.() === 0) {
+    it("lets no service's user read root's files through a link in its directory", async () => {
+      await joinOn("alice", first);
+      await writeFile(at("secret"), "only for root", { mode: 0o600 });
+      await succeed(
+        "sh",
+        ["-c", "chmod 755 . && ln -sf ../secret alice/pkcs11.conf && chown -hR 65534:65534 alice"],
+        { cwd: dir },
+      );
+      const joined = await run(process.execPath, [
+        ...programOf("thsm"),
+        "join",
+        at("admin", "cluster.bundle"),
+        "--dir",
+        at("alice"),
+        "--no-services",
+      ]);
+      expect(joined.text).to.include("EACCES");
+      expect((await files.lstat(at("alice", "pkcs11.conf"))).isSymbolicLink()).to.equal(true);
+    });
+  }
 
   it("refuses a damaged line, and a bundle with a path, a second CA or a roster without approvals", async () => {
     const line = partLine(parts[0]!);

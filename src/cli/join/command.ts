@@ -1,6 +1,6 @@
 /** @module `thsm join`: installs or updates this machine's configuration from a bundle, and starts its services. */
 import { existsSync } from "node:fs";
-import { rm } from "node:fs/promises";
+import { rm, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline/promises";
 import { setTimeout as delay } from "node:timers/promises";
@@ -18,6 +18,7 @@ import { findHosts, layouts, type Host } from "./host.js";
 import { install, type InstallOptions } from "./install.js";
 import { review, type Review } from "./review.js";
 import { requireServices, startServices } from "./services.js";
+import { asOwner, userWith } from "../doctor/owner.js";
 
 interface JoinFlags extends InstallOptions {
   readonly dir?: string;
@@ -116,14 +117,18 @@ interface Joined extends Pick<Host, "role" | "name" | "dir"> {
 async function joinAs(host: Host, bundle: Bundle, flags: JoinFlags): Promise<Joined> {
   const { role, name, dir } = host;
   if (flags.services) await requireServices(host, flags.state);
-  const reviewed = await review(host, bundle, flags.settings === true);
-  if (reviewed.lines.length > 0) await confirm(host, reviewed, flags.code);
   // A repetition after a crash would find nothing new, and would not restart the service.
   const marker = join(dir, "join.restart");
-  if (reviewed.needsRestart) await writeFileDurably(marker, "", 0o644, dir);
-  const roster = await install(host, bundle, reviewed, flags);
+  // The service's user could have placed links in its directory, which root must not follow.
+  const { uid, gid } = await stat(dir);
+  const { roster, isFresh } = await asOwner(userWith(uid, gid), async () => {
+    const reviewed = await review(host, bundle, flags.settings === true);
+    if (reviewed.lines.length > 0) await confirm(host, reviewed, flags.code);
+    if (reviewed.needsRestart) await writeFileDurably(marker, "", 0o644);
+    return { ...reviewed, roster: await install(host, bundle, reviewed, flags) };
+  });
   if (flags.services) await startServices(host, existsSync(marker));
-  else if (existsSync(marker) && !reviewed.isFresh) printMessage(`restart the services of ${name}`);
+  else if (existsSync(marker) && !isFresh) printMessage(`restart the services of ${name}`);
   await rm(marker, { force: true });
   return {
     role,

@@ -137,13 +137,13 @@ export function addNodeReplace(node: Command, program: Command): void {
       "after",
       `${procedureHelp}
 
-First add the new node with 'thsm cluster change', and follow the steps that it
-prints. A retired node counts as lost. If the old node is not lost, it must be
-running, so that it can erase its shares. Only the keys of this client's tokens
-are redealt. See docs/members.md, “Replace a node”.
+First add the new node with 'thsm cluster change'. After --replace there, the
+daemons move most keys by themselves. A node whose login has ended counts as
+lost. Otherwise the old node must be running, so that it can erase its shares.
+Only the keys of this client's tokens are redealt. See docs/members.md,
+“Replace a node”.
 
 Example:
-  thsm cluster change --dir ./cluster --retire n2 n6.public.toml
   thsm node replace n2 n6
 
 ${redealExitCodes}`,
