@@ -74,6 +74,19 @@ describe("a package", function () {
     expect(await readdir(dir)).to.deep.equal(["package.json"]);
   });
 
+  for (const [what, settings, message] of [
+    ["has another checksum", { THSM_NODE_SHA256: "00" }, "differs from THSM_NODE_SHA256"],
+    ["needs other packages' libraries", { THSM_NODE: "/bin/bash" }, "needs libtinfo"],
+  ] as const) {
+    it(`for Debian is not built with a Node.js that ${what}`, async () => {
+      const options = { cwd: checkout, env: { ...env, ...settings } };
+      const { code, text } = await run("packaging/build-deb", [dir], options);
+      expect(code).to.equal(1);
+      expect(text).to.contain(message);
+      expect(await readdir(dir)).to.deep.equal(["package.json"]);
+    });
+  }
+
   it("from a git URL installs globally", async () => {
     await inDir("npm", "install", "--global", "--prefix", dir, ...quick, `git+file://${checkout}`);
     const installed = join(dir, "lib/node_modules/threshold-hsm");
