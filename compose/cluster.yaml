@@ -1,6 +1,8 @@
-# Three NATS servers, five nodes, the PKCS#11 daemon and Knot. Each node has its own network, which it shares only with
-# the NATS servers, so members can communicate only through NATS. Each container mounts its own directory of the
-# deployment read-only, and writes only to its own volume. See docs/deployment.md, “Container directories”.
+# Three NATS servers with their agents, five nodes, an archiving auditor, the PKCS#11 daemon and Knot. Each node has its
+# own network, which it shares only with the NATS servers, so members can communicate only through NATS. Each container
+# sees only its own directory of the deployment and its own volume. See docs/deployment.md, “Container directories”.
+#
+# The conditions in the commands are for a directory from `thsm init`, which has no roster, agents or archive.
 name: threshold-hsm
 
 x-hardened: &hardened
@@ -20,7 +22,10 @@ x-hardened: &hardened
 x-nats: &nats
   <<: *hardened
   image: ${THSM_IMAGE_PREFIX:-localhost/threshold-hsm-}nats:latest
-  command: [nats-server, -c, /etc/nats/server.conf]
+  command:
+    - sh
+    - -c
+    - test -e /etc/nats/agent.toml || exec nats-server -c /etc/nats/server.conf; exec thsm-agent --supervise --config /etc/nats/agent.toml
   environment: { GOGC: "50" }
   networks: [bus, n1, n2, n3, n4, n5, client]
   healthcheck:
@@ -48,18 +53,30 @@ x-node: &node
 services:
   nats-1:
     <<: *nats
-    volumes: ["${THSM_DEPLOYMENT:-./deployment}/nats-1:/etc/nats:ro", "nats-1-data:/var/lib/nats"]
+    volumes: ["${THSM_DEPLOYMENT:-./deployment}/nats-1:/etc/nats", "nats-1-data:/var/lib/nats"]
   nats-2:
     <<: *nats
-    volumes: ["${THSM_DEPLOYMENT:-./deployment}/nats-2:/etc/nats:ro", "nats-2-data:/var/lib/nats"]
+    volumes: ["${THSM_DEPLOYMENT:-./deployment}/nats-2:/etc/nats", "nats-2-data:/var/lib/nats"]
   nats-3:
     <<: *nats
-    volumes: ["${THSM_DEPLOYMENT:-./deployment}/nats-3:/etc/nats:ro", "nats-3-data:/var/lib/nats"]
+    volumes: ["${THSM_DEPLOYMENT:-./deployment}/nats-3:/etc/nats", "nats-3-data:/var/lib/nats"]
 
-  # Creates the streams and exits. The other services wait for the streams, so the start order does not matter.
+  auditor:
+    <<: *thsm
+    command:
+      - sh
+      - -c
+      - test -e /etc/thsm/auditor.public.toml || exec sleep infinity; exec thsm audit archive --auditor /etc/thsm/auditor.toml --every 3600
+    networks: [bus]
+    volumes: ["${THSM_DEPLOYMENT:-./deployment}/auditor:/etc/thsm", "archive:/var/lib/thsm"]
+
+  # Creates the streams if there are no agents, and exits.
   provision:
     <<: *thsm
-    command: [thsm, provision, --config, /etc/thsm/provisioner.toml, --wait, "120"]
+    command:
+      - sh
+      - -c
+      - test ! -e /etc/thsm/provisioner.toml || exec thsm provision --config /etc/thsm/provisioner.toml --wait 120
     restart: "no"
     networks: [bus]
     volumes: ["${THSM_DEPLOYMENT:-./deployment}/provisioner:/etc/thsm:ro"]
@@ -67,30 +84,30 @@ services:
   n1:
     <<: *node
     networks: [n1]
-    volumes: ["${THSM_DEPLOYMENT:-./deployment}/n1:/etc/thsm:ro", "n1-data:/var/lib/thsm"]
+    volumes: ["${THSM_DEPLOYMENT:-./deployment}/n1:/etc/thsm", "n1-data:/var/lib/thsm"]
   n2:
     <<: *node
     networks: [n2]
-    volumes: ["${THSM_DEPLOYMENT:-./deployment}/n2:/etc/thsm:ro", "n2-data:/var/lib/thsm"]
+    volumes: ["${THSM_DEPLOYMENT:-./deployment}/n2:/etc/thsm", "n2-data:/var/lib/thsm"]
   n3:
     <<: *node
     networks: [n3]
-    volumes: ["${THSM_DEPLOYMENT:-./deployment}/n3:/etc/thsm:ro", "n3-data:/var/lib/thsm"]
+    volumes: ["${THSM_DEPLOYMENT:-./deployment}/n3:/etc/thsm", "n3-data:/var/lib/thsm"]
   n4:
     <<: *node
     networks: [n4]
-    volumes: ["${THSM_DEPLOYMENT:-./deployment}/n4:/etc/thsm:ro", "n4-data:/var/lib/thsm"]
+    volumes: ["${THSM_DEPLOYMENT:-./deployment}/n4:/etc/thsm", "n4-data:/var/lib/thsm"]
   n5:
     <<: *node
     networks: [n5]
-    volumes: ["${THSM_DEPLOYMENT:-./deployment}/n5:/etc/thsm:ro", "n5-data:/var/lib/thsm"]
+    volumes: ["${THSM_DEPLOYMENT:-./deployment}/n5:/etc/thsm", "n5-data:/var/lib/thsm"]
 
   pkcs11d:
     <<: *thsm
     command: [thsm-pkcs11d, --config, /etc/thsm/pkcs11d.toml]
     networks: [client]
     volumes:
-      - ${THSM_DEPLOYMENT:-./deployment}/pkcs11d:/etc/thsm:ro
+      - ${THSM_DEPLOYMENT:-./deployment}/pkcs11d:/etc/thsm
       - pkcs11d-data:/var/lib/thsm
       - socket:/run/thsm
     healthcheck:
@@ -141,4 +158,5 @@ volumes:
   n5-data:
   pkcs11d-data:
   knot-data:
+  archive:
   socket:

@@ -1,10 +1,10 @@
-# One site of a cluster on Kubernetes: a NATS server and two nodes. See docs/deployment.md, “Kubernetes”.
+# One site of a cluster on Kubernetes: a NATS server with its agent, and two nodes. See docs/deployment.md, “Kubernetes”.
 # For another site, run: sed 's/site-a/site-b/g; s/nats-a/nats-b/g' site.yaml
 #
 # Replace THSM_DIGEST and NATS_DIGEST. With a tag instead of a digest, a compromised registry could run its own
 # code on the nodes of all sites.
 #
-# Each pod generates its own keys on its own volume. Only the public keys leave the pod.
+# Each pod waits until you have run `thsm identity create` and `thsm join` in it. Its private keys stay on its volume.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -50,30 +50,13 @@ spec:
         # Otherwise each start would make the secret files group-readable, and the programs would refuse them.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
-      initContainers:
-        - name: keys
-          image: registry.example/threshold-hsm-thsm@sha256:THSM_DIGEST
-          command:
-            - bash
-            - -c
-            - |
-              [ -e /etc/nats/nats-a.public.toml ] ||
-                thsm identity create --role server --name nats-a --host nats-a.example.net --out /etc/nats >/dev/null
-              cat /etc/nats/nats-a.public.toml
-          securityContext: &closed
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          volumeMounts:
-            - { name: data, subPath: etc, mountPath: /etc/nats }
       containers:
         - name: nats
           image: registry.example/threshold-hsm-nats@sha256:NATS_DIGEST
-          # Waits until server.conf has been copied from the admin workstation.
           command:
             - bash
             - -c
-            - until [ -e /etc/nats/server.conf ]; do sleep 2; done; exec nats-server -c /etc/nats/server.conf
+            - until [ -e /etc/nats/server.conf ]; do sleep 2; done; exec thsm-agent --supervise --config /etc/nats/agent.toml
           env:
             - { name: GOGC, value: "50" }
           ports:
@@ -82,14 +65,17 @@ spec:
           startupProbe:
             tcpSocket: { port: members }
             periodSeconds: 5
-            # Allows one day for the configuration to arrive.
+            # Allows one day for `thsm join`.
             failureThreshold: 17280
           livenessProbe:
             tcpSocket: { port: members }
           resources:
             requests: { cpu: 500m, memory: 1Gi }
             limits: { memory: 1Gi }
-          securityContext: *closed
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, subPath: etc, mountPath: /etc/nats }
             - { name: data, subPath: store, mountPath: /var/lib/nats }
@@ -131,22 +117,6 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
-      initContainers:
-        - name: keys
-          image: registry.example/threshold-hsm-thsm@sha256:THSM_DIGEST
-          command:
-            - bash
-            - -c
-            - |
-              [ -e "/etc/thsm/$HOSTNAME.public.toml" ] ||
-                thsm identity create --role node --name "$HOSTNAME" --out /etc/thsm >/dev/null
-              cat "/etc/thsm/$HOSTNAME.public.toml"
-          securityContext: &closed
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          volumeMounts:
-            - { name: data, subPath: etc, mountPath: /etc/thsm }
       containers:
         - name: node
           image: registry.example/threshold-hsm-thsm@sha256:THSM_DIGEST
@@ -165,7 +135,10 @@ spec:
           resources:
             requests: { cpu: 500m, memory: 512Mi }
             limits: { memory: 512Mi }
-          securityContext: *closed
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, subPath: etc, mountPath: /etc/thsm }
             - { name: data, subPath: data, mountPath: /var/lib/thsm }

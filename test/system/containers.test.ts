@@ -15,6 +15,7 @@ if (isSlow && process.geteuid?.() === 0) {
     for (const [file, what] of [
       ["single", "lose two nodes"],
       ["cluster", "lose a NATS server, two nodes and the daemon"],
+      ["init", "lose the same without a roster"],
     ] as const) {
       it(`sign a zone, ${what}, sign it again, and leave a clean history`, async function () {
         this.timeout(1_300_000);
