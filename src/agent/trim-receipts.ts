@@ -3,10 +3,24 @@ import type { Msg } from "nats";
 import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { openClusterEvent } from "../streams/cluster-events.js";
-import { assembleMessage, signatureOf, type SignedMessage } from "../streams/envelope.js";
+import {
+  assembleMessage,
+  signatureHeader,
+  signatureOf,
+  type SignedMessage,
+} from "../streams/envelope.js";
 import type { StreamReader } from "../streams/read.js";
 import { divergedStream, witnessedTree, type Receipts } from "../streams/receipts.js";
+import { isFound } from "../streams/replies.js";
 import { keySubject, streamNames } from "../streams/subjects.js";
+
+/**
+ * Any auditor can direct the server's replies to another's subject, where they would displace its receipt. A reply is
+ * either unsigned or a stored message.
+ */
+export function isReply(message: Msg): boolean {
+  return message.headers?.has(signatureHeader) !== true || isFound(message);
+}
 
 /**
  * Returns the message to store, or undefined if THSM_KEY has this receipt or a later one.

@@ -28,7 +28,7 @@ import {
   type RotatedStream,
 } from "../streams/shrink.js";
 import { filling, planTrim } from "./trim-plan.js";
-import { admitReceipt } from "./trim-receipts.js";
+import { admitReceipt, isReply } from "./trim-receipts.js";
 
 const passMs = 1000;
 /** A failure that persists is logged this often. */
@@ -85,7 +85,7 @@ export class Trimmer {
     const { signal } = this.#stopping;
     const subscription = auditors.subscribe(handOverSubject("*"), {
       callback: (error, message) => {
-        if (error !== null) return;
+        if (error !== null || isReply(message)) return;
         const sender = cluster.roster?.archiving.find(
           (name) => handOverSubject(name) === message.subject,
         );

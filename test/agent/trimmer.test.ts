@@ -266,6 +266,35 @@ describe("trimming", function () {
     expect(await audit()).to.match(/^AUDIT_SEQUENCE_GAP.* end at entry 120$/);
   });
 
+  it("is not excused by the receipts of a lost store, which return with the key logs", async () => {
+    for (const auditor of ["aud", "aud2"])
+      await receipt(auditor, 1, 5000, { hash: "1".repeat(64) });
+    await receipt("aud", 2, 120);
+    await cut("THSM_SHARE", 121);
+    expect(await audit()).to.match(/^AUDIT_SEQUENCE_GAP.* end at entry 120$/);
+  });
+
+  it("blames no node for the checkpoint in a lost store's receipt", async () => {
+    requests.reverse();
+    await receipt("aud", 1, 5000, { hash: "1".repeat(64) });
+    requests.reverse();
+    for (const auditor of ["aud", "aud2"]) await receipt(auditor, 2, 200);
+    await cut("THSM_REQ", 40);
+    const note = noteOf(treeOf(90), ["n1"]);
+    const body = {
+      version: 1,
+      type: "checkpoint",
+      node: "n1",
+      size: 90,
+      note,
+      time,
+      n: 1,
+      prev: chainStart,
+    };
+    await store(signMessage(keyOf("n1"), "THSM_AUDIT", "thsm.v1.audit.node.n1.checkpoint", body));
+    expect(await audit(/CHECKPOINT/)).to.equal("");
+  });
+
   it("hides no wrong checkpoint and no gap in a chain after the receipts", async () => {
     for (const auditor of ["aud", "aud2"]) await receipt(auditor, 1, 200);
     await cut("THSM_REQ", 40);

@@ -67,7 +67,13 @@ export class Trimming {
   #take(read: Read<Archived>): void {
     const receipt = read.body;
     const { auditor, segment } = receipt;
-    if (segment <= (this.#newest.get(auditor)?.body.segment ?? 0)) return;
+    const before = this.#newest.get(auditor)?.body;
+    if (segment <= (before?.segment ?? 0)) return;
+    // The receipt that says `diverged` may never have been stored.
+    const isShorter = rotatedStreams.some(
+      (stream) => rangeOf(receipt, stream).last < rangeOf(before ?? receipt, stream).last,
+    );
+    if (receipt.diverged || isShorter) this.#restartAt(receipt);
     this.#newest.set(auditor, read);
     this.#receipts.push(receipt);
     for (const stream of rotatedStreams) {
@@ -76,6 +82,16 @@ export class Trimming {
         this.#unbroken[stream] = Math.max(this.#unbroken[stream], last);
     }
     if (receipt.diverged) this.#note(read);
+  }
+
+  /** A recovery brings back the receipts of the lost store, which say nothing about the new entries. */
+  #restartAt(receipt: Archived): void {
+    this.#receipts.length = 0;
+    for (const stream of rotatedStreams) {
+      const { last } = rangeOf(receipt, stream);
+      this.#agreed[stream] = Math.min(this.#agreed[stream], last);
+      this.#unbroken[stream] = Math.min(this.#unbroken[stream], last);
+    }
   }
 
   #note({ message: { seq }, body: receipt }: Read<Archived>): void {

@@ -1,0 +1,92 @@
+/** @module Archiving with a second auditor that interferes, an interrupted trim, and a store that is lost and recovered. */
+import { mkdir, rm } from "node:fs/promises";
+import { expect } from "chai";
+import { runArchive, type ArchiveRun } from "../../../src/audit/index.js";
+import { acceptHistory } from "../../../src/node/storage/history-guard.js";
+import { provision } from "../../../src/streams/provision.js";
+import { handOverSubject } from "../../../src/streams/receipts.js";
+import { limitsFor } from "../../../src/streams/settings.js";
+import { infoOf, isShrunk, restoreLimits, shrink } from "../../../src/streams/shrink.js";
+import { nodeNames } from "../../node/harness.js";
+import { procedure } from "../../support/steps.js";
+import { startRig, type Rig } from "./rig.js";
+
+describe("disrupted archiving", function () {
+  this.timeout(120_000);
+  let rig: Rig;
+  before(async () => (rig = await startRig(200)));
+  after(() => rig.stop());
+
+  const archive = (): Promise<ArchiveRun> =>
+    runArchive({ configFile: rig.auditorFile, isForced: true });
+  const step = procedure();
+
+  step("stores a receipt although another auditor directs replies to its subject", async () => {
+    await rig.sign(30);
+    await archive();
+    await rig.hosts.adopt(await rig.hosts.adding("auditor", "other"));
+    await rig.hosts.applied();
+    const other = await rig.hosts.connect("other");
+    const reply = handOverSubject("aud");
+    let replies = 0;
+    other.subscribe(reply, {
+      callback(_, { headers }) {
+        if (headers === undefined || headers.has("Nats-Sequence")) return void replies++;
+        other.publish("$JS.API.DIRECT.GET.THSM_KEY.thsm.v1.key.receipt", "", { reply });
+        other.publish("$JS.API.STREAM.INFO.THSM_KEY", "", { reply });
+      },
+    });
+    await other.flush();
+    expect(await archive()).to.include({ receipt: "stored", findings: 0 });
+    expect(replies).to.be.above(0);
+    await other.close();
+    expect(rig.hosts.logs.get("agent-s1")).not.to.contain("receipt-not-stored");
+  });
+
+  step("loses nothing if the only agent dies during a trim and returns", async () => {
+    await rig.hosts.stop("agent-s1");
+    await shrink(rig.admin, "THSM_SHARE", 40);
+    await rig.sign(5);
+    rig.hosts.startAgent("s1");
+    await rig.hosts.until(
+      "the normal limit",
+      async () => !isShrunk(await infoOf(rig.admin, "THSM_SHARE")),
+    );
+    expect(await archive()).to.include({ receipt: "stored", findings: 0 });
+  });
+
+  step("continues after a recovery, whose old receipts excuse no deletion", async () => {
+    const { hosts } = rig;
+    for (const node of rig.nodes.values()) await node.kill();
+    await hosts.stop("s1");
+    await rm(hosts.at("s1", "store"), { recursive: true });
+    await mkdir(hosts.at("s1", "store"));
+    hosts.startServer("s1");
+    const admin = await hosts.until("NATS", () =>
+      hosts.connect("provisioner").catch(() => undefined),
+    );
+    await provision(admin, limitsFor(64 << 20), nodeNames, 1);
+    const logs = nodeNames.map((name) => hosts.at(name, "data", "THSM_KEY.ndjson"));
+    const operator = hosts.at("op", "operator.toml");
+    const { code, text } = await hosts.thsm(
+      "op/operator.toml",
+      "cluster",
+      "recover",
+      "--as",
+      operator,
+      ...logs,
+    );
+    expect(code, text).to.equal(0);
+    const { receipt, audit } = await archive();
+    expect(receipt).to.equal("stored");
+    expect(audit?.summary.byCode.AUDIT_ARCHIVE_DIVERGED).to.equal(1);
+
+    for (const name of nodeNames) await acceptHistory(hosts.at(name, "data"));
+    await Promise.all(nodeNames.map((name) => rig.startNode(name)));
+    await rig.sign(5);
+    await shrink(admin, "THSM_REQ", 2);
+    await restoreLimits(admin, "THSM_REQ");
+    const { byCode } = (await rig.audit({ archive: false })).summary;
+    expect(byCode).to.include({ AUDIT_SEQUENCE_GAP: 1 }).and.not.have.property("AUDIT_TRIMMED");
+  });
+});
