@@ -7,7 +7,7 @@
 export const filling = 0.7;
 const relieved = 0.5;
 /** From here on, only the receipts limit trimming, because a full stream stops signing. */
-const critical = 0.9;
+export const critical = 0.9;
 const minimumEntries = 1000;
 
 export interface TrimFacts {

@@ -27,7 +27,7 @@ import {
   shrink,
   type RotatedStream,
 } from "../streams/shrink.js";
-import { filling, planTrim } from "./trim-plan.js";
+import { critical, filling, planTrim } from "./trim-plan.js";
 import { admitReceipt, isReply } from "./trim-receipts.js";
 
 const passMs = 1000;
@@ -35,6 +35,9 @@ const passMs = 1000;
 const repeatMs = 60_000;
 /** The agent beside a stream's leader trims it. That agent may be down, so the others do from this usage on. */
 const takeOver = 0.75;
+/** A replica answers its leader every second. Under load, it is often a few entries behind. */
+const silenceNanos = 3e9;
+const maxLag = 100;
 
 export interface TrimmerOptions {
   /** The caller keeps its roster up to date. */
@@ -159,15 +162,15 @@ export class Trimmer {
       ...receipts.map(({ auditor, segment }) => `${auditor} ${segment}`),
     ].join();
     if (used < filling && this.#planned.get(stream) === basis) return;
-    await this.#trimTo(stream, info, receipts);
-    this.#planned.set(stream, basis);
+    if (await this.#trimTo(stream, info, receipts)) this.#planned.set(stream, basis);
   }
 
+  /** Returns false if the trim is postponed. */
   async #trimTo(
     stream: RotatedStream,
     info: StreamInfo,
     receipts: readonly Archived[],
-  ): Promise<void> {
+  ): Promise<boolean> {
     const { connection, log } = this.#options;
     const { first_seq: first, last_seq: last } = info.state;
     for (const receipt of receipts) {
@@ -175,16 +178,17 @@ export class Trimmer {
         rangeOf(receipt, stream).first > first ||
         !(await isContinuedBy(this.#reader, receipt, stream))
       )
-        return;
+        return true;
     }
     const archived = Math.min(...receipts.map((receipt) => rangeOf(receipt, stream).last));
     const expired = await this.#lastExpired(stream, first, archived);
     const unneeded = await this.#lastUnneeded(stream, receipts);
     const upTo = planTrim({ first, last, used: usageOf(info), archived, expired, unneeded });
-    if (upTo < first) return;
+    if (upTo < first) return true;
     // The stream has grown during the planning.
-    const entries = (await infoOf(connection, stream)).state.last_seq - upTo;
-    if (entries < last - upTo) return;
+    const current = await infoOf(connection, stream);
+    const entries = current.state.last_seq - upTo;
+    if (entries < last - upTo || !this.#mayShrink(stream, current)) return false;
     try {
       await shrink(connection, stream, entries);
     } finally {
@@ -194,11 +198,35 @@ export class Trimmer {
       { event: "stream-trimmed", stream, upTo, archived, early: upTo > expired },
       "trimmed archived entries",
     );
-    if (upTo <= unneeded) return;
+    if (upTo <= unneeded) return true;
     log.warn(
       { event: "needed-entries-trimmed", stream, from: unneeded + 1, upTo },
       "the stream was almost full, so open reports of misbehaviour or requests without a checkpoint are now only in the archives",
     );
+    return true;
+  }
+
+  /**
+   * NATS does not order a change of limits with the stream's entries. A server that returns after a trim either skips
+   * it and fills up, or applies it late and drops entries that no archive has.
+   */
+  #mayShrink(stream: RotatedStream, info: StreamInfo): boolean {
+    const { log } = this.#options;
+    const servers = absentServers(info).join(", ");
+    if (servers === "") return true;
+    if (usageOf(info) >= critical) {
+      log.error(
+        { event: "trimmed-without-a-server", stream, servers },
+        "trimming an almost full stream without a server, whose store must be emptied: see docs/storage.md, “A server that missed a trim”",
+      );
+      return true;
+    }
+    if (this.#isLogDue(`postponed ${stream}`))
+      log.warn(
+        { event: "trim-postponed", stream, servers },
+        "trimming waits for a server that is down or behind",
+      );
+    return false;
   }
 
   /** A binary search by storage time. A malformed entry has no time, and counts as recent. */
@@ -254,4 +282,14 @@ export class Trimmer {
 
 function usageOf({ config, state }: StreamInfo): number {
   return config.max_bytes > 0 ? state.bytes / config.max_bytes : 0;
+}
+
+/** `active` is 0 for a server that the leader has never heard. */
+function absentServers({ cluster }: StreamInfo): string[] {
+  return (cluster?.replicas ?? [])
+    .filter(
+      ({ offline, active, lag }) =>
+        offline || active === 0 || active > silenceNanos || lag > maxLag,
+    )
+    .map(({ name }) => name);
 }
