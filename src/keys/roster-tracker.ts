@@ -4,7 +4,7 @@
  */
 import { HsmError, unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
-import type { Roster, RosterStep } from "../identity/roster.js";
+import type { Roster } from "../identity/roster.js";
 import { parseProposal, proposalHash } from "../identity/roster-change.js";
 import { TopicReader, type ClusterEvent } from "../streams/cluster-events.js";
 import type { StreamReader } from "../streams/read.js";
@@ -24,11 +24,13 @@ export interface RosterState {
   index: number;
   /** By hash, the oldest first. */
   readonly proposals: Map<string, OpenProposal>;
+  /** The nodes that have published the next roster without putting it in force, each with its newest roster's hash. */
+  readonly adopters: Map<string, string>;
 }
 
 export class RosterTracker {
   readonly #cluster: Cluster;
-  #state: RosterState = { index: 0, proposals: new Map() };
+  #state: RosterState = { index: 0, proposals: new Map(), adopters: new Map() };
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -46,6 +48,10 @@ export class RosterTracker {
 
   get proposals(): ReadonlyMap<string, OpenProposal> {
     return this.#state.proposals;
+  }
+
+  get adopters(): ReadonlyMap<string, string> {
+    return this.#state.adopters;
   }
 
   snapshot(): RosterState {
@@ -91,7 +97,7 @@ export class RosterTracker {
     proposals.set(hash, { operator, proposal, approvals: new Map() });
   }
 
-  #adopt(inForce: Roster, step: RosterStep): void {
+  #adopt(inForce: Roster, step: ClusterEvent<"roster-adopted">): void {
     if (parseProposal(step.proposal).predecessor !== inForce.hash) return;
     const known = this.unrecorded;
     // Approvals are verified even for a known roster, so that a replay puts it in force at the same position.
@@ -106,7 +112,24 @@ export class RosterTracker {
         `THSM_KEY has a roster ${next.version} that differs from the one that this machine has accepted`,
       );
     }
-    this.#state = { index: this.#state.index + 1, proposals: new Map() };
+    const wasVerifiable =
+      next.change?.byHand !== true && inForce.find("node", step.node) !== undefined;
+    if (wasVerifiable || this.#completesQuorum(step))
+      this.#state = { index: this.#state.index + 1, proposals: new Map(), adopters: new Map() };
+  }
+
+  /**
+   * A member ignores a change by hand, or an unknown sender, until it has the roster. One node could publish such an
+   * event early, and a replay would then judge the following key events differently.
+   */
+  #completesQuorum({ node, newest }: ClusterEvent<"roster-adopted">): boolean {
+    const { index, adopters } = this.#state;
+    const roster = this.#cluster.rosters.slice(index + 1).find(({ hash }) => hash === newest);
+    if (roster === undefined) return false;
+    adopters.set(node, roster.hash);
+    return (
+      roster.parties.filter(({ name }) => adopters.get(name) === newest).length >= roster.quorum
+    );
   }
 }
 

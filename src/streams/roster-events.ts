@@ -1,6 +1,6 @@
 /** @module THSM_KEY: the events by which a roster is proposed, approved and put in force. */
 import { approvalForm, RosterStep } from "../identity/roster.js";
-import { Equals, IsString, Matches } from "../validation/validators.js";
+import { Equals, IsOptional, IsString, Matches } from "../validation/validators.js";
 import { formatVersion, IsMessageHash, IsName, IsTime, IsVersion } from "./fields.js";
 
 export class RosterProposed {
@@ -23,10 +23,12 @@ export class RosterApproved {
   @IsTime() readonly time!: string;
 }
 
-/** A proposal with enough approvals. The roster is in force from the first such event, whichever node publishes it. */
+/** A roster that the node has accepted. `RosterTracker` decides from which of these events it is in force. */
 export class RosterAdopted extends RosterStep {
   @IsVersion() readonly version: number = formatVersion;
   @Equals("roster-adopted") readonly type = "roster-adopted";
   @IsName() readonly node!: string;
+  /** The hash of the node's newest roster. */
+  @IsOptional() @IsMessageHash() readonly newest?: string;
   @IsTime() readonly time!: string;
 }

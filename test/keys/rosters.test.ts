@@ -157,6 +157,48 @@ describe("key events under rosters", () => {
     history.expectSameVerdicts();
   });
 
+  it("put a change by hand in force only where a quorum of its nodes has published it", () => {
+    const history = new History();
+    const step = stepOf(history.cluster.roster!, {
+      ...clients("eve"),
+      retire: ["n5"],
+      byHand: true,
+    });
+    for (const node of ["n1", "n1", "n1", "n2", "n5"]) history.store(adoption(step, node));
+    history.generate();
+    history.cluster.adopt(history.cluster.roster!.successor(step, "own-file"));
+    history.expectSameVerdicts();
+    for (const node of ["n1", "n2", "n3"]) history.store(adoption(step, node));
+    history.publish("eve", { type: "destroyed" });
+    expect(history.record.state).to.equal("destroyed");
+    history.expectSameVerdicts();
+  });
+
+  it("do not put a roster in force where only its new node has published it", () => {
+    const history = new History();
+    const step = stepOf(
+      history.cluster.roster!,
+      adding("node", "n6", { ...clients("eve"), quorum: 4 }),
+    );
+    history.store(adoption(step, "n6"));
+    history.generate().store(adoption(step));
+    history.expectSameVerdicts();
+  });
+
+  it("let a later change by hand overcome one whose nodes are gone", () => {
+    const cluster = rosterCluster();
+    const rosters = [
+      advance(cluster, { byHand: true }),
+      advance(cluster, { byHand: true, retire: ["n4", "n5"], quorum: 2 }),
+    ];
+    const tracker = new KeyTracker(cluster);
+    for (const roster of rosters) {
+      for (const node of ["n1", "n2"])
+        tracker.apply(adoption(roster.step!, node, cluster.roster!.hash));
+      expect(tracker.rosters.inForce).to.equal(roster);
+    }
+  });
+
   it("never switch to a rival roster", async () => {
     const cluster = rosterCluster();
     const rival = adoption(stepOf(cluster.roster!, clients("eve")));

@@ -114,6 +114,7 @@ export interface Body {
   readonly roster?: string;
   readonly approval?: string;
   readonly approvals?: readonly string[];
+  readonly newest?: string;
   readonly custodianKeys?: readonly string[];
 }
 

@@ -90,13 +90,23 @@ export class RosterLedger {
   /** For each position of a history, the token's clients. Undefined under roster 1, where the nodes' announcements decide. */
   clientsAlong(history: readonly StoredMessage[]): (readonly string[] | undefined)[] {
     let inForce = this.first;
+    const [known, adopters] = [new Set(inForce.nodes), new Map<string, string>()];
     return history.map((message) => {
-      const { type, proposal, approvals = [] } = bodyOf(message);
+      const { type, node: sender = "", newest = "", proposal, approvals = [] } = bodyOf(message);
       const next = type === "roster-adopted" ? this.#facts.get(proposalHash(proposal)) : undefined;
       const signers = inForce.nodes.filter((node) =>
         approvals.some((one) => one.startsWith(`${node} `)),
       );
-      if (next?.before === inForce && signers.length >= this.#world.setup.threshold) inForce = next;
+      if (next?.before === inForce && signers.length >= this.#world.setup.threshold) {
+        adopters.set(sender, newest);
+        const agreeing =
+          this.#facts.get(newest)?.nodes.filter((one) => adopters.get(one) === newest) ?? [];
+        if (known.has(sender) || agreeing.length >= this.#world.setup.threshold) {
+          inForce = next;
+          for (const one of next.nodes) known.add(one);
+          adopters.clear();
+        }
+      }
       return inForce === this.first ? undefined : inForce.clients;
     });
   }

@@ -73,6 +73,10 @@ export function clusterMessage(signer: string, fields: ClusterEventFields): Stor
   return { ...signClusterEvent(keyOf(signer), fields, ++seq), seq, time: new Date().toISOString() };
 }
 
-export function adoption({ proposal, approvals }: RosterStep, node: string = "n1"): StoredMessage {
-  return clusterMessage(node, { type: "roster-adopted", node, proposal, approvals });
+export function adoption(
+  { proposal, approvals }: RosterStep,
+  node: string = "n1",
+  newest: string = proposalHash(proposal),
+): StoredMessage {
+  return clusterMessage(node, { type: "roster-adopted", node, proposal, approvals, newest });
 }

@@ -280,9 +280,8 @@ describe("a cluster with a roster", function () {
     expect(alice.tokens).to.deep.equal(["zones"]);
     for (const name of ["n3", "n4", "alice", "aud"]) await install(name, change);
     await Promise.all(["n3", "n4"].map(start));
-    expect(await audit())
-      .to.include("AUDIT_ROSTER_BY_HAND")
-      .and.not.include("AUDIT_ROSTER_INVALID");
+    await eventually("a quorum", async () => (await audit()).includes("AUDIT_ROSTER_BY_HAND"));
+    expect(await audit()).to.not.include("AUDIT_ROSTER_INVALID");
   });
 
   step(

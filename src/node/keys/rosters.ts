@@ -118,8 +118,11 @@ export class Rosters {
     const step: RosterStep | undefined = complete
       ? { proposal: complete.proposal, approvals: [...complete.approvals.values()] }
       : directory.rosters.unrecorded?.step;
-    if (step !== undefined)
-      return [{ type: "roster-adopted", node, proposal: step.proposal, approvals: step.approvals }];
+    if (step !== undefined) {
+      if (directory.rosters.adopters.get(node) === roster.hash) return [];
+      const { proposal, approvals } = step;
+      return [{ type: "roster-adopted", node, proposal, approvals, newest: roster.hash }];
+    }
     return open
       .filter(
         ([next, { approvals }]) =>
