@@ -2,14 +2,17 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import { parseBundle } from "../deployment/bundle.js";
+import { describeTerms } from "../deployment/bundle-text.js";
 import { productionPaths, type ClusterPlan } from "../deployment/cluster-plan.js";
+import { serversOf } from "../deployment/nats-files.js";
 import { fillDirectory } from "../deployment/new-directory.js";
 import { addedMember, requireAuthorities, withOwnMembers } from "../deployment/workstation.js";
 import { HsmError } from "../errors.js";
 import { readCluster } from "../identity/cluster.js";
 import { proposalFor } from "../identity/roster-change.js";
 import { readText } from "../identity/settings-file.js";
-import { print, type GlobalOptions } from "./context.js";
+import { oneLine } from "../util/one-line.js";
+import { print, printMessage, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import {
   describeResult,
@@ -86,14 +89,13 @@ async function rebuild(dir: string, bundle: string, clusterFile: string): Promis
       `${bundle} lacks ${missing.role} ${missing.name}: use the cluster.bundle of that host`,
     );
   const { port, listen, monitorPort, syncAlways, storage } = file.nats;
-  const threshold = keys?.threshold ?? file.threshold;
+  const threshold = keys?.threshold ?? file.settings.threshold;
   const given: ClusterPlan = {
     ...productionPaths,
     dir,
     folderOf: (part) => part.name,
     name,
     tokens,
-    servers: file.cluster.servers,
     port,
     syncAlways,
     tls: file.authorities.length > 0,
@@ -108,13 +110,27 @@ async function rebuild(dir: string, bundle: string, clusterFile: string): Promis
     ...(file.metrics && { metrics: file.metrics }),
   };
   const hosts = file.parts.filter(({ role }) => role !== "provisioner");
-  const { plan, parts } = await withOwnMembers(given, hosts, [...hosts, ...members]);
+  // Addresses that the plan does not list follow a replaced server.
+  const { servers } = file.cluster;
+  const listed = servers.join() === serversOf(given, hosts).join() ? {} : { servers };
+  const { plan, parts } = await withOwnMembers({ ...given, ...listed }, hosts, [
+    ...hosts,
+    ...members,
+  ]);
   const newest = newestOf(rosters);
   const add = parts.filter((part) => part.name === plan.operator).flatMap(addedMember);
   const next = newest.preview(
     proposalFor(newest, { byHand: true, add, retire: unlisted.map((one) => one.name) }),
   );
-  return await writeBundle({ plan, parts, rosters: [...rosters, next] }, [
+  const result = await writeBundle({ plan, parts, rosters: [...rosters, next] }, [
     `${joinEverywhere}. Signing stops meanwhile`,
   ]);
+  const terms = describeTerms(parseBundle(await readText(result.bundle), result.bundle));
+  printMessage(
+    [
+      "Check the servers and settings, which come from the old workstation:",
+      ...terms.map((line) => oneLine(line)),
+    ].join("\n  "),
+  );
+  return result;
 }

@@ -224,7 +224,7 @@ export async function createCluster(
       quorum,
       archiving: archiving ?? ofRole(parts, "auditor").map(({ name }) => name),
     };
-    written = await saveWorkstation(await startRoster(plan, parts, terms), { isNew: true });
+    written = await saveWorkstation({ ...(await startRoster(plan, parts, terms)), isNew: true });
   });
   const members = parts.map((part) => ({
     role: part.role,

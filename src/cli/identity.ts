@@ -81,7 +81,7 @@ with the PIN, and also with a recovery code in case the PIN is forgotten.
 Only the public part leaves this host, as a line or as NAME.public.toml. Send it
 to the person at the admin workstation, and run 'thsm join' with the bundle that
 you get back. In a cluster without a roster, confirm the fingerprint over a
-separate channel instead. For a node, also note the identity: 'thsm node
+separate channel instead. For a member, also note the identity: 'thsm node
 approve' shows that value to the other nodes' administrators.
 
 Examples:
@@ -149,7 +149,7 @@ export interface CreatedIdentity {
   readonly publicPart: string;
   /** The fingerprint of the whole public file. */
   readonly fingerprint: string;
-  /** Nodes only: the fingerprint of the identity key alone, which approvals and restore requests show. */
+  /** Members only: the fingerprint of the identity key alone, which approvals and restore requests show. */
   readonly identity?: string;
   /** Clients only. Absent if the code was written to a file. */
   readonly recoveryCode?: string;
@@ -210,10 +210,8 @@ async function existingIdentity({
   return { publicPart, fingerprint: fingerprintOf(part), ...identityOf(part) };
 }
 
-function identityOf({ role, identity }: PublicPart): Pick<CreatedIdentity, "identity"> {
-  return role === "node" && identity !== undefined
-    ? { identity: identityFingerprint(identity) }
-    : {};
+function identityOf({ identity }: PublicPart): Pick<CreatedIdentity, "identity"> {
+  return identity !== undefined ? { identity: identityFingerprint(identity) } : {};
 }
 
 async function newProtection({ pinSource }: CreateFlags): Promise<Required<Protection>> {

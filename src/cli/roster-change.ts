@@ -1,8 +1,9 @@
 /** @module `thsm cluster change` and `thsm cluster bundle` in a cluster with a roster, and the migration to one. */
 import { existsSync } from "node:fs";
-import { rename } from "node:fs/promises";
+import { readdir, rename } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { withOperator } from "../client/index.js";
+import { bundleName, parseBundle } from "../deployment/bundle.js";
 import { caFolder } from "../deployment/cluster-certificates.js";
 import { requireDistinctNames } from "../deployment/cluster-files.js";
 import { isRetired, ofRole, readPlan } from "../deployment/cluster-plan.js";
@@ -16,10 +17,12 @@ import {
   type RosterTerms,
   type Workstation,
 } from "../deployment/workstation.js";
-import { HsmError, reasonOf } from "../errors.js";
+import { HsmError, reasonOf, unlessRefused } from "../errors.js";
 import type { Roster } from "../identity/roster.js";
 import { codeOfHash, proposalHash } from "../identity/roster-change.js";
 import { describeChange } from "../identity/roster-text.js";
+import { readIfPresent } from "../identity/secret-file.js";
+import { dayMs } from "../util/durations.js";
 import { printMessage } from "./context.js";
 import { keysIn, type KeysFlags } from "./keys-flags.js";
 import { chooseThreshold } from "./parties.js";
@@ -81,8 +84,7 @@ export async function changeRoster(
       ]
     : [];
   if (flags.newCa !== true) requireAuthorities(plan, parts);
-  else if (existsSync(join(plan.dir, caFolder)))
-    await rename(join(plan.dir, caFolder), join(plan.dir, `${caFolder}.old-${Date.now()}`));
+  else await setAuthoritiesAside(plan.dir);
   if (!isProposal) {
     const servers = given.map(
       ({ name }) =>
@@ -114,6 +116,19 @@ export async function changeRoster(
   return { ...result, added: shown };
 }
 
+/** A repeated command must not split the machines between two new CAs. */
+async function setAuthoritiesAside(dir: string): Promise<void> {
+  const [current, prefix] = [join(dir, caFolder), `${caFolder}.old-`];
+  if (!existsSync(current)) return;
+  const isRecent = (name: string): boolean =>
+    name.startsWith(prefix) && Math.abs(Date.now() - Number(name.slice(prefix.length))) < dayMs;
+  if ((await readdir(dir)).some(isRecent))
+    printMessage(
+      `warning: keeping the CA, which was replaced less than a day ago. To replace it again, first remove ${current}`,
+    );
+  else await rename(current, join(dir, `${prefix}${Date.now()}`));
+}
+
 async function propose(
   workstation: Workstation,
   [before, next]: readonly [Roster, Roster],
@@ -140,11 +155,20 @@ async function propose(
       });
       if (minutes === 0) return { ...result, code, steps: [...approvals, ...steps] };
       printMessage(approvals.map((step, index) => `${index + 1}. ${step}`).join("\n"));
+      printMessage("The proposal stays open if you interrupt this command.");
     }
+    // Another command may have changed the plan during the wait.
     const save = async (): Promise<unknown> =>
-      (result = await writeBundle({ ...workstation, rosters: cluster.rosters }, steps));
+      (result = await writeBundle(
+        { ...(await openWorkstation(workstation.plan.dir)), rosters: cluster.rosters },
+        steps,
+      ));
     const behind = await awaitRoster(operator, before, next, Math.max(1, minutes) * 60_000, save);
-    return { ...result, code: undefined, warnings: [...behind, ...(await leftovers(configFile))] };
+    return {
+      ...result,
+      code: undefined,
+      warnings: [...result.warnings, ...behind, ...(await leftovers(configFile))],
+    };
   });
 }
 
@@ -169,7 +193,7 @@ function stepsAfter(before: Roster, next: Roster): string[] {
 
 /** Applies new parts and settings to the plan, without writing it. */
 async function withChanges(
-  { plan, parts, rosters }: Workstation,
+  { plan, parts, rosters, isNew = false }: Workstation,
   given: readonly PublicPart[],
   flags: RosterFlags,
 ): Promise<Workstation> {
@@ -208,7 +232,13 @@ async function withChanges(
     threshold === undefined && changed.keys !== undefined && (changed.threshold ?? 0) <= parties;
   if (changed.threshold !== undefined && !isRaised)
     chooseThreshold({ parties, threshold: changed.threshold });
-  return { plan: changed, parts: all, rosters };
+  // A replacement server must never create empty streams.
+  return {
+    plan: changed,
+    parts: all,
+    rosters,
+    isNew: isNew && ofRole(given, "server").length === 0,
+  };
 }
 
 /** Opens the directory with the newest roster, if NATS can be reached. */
@@ -223,7 +253,12 @@ export async function synced(dir: string): Promise<Workstation> {
     printMessage(
       `warning: assuming that roster ${newestOf(workstation.rosters).version} is the newest: ${reasonOf(error)}`,
     );
-    return workstation;
+    // The installation may be unfinished.
+    const last = String(await readIfPresent(join(dir, bundleName)));
+    return {
+      ...workstation,
+      isNew: unlessRefused(() => parseBundle(last, bundleName))?.file.isNew === true,
+    };
   }
 }
 
@@ -232,9 +267,7 @@ export async function writeBundle(
   steps: readonly string[],
 ): Promise<RosterResult> {
   const { version, members } = newestOf(workstation.rosters);
-  const written = await saveWorkstation(workstation, {
-    proposal: await pendingProposal(workstation),
-  });
+  const written = await saveWorkstation(workstation, await pendingProposal(workstation));
   const retired = members.flatMap((one) => (one.retired ? one.name : []));
   return {
     dir: workstation.plan.dir,
@@ -243,7 +276,12 @@ export async function writeBundle(
     steps,
     roster: version,
     ...written,
-    warnings: [],
+    warnings: members
+      .filter((one) => !one.retired && workstation.parts.every(({ name }) => name !== one.name))
+      .map(
+        ({ name }) =>
+          `plan.toml lacks ${name}, so this workstation cannot renew its certificate: see "Replace the admin workstation" in docs/members.md`,
+      ),
   };
 }
 

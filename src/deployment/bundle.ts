@@ -45,8 +45,6 @@ export class BundleFile {
   /** A successor of the newest roster that awaits its approvals. */
   @IsOptional() @IsString() readonly proposal?: string | undefined;
   @IsObject() readonly settings!: StartingSettings;
-  /** Of the keys that a client deals, in a cluster without `[keys]`. */
-  @IsOptional() @IsInt() readonly threshold?: number | undefined;
   @MetricsAddress() readonly metrics?: string | undefined;
   @IsObject() readonly nats!: ServerSettings;
   /** With these, another workstation can take over. */
@@ -99,12 +97,11 @@ export function serversIn({ parts }: Pick<BundleFile, "parts">): PublicPart[] {
 
 /** Administrators compare this code with each other. It covers all that a host takes on trust, and survives new certificates. */
 export function bundleCode({ file, cluster }: Bundle): string {
-  const { settings, threshold, metrics, nats, authorities } = file;
+  const { settings, metrics, nats, authorities } = file;
   const meaning = [
     cluster.roster?.hash,
     cluster.servers,
     settings,
-    threshold,
     metrics,
     nats,
     serversIn(file),

@@ -33,6 +33,8 @@ export interface Workstation {
   readonly plan: ClusterPlan;
   readonly parts: readonly PublicPart[];
   readonly rosters: readonly Roster[];
+  /** The cluster may have no streams yet. */
+  readonly isNew?: boolean;
 }
 
 export interface WrittenBundle {
@@ -117,7 +119,8 @@ export function startingSettings({
   keys,
   threshold,
 }: ClusterPlan): StartingSettings {
-  return { destroyDelayDays, ...(keys && { keys: { ...(threshold && { threshold }), ...keys } }) };
+  const chosen = threshold === undefined ? {} : { threshold };
+  return { destroyDelayDays, ...(keys ? { keys: { ...chosen, ...keys } } : chosen) };
 }
 
 /** Without this check, a missing CA key would be replaced by a new one that no member trusts. */
@@ -134,9 +137,9 @@ export function requireAuthorities({ dir, tls }: ClusterPlan, parts: readonly Pu
 /** Writes the workstation's own configuration, plan.toml and the bundle. It creates a missing CA, and can be repeated. */
 export async function saveWorkstation(
   workstation: Workstation,
-  { proposal, isNew = false }: { proposal?: string | undefined; isNew?: boolean } = {},
+  proposal?: string,
 ): Promise<WrittenBundle> {
-  const { plan, parts, rosters } = workstation;
+  const { plan, parts, rosters, isNew = false } = workstation;
   const { name, dir, port, listen, monitorPort, syncAlways = false, natsBytes: storage } = plan;
   const [settings, servers] = [startingSettings(plan), serversOf(plan, parts)];
   const text = formatBundle({
@@ -146,7 +149,6 @@ export async function saveWorkstation(
     cluster: clusterFileOf({ name, servers }, rosters),
     proposal,
     settings,
-    threshold: plan.keys === undefined ? plan.threshold : undefined,
     metrics: plan.metrics,
     nats: {
       port,

@@ -37,6 +37,8 @@ export class StartingSettings {
   @IsNumber() @Min(0) @Max(365) readonly destroyDelayDays!: number;
   /** The section `[keys]` of its cluster.toml. */
   @MayBeAbsent() @IsObject() readonly keys?: Partial<KeysSection>;
+  /** Of the keys that a client deals, in a cluster without `[keys]`. */
+  @MayBeAbsent() @IsInt() @Min(1) readonly threshold?: number;
 }
 
 export class RosterChange {

@@ -12,13 +12,16 @@ export function rosterFingerprint({ hash }: Pick<Roster, "hash">): string {
   return inGroups(hash.slice(40));
 }
 
-/** The members that are not retired, and their rights. */
+/** Retired members are shown too, because a later change can reinstate them. */
 export function describeRoster(roster: Roster): string[] {
   const { members, tokens, quorum, parties, archiving } = roster;
   return [
     row("roster", `${roster.version}, fingerprint ${rosterFingerprint(roster)}`),
-    ...members.flatMap(({ role, name, identity, retired }) =>
-      retired ? [] : row(role, `${name}, identity ${identityFingerprint(identity.text)}`),
+    ...members.map(({ role, name, identity, retired }) =>
+      row(
+        role,
+        `${name}, identity ${identityFingerprint(identity.text)}${retired ? ", retired" : ""}`,
+      ),
     ),
     ...tokens.map(({ name, clients }) =>
       row("token", `${name}, used by ${clients.join(", ") || "no client"}`),
@@ -43,7 +46,7 @@ export function describeChange(before: Roster, after: Roster): string[] {
       if (has && !had)
         lines.push(row("GRANTS", `client ${client} may use and destroy all keys of token ${name}`));
       if (had && !has)
-        lines.push(row("revokes", `client ${client} may no longer use token ${name}`));
+        lines.push(row("REVOKES", `client ${client} may no longer use token ${name}`));
     }
   }
   const [was, is] = [before, after].map(({ quorum, parties }) => `${quorum} of ${parties.length}`);
@@ -59,9 +62,19 @@ export function describeChange(before: Roster, after: Roster): string[] {
   return [...lines, ...(settings === undefined ? [] : describeSettings(settings))];
 }
 
-export function describeSettings({ destroyDelayDays, keys }: StartingSettings): string[] {
+export function describeSettings({
+  destroyDelayDays,
+  keys,
+  threshold,
+}: StartingSettings): string[] {
   const delay = `deletion delay of ${destroyDelayDays} days`;
-  if (keys === undefined) return [row("settings", `${delay}; a client deals new keys`)];
+  if (keys === undefined)
+    return [
+      row(
+        "settings",
+        `${delay}; a client deals new keys, with a threshold of ${threshold ?? "a majority"}`,
+      ),
+    ];
   const { custodians, custodianThreshold } = keySettingsOf(keys, maxParties);
   return [
     row(

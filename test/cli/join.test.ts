@@ -3,12 +3,14 @@ import files, { cp, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/pr
 import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
 import { createCluster } from "../../src/cli/cluster.js";
+import { freePort } from "../../src/cli/dev/free-port.js";
 import { findHosts } from "../../src/cli/join/host.js";
 import { install } from "../../src/cli/join/install.js";
-import { review, type Review } from "../../src/cli/join/review.js";
-import { migrate } from "../../src/cli/roster-change.js";
+import { review, type Review, type ReviewOptions } from "../../src/cli/join/review.js";
+import { changeRoster, migrate, synced, writeBundle } from "../../src/cli/roster-change.js";
 import { proposalOf } from "../../src/cli/roster-proposal.js";
 import { parseBundle, type Bundle } from "../../src/deployment/bundle.js";
 import { createMember } from "../../src/deployment/member-files.js";
@@ -69,7 +71,7 @@ describe("thsm join", function () {
       out: at(folder),
       name: "zones",
       token,
-      port: 4222,
+      port: await freePort(),
       syncAlways: true,
       bundles,
     });
@@ -89,17 +91,24 @@ describe("thsm join", function () {
           "own-file",
         ),
       );
-    await saveWorkstation({ ...admin, parts: [...admin.parts, ...added], rosters }, { proposal });
+    await saveWorkstation({ ...admin, parts: [...admin.parts, ...added], rosters }, proposal);
     return await bundleIn("admin");
   }
 
-  const reviewOn = async (host: string, bundle: Bundle, settings = false): Promise<Review> =>
-    await review((await findHosts(at(host)))[0]!, bundle, settings);
+  const reviewOn = async (
+    host: string,
+    bundle: Bundle,
+    options: ReviewOptions = {},
+  ): Promise<Review> => await review((await findHosts(at(host)))[0]!, bundle, options);
 
   /** Returns what the administrator had to confirm. */
-  async function joinOn(host: string, bundle: Bundle, settings = false): Promise<string> {
-    const reviewed = await reviewOn(host, bundle, settings);
-    await install((await findHosts(at(host)))[0]!, bundle, reviewed, { wait: 0, settings });
+  async function joinOn(
+    host: string,
+    bundle: Bundle,
+    options: ReviewOptions = {},
+  ): Promise<string> {
+    const reviewed = await reviewOn(host, bundle, options);
+    await install((await findHosts(at(host)))[0]!, bundle, reviewed, { wait: 0, ...options });
     return reviewed.lines.join("\n");
   }
 
@@ -245,9 +254,11 @@ describe("thsm join", function () {
       await bundleAfter([{}, {}]),
       await bundleAfter([{ byHand: true }]),
     ])
-      await failure(reviewOn("n1", rival), "ERR_CONFLICT");
-    expect(await joinOn("n1", await bundleAfter([{ byHand: true, version: 3 }]))).to.match(
-      /^BY HAND.*ADDS +auditor aud/s,
+      await failure(reviewOn("n1", rival, { discardRosters: true }), "ERR_CONFLICT");
+    const discarding = await bundleAfter([{ byHand: true, version: 3 }]);
+    await failure(reviewOn("n1", discarding), "ERR_CONFLICT");
+    expect(await joinOn("n1", discarding, { discardRosters: true })).to.match(
+      /^BY HAND.*ADDS +auditor aud.*DISCARDS +roster 2/s,
     );
     expect(await versionOn("n1")).to.equal(3);
   });
@@ -261,10 +272,72 @@ describe("thsm join", function () {
     const weaker = altered(first, { settings: { destroyDelayDays: 0 } });
     expect(await joinOn("n1", weaker)).to.equal("");
     expect(await own()).to.deep.equal([7, 2]);
-    expect(await joinOn("n1", weaker, true)).to.include("deletion delay of 0 days");
+    expect(await joinOn("n1", weaker, { settings: true })).to.match(
+      /delay of 7 days.*delay of 0 days/s,
+    );
     expect(await own()).to.deep.equal([0, undefined]);
     await rm(at("admin", "ca"), { recursive: true });
     expect(await joinOn("n1", await bundleAfter([]))).to.include("NEW CA");
+  });
+
+  it("shows a new host every earlier roster, and what its code does not cover", async () => {
+    const hidden = await bundleAfter([
+      { byHand: true, tokens: [{ name: "dns", clients: [] }], retire: ["alice"] },
+    ]);
+    expect(await joinOn("n1", hidden)).to.match(/client +alice.*BY HAND.*retires +client alice/s);
+    const bob = await identity("client", "bob");
+    const bundle = await bundleAfter(
+      [{ add: addedMember(bob), settings: { destroyDelayDays: 7, threshold: 3 } }],
+      [bob],
+    );
+    expect(
+      await joinOn("bob", altered(bundle, { settings: { destroyDelayDays: 7, threshold: 2 } })),
+    ).to.match(/threshold of 3.*does not cover.*NATS.*server +s1.*CA/s);
+    expect(await text("bob/client.toml")).to.include("threshold = 3");
+  });
+
+  it("takes nothing from an outdated bundle", async () => {
+    await joinOn("n1", await bundleAfter([{}]));
+    const state = async () => [
+      (await files.stat(at("n1", "cluster.toml"))).mtimeMs,
+      await text("n1/cluster.bundle"),
+    ];
+    const before = await state();
+    await joinOn("n1", first);
+    expect(await state()).to.deep.equal(before);
+    await failure(reviewOn("n1", first, { settings: true }), "ERR_CONFLICT");
+    // Certificates state their time in seconds.
+    await delay(1000);
+    await rm(at("admin", "ca"), { recursive: true });
+    await joinOn("n2", await bundleAfter([]));
+    expect((await failure(reviewOn("n2", first), "ERR_CONFLICT")).message).to.include(
+      "CA is older",
+    );
+  });
+
+  it("gets one new CA from a repeated command, and a bundle that can still start the cluster", async () => {
+    const newCa = async () =>
+      (await changeRoster([], { dir: at("admin"), token: [], retire: [], newCa: true })).code;
+    expect(await newCa())
+      .to.equal(await newCa())
+      .and.not.equal((await reviewOn("n1", first)).code);
+    await writeBundle(await synced(at("admin")), []);
+    expect((await bundleIn("admin")).file.isNew).to.equal(true);
+    await changeRoster([await identity("server", "s1", "spare")], {
+      dir: at("admin"),
+      token: [],
+      retire: [],
+    });
+    expect((await bundleIn("admin")).file.isNew).to.equal(false);
+  });
+
+  it("does not give a server without a roster to another cluster", async () => {
+    await create("old", parts, false);
+    await cp(at("old", "s1"), at("s1"), { recursive: true });
+    await create("other");
+    expect(
+      (await failure(reviewOn("s1", await bundleIn("other")), "ERR_CONFLICT")).message,
+    ).to.include("another cluster");
   });
 
   it("migrates only if the roster has the host's members and tokens, and no node's key is on the workstation", async () => {

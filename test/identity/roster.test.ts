@@ -135,7 +135,7 @@ describe("a roster", () => {
       "RESHARES n6 receives",
       "retires auditor aud",
       "ADDS node n6",
-      "revokes client bob",
+      "REVOKES client bob",
       "GRANTS client eve",
       "quorum 4 of",
       "ARCHIVING by no",

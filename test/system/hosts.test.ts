@@ -167,7 +167,7 @@ function suite(this: Mocha.Suite): void {
     expect(await on("aud", "find /var/lib/thsm-archive -name 'manifest*'")).not.to.equal("");
     await on(
       "aud",
-      "runuser -u thsm-auditor -- thsm audit verify --auditor /etc/thsm-auditor/auditor.toml",
+      "runuser -u thsm-auditor -- thsm audit verify",
     );
   });
 

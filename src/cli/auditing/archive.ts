@@ -12,6 +12,7 @@ import { integerBetween } from "../parse.js";
 import { showProgress, type Progress } from "../progress.js";
 import { auditMetrics, writeMetrics } from "../status/metrics-file.js";
 import { jobsOf, withArithmetic, type ArithmeticFlags, type SourceFlags } from "./source.js";
+import { defaultAuditorConfig } from "./default-config.js";
 
 /** With --every, a failed run is repeated after this time at the latest. */
 const retrySeconds = 60;
@@ -26,7 +27,10 @@ interface ArchiveFlags extends SourceFlags, ArithmeticFlags {
 export function addArchiveCommand(program: Command, audit: Command): void {
   withArithmetic(audit.command("archive"))
     .description("add new entries to this auditor's archive, so that the streams can be trimmed")
-    .option("--auditor <file>", "auditor.toml (default: $THSM_AUDITOR_CONFIG)")
+    .option(
+      "--auditor <file>",
+      "auditor.toml (default: $THSM_AUDITOR_CONFIG, then in /etc/thsm-auditor)",
+    )
     .option("--archive <dir>", "the archive (default: archive in auditor.toml)")
     .option("--now", "archive and audit even if nothing is due")
     .option(
@@ -101,7 +105,7 @@ async function repeat(
 }
 
 async function runOnce(flags: ArchiveFlags): Promise<ArchiveRun> {
-  const configFile = flags.auditor ?? process.env["THSM_AUDITOR_CONFIG"];
+  const configFile = flags.auditor ?? defaultAuditorConfig();
   if (configFile === undefined)
     throw new HsmError("ERR_INVALID_CONFIG", "specify the auditor: --auditor auditor.toml");
   let progress: Progress | undefined;

@@ -20,6 +20,7 @@ import { readText, settingsError } from "../../identity/settings-file.js";
 import { printMessage } from "../context.js";
 import type { Progress } from "../progress.js";
 import { timeOf } from "../time.js";
+import { defaultAuditorConfig } from "./default-config.js";
 
 export interface SourceFlags {
   readonly auditor?: string;
@@ -119,7 +120,7 @@ export function withScope(command: Command): Command {
 
 /** Reads the named cluster.toml, or else the auditor's, for commands that do not need the audit log. */
 export async function clusterOf(file: string | undefined): Promise<Cluster> {
-  const beside = process.env["THSM_AUDITOR_CONFIG"];
+  const beside = defaultAuditorConfig();
   const path = file ?? (beside === undefined ? undefined : resolve(beside, "../cluster.toml"));
   if (path === undefined) {
     throw new HsmError(
@@ -145,7 +146,10 @@ export function withSource(
   const help = (text: string): string =>
     liveOnly ? "not allowed: this command changes the cluster's streams" : text;
   return command
-    .option("--auditor <file>", "auditor.toml (default: $THSM_AUDITOR_CONFIG)")
+    .option(
+      "--auditor <file>",
+      "auditor.toml (default: $THSM_AUDITOR_CONFIG, then in /etc/thsm-auditor)",
+    )
     .option("--dir <dir>", "directory of a development cluster, running or stopped")
     .option("--offline <dir>", help("read this export or archive instead of the cluster's streams"))
     .addOption(
@@ -170,8 +174,7 @@ export function auditorOf(flags: Pick<SourceFlags, "auditor" | "dir">): {
 } {
   const dir = flags.dir ?? (flags.auditor === undefined ? process.env["THSM_DIR"] : undefined);
   const configFile =
-    flags.auditor ??
-    (dir === undefined ? process.env["THSM_AUDITOR_CONFIG"] : local?.configFileOf(dir));
+    flags.auditor ?? (dir === undefined ? defaultAuditorConfig() : local?.configFileOf(dir));
   if (configFile === undefined) {
     throw new HsmError(
       "ERR_INVALID_CONFIG",

@@ -26,7 +26,10 @@ export function addTailCommand(program: Command, audit: Command): void {
     .description(
       "follow the audit log: print requests, answers, results and events as they are stored",
     )
-    .option("--auditor <file>", "auditor.toml (default: $THSM_AUDITOR_CONFIG)")
+    .option(
+      "--auditor <file>",
+      "auditor.toml (default: $THSM_AUDITOR_CONFIG, then in /etc/thsm-auditor)",
+    )
     .option("--dir <dir>", "directory of a development cluster")
     .option("--last <n>", "start with the last n stored messages", "10")
     .option("--session <id>", "show only messages about this session")

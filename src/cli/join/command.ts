@@ -16,11 +16,11 @@ import { examine } from "../doctor/examine.js";
 import { bareFingerprint, integerBetween } from "../parse.js";
 import { findHosts, layouts, type Host } from "./host.js";
 import { install, type InstallOptions } from "./install.js";
-import { review, type Review } from "./review.js";
+import { review, type Review, type ReviewOptions } from "./review.js";
 import { requireServices, startServices } from "./services.js";
 import { asOwner, userWith } from "../doctor/owner.js";
 
-interface JoinFlags extends InstallOptions {
+interface JoinFlags extends InstallOptions, ReviewOptions {
   readonly dir?: string;
   readonly code?: string;
   readonly services: boolean;
@@ -42,6 +42,10 @@ export function addJoinCommand(program: Command): void {
     .argument("<bundle>", "cluster.bundle from the admin workstation, or - to paste or pipe it")
     .option("--code <code>", "continue without a prompt if the bundle has this code")
     .option("--settings", "also replace this host's [keys], deletion delay and NATS addresses")
+    .option(
+      "--discard-rosters",
+      "accept a change by hand that discards rosters of this host; this can lose keys",
+    )
     .option(
       "--wait <minutes>",
       "how long a new host waits for the approvals",
@@ -122,7 +126,7 @@ async function joinAs(host: Host, bundle: Bundle, flags: JoinFlags): Promise<Joi
   // The service's user could have placed links in its directory, which root must not follow.
   const { uid, gid } = await stat(dir);
   const { roster, isFresh } = await asOwner(userWith(uid, gid), async () => {
-    const reviewed = await review(host, bundle, flags.settings === true);
+    const reviewed = await review(host, bundle, flags);
     if (reviewed.lines.length > 0) await confirm(host, reviewed, flags.code);
     if (reviewed.needsRestart) await writeFileDurably(marker, "", 0o644);
     return { ...reviewed, roster: await install(host, bundle, reviewed, flags) };

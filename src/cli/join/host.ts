@@ -140,6 +140,12 @@ export async function certificatesFor(
     const [held, heldCa] = await Promise.all(
       [file, caFile].map((one) => certificateAt(join(dir, one))),
     );
+    if (heldCa !== undefined && Date.parse(ca.validFrom) < Date.parse(heldCa.validFrom)) {
+      throw new HsmError(
+        "ERR_CONFLICT",
+        `nothing was changed: the bundle's CA is older than this host's. Ask for a current bundle. If this host's CA is the wrong one, remove ${join(dir, caFile)}`,
+      );
+    }
     if (heldCa?.raw.equals(ca.raw) !== true) {
       files.set(join(dir, caFile), caPem);
       changesAuthority = true;

@@ -43,9 +43,13 @@ export async function install(
   const rosters = await admitted(host, review, options.wait);
   const newest = newestOf(rosters);
   if (role !== "server") await writeSettings(host, bundle, review, newest, options);
-  await writeClusterToml(dir, review.local, rosters);
+  // The doctor reports a service that is older than its cluster.toml.
+  if (review.needsRestart || role === "server") await writeClusterToml(dir, review.local, rosters);
   if (role === "server") await installServer(host, bundle, options);
-  await writeFileDurably(join(dir, bundleName), formatBundle(bundle.file), 0o644, dir);
+  // thsm cluster rebuild relies on this copy, so a bundle that nobody has confirmed must not replace it.
+  const copy = join(dir, bundleName);
+  if (review.lines.length > 0 || !existsSync(copy))
+    await writeFileDurably(copy, formatBundle(bundle.file), 0o644, dir);
   return newest;
 }
 
@@ -93,7 +97,7 @@ async function writeSettings(
   const { dir, role, name } = host;
   const { state = layouts[role].state } = options;
   const config = join(dir, `${role}.toml`);
-  const threshold = local.keys === undefined ? file.threshold : undefined;
+  const threshold = local.keys === undefined ? settings.threshold : undefined;
   if (!existsSync(config)) {
     const plan: ClusterPlan = {
       ...productionPaths,

@@ -1,14 +1,18 @@
 /** @module Compares a bundle with what this host has, and decides what its administrator must confirm. It writes nothing. */
-import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { agentFiles, readAgentConfig } from "../../deployment/agent-config.js";
 import { bundleCode, serversIn, type Bundle } from "../../deployment/bundle.js";
-import { fingerprintOf } from "../../deployment/public-part.js";
+import {
+  addressLines,
+  authorityLines,
+  describeTerms,
+  historyLines,
+  serverLines,
+} from "../../deployment/bundle-text.js";
 import type { LocalSettings } from "../../deployment/roster-toml.js";
 import { HsmError } from "../../errors.js";
 import { ClusterFile, readCluster, type Cluster, type Member } from "../../identity/cluster.js";
-import { inGroups } from "../../identity/custodian.js";
 import type { Membership } from "../../identity/membership.js";
 import type { Roster } from "../../identity/roster.js";
 import { codeOfHash, type StartingSettings } from "../../identity/roster-change.js";
@@ -18,7 +22,7 @@ import {
   describeSettings,
   row,
 } from "../../identity/roster-text.js";
-import { readConfig } from "../../identity/settings-file.js";
+import { parseToml, readConfig, readText } from "../../identity/settings-file.js";
 import { newestOf } from "../roster-proposal.js";
 import { certificatesFor, swapped, type CertificateUpdate, type Host } from "./host.js";
 
@@ -37,8 +41,17 @@ export interface Review {
   readonly needsRestart: boolean;
 }
 
+export interface ReviewOptions {
+  readonly settings?: boolean;
+  readonly discardRosters?: boolean;
+}
+
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_CONFLICT` */
-export async function review(host: Host, bundle: Bundle, takesSettings: boolean): Promise<Review> {
+export async function review(
+  host: Host,
+  bundle: Bundle,
+  { settings: takesSettings = false, discardRosters = false }: ReviewOptions,
+): Promise<Review> {
   const path = join(host.dir, "cluster.toml");
   const certificates = await certificatesFor(host, bundle);
   const { name, servers, rosters } = bundle.cluster;
@@ -60,22 +73,40 @@ export async function review(host: Host, bundle: Bundle, takesSettings: boolean)
     needsRestart: true,
   };
   if (host.role === "server") requireOwnServer(host, bundle);
+  // Before its migration, only the CA shows to which cluster a server belongs.
+  const isUnmigrated = !existsSync(path) && existsSync(join(host.dir, agentFiles.serverConf));
+  if (isUnmigrated && certificates.changesAuthority)
+    throw conflict(
+      "this server has another CA, so the bundle belongs to another cluster. To migrate, use thsm cluster change --roster",
+    );
   if (!existsSync(path)) return reviewFresh(host, bundle, start);
   const [held, file] = [await readCluster(path), await readConfig(ClusterFile, path)];
   const merged =
-    held.roster === undefined ? migrated(held, bundle.cluster) : continued(held.rosters, rosters);
+    held.roster === undefined
+      ? migrated(held, bundle.cluster)
+      : continued(held.rosters, rosters, discardRosters);
   if (host.role !== "server") requireOwnMember(host, newestOf(merged.rosters));
   const lines = [
     ...merged.lines,
-    ...(certificates.changesAuthority ? authorityLines("NEW CA", bundle) : []),
+    ...(certificates.changesAuthority
+      ? [...authorityLines("NEW CA", bundle), ...serverLines(bundle)]
+      : []),
     ...(host.role === "server" ? await serverChanges(host, bundle) : []),
     ...(takesSettings
       ? [
-          row("SETTINGS", "the following lines replace this host's own settings"),
-          ...settingsLines(bundle, settings),
+          row("SETTINGS", "this host has these settings:"),
+          row("NATS", held.servers.join(", ")),
+          ...describeSettings(await ownSettings(host, file, settings)),
+          row("SETTINGS", "the following lines replace them:"),
+          ...addressLines(bundle),
+          ...describeSettings(settings),
         ]
       : []),
   ];
+  if (lines.length > 0 && newestOf(rosters).hash !== newestOf(merged.rosters).hash)
+    throw conflict(
+      `the bundle is outdated, because it lacks this host's roster ${newestOf(merged.rosters).version}. Run thsm cluster bundle. If the workstation cannot reach NATS, first copy cluster.roster-*.json from this host beside its operator.toml`,
+    );
   // A running agent reads new rosters from its files.
   const hasNewRoster =
     host.role !== "server" && newestOf(merged.rosters).hash !== held.roster?.hash;
@@ -108,27 +139,17 @@ function reviewFresh(host: Host, bundle: Bundle, start: Review): Review {
     chain.slice(at).some(({ change }) => change?.byHand)
   ) {
     if (isProposed) throw swapped(host.name, "valid proposal");
-    const servers = serversIn(bundle.file).map((part) =>
-      row(
-        "server",
-        `${part.name}, fingerprint ${fingerprintOf(part)}, at ${part.hosts?.join(", ")}`,
-      ),
-    );
-    return {
-      ...start,
-      lines: [
-        ...describeRoster(newest),
-        ...servers,
-        ...settingsLines(bundle, start.settings),
-        ...authorityLines("CA", bundle),
-      ],
-    };
+    return { ...start, lines: [...historyLines(start.rosters), ...describeTerms(bundle)] };
   }
   const { settings = start.settings } = admission.change ?? {};
   const lines = [
     ...describeRoster(before),
     `roster ${admission.version} changes this:`,
     ...describeChange(before, admission),
+    "the code does not cover these lines:",
+    ...addressLines(bundle),
+    ...serverLines(bundle),
+    ...authorityLines("CA", bundle),
   ];
   return {
     ...start,
@@ -164,16 +185,25 @@ function requireOwnServer({ name, hosts, tlsRequest, routeRequest }: Host, { fil
 type Merged = Pick<Review, "rosters" | "lines">;
 
 /** A host never goes back, and leaves its own chain only for a later change by hand. */
-function continued(held: readonly Roster[], offered: readonly Roster[]): Merged {
+function continued(
+  held: readonly Roster[],
+  offered: readonly Roster[],
+  mayDiscard: boolean,
+): Merged {
   const own = newestOf(held);
   if (held[0]?.hash !== offered[0]?.hash)
     throw conflict("the bundle belongs to another cluster: its roster 1 differs from this host's");
   const unknown = offered.filter(({ hash }) => held.every((one) => one.hash !== hash));
   if (unknown.length === 0) return { rosters: held, lines: [] };
   const byHand = unknown.findLast(({ change }) => change?.byHand === true);
-  if (offered.every(({ hash }) => hash !== own.hash) && (byHand?.version ?? 0) <= own.version) {
+  const discarded = held
+    .filter(({ hash }) => offered.every((one) => one.hash !== hash))
+    .map(({ version }) => version)
+    .join(", ");
+  const loss = "Keys that depend on the members or rights of a discarded roster are LOST";
+  if (discarded !== "" && (!mayDiscard || (byHand?.version ?? 0) <= own.version)) {
     throw conflict(
-      `this host has accepted a roster ${own.version} that the bundle lacks. To overrule it, use thsm cluster change --by-hand --roster-version ${own.version + 1}`,
+      `the bundle lacks this host's roster ${discarded}, so the workstation may be outdated. ${loss}. See "Two rosters" in docs/incidents.md`,
     );
   }
   if (byHand === undefined) return { rosters: offered, lines: [] };
@@ -187,6 +217,7 @@ function continued(held: readonly Roster[], offered: readonly Roster[]): Merged 
         `no node has approved roster ${byHand.version}. Changes from this host's roster ${own.version}:`,
       ),
       ...changes,
+      ...(discarded === "" ? [] : [row("DISCARDS", `roster ${discarded}. ${loss}`)]),
     ],
   };
 }
@@ -217,7 +248,7 @@ function migrated(held: Cluster, offered: Cluster): Merged {
       `roster 1 differs from this host's cluster.toml (${differences.join("; ")}). Find out which is current`,
     );
   const operators = first.members.filter(isNewOperator).map(({ name }) => name);
-  const later = continued([first], offered.rosters);
+  const later = continued([first], offered.rosters, false);
   const heading = row(
     "MIGRATES",
     `to a roster with the same members and tokens, and the new operator ${operators.join(", ")}`,
@@ -244,16 +275,19 @@ async function serverChanges({ dir }: Host, { file }: Bundle): Promise<string[]>
     );
 }
 
-function settingsLines({ file, cluster }: Bundle, settings: StartingSettings): string[] {
-  const threshold =
-    file.threshold === undefined ? [] : [row("threshold", `${file.threshold} for new keys`)];
-  return [row("NATS", cluster.servers.join(", ")), ...describeSettings(settings), ...threshold];
-}
-
-function authorityLines(label: string, { file }: Bundle): string[] {
-  return file.authorities.map((pem) =>
-    row(label, inGroups(new X509Certificate(pem).fingerprint256.replaceAll(":", "").toLowerCase())),
-  );
+/** Only a node has a deletion delay of its own. */
+async function ownSettings(
+  { dir, role }: Host,
+  { keys }: ClusterFile,
+  offered: StartingSettings,
+): Promise<StartingSettings> {
+  const { destroyDelayDays = 0, threshold } =
+    role === "server" ? {} : parseToml(await readText(join(dir, `${role}.toml`)));
+  return {
+    destroyDelayDays: role === "node" ? Number(destroyDelayDays) : offered.destroyDelayDays,
+    ...(keys && { keys }),
+    ...(typeof threshold === "number" && { threshold }),
+  };
 }
 
 function conflict(text: string): HsmError {

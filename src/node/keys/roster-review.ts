@@ -66,6 +66,12 @@ export function warningsOn(cluster: Cluster, next: Roster, keys: readonly KeyRec
         ? undefined
         : `no client may use token ${token}. SIGNING STOPS`,
     ),
+    ...byKeys(({ proposal: { token } }) => {
+      const omitted = next.members.flatMap(({ name, retired }) =>
+        !retired && cluster.mayUse(name, token) && !next.mayUse(name, token) ? name : [],
+      );
+      return omitted.length === 0 ? undefined : `SIGNING STOPS on ${omitted.join(", ")}`;
+    }),
     ...(next.members.some(({ role, retired }) => role === "operator" && !retired)
       ? []
       : ["no operator remains, so the next change must be made by hand"]),
