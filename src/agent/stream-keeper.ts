@@ -104,6 +104,7 @@ export class StreamKeeper {
     for (const { name = "", ...settings } of streamSettings(
       limitsFor(commonStorage ?? storage),
       servers >= 3 ? 3 : 1,
+      true,
     )) {
       if (isInUse || streams.has(name)) continue;
       streams.set(name, await this.#manager.streams.add({ name, ...settings }));

@@ -27,7 +27,7 @@ export interface TrimFacts {
 export function planTrim({ first, last, used, archived, expired, unneeded }: TrimFacts): number {
   const entries = last - first + 1;
   const capacity = entries / used;
-  // The lowered limit drops one more entry for each that arrives, and these too must be in the archives.
+  // In a stream that denies purging, the lowered limit drops one more entry for each that arrives, and these too must be in the archives.
   const margin = Math.max(entries / 10, Math.min(minimumEntries, capacity / 10));
   const wanted = used < filling ? expired : Math.max(expired, last - capacity * relieved);
   const upTo = Math.floor(Math.min(wanted, archived - margin, used < critical ? unneeded : last));

@@ -22,6 +22,7 @@ import {
 import {
   infoOf,
   isShrunk,
+  purge,
   restoreLimits,
   rotatedStreams,
   shrink,
@@ -185,15 +186,8 @@ export class Trimmer {
     const unneeded = await this.#lastUnneeded(stream, receipts);
     const upTo = planTrim({ first, last, used: usageOf(info), archived, expired, unneeded });
     if (upTo < first) return true;
-    // The stream has grown during the planning.
-    const current = await infoOf(connection, stream);
-    const entries = current.state.last_seq - upTo;
-    if (entries < last - upTo || !this.#mayShrink(stream, current)) return false;
-    try {
-      await shrink(connection, stream, entries);
-    } finally {
-      await restoreLimits(connection, stream);
-    }
+    if (!info.config.deny_purge) await purge(connection, stream, upTo);
+    else if (!(await this.#shrink(stream, upTo, last))) return false;
     log.info(
       { event: "stream-trimmed", stream, upTo, archived, early: upTo > expired },
       "trimmed archived entries",
@@ -203,6 +197,21 @@ export class Trimmer {
       { event: "needed-entries-trimmed", stream, from: unneeded + 1, upTo },
       "the stream was almost full, so open reports of misbehaviour or requests without a checkpoint are now only in the archives",
     );
+    return true;
+  }
+
+  /** For streams from before the migration to a roster. Returns false if the trim is postponed. */
+  async #shrink(stream: RotatedStream, upTo: number, last: number): Promise<boolean> {
+    const { connection } = this.#options;
+    // The stream has grown during the planning.
+    const current = await infoOf(connection, stream);
+    const entries = current.state.last_seq - upTo;
+    if (entries < last - upTo || !this.#mayShrink(stream, current)) return false;
+    try {
+      await shrink(connection, stream, entries);
+    } finally {
+      await restoreLimits(connection, stream);
+    }
     return true;
   }
 

@@ -79,7 +79,11 @@ async function attempt(options: ProvisionOptions, file: ProvisionerFile): Promis
     const { limits = {}, replicas = cluster.servers.length >= 3 ? 3 : 1, grow = false } = options;
     const nodes = cluster.parties.map(({ name }) => name);
     const keepReplicas = options.replicas === undefined;
-    return await provision(connection, limits, nodes, replicas, { grow, keepReplicas });
+    return await provision(connection, limits, nodes, replicas, {
+      grow,
+      keepReplicas,
+      isTrimmed: cluster.roster !== undefined,
+    });
   } finally {
     await connection.close();
   }

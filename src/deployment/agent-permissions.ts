@@ -4,6 +4,7 @@
  */
 import { agentBeatSubject } from "../streams/agent-beats.js";
 import { handOverSubject } from "../streams/receipts.js";
+import { rotatedStreams } from "../streams/shrink.js";
 import { keptStreams, keySubject, streamNames } from "../streams/subjects.js";
 import type { NatsPermissions } from "./nats-permissions.js";
 
@@ -49,6 +50,7 @@ export function agentPermissions(agent: AgentInput): NatsPermissions {
           `$JS.API.CONSUMER.CREATE.THSM_REQ.node-${node}.thsm.v1.req.>`,
           `$JS.API.CONSUMER.CREATE.THSM_DEAL.node-${node}.thsm.v1.deal.${node}.>`,
         ]),
+        ...rotatedStreams.map((stream) => `$JS.API.STREAM.PURGE.${stream}`),
         ...deletions(agent.formerNodes),
       ],
     },

@@ -54,6 +54,8 @@ export interface ProvisionRules {
   readonly grow?: boolean;
   /** Use `replicas` only if no stream exists yet. Otherwise keep the existing replication factor. */
   readonly keepReplicas?: boolean;
+  /** The cluster has agents, which purge archived entries. */
+  readonly isTrimmed?: boolean;
 }
 
 /**
@@ -66,7 +68,7 @@ export async function provision(
   limits: Partial<StreamLimits>,
   nodes: readonly string[],
   replicas: number,
-  { grow = false, keepReplicas = false }: ProvisionRules = {},
+  { grow = false, keepReplicas = false, isTrimmed = false }: ProvisionRules = {},
 ): Promise<Provisioned> {
   const manager = await jetstreamManager(connection, { checkAPI: false, timeout: 5000 });
   const existing = new Map<string, StreamConfig>();
@@ -86,8 +88,9 @@ export async function provision(
   };
   const [first] = existing.values();
   const copies = keepReplicas ? (first?.num_replicas ?? replicas) : replicas;
-  const declared = streamSettings(wanted, copies).map(({ name = "", ...all }) => ({
+  const declared = streamSettings(wanted, copies, isTrimmed).map(({ name = "", ...all }) => ({
     ...all,
+    ...(existing.get(name)?.deny_purge === true && { deny_purge: true }),
     name,
   }));
   const growth = grow ? growthOf(existing, declared) : new Map<string, Partial<StreamConfig>>();

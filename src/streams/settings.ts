@@ -88,9 +88,14 @@ export function sizeFlagsLike(
 /**
  * No stream discards messages when it is full: publishing fails instead. No stream is write-once (one message
  * per subject), because a malicious member could occupy another member's subject through a forged reply
- * subject, and because each subject costs the server memory.
+ * subject, and because each subject costs the server memory. With `isTrimmed`, agents may purge the streams that
+ * auditors archive. NATS cannot allow that for an existing stream.
  */
-export function streamSettings(limits: StreamLimits, replicas: number): Partial<StreamConfig>[] {
+export function streamSettings(
+  limits: StreamLimits,
+  replicas: number,
+  isTrimmed: boolean = false,
+): Partial<StreamConfig>[] {
   const durable: Partial<StreamConfig> = {
     storage: StorageType.File,
     retention: RetentionPolicy.Limits,
@@ -107,6 +112,7 @@ export function streamSettings(limits: StreamLimits, replicas: number): Partial<
       ...republished(allRequests),
       name: streamNames.requests,
       max_bytes: limits.requests,
+      deny_purge: !isTrimmed,
       // A 64 KiB input in hex, plus the other fields.
       max_msg_size: 160 * 1024,
     },
@@ -115,6 +121,7 @@ export function streamSettings(limits: StreamLimits, replicas: number): Partial<
       name: streamNames.shares,
       subjects: [allShares],
       max_bytes: limits.shares,
+      deny_purge: !isTrimmed,
       max_msg_size: 512 * 1024,
     },
     {
@@ -122,6 +129,7 @@ export function streamSettings(limits: StreamLimits, replicas: number): Partial<
       ...republished(allAudit),
       name: streamNames.audit,
       max_bytes: limits.audit,
+      deny_purge: !isTrimmed,
       max_msg_size: 128 * 1024,
     },
     {

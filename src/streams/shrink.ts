@@ -1,6 +1,6 @@
 /**
- * @module Removes a stream's oldest entries, for rotations and for trimming. Streams deny purge and deletion, so this
- * briefly lowers their limit (`max_msgs`, `discard: old`). Sequence numbers stay.
+ * @module Removes a stream's oldest entries, for rotations and for trimming. A stream that denies purging
+ * has its limit lowered briefly (`max_msgs`, `discard: old`). Sequence numbers stay.
  */
 import {
   DiscardPolicy,
@@ -15,6 +15,15 @@ import { changing } from "./provision.js";
 /** The streams that grow with every signature. */
 export const rotatedStreams = ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"] as const;
 export type RotatedStream = (typeof rotatedStreams)[number];
+
+/** NATS replicates a purge in order with the entries, so it is exact, also on a server that is down meanwhile. */
+export async function purge(
+  connection: NatsConnection,
+  stream: RotatedStream,
+  upTo: number,
+): Promise<void> {
+  await (await managerOf(connection)).streams.purge(stream, { seq: upTo + 1 });
+}
 
 /** Keeps only the newest entries. Until `restoreLimits`, each new message drops another old one. */
 export async function shrink(

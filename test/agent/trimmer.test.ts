@@ -73,7 +73,15 @@ describe("the plan of a trim", () => {
   }
 });
 
-describe("trimming", function () {
+describe("trimming by a purge", function () {
+  trimmingTests.call(this, true);
+});
+
+describe("trimming of migrated streams", function () {
+  trimmingTests.call(this, false);
+});
+
+function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
   this.timeout(60_000);
   let dir: string;
   let server: NatsServer;
@@ -100,7 +108,9 @@ describe("trimming", function () {
       auditor: ["aud", "aud2"].map(entryOf),
       roster: { quorum: 3, archiving: ["aud", "aud2"] },
     });
-    await provision(connection, { requests: 110_000, shares: 110_000, audit: 110_000 }, [], 1);
+    await provision(connection, { requests: 110_000, shares: 110_000, audit: 110_000 }, [], 1, {
+      isTrimmed,
+    });
     const fillers = (stream: RotatedStream, subject: string): SignedMessage[] =>
       Array.from({ length: 200 }, (_, i) =>
         signMessage(keyOf("alice"), stream, `thsm.v1.${subject}`, { i }),
@@ -359,4 +369,4 @@ describe("trimming", function () {
     restarted.requireSigned([digestOf(200)]);
     expect(() => restarted.requireSigned([digestOf(50)])).to.throw("does not match");
   });
-});
+}

@@ -24,6 +24,8 @@ import { signClusterEvent, type ClusterEventFields } from "../../src/streams/clu
 import { connectNats } from "../../src/streams/connection.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
+import { provision } from "../../src/streams/provision.js";
+import { limitsFor } from "../../src/streams/settings.js";
 import { eventually } from "./eventually.js";
 import { reservePort } from "./ports.js";
 import { stepOf, type Change } from "./rosters.js";
@@ -35,6 +37,8 @@ export interface AgentClusterOptions {
   readonly storage?: number;
   /** Marks the auditor as archiving. */
   readonly isArchiving?: boolean;
+  /** The streams are from before the migration to a roster. */
+  readonly isMigrated?: boolean;
 }
 
 const nodes = ["n1", "n2", "n3"];
@@ -113,7 +117,7 @@ export class AgentCluster {
         storeDir,
         storage,
         provisioner,
-        isNew: true,
+        isNew: this.#options.isMigrated !== true,
       });
       await installAgent(this.at(name), this.settings.get(name)!);
     }
@@ -124,6 +128,14 @@ export class AgentCluster {
     for (const server of this.servers) {
       this.startServer(server);
       this.startAgent(server);
+    }
+    const { isMigrated, storage = 64 << 20 } = this.#options;
+    if (isMigrated) {
+      await this.until("the streams", () =>
+        this.connect("provisioner")
+          .then((one) => provision(one, limitsFor(storage), [], this.servers.length))
+          .catch(() => undefined),
+      );
     }
     await this.applied();
     const manager = await this.manager();

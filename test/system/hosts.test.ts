@@ -165,10 +165,7 @@ function suite(this: Mocha.Suite): void {
   step("archive the audit log", async () => {
     await on("aud", "systemctl is-active thsm-archive.timer; systemctl start thsm-archive");
     expect(await on("aud", "find /var/lib/thsm-archive -name 'manifest*'")).not.to.equal("");
-    await on(
-      "aud",
-      "runuser -u thsm-auditor -- thsm audit verify",
-    );
+    await on("aud", "runuser -u thsm-auditor -- thsm audit verify");
   });
 
   step("renew certificates from a user's home directory, and store them", async () => {

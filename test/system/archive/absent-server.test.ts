@@ -8,9 +8,13 @@ import { AgentCluster } from "../../support/agents.js";
 import { natsServers } from "../../support/nats-servers.js";
 import { procedure } from "../../support/steps.js";
 
-describe("trimming with three servers", function () {
-  this.timeout(180_000);
-  const site = new AgentCluster({ servers: 3, isArchiving: true, binary: natsServers.at(-1)! });
+function threeServers(isMigrated: boolean) {
+  const site = new AgentCluster({
+    servers: 3,
+    isArchiving: true,
+    isMigrated,
+    binary: natsServers.at(-1)!,
+  });
   let operator: NatsConnection;
   before(async () => {
     await site.install();
@@ -43,6 +47,41 @@ describe("trimming with three servers", function () {
     );
   }
 
+  return { site, info, logged, fillTo, archiveAndStopServer };
+}
+
+describe("trimming with three servers", function () {
+  this.timeout(180_000);
+  const { site, info, logged, fillTo, archiveAndStopServer } = threeServers(false);
+
+  it("gives a server that has missed a trim the same entries as the others", async () => {
+    await fillTo(0.6);
+    await archiveAndStopServer();
+    await fillTo(0.76);
+    expect(await logged(/trim-postponed|stream-trimmed/)).to.equal("stream-trimmed");
+    for (const server of site.servers) await site.stop(`agent-${server}`, "SIGTERM");
+    await fillTo(0.9);
+    const { first_seq, last_seq, messages } = (await info()).state;
+    expect(first_seq).to.be.above(1);
+    site.startServer("s3");
+    const operator = await site.connect("op");
+    // Only the leader reports its state.
+    await site.until("s3 to lead", async () => {
+      const { leader, replicas = [] } = (await info()).cluster ?? {};
+      if (leader && leader !== "s3" && replicas.every(({ current }) => current))
+        await operator.request("$JS.API.STREAM.LEADER.STEPDOWN.THSM_AUDIT", "", {
+          timeout: 30_000,
+        });
+      return leader === "s3";
+    });
+    expect((await info()).state).to.include({ first_seq, last_seq, messages });
+    await fillTo(0.95);
+  });
+});
+
+describe("trimming of migrated streams with three servers", function () {
+  this.timeout(180_000);
+  const { site, info, logged, fillTo, archiveAndStopServer } = threeServers(true);
   const step = procedure();
 
   step("waits for a server that is down", async () => {
