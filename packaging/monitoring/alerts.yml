@@ -75,7 +75,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} and a name server use different versions of cluster.toml"
           command: thsm status
-          manual: docs/members.md#apply-a-change
+          manual: docs/upgrade.md#clusters-without-a-roster
       - alert: ThsmKeysNotMoved
         expr: max(thsm_client_keys_on_retired_nodes) > 0
         for: 2h

@@ -13,7 +13,7 @@ export interface RosterApproval extends GlobalOptions {
   readonly confirm?: boolean | undefined;
 }
 
-/** The state without the hashes, so that the code can only come from the person who vouches for the change. */
+/** The state without the hashes, so that the code can only come from the proposer or the new host's administrator. */
 export function withoutCodes({ version, fingerprint, proposals }: ShownRoster): object {
   return {
     version,

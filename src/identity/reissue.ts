@@ -1,5 +1,5 @@
 /**
- * @module Decides whether a TLS certificate can replace another. Whoever has the CA's key could issue one that OpenSSL
+ * @module Decides whether a TLS certificate can replace another. Anyone with the CA's key could issue one that OpenSSL
  * or Go then rejects, and so lock out every member. So only the serial number and the dates may differ, byte for byte.
  */
 import { X509Certificate } from "node:crypto";

@@ -48,7 +48,7 @@ export class RosterChange {
   @Matches(/^[0-9a-f]{32}$/) readonly nonce!: string;
   /** The change needs no approvals, and a member accepts it only from its own files. */
   @MayBeAbsent() @Equals(true) readonly byHand?: true;
-  /** At most one member unless `byHand` is set, because only its own administrator can vouch for a member's keys. */
+  /** At most one member unless `byHand` is set, because only its own administrator can confirm a member's keys. */
   @IsArray() readonly add: readonly AddedMember[] = [];
   /** Required if a node or client is added. */
   @MayBeAbsent() @IsObject() readonly settings?: StartingSettings;

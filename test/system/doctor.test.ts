@@ -330,7 +330,7 @@ describe("thsm doctor", function () {
       await mkdir(join(folder, "store/jetstream/THSM/streams", stream), { recursive: true });
     await expectFinding(
       "SERVER_OLD",
-      /install -m 755 .*systemctl restart nats-server$/,
+      /apt install .*threshold-hsm-nats.*systemctl restart thsm-nats$/,
       doctor([conf]),
     );
     const ended = once(server, "exit");

@@ -83,7 +83,7 @@ export function open(cluster: Cluster, stream: KeptStream, entry: Entry): Opened
     claim = signatureClaim(cluster, entry.message);
     const admitted = read(stream, entry.message, claim.member);
     requireSender(claim.member, admitted);
-    // The next entry may come from a new member. A roster's approvals prove it, whoever has signed this message.
+    // The next entry may come from a new member. A roster's approvals prove it, so this message's signer does not matter.
     if (admitted.kind === "cluster") adoptIfNext(cluster, admitted.body);
     return { stream, entry, claim, admitted, rejection: undefined };
   } catch (error) {
