@@ -295,7 +295,7 @@ describe("thsm init and thsm provision", function () {
     await init({ storage: 64 * 2 ** 20 });
     await startServers("nats");
     expect(await failure(provision())).to.match(
-      /with replication factor 1, the streams reserve 1608 MiB: choose smaller limits, or raise max_file/,
+      /with replication factor 1, the streams reserve 1608 MiB: choose smaller limits, or .* raise max_file/,
     );
   });
 
