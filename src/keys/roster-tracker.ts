@@ -24,13 +24,13 @@ export interface RosterState {
   index: number;
   /** By hash, the oldest first. */
   readonly proposals: Map<string, OpenProposal>;
-  /** The nodes that have published the next roster without putting it in force, each with its newest roster's hash. */
-  readonly adopters: Map<string, string>;
+  /** `node hash`: the node has published the next roster, and has accepted the roster with this hash. */
+  readonly adopters: Set<string>;
 }
 
 export class RosterTracker {
   readonly #cluster: Cluster;
-  #state: RosterState = { index: 0, proposals: new Map(), adopters: new Map() };
+  #state: RosterState = { index: 0, proposals: new Map(), adopters: new Set() };
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -50,8 +50,9 @@ export class RosterTracker {
     return this.#state.proposals;
   }
 
-  get adopters(): ReadonlyMap<string, string> {
-    return this.#state.adopters;
+  /** Whether the node has published `unrecorded` since it accepted `newest`. */
+  hasPublished(node: string, newest: Roster): boolean {
+    return this.#state.adopters.has(`${node} ${newest.hash}`);
   }
 
   snapshot(): RosterState {
@@ -115,7 +116,7 @@ export class RosterTracker {
     const wasVerifiable =
       next.change?.byHand !== true && inForce.find("node", step.node) !== undefined;
     if (wasVerifiable || this.#completesQuorum(step))
-      this.#state = { index: this.#state.index + 1, proposals: new Map(), adopters: new Map() };
+      this.#state = { index: this.#state.index + 1, proposals: new Map(), adopters: new Set() };
   }
 
   /**
@@ -124,11 +125,13 @@ export class RosterTracker {
    */
   #completesQuorum({ node, newest }: ClusterEvent<"roster-adopted">): boolean {
     const { index, adopters } = this.#state;
-    const roster = this.#cluster.rosters.slice(index + 1).find(({ hash }) => hash === newest);
-    if (roster === undefined) return false;
-    adopters.set(node, roster.hash);
-    return (
-      roster.parties.filter(({ name }) => adopters.get(name) === newest).length >= roster.quorum
+    // A later roster's nodes count too, because too few of the next roster's nodes may be left.
+    const rosters = this.#cluster.rosters
+      .slice(index + 1)
+      .filter(({ hash }, at) => at === 0 || hash === newest);
+    for (const { hash } of rosters) adopters.add(`${node} ${hash}`);
+    return rosters.some(
+      (one) => one.parties.filter(({ name }) => this.hasPublished(name, one)).length >= one.quorum,
     );
   }
 }

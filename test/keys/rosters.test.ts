@@ -2,7 +2,7 @@ import { deserialize, serialize } from "node:v8";
 import { expect } from "chai";
 import { unlessRefused } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
-import { proposalFor } from "../../src/identity/roster-change.js";
+import { proposalFor, proposalHash } from "../../src/identity/roster-change.js";
 import type { KeyRecord, RedealRequest } from "../../src/keys/key-record.js";
 import { KeyTracker, type TrackerState } from "../../src/keys/key-tracker.js";
 import { planRecovery } from "../../src/keys/recovery.js";
@@ -183,6 +183,30 @@ describe("key events under rosters", () => {
     history.store(adoption(step, "n6"));
     history.generate().store(adoption(step));
     history.expectSameVerdicts();
+  });
+
+  it("count the nodes of a change by hand alike before and after a reader knows the next roster", () => {
+    for (const ahead of [["n1"], ["n1", "n2", "n3"]]) {
+      const history = new History().generate();
+      const byHand = advance(history.cluster, { byHand: true, retire: ["bob"] });
+      const later = stepOf(byHand, {});
+      history.store(adoption(byHand.step!, "n1"));
+      for (const node of ["n1", "n2", "n3"])
+        history.store(
+          adoption(
+            byHand.step!,
+            node,
+            ahead.includes(node) ? proposalHash(later.proposal) : byHand.hash,
+          ),
+        );
+      history.publish("bob", { type: "destroyed" });
+      history.store(adoption(later));
+      expect([history.record.state, history.live.rosters.inForce?.version]).to.deep.equal([
+        "active",
+        3,
+      ]);
+      history.expectSameVerdicts();
+    }
   });
 
   it("let a later change by hand overcome one whose nodes are gone", () => {

@@ -90,7 +90,7 @@ export class RosterLedger {
   /** For each position of a history, the token's clients. Undefined under roster 1, where the nodes' announcements decide. */
   clientsAlong(history: readonly StoredMessage[]): (readonly string[] | undefined)[] {
     let inForce = this.first;
-    const [known, adopters] = [new Set(inForce.nodes), new Map<string, string>()];
+    const [known, adopters] = [new Set(inForce.nodes), new Set<string>()];
     return history.map((message) => {
       const { type, node: sender = "", newest = "", proposal, approvals = [] } = bodyOf(message);
       const next = type === "roster-adopted" ? this.#facts.get(proposalHash(proposal)) : undefined;
@@ -98,10 +98,12 @@ export class RosterLedger {
         approvals.some((one) => one.startsWith(`${node} `)),
       );
       if (next?.before === inForce && signers.length >= this.#world.setup.threshold) {
-        adopters.set(sender, newest);
-        const agreeing =
-          this.#facts.get(newest)?.nodes.filter((one) => adopters.get(one) === newest) ?? [];
-        if (known.has(sender) || agreeing.length >= this.#world.setup.threshold) {
+        adopters.add(sender + next.hash).add(sender + newest);
+        const hasQuorum = [next, this.#facts.get(newest) ?? next].some(
+          ({ nodes, hash }) =>
+            nodes.filter((one) => adopters.has(one + hash)).length >= this.#world.setup.threshold,
+        );
+        if (known.has(sender) || hasQuorum) {
           inForce = next;
           for (const one of next.nodes) known.add(one);
           adopters.clear();

@@ -140,10 +140,12 @@ export async function certificatesFor(
     const [held, heldCa] = await Promise.all(
       [file, caFile].map((one) => certificateAt(join(dir, one))),
     );
-    if (heldCa !== undefined && Date.parse(ca.validFrom) < Date.parse(heldCa.validFrom)) {
+    // A CA with a date in the future must not prevent its own replacement.
+    const heldSince = Date.parse(heldCa?.validFrom ?? "");
+    if (Date.parse(ca.validFrom) < heldSince && heldSince <= Date.now()) {
       throw new HsmError(
         "ERR_CONFLICT",
-        `nothing was changed: the bundle's CA is older than this host's. Ask for a current bundle. If this host's CA is the wrong one, remove ${join(dir, caFile)}`,
+        `nothing was changed: the bundle's CA is older than this host's. Ask for a current bundle. Only if the other administrators confirm that this host has the wrong CA, move ${join(dir, caFile)} aside`,
       );
     }
     if (heldCa?.raw.equals(ca.raw) !== true) {

@@ -98,6 +98,7 @@ export async function review(
           row("NATS", held.servers.join(", ")),
           ...describeSettings(await ownSettings(host, file, settings)),
           row("SETTINGS", "the following lines replace them:"),
+          ...serverLines(bundle),
           ...addressLines(bundle),
           ...describeSettings(settings),
         ]

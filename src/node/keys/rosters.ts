@@ -119,7 +119,7 @@ export class Rosters {
       ? { proposal: complete.proposal, approvals: [...complete.approvals.values()] }
       : directory.rosters.unrecorded?.step;
     if (step !== undefined) {
-      if (directory.rosters.adopters.get(node) === roster.hash) return [];
+      if (directory.rosters.hasPublished(node, roster)) return [];
       const { proposal, approvals } = step;
       return [{ type: "roster-adopted", node, proposal, approvals, newest: roster.hash }];
     }
