@@ -1,95 +1,202 @@
 /**
- * @module `npm run bench:pkcs11` measures the latency that the module and the daemon add, and compares the
- * throughput of ods-hsmspeed with the library's. They sign in turns on one cluster, so that other load affects
- * both. `BENCH_BITS=1024,2048 BENCH_SECONDS=10 BENCH_ROUNDS=3` select the measurements.
+ * @module `npm run bench:pkcs11` compares a 3-of-5 cluster on this machine with SoftHSM2, which holds the whole key
+ * in the application's process. One program signs through both modules in turns, so that other load affects both.
  */
-import { appendFile, mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
-import { bringUp, takeDown } from "../../src/cli/dev/cluster.js";
-import { Processes } from "../../src/cli/dev/processes.js";
-import { connect, type KeyInfo, type SigningSession } from "../../src/client/index.js";
-import { dealersOf } from "../../test/support/dealing-processes.js";
-import { addedMs } from "./added.js";
-import { note } from "./command-line.js";
-import { Hsmspeed } from "./hsmspeed.js";
-import { load, processorMs, quantile, warmUp, warmUpSeconds } from "./measure.js";
+import { mkdir, writeFile } from "node:fs/promises";
+import { availableParallelism, cpus } from "node:os";
+import { jetstreamManager } from "@nats-io/jetstream";
+import { openLive } from "../../src/audit/index.js";
+import { auditorConfigOf } from "../../src/cli/dev/cluster.js";
+import { TestCluster, thsmProgram } from "../../test/e2e/cluster.js";
+import { compile } from "../../test/support/compile.js";
+import { succeed } from "../../test/support/run.js";
+import { note, readFlags, tableOf } from "./command-line.js";
+import { limitsFor } from "./long-run.js";
+import { quantile } from "./measure.js";
+import { keyTypes, signLoad, type KeyType, type LoadResult, type Token } from "./sign-load.js";
+import { processKinds, usageByKind } from "./usage.js";
 
-const sizes = (process.env["BENCH_BITS"] ?? "1024,2048").split(",").map(Number);
-const seconds = Number(process.env["BENCH_SECONDS"] ?? 10);
-const rounds = Number(process.env["BENCH_ROUNDS"] ?? 3);
+const usualKeys = "p256,ed25519,2048";
+const usualModule = "/usr/lib/softhsm/libsofthsm2.so";
+const usage = `npm run bench:pkcs11 -- [--keys ${usualKeys}] [--seconds 5] [--rounds 5] [--warm-up 20] [--threads 64]
 
-note("module and daemon without a cluster");
-console.log(`module and daemon add ${(await addedMs()).toFixed(2)} ms to a signature\n`);
+  --keys LIST  some of ${Object.keys(keyTypes).join(", ")}
+  --seconds N  the length of one turn
+  --rounds N   the number of turns of each module; the tables show medians
+  --warm-up N  how many seconds the cluster first signs with each key, so that Node.js has compiled its code
+  --threads N  the number of concurrent callers
 
-const root = await mkdtemp(join(tmpdir(), "thsm-bench-"));
-const dir = join(root, "c");
-const up = { dir, parties: 5, threshold: 3, token: "dns", onStep: note };
-try {
-  await bringUp(up);
-  // ods-hsmspeed signs SHA-1 digests.
-  await appendFile(join(dir, "client", "pkcs11d.toml"), "\nallowSha1 = true\n");
-  await new Processes(dir).stop("pkcs11d");
-  const env = await bringUp(up);
-  const [module = "", pin = ""] = [env["THSM_PKCS11_MODULE"], env["THSM_PIN"]];
-  const program = await Hsmspeed.on(module, pin, root, { ...process.env, ...env });
-  const client = await connect({ configFile: env["THSM_CONFIG"] ?? "" });
+SOFTHSM2_MODULE names SoftHSM2's module, if it is not ${usualModule}.`;
+
+/** The streams get room for this many requests per second. */
+const maxRequestRate = 1000;
+const keygenMs = 3_600_000;
+
+interface Options {
+  readonly keys: readonly string[];
+  readonly seconds: number;
+  readonly rounds: number;
+  readonly warmUp: number;
+  readonly threads: number;
+}
+
+interface Setup {
+  readonly cluster: TestCluster;
+  readonly softHsm: Token;
+  readonly program: string;
+  readonly countRequests: () => Promise<number>;
+}
+
+/** The cells of a table row, by heading. */
+type Row = Readonly<Record<string, string>>;
+
+const flags = readFlags(usage, ["keys", "seconds", "rounds", "warm-up", "threads"], (typed) => ({
+  keys: typed.list("keys", usualKeys, Object.keys(keyTypes)),
+  seconds: typed.number("seconds", 5, 600),
+  rounds: typed.number("rounds", 5, 100),
+  warmUp: typed.number("warm-up", 20, 600),
+  threads: typed.number("threads", 64, 256),
+}));
+if (flags !== undefined) await main(flags);
+
+async function main(options: Options): Promise<void> {
+  const { keys, seconds, rounds, warmUp, threads } = options;
+  note("starting the cluster");
+  const limits = limitsFor(keys.length * (warmUp + (rounds + 1) * seconds) * maxRequestRate);
+  // The check of a real PIN is part of the daemon's peak memory.
+  const cluster = await TestCluster.start({ limits, cheapPin: false });
+  const { connection } = await openLive(auditorConfigOf(cluster.dir));
   try {
-    await client.unlock(env["THSM_PIN"] ?? "");
-    note("warming up");
-    await warmUp(client);
-    await program.run(1024, 4, 1000);
-    console.log("| bits | in flight | library sig/s | ods-hsmspeed sig/s | ratio |");
-    console.log("| ---- | --------- | ------------- | ------------------ | ----- |");
-    for (const bits of sizes) {
-      const key = await client.generateKey({ token: "dns", label: "bench", modulusBits: bits });
-      const session = await client.openSession("dns", "bench");
-      for (const threads of [1, 8, 64]) {
-        await compare(session, key, threads, program);
-      }
-      await session.close();
+    const { streams } = await jetstreamManager(connection, { checkAPI: false });
+    const setup: Setup = {
+      cluster,
+      softHsm: await createSoftHsm(cluster.path("softhsm")),
+      program: cluster.path("sign-load"),
+      countRequests: async () => (await streams.info("THSM_REQ")).state.last_seq,
+    };
+    await compile("tools/bench/sign-load.c", setup.program);
+    const results = [];
+    for (const type of keys.flatMap((key) => keyTypes[key] ?? [])) {
+      await generateKeys(setup, type);
+      results.push(await measure(setup, type, options));
     }
+    const machine = `${availableParallelism()} cores of ${cpus()[0]?.model}`;
+    const versions = `Node.js ${process.versions.node}, nats-server ${connection.info?.version}`;
+    console.log(`${machine}, ${versions}`);
+    print(
+      `3 of 5 nodes, ${threads} threads`,
+      results.map(({ speed }) => speed),
+    );
+    print(
+      "CPU ms per signature",
+      results.map(({ cost }) => cost),
+    );
+    const { peaks } = await usageByKind(cluster.processes);
+    print("Peak MiB of the largest process", [byKind((kind) => peaks[kind]?.toFixed(0) ?? "-")]);
   } finally {
-    await client.close();
+    await connection.close();
+    await cluster.close();
   }
-} finally {
-  await takeDown(dir);
-  await rm(root, { recursive: true, force: true });
 }
 
-/** Prints a line with the medians of all rounds. */
-async function compare(
-  session: SigningSession,
-  key: KeyInfo,
-  threads: number,
-  program: Hsmspeed,
-): Promise<void> {
-  const [library, speeds]: [number[], number[]] = [[], []];
-  for (let round = 0; round < rounds; round++) {
-    note(`${key.modulusBits} bits, ${threads} in flight, round ${round + 1} of ${rounds}`);
-    const { rate } = await load(session, key, threads, seconds);
-    library.push(rate);
-    const each = Math.ceil((rate * (warmUpSeconds + seconds)) / threads);
-    const run = await program.run(key.modulusBits, threads, each);
-    speeds.push(run.signatures / run.seconds);
-    await nextKeyPrepared();
-  }
-  const [ours, theirs] = [quantile(library, 0.5), quantile(speeds, 0.5)];
-  const cells = [key.modulusBits, threads, ours.toFixed(0), theirs.toFixed(0)];
-  console.log(`| ${[...cells, (theirs / ours).toFixed(2)].join(" | ")} |`);
+async function createSoftHsm(directory: string): Promise<Token> {
+  const [file, tokens, pin] = [`${directory}/softhsm2.conf`, `${directory}/tokens`, "123456"];
+  await mkdir(tokens, { recursive: true });
+  await writeFile(file, `directories.tokendir = ${tokens}\nlog.level = ERROR\n`);
+  const module = process.env["SOFTHSM2_MODULE"] ?? usualModule;
+  const env = { ...process.env, SOFTHSM2_CONF: file, THSM_PIN: pin };
+  const token = ["--free", "--label", "dns", "--pin", pin, "--so-pin", pin];
+  await succeed("softhsm2-util", ["--module", module, "--init-token", ...token], { env });
+  return { module, env };
 }
 
-/** The daemon looks for the next key's primes once it is quiet: not while the library is measured. */
-async function nextKeyPrepared(): Promise<void> {
-  const daemon = (await new Processes(dir).find("pkcs11d")) ?? 0;
-  const spentMs = async (): Promise<string> =>
-    (await Promise.all(dealersOf(daemon).map((pid) => processorMs(pid)))).join();
-  // Longer than it waits for quiet.
-  await sleep(5000);
-  let before;
-  do {
-    before = await spentMs();
-    await sleep(1000);
-  } while ((await spentMs()) !== before);
+async function generateKeys({ cluster, softHsm }: Setup, type: KeyType): Promise<void> {
+  note(`${type.name}: generating the keys`);
+  // Not through the daemon, which would search for the next RSA key's primes during the measurement.
+  const generate = [thsmProgram, "key", "generate", "--label", type.name, ...type.flags];
+  await succeed(process.execPath, generate, { env: cluster.env, timeoutMs: keygenMs });
+  const login = ["--module", softHsm.module, "--login", "--pin", "env:THSM_PIN"];
+  const pair = ["--keypairgen", "--key-type", type.toolName, "--label", type.name];
+  await succeed("pkcs11-tool", [...login, ...pair], { env: softHsm.env });
+}
+
+interface Round {
+  readonly ours: LoadResult;
+  readonly theirs: LoadResult;
+  readonly requests: number;
+  /** CPU time of all processes of a kind. */
+  spentMs(kind: string): number;
+}
+
+async function measure(
+  setup: Setup,
+  type: KeyType,
+  options: Options,
+): Promise<{ speed: Row; cost: Row }> {
+  const { program, cluster } = setup;
+  const { threads, seconds, warmUp } = options;
+  note(`${type.name}: warming up`);
+  await signLoad(program, cluster, { type, threads, seconds: warmUp });
+  const rounds: Round[] = [];
+  while (rounds.length < options.rounds) {
+    const round = await takeTurns(setup, type, options);
+    rounds.push(round);
+    const rates = `${rateOf(round.ours).toFixed(0)}/s, SoftHSM2 ${rateOf(round.theirs).toFixed(0)}/s`;
+    note(`${type.name}: round ${rounds.length} of ${options.rounds}: ${rates}`);
+  }
+  const alone = await signLoad(program, cluster, { type, threads: 1, seconds });
+  const median = (digits: number, of: (round: Round) => number): string =>
+    quantile(rounds.map(of), 0.5).toFixed(digits);
+  const each = (of: (round: Round) => number): string =>
+    median(3, (round) => of(round) / round.ours.signatures);
+  return {
+    speed: {
+      Key: type.name,
+      "Signatures/s": median(0, ({ ours }) => rateOf(ours)),
+      SoftHSM2: median(0, ({ theirs }) => rateOf(theirs)),
+      Ratio: median(3, ({ ours, theirs }) => rateOf(ours) / rateOf(theirs)),
+      "One caller, median": `${alone.medianMs.toFixed(1)} ms`,
+      "Inputs per request": median(1, ({ ours, requests }) => ours.signatures / requests),
+    },
+    cost: {
+      Key: type.name,
+      application: each(({ ours }) => ours.processorMs),
+      ...byKind((kind) => each((round) => round.spentMs(kind))),
+      Total: each((round) =>
+        processKinds.reduce((sum, kind) => sum + round.spentMs(kind), round.ours.processorMs),
+      ),
+      SoftHSM2: median(3, ({ theirs }) => theirs.processorMs / theirs.signatures),
+    },
+  };
+}
+
+async function takeTurns(
+  { program, cluster, softHsm, countRequests }: Setup,
+  type: KeyType,
+  { threads, seconds }: Options,
+): Promise<Round> {
+  const plan = { type, threads, seconds };
+  const earlier = await countRequests();
+  let atStart: ReturnType<typeof usageByKind> | undefined;
+  const onStart = (): void => void (atStart = usageByKind(cluster.processes));
+  const ours = await signLoad(program, cluster, { ...plan, onStart });
+  const [before, after] = [await atStart, await usageByKind(cluster.processes)];
+  return {
+    ours,
+    requests: (await countRequests()) - earlier,
+    spentMs: (kind) => Number(after.processors[kind]) - Number(before?.processors[kind]),
+    theirs: await signLoad(program, softHsm, plan),
+  };
+}
+
+function rateOf({ signatures, elapsedMs }: LoadResult): number {
+  return (1000 * signatures) / elapsedMs;
+}
+
+function byKind(cell: (kind: string) => string): Row {
+  return Object.fromEntries(processKinds.map((kind) => [kind, cell(kind)]));
+}
+
+function print(title: string, rows: readonly Row[]): void {
+  console.log(`\n${title}:\n\n${tableOf(Object.keys(rows[0] ?? {}), rows.map(Object.values))}`);
 }

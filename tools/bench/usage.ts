@@ -28,3 +28,40 @@ export function perSignature(
   }
   return spent;
 }
+
+export const processKinds: readonly string[] = ["pkcs11d", "nodes", "nats"];
+
+/** Each by the kind of process. */
+export interface KindUsage {
+  /** CPU time so far in ms, of all nodes together. */
+  readonly processors: Readonly<Record<string, number>>;
+  /** Resident MiB, of the largest node. */
+  readonly memory: Readonly<Record<string, number>>;
+  /** The same at its highest so far. */
+  readonly peaks: Readonly<Record<string, number>>;
+}
+
+/** `others` adds processes outside the cluster, by name. */
+export async function usageByKind(
+  processes: Processes,
+  others: Readonly<Record<string, number | undefined>> = {},
+): Promise<KindUsage> {
+  const processors: Record<string, number> = {};
+  const memory: Record<string, number> = {};
+  const peaks: Record<string, number> = {};
+  const add = async (name: string): Promise<void> => {
+    const pid = others[name] ?? (await processes.find(name));
+    if (pid === undefined) return;
+    const kind = /^n\d+$/.test(name) ? "nodes" : name;
+    const [ms, now, peak] = await Promise.all([
+      processorMs(pid),
+      residentMiB(pid),
+      residentMiB(pid, "VmHWM"),
+    ]);
+    processors[kind] = (processors[kind] ?? 0) + ms;
+    memory[kind] = Math.max(memory[kind] ?? 0, now);
+    peaks[kind] = Math.max(peaks[kind] ?? 0, peak);
+  };
+  await Promise.all([...(await processes.known()), ...Object.keys(others)].map(add));
+  return { processors, memory, peaks };
+}
