@@ -123,8 +123,12 @@ export class Knot {
   }
 
   ctl(...parameters: string[]): Promise<Outcome> {
-    const all = ["-c", `${this.#dir}/knot.conf`, "-t", "60", ...parameters];
-    return run(program("knotc"), all, { env: this.#cluster.env });
+    const seconds = String(Math.ceil(this.#scaledMs(60_000) / 1000));
+    const all = ["-c", `${this.#dir}/knot.conf`, "-t", seconds, ...parameters];
+    return run(program("knotc"), all, {
+      env: this.#cluster.env,
+      timeoutMs: this.#scaledMs(300_000),
+    });
   }
 
   /** What knotd logged since the last mark. */
@@ -198,17 +202,21 @@ export class Knot {
   /** The number of signatures of the served zone, all of them valid. */
   async validate(): Promise<number> {
     // knotd signs a zone before it loads it. Knot 3.2 opens its control socket after that, and Knot 3.5 before.
-    await until("knotd has loaded the zone", () => this.#hasLoaded());
+    await until("knotd has loaded the zone", () => this.#hasLoaded(), this.#scaledMs(120_000));
     const out = `${this.#dir}/out`;
     const flushed = await this.ctl("-b", "zone-flush", zone, "+outdir", out);
     if (flushed.code !== 0) throw new Error(flushed.text);
     const file = `${out}/${zone}.zone`;
-    await succeed(program("kzonecheck"), ["-o", zone, "-d", "on", file]);
+    const limits = { timeoutMs: this.#scaledMs(300_000) };
     // "-z": one key of both kinds.
     const kinds = this.#options.key === undefined ? [] : ["-z"];
-    await succeed(program("dnssec-verify"), [...kinds, "-o", zone, file]);
-    // As a record's type, after name and TTL: NSEC and NSEC3 name it too.
-    return readFileSync(file, "utf8").match(/^\S+\s+\d+\s+RRSIG\s/gm)?.length ?? 0;
+    const [counted] = await Promise.all([
+      // As a record's type, after name and TTL: NSEC and NSEC3 name it too. A large zone does not fit into a string.
+      succeed("awk", ['$3 == "RRSIG" { n++ } END { print n + 0 }', file], limits),
+      succeed(program("kzonecheck"), ["-o", zone, "-d", "on", file], limits),
+      succeed(program("dnssec-verify"), [...kinds, "-o", zone, file], limits),
+    ]);
+    return Number(counted.text);
   }
 
   /** As the service manager stops it. SIGKILL after 20 s. */
@@ -220,6 +228,11 @@ export class Knot {
     const timer = setTimeout(() => child.kill("SIGKILL"), endMs);
     await ended;
     clearTimeout(timer);
+  }
+
+  /** Extends a timeout for work that grows with the zone. */
+  #scaledMs(timeoutMs: number): number {
+    return timeoutMs + 5 * this.#options.delegations;
   }
 
   #hasLoaded(): boolean {

@@ -10,8 +10,8 @@ import { TestCluster } from "../../test/e2e/cluster.js";
 import { Knot, zone } from "../../test/e2e/knot.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { countSignatures, limitsFor } from "./long-run.js";
-import { processorMs, residentMiB } from "./measure.js";
 import { secureEvery, writeTldZone } from "./tld-zone.js";
+import { processKinds, usageByKind, type KindUsage } from "./usage.js";
 
 const denials: Readonly<Record<string, string>> = {
   nsec3: "nsec3: on",
@@ -23,6 +23,7 @@ const algorithms: Readonly<Record<string, string>> = {
   "2048": "algorithm: rsasha256\n    ksk-size: 2048\n    zsk-size: 2048",
   ed25519: "algorithm: ed25519",
   p256: "algorithm: ecdsap256sha256",
+  p384: "algorithm: ecdsap384sha384",
 };
 const usage = `npm run bench:zone -- [--delegations 1000] [--keys 1024,2048] [--denial nsec3,opt-out,nsec] [--threads 64]
 
@@ -31,7 +32,7 @@ const usage = `npm run bench:zone -- [--delegations 1000] [--keys 1024,2048] [--
   --denial LIST    how it denies names: ${Object.keys(denials).join(", ")}
   --threads N      Knot's signing-threads; before 3.3.2 it has one signature in flight all the same
 
-It is the knotd that PATH has.`;
+It runs the knotd in PATH. On Debian 12, it first builds Debian 13's, which signs in parallel.`;
 
 const threshold = 3;
 /** After so many signatures memory should grow no more. */
@@ -84,7 +85,11 @@ async function measure(
   // NSEC3 with opt-out denies for secure delegations only.
   const expected = secure + (denial === "opt-out" ? secure : delegations);
   note(`${delegations} delegations, ZSK ${key}, ${denial}: some ${expected} signatures`);
-  const cluster = await TestCluster.start({ threshold, limits: limitsFor(expected) });
+  const cluster = await TestCluster.start({
+    threshold,
+    limits: limitsFor(expected),
+    cheapPin: false,
+  });
   const live = await openLive(auditorConfigOf(cluster.dir));
   try {
     const knot = await Knot.create(cluster, {
@@ -92,6 +97,8 @@ async function measure(
       zskSize: 2048,
       delegations,
       policy: `${algorithms[key]}\n    ${denials[denial]}\n    signing-threads: ${threads}`,
+      // With short timers, Knot would go through the whole zone again before the validation.
+      hasDefaultTimers: true,
       writeZone: (file) => writeTldZone(file, zone, delegations),
     });
     knot.start();
@@ -110,14 +117,16 @@ async function measure(
     const ended = new AbortController();
     const reporting = reportProgress(expected, before, look, ended.signal);
     try {
-      await knot.waitFor(/DNSSEC, successfully signed/, longestMs);
+      await knot.waitFor(/DNSSEC, successfully signed| error: \[/, longestMs);
+      if (knot.logged.includes(" error: [")) throw new Error(knot.logged);
     } finally {
       ended.abort();
       await reporting;
     }
     const after = await look();
-    note("validating");
+    note(`signed in ${((after.atMs - before.atMs) / 1000).toFixed(0)} s; validating`);
     const signatures = await knot.validate();
+    note(`validated in ${((performance.now() - after.atMs) / 1000).toFixed(0)} s`);
     await knot.stop();
     return {
       key,
@@ -135,14 +144,9 @@ async function measure(
 }
 
 /** What has been spent until now. */
-interface Look {
+interface Look extends KindUsage {
   readonly atMs: number;
-  readonly processors: Readonly<Record<string, number>>;
   readonly streams: Readonly<Record<string, number>>;
-  /** MiB; of the nodes the largest. */
-  readonly memory: Readonly<Record<string, number>>;
-  /** The most until now, also between two looks. */
-  readonly peaks: Readonly<Record<string, number>>;
   /** About so many, by what the nodes say of their shares. */
   readonly signatures: number;
 }
@@ -152,22 +156,12 @@ async function lookAt(
   knot: Knot,
   manager: JetStreamManager,
 ): Promise<Omit<Look, "signatures">> {
-  const memory: Record<string, number> = {};
-  const peaks: Record<string, number> = {};
-  const processors: Record<string, number> = { knotd: await processorMs(knot.pid ?? 0) };
-  for (const name of await cluster.processes.known()) {
-    const pid = await cluster.processes.find(name);
-    const group = /^n\d+$/.test(name) ? "nodes" : name;
-    if (pid === undefined) continue;
-    processors[group] = (processors[group] ?? 0) + (await processorMs(pid));
-    memory[group] = Math.max(memory[group] ?? 0, await residentMiB(pid));
-    peaks[group] = Math.max(peaks[group] ?? 0, await residentMiB(pid, "VmHWM"));
-  }
+  const used = await usageByKind(cluster.processes, { knotd: knot.pid });
   const streams: Record<string, number> = {};
   for (const name of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"]) {
     streams[name] = (await manager.streams.info(name)).state.bytes;
   }
-  return { atMs: performance.now(), processors, streams, memory, peaks };
+  return { atMs: performance.now(), streams, ...used };
 }
 
 /** Every ten seconds, until the signal fires. */
@@ -201,8 +195,7 @@ function each(
 }
 
 function table(delegations: number, rows: readonly Row[]): string {
-  const ours = ["pkcs11d", "nodes", "nats"];
-  const spenders = ["knotd", ...ours];
+  const spenders = ["knotd", ...processKinds];
   const streams = ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"];
   const head = [
     "delegations",
@@ -213,7 +206,7 @@ function table(delegations: number, rows: readonly Row[]): string {
     "sig/s",
     ...spenders.map((name) => `CPU ms/sig ${name}`),
     ...streams.map((name) => `${name} B/sig`),
-    ...ours.map((name) => `MiB ${name}: after ${warm}, last, most`),
+    ...spenders.map((name) => `MiB ${name}: after ${warm}, last, peak`),
   ];
   const lines = rows.map(
     ({ key, denial, signatures, seconds, processors, streams: grown, looks }) => [
@@ -225,7 +218,7 @@ function table(delegations: number, rows: readonly Row[]): string {
       (signatures / seconds).toFixed(0),
       ...spenders.map((name) => processors[name]?.toFixed(2)),
       ...streams.map((name) => grown[name]?.toFixed(0)),
-      ...ours.map((name) => memoryOf(name, looks)),
+      ...spenders.map((name) => memoryOf(name, looks)),
     ],
   );
   return tableOf(head, lines);
