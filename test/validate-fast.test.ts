@@ -52,6 +52,14 @@ describe("the fast validation", () => {
     );
   });
 
+  it("refuses a list item that is only too long, or only malformed", () => {
+    const { plain = {} } = bodies.find(({ type }) => type === ShareMessage) ?? {};
+    const verdicts = ["A".repeat(2820), "A".repeat(2822), "AB", "AAAA\n"].map((share) =>
+      isCertainlyValid(ShareMessage, instance(ShareMessage, { ...plain, shares: ["AA", share] })),
+    );
+    expect(verdicts).to.deep.equal([true, false, false, false]);
+  });
+
   it("leaves decorators that it does not know to class-validator", () => {
     const value = Object.assign(new WithUnknownDecorator(), { n: 1 });
     expect(validateSync(value, strict)).to.deep.equal([]);

@@ -2,8 +2,15 @@
 import { TextDecoder } from "node:util";
 import { HsmError } from "../errors.js";
 
+/** The same memory. Reading `buffer` is slow: V8 first moves a small array out of its heap. */
+export function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.isBuffer(bytes)
+    ? bytes
+    : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+}
+
 export function toBase64url(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("base64url");
+  return asBuffer(bytes).toString("base64url");
 }
 
 /** @throws HsmError `ERR_INVALID_MESSAGE` unless `text` is exactly what `toBase64url` writes. */
@@ -16,7 +23,7 @@ export function fromBase64url(text: string, title: string): Uint8Array {
 }
 
 export function toHex(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("hex");
+  return asBuffer(bytes).toString("hex");
 }
 
 /** @throws HsmError `ERR_INVALID_MESSAGE` unless `text` is lower-case hex of whole bytes. */

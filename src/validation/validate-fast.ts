@@ -5,12 +5,15 @@
  */
 import { getMetadataStorage } from "./validators.js";
 
-type Check = (object: object) => boolean;
+type Check = (value: unknown, object: object) => boolean;
 
-interface Compiled {
-  readonly properties: ReadonlySet<string>;
-  readonly checks: readonly Check[];
+/** The checks of one property. They apply if all its conditions hold. */
+interface Field {
+  readonly conditions: Check[];
+  readonly checks: Check[];
 }
+
+type Compiled = ReadonlyMap<string, Field>;
 
 const compiled = new WeakMap<object, Compiled | "unknown">();
 
@@ -19,31 +22,65 @@ export function isCertainlyValid<T extends object>(type: new () => T, value: T):
   let of = compiled.get(type);
   if (of === undefined) compiled.set(type, (of = compile(type)));
   if (of === "unknown") return false;
-  for (const key of Object.keys(value)) if (!of.properties.has(key)) return false;
-  for (const check of of.checks) if (!check(value)) return false;
+  for (const key of Object.keys(value)) if (!of.has(key)) return false;
+  for (const [property, field] of of)
+    if (!passes(field, Reflect.get(value, property), value)) return false;
   return true;
 }
 
+function passes({ conditions, checks }: Field, value: unknown, object: object): boolean {
+  for (const condition of conditions) if (!condition(value, object)) return true;
+  for (const check of checks) if (!check(value, object)) return false;
+  return true;
+}
+
+/**
+ * Replaces the two decorators that apply to every input and share of a batch. class-validator counts a string's
+ * characters with two regular expressions, and never finds more than its length.
+ */
+function shortcutFor(
+  name: string | undefined,
+  [constraint]: readonly unknown[],
+): Check | undefined {
+  if (name === "maxLength" && typeof constraint === "number") {
+    return (value) => typeof value === "string" && value.length <= constraint;
+  }
+  if (name === "matches" && constraint instanceof RegExp && constraint.flags === "") {
+    return (value) => typeof value === "string" && constraint.test(value);
+  }
+  return undefined;
+}
+
+function forEach(check: Check): Check {
+  return (value, object) => Array.isArray(value) && value.every((one) => check(one, object));
+}
+
 function compile(type: new () => object): Compiled | "unknown" {
+  const targetName = type.name;
   const storage = getMetadataStorage();
   const byProperty = storage.groupByPropertyName(
     storage.getTargetValidationMetadatas(type, "", false, false),
   );
-  const checks: Check[] = [];
+  const fields = new Map<string, Field>();
   for (const [property, list] of Object.entries(byProperty)) {
-    const conditions: ((object: object, value: unknown) => unknown)[] = [];
-    const own: ((object: object, value: unknown) => boolean)[] = [];
+    const field: Field = { conditions: [], checks: [] };
+    fields.set(property, field);
     for (const { type: kind, constraints = [], constraintCls, each, ...rest } of list) {
       if (rest.validateIf !== undefined) return "unknown";
       if (kind === "conditionalValidation") {
-        conditions.push(constraints[0]);
+        field.conditions.push((value, object) => constraints[0](object, value));
         continue;
       }
       if (kind !== "customValidation") return "unknown";
       for (const { instance, async } of storage.getTargetValidatorConstraints(constraintCls)) {
         if (async) return "unknown";
-        own.push((object, value) => {
-          const args = { value, object, property, constraints, targetName: type.name };
+        const shortcut = shortcutFor(rest.name, constraints);
+        if (shortcut !== undefined) {
+          field.checks.push(each ? forEach(shortcut) : shortcut);
+          continue;
+        }
+        field.checks.push((value, object) => {
+          const args = { value, object, property, constraints, targetName };
           if (!each) return instance.validate(value, args) === true;
           return (
             Array.isArray(value) && value.every((one) => instance.validate(one, args) === true)
@@ -51,12 +88,6 @@ function compile(type: new () => object): Compiled | "unknown" {
         });
       }
     }
-    checks.push((object) => {
-      const value: unknown = Reflect.get(object, property);
-      for (const condition of conditions) if (!condition(object, value)) return true;
-      for (const check of own) if (!check(object, value)) return false;
-      return true;
-    });
   }
-  return checks.length === 0 ? "unknown" : { properties: new Set(Object.keys(byProperty)), checks };
+  return fields.size === 0 ? "unknown" : fields;
 }

@@ -1,6 +1,6 @@
 /** @module The protocol's primitive values: big-endian numbers, and strings with two bytes of length. */
 import { HsmError } from "../../errors.js";
-import { strictUtf8 } from "../../util/encoding.js";
+import { asBuffer, strictUtf8 } from "../../util/encoding.js";
 
 /** Reads values from a payload. Reading past the end throws `ERR_INVALID_MESSAGE`. */
 export class Reader {
@@ -8,11 +8,11 @@ export class Reader {
   #offset = 0;
 
   constructor(payload: Uint8Array) {
-    this.#bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength);
+    this.#bytes = asBuffer(payload);
   }
 
   u8(): number {
-    return this.fixed(1).readUInt8();
+    return this.#bytes.readUInt8(this.#skip(1));
   }
 
   bool(): boolean {
@@ -22,25 +22,30 @@ export class Reader {
   }
 
   u16(): number {
-    return this.fixed(2).readUInt16BE();
+    return this.#bytes.readUInt16BE(this.#skip(2));
   }
 
   u32(): number {
-    return this.fixed(4).readUInt32BE();
+    return this.#bytes.readUInt32BE(this.#skip(4));
   }
 
   u64(): bigint {
-    return this.fixed(8).readBigUInt64BE();
+    return this.#bytes.readBigUInt64BE(this.#skip(8));
   }
 
   /** Exactly `size` bytes, as a view of the payload. */
   fixed(size: number): Buffer {
-    const end = this.#offset + size;
-    if (end > this.#bytes.length)
+    const start = this.#skip(size);
+    return this.#bytes.subarray(start, start + size);
+  }
+
+  /** Moves past `size` bytes, and returns their offset. */
+  #skip(size: number): number {
+    const start = this.#offset;
+    if (start + size > this.#bytes.length)
       throw new HsmError("ERR_INVALID_MESSAGE", "the payload is truncated");
-    const view = this.#bytes.subarray(this.#offset, end);
-    this.#offset = end;
-    return view;
+    this.#offset += size;
+    return start;
   }
 
   /** A string of bytes, copied: it outlives the payload. */
@@ -56,7 +61,7 @@ export class Reader {
   /** A string of UTF-8. */
   text(): string {
     try {
-      return strictUtf8.decode(this.bytes());
+      return strictUtf8.decode(this.fixed(this.u16()));
     } catch (cause) {
       throw new HsmError("ERR_INVALID_MESSAGE", "text is not UTF-8", { cause });
     }
@@ -72,7 +77,7 @@ export class Reader {
 
 /** Builds a payload. Values out of range are programming mistakes and throw `RangeError`. */
 export class Writer {
-  readonly #chunks: Buffer[] = [];
+  readonly #chunks: Uint8Array[] = [];
   #size = 0;
 
   get size(): number {
@@ -104,7 +109,7 @@ export class Writer {
   }
 
   fixed(bytes: Uint8Array): this {
-    this.#chunks.push(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength));
+    this.#chunks.push(bytes);
     this.#size += bytes.length;
     return this;
   }

@@ -9,9 +9,10 @@ export const maxRequestBytes: number = 65 * 1024;
 
 /** The frame around a payload. */
 export function frame(payload: Uint8Array): Buffer {
-  const length = Buffer.alloc(4);
-  length.writeUInt32BE(payload.length);
-  return Buffer.concat([length, payload]);
+  const framed = Buffer.allocUnsafe(4 + payload.length);
+  framed.writeUInt32BE(payload.length);
+  framed.set(payload, 4);
+  return framed;
 }
 
 /** Splits a byte stream into payloads. It allocates for the bytes received, not for the announced length. */
