@@ -73,8 +73,12 @@ const built = await Promise.all(
     }),
   ),
 );
-for (const folder of folders)
+for (const folder of folders) {
   await copyFile("dist/src/native/kernel.node", `${folder}/kernel.node`);
+  // Only 64-bit platforms build this one.
+  const elliptic = "dist/src/native/elliptic.node";
+  if (existsSync(elliptic)) await copyFile(elliptic, `${folder}/elliptic.node`);
+}
 // Native libsodium for the most common platforms. Others use the WebAssembly build.
 const native = "node_modules/sodium-native";
 for (const machine of ["linux-x64", "linux-arm64"]) {

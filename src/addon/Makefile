@@ -1,4 +1,4 @@
-# Builds kernel.node into $(BUILD), against the stable Node-API: one build serves every Node.js from 20 on.
+# Builds kernel.node and elliptic.node into $(BUILD), against the stable Node-API: one build serves every Node.js from 20 on.
 BUILD ?= build
 CC ?= cc
 WERROR ?= -Werror
@@ -12,7 +12,19 @@ HARDEN := -fstack-protector-strong -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2
 MODULE := ../pkcs11-bridge/module
 SOURCES := kernel.c module-config.c power.c montgomery.c $(MODULE)/config.c
 
+COMPILE = $(CC) -std=c11 -D_GNU_SOURCE -DNAPI_VERSION=8 $(WARN) -isystem $(NODE_INCLUDE) $(HARDEN) -O2 -fPIC -fvisibility=hidden \
+  $(CFLAGS) -shared -Wl,-z,relro,-z,now,-z,noexecstack $(LDFLAGS)
+# The elliptic arithmetic needs a 64-bit processor. Others use the reference code in JavaScript.
+IS_64_BIT := $(shell $(CC) $(CFLAGS) -dM -E - </dev/null | grep __SIZEOF_INT128__)
+
+.PHONY: all
+all: $(BUILD)/kernel.node $(if $(IS_64_BIT),$(BUILD)/elliptic.node)
+
 $(BUILD)/kernel.node: $(SOURCES) functions.h lanes.h montgomery.h $(MODULE)/config.h Makefile
 	mkdir -p $(BUILD)
-	$(CC) -std=c11 -D_GNU_SOURCE -DNAPI_VERSION=8 $(WARN) -isystem $(NODE_INCLUDE) $(HARDEN) -O2 -fPIC -fvisibility=hidden \
-	  $(CFLAGS) -shared -Wl,-z,relro,-z,now,-z,noexecstack $(LDFLAGS) -o $@ $(SOURCES)
+	$(COMPILE) -o $@ $(SOURCES)
+
+# This is a separate file because it loads only where Node.js exports OpenSSL. nodelete keeps its tables when a thread exits.
+$(BUILD)/elliptic.node: $(wildcard elliptic/*.[ch]) Makefile
+	mkdir -p $(BUILD)
+	$(COMPILE) -pthread -Wl,-z,nodelete -o $@ $(filter %.c,$^)

@@ -1,13 +1,13 @@
 /**
  * @module The public interface of the threshold schemes: hardened RSA (Shoup, "Practical Threshold
- * Signatures", EUROCRYPT 2000), Ed25519 (FROST, RFC 9591) and ECDSA over P-256. They use no network, store no
+ * Signatures", EUROCRYPT 2000), Ed25519 (FROST, RFC 9591) and ECDSA over P-256 and P-384. They use no network, store no
  * files and write no log.
  */
 export { blind, type Blinded } from "./rsa/blind.js";
 export { combine, combineAll, verifySignature } from "./rsa/combine.js";
 export { dealKey, type DealOptions, type DealtKey } from "./rsa/dealer.js";
 export { hashLengths, parseDigestInfo } from "./rsa/digest-info.js";
-export { verifyDigest } from "./p256/ecdsa.js";
+export { verifyDigest } from "./ecdsa/verify.js";
 export { decodeOaep, decodeType2, encodeOaep, encodeType2, type OaepOptions } from "./rsa/eme.js";
 export { encodeMessage, pssSaltOf, type EncodingInput } from "./rsa/emsa.js";
 export { requireDealable, type DealableOptions } from "./rsa/foreign-key.js";

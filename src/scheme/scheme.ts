@@ -86,7 +86,7 @@ export interface ThresholdKey extends Omit<PublicRecord, "numbers"> {
   /** CPU time of one share, without and with its proof, in units of one RSA-2048 share. */
   readonly price: { readonly share: number; readonly proven: number };
   /**
-   * An elliptic-curve public key in its standard encoding: 32 bytes (RFC 8032), or 65 bytes (X9.62,
+   * An elliptic-curve public key in its standard encoding: 32 bytes (RFC 8032), or 65 or 97 bytes (X9.62,
    * uncompressed). An RSA key's numbers are in `record`.
    */
   readonly point?: Uint8Array;
@@ -136,6 +136,11 @@ export interface ThresholdKey extends Omit<PublicRecord, "numbers"> {
     messages: readonly Uint8Array[],
     shares: readonly (readonly PartyShare[])[],
   ): (Uint8Array | undefined)[];
+  /** As `combineAll`, with most of the work on another thread, if the scheme can do that. */
+  combineInBackground?(
+    messages: readonly Uint8Array[],
+    shares: readonly (readonly PartyShare[])[],
+  ): Promise<(Uint8Array | undefined)[]>;
   /** Finds shares that combine, and assigns blame for the others. Undefined if more shares are needed. */
   judge(message: Uint8Array, shares: readonly PartyShare[]): Judgement | undefined;
 

@@ -3,8 +3,9 @@ import { HsmError } from "../errors.js";
 import { frost } from "./frost/frost.js";
 import type { PublicRecord, Scheme, SchemeName, ThresholdKey } from "./scheme.js";
 import { frostJoint } from "./frost/joint.js";
-import { prssJoint } from "./p256/joint.js";
-import { prss } from "./p256/prss.js";
+import { ecdsaCurves } from "./ecdsa/curves.js";
+import { prssJointOn } from "./ecdsa/joint.js";
+import { prssOn } from "./ecdsa/prss.js";
 import { rsaJoint } from "./rsa/joint.js";
 import { shoup } from "./rsa/shoup.js";
 import { shoupIntegers } from "./rsa/shoup-integers.js";
@@ -12,7 +13,10 @@ import type { KeyAlgorithm } from "./types.js";
 import type { JointScheme } from "./joint.js";
 
 const schemes = new Map<string, Scheme>(
-  [shoup, shoupIntegers, frost, prss].map((scheme) => [textOf(scheme), scheme]),
+  [shoup, shoupIntegers, frost, ...ecdsaCurves.map(prssOn)].map((scheme) => [
+    textOf(scheme),
+    scheme,
+  ]),
 );
 
 /** Undefined for a scheme of a later version. */
@@ -24,7 +28,7 @@ const jointSchemes = new Map<string, JointScheme>([
   [textOf(shoup), rsaJoint],
   [textOf(shoupIntegers), rsaJoint],
   [textOf(frost), frostJoint],
-  [textOf(prss), prssJoint],
+  ...ecdsaCurves.map((curve) => [textOf(prssOn(curve)), prssJointOn(curve)] as const),
 ]);
 
 /** Undefined if the scheme's keys always need a dealer. */

@@ -16,7 +16,7 @@ import { toBase64url, toHex } from "../../src/util/encoding.js";
 import { silentLogger } from "../../src/log.js";
 import { frost } from "../../src/scheme/frost/frost.js";
 import type { Dealt, Scheme, Signer, ThresholdKey } from "../../src/scheme/index.js";
-import { prss } from "../../src/scheme/p256/prss.js";
+import { prss } from "../support/ecdsa.js";
 import { carry } from "../../src/streams/carried.js";
 import { signMessage, type SignedMessage } from "../../src/streams/envelope.js";
 import type { StreamReader } from "../../src/streams/read.js";

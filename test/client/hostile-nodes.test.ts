@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { fromBase64url, toBase64url } from "../../src/util/encoding.js";
 import { dealFrostKey } from "../../src/scheme/frost/frost.js";
 import { subsets, type Dealt } from "../../src/scheme/index.js";
-import { prss } from "../../src/scheme/p256/prss.js";
+import { prss } from "../support/ecdsa.js";
 import { sealable } from "../../src/scheme/rsa/shoup.js";
 import { loadCurve } from "../../src/scheme/frost/sodium.js";
 import { failure as rejection } from "../support/errors.js";

@@ -1,16 +1,18 @@
 /** @module P-256 keys in nodes that lie. */
 import { addScheme } from "../../src/scheme/index.js";
-import type { P256Group } from "../../src/scheme/p256/group.js";
-import { multiplesOfBase } from "../../src/scheme/p256/points.js";
-import { P256Key, prss } from "../../src/scheme/p256/prss.js";
+import type { EcdsaGroup } from "../../src/scheme/ecdsa/group.js";
+import { multiplesOfBase } from "../../src/scheme/ecdsa/points.js";
+import { EcdsaKey } from "../../src/scheme/ecdsa/prss.js";
+import { prss } from "../support/ecdsa.js";
 import type { RoundOpening, Signer } from "../../src/scheme/scheme.js";
+import { p256 } from "../../src/scheme/ecdsa/curves.js";
 
 export type Lie = (signer: Signer) => Pick<Signer, "open"> | Pick<Signer, "sign">;
 
-class LyingKey extends P256Key {
+class LyingKey extends EcdsaKey {
   readonly #lie: Lie;
 
-  constructor(group: P256Group, lie: Lie) {
+  constructor(group: EcdsaGroup, lie: Lie) {
     super(group);
     this.#lie = lie;
   }
@@ -31,14 +33,14 @@ export function lieWith(lie: Lie): void {
     ...prss,
     open(record) {
       const honest = prss.open(record);
-      return honest instanceof P256Key ? new LyingKey(honest.group, lie) : honest;
+      return honest instanceof EcdsaKey ? new LyingKey(honest.group, lie) : honest;
     },
   });
 }
 
 /** Of another nonce. */
 export function falseWord({ word, ...rest }: RoundOpening): RoundOpening {
-  const [point = new Uint8Array()] = multiplesOfBase([5n]);
+  const [point = new Uint8Array()] = multiplesOfBase(p256, [5n]);
   return { ...rest, word: Buffer.concat([word.subarray(0, 32), point]) };
 }
 

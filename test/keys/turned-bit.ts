@@ -5,9 +5,9 @@
 import { addScheme, type Signer } from "../../src/scheme/index.js";
 import { frost, FrostKey } from "../../src/scheme/frost/frost.js";
 import { FrostSigner } from "../../src/scheme/frost/signer.js";
-import { P256Share, excludedSets } from "../../src/scheme/p256/group.js";
-import { P256Signer } from "../../src/scheme/p256/signer.js";
-import { P256Key, prss } from "../../src/scheme/p256/prss.js";
+import { EcdsaSigner } from "../../src/scheme/ecdsa/signer.js";
+import { EcdsaKey } from "../../src/scheme/ecdsa/prss.js";
+import { exposedShare, prss } from "../support/ecdsa.js";
 import { loadCurve } from "../../src/scheme/frost/sodium.js";
 import { frostGroupOf } from "../scheme/frost-group.js";
 // oxlint-disable-next-line import/no-unassigned-import -- it changes the node
@@ -28,12 +28,10 @@ function turning(signer: Signer, secret: Uint8Array, at: number): Signer {
   };
 }
 
-class TurningP256 extends P256Key {
+class TurningP256 extends EcdsaKey {
   override signer(secret: Uint8Array): Signer {
-    const [own, party = 0] = [Uint8Array.from(secret), secret[head - 1]];
-    const { maxStolen, parties } = this.group;
-    const excluded = excludedSets(maxStolen, parties).filter((of) => !of.includes(party));
-    return turning(new P256Signer(this.group, new P256Share(party, own, excluded)), own, head);
+    const own = Uint8Array.from(secret);
+    return turning(new EcdsaSigner(this.group, exposedShare(this.group, own)), own, head);
   }
 }
 
@@ -49,7 +47,7 @@ addScheme({
   ...prss,
   open(record) {
     const honest = prss.open(record);
-    return honest instanceof P256Key ? new TurningP256(honest.group) : honest;
+    return honest instanceof EcdsaKey ? new TurningP256(honest.group) : honest;
   },
 });
 addScheme({ ...frost, open: (record) => new TurningFrost(record) });

@@ -2,6 +2,7 @@ import { expect } from "chai";
 import { Signers, type KeyMaterial } from "../../src/node/signing/signers.js";
 import { serializeKeyShare, ShoupKey } from "../../src/scheme/index.js";
 import { testKey } from "../support/keys.js";
+import { holdSecret } from "../../src/native/secrets.js";
 
 describe("a signing thread", () => {
   it("keeps a thousand keys ready that sign in turns, and not any number", async () => {
@@ -9,8 +10,7 @@ describe("a signing thread", () => {
     const [first] = shares;
     if (first === undefined) throw new Error("no share");
     const bytes = serializeKeyShare(first, group);
-    const share = new SharedArrayBuffer(bytes.length);
-    new Uint8Array(share).set(bytes);
+    const share = holdSecret(bytes);
     const material: KeyMaterial = { record: new ShoupKey(group).record, share };
     const signers = new Signers();
     const attempt = { request: "", parties: [1] };

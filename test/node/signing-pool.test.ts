@@ -6,6 +6,7 @@ import { encodeMessage, serializeKeyShare, ShareSigner, ShoupKey } from "../../s
 import { testKey } from "../support/keys.js";
 import { rejection } from "../support/errors.js";
 import { replacements } from "../support/replace.js";
+import { revealSecret } from "../../src/native/secrets.js";
 
 const dealt = testKey(2048);
 const [share] = dealt.shares;
@@ -174,7 +175,7 @@ describe("the signing pool", function () {
     replace.value(performance, "now", () => now() + 3_600_000);
     await pool.sign(job(4));
     await pool.eraseKey(key);
-    expect(new Uint8Array(key.material.share).every((byte) => byte === 0)).to.equal(true);
+    expect(revealSecret(key.material.share).every((byte) => byte === 0)).to.equal(true);
     for (const count of [1, 4]) {
       const { code } = await rejection(pool.sign(job(count)), HsmError);
       expect(code).to.equal("ERR_INVALID_KEY_SHARE");

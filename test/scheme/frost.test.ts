@@ -119,8 +119,7 @@ describe("Ed25519 by FROST", function () {
     const group = { publicKey, verificationKeys, threshold: 2, parties: 3 };
     expect(toHex(curve.multiplyBase(fromHex(vector.secret)))).to.equal(vector.publicKey);
     const parties = vector.signers.map(({ party, secret, random }) => {
-      const left = random.map(fromHex);
-      const next = (): Uint8Array => left.shift() ?? new Uint8Array();
+      const next = (): Uint8Array => fromHex(random.join(""));
       return { party, signer: new FrostSigner(curve, group, party, fromHex(secret), next) };
     });
     const attempt = attemptOf([1, 3]);

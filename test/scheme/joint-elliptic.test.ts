@@ -1,4 +1,4 @@
-/** @module Joint dealings of Ed25519 and P-256 keys. */
+/** @module Joint dealings of Ed25519, P-256 and P-384 keys. */
 import { expect } from "chai";
 import assert from "node:assert/strict";
 import { concatBytes } from "../../src/scheme/math/bytes.js";
@@ -6,8 +6,9 @@ import { openKey } from "../../src/scheme/schemes.js";
 import { expectCode, mutated, toHex } from "./support.js";
 import { frost } from "../../src/scheme/frost/frost.js";
 import { edwardsGroup } from "../../src/scheme/frost/joint.js";
-import { p256Group } from "../../src/scheme/p256/joint.js";
-import { prss } from "../../src/scheme/p256/prss.js";
+import { p256, p384 } from "../../src/scheme/ecdsa/curves.js";
+import { ellipticGroupOf } from "../../src/scheme/ecdsa/joint.js";
+import { prss, prss384 } from "../support/ecdsa.js";
 import {
   context,
   exchange,
@@ -24,7 +25,8 @@ import {
 
 for (const [scheme, group] of [
   [frost, edwardsGroup],
-  [prss, p256Group],
+  [prss, ellipticGroupOf(p256)],
+  [prss384, ellipticGroupOf(p384)],
 ] as const) {
   describe(`joint dealings on ${group.name}`, () => {
     const joint = jointOf(scheme);

@@ -6,7 +6,7 @@ import type { JointPlan } from "../../src/scheme/joint.js";
 import { bytesToNumber, concatBytes, numberToBytes } from "../../src/scheme/math/bytes.js";
 import { scalarOf } from "../../src/scheme/frost/attempt.js";
 import { basePoint, publicPoints } from "../../src/scheme/frost/edwards.js";
-import { prss } from "../../src/scheme/p256/prss.js";
+import { prss } from "../support/ecdsa.js";
 import { sealable, shoup } from "../../src/scheme/rsa/shoup.js";
 import { testKey } from "../support/keys.js";
 import {

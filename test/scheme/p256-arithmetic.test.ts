@@ -2,50 +2,57 @@
 import { createHash, generateKeyPairSync, randomBytes, sign } from "node:crypto";
 import { expect } from "chai";
 import { bytesToNumber, modulo, numberToBytes, randomBelow } from "../../src/scheme/math/bytes.js";
-import { messageOfDigest, numberOfMessage, verifyNumbers } from "../../src/scheme/p256/ecdsa.js";
+import { verifyMessage } from "../../src/scheme/ecdsa/verify.js";
 import {
-  curveOrder,
   multiplesOfBase,
   parsePoint,
   type Point,
+  pointBytes,
   sumsOf,
-} from "../../src/scheme/p256/points.js";
-import { randomShares } from "../../src/scheme/p256/subset-keys.js";
+} from "../../src/scheme/ecdsa/points.js";
+import { randomShares } from "../../src/scheme/ecdsa/subset-keys.js";
 import { interpolation } from "../../src/scheme/math/polynomial.js";
-import { excludedSets } from "../../src/scheme/p256/group.js";
+import { excludedSets } from "../../src/scheme/ecdsa/group.js";
 import { Chance } from "../support/random.js";
 import { expectCode } from "./support.js";
+import { messageOfDigest, p256, requireMessage } from "../../src/scheme/ecdsa/curves.js";
 
 const chance = new Chance("p256 arithmetic");
 const random = (length: number): Uint8Array => chance.bytes(length);
 
 function multiple(factor: bigint): Point {
-  const [bytes = new Uint8Array()] = multiplesOfBase([factor]);
-  const point = parsePoint(bytes);
+  const [bytes = new Uint8Array()] = multiplesOfBase(p256, [factor]);
+  const point = parsePoint(p256, bytes);
   if (point === undefined) throw new Error("no point");
   return point;
 }
+
+const verifyNumbers = (key: Point, all: readonly { number: bigint; signature: Uint8Array }[]) =>
+  all.map(({ number, signature }) =>
+    verifyMessage(p256, pointBytes(p256, key), numberToBytes(number, 32), signature),
+  );
 
 describe("points of P-256", () => {
   it("adds as OpenSSL multiplies", () => {
     const lists = Array.from({ length: 20 }, () =>
       Array.from({ length: 1 + chance.below(4) }, () => ({
         factor: chance.below(2 ** 20) - 2 ** 19,
-        number: randomBelow(curveOrder, random),
+        number: randomBelow(p256.order, random),
       })),
     );
     const sums = sumsOf(
+      p256,
       lists.map((list) => list.map(({ factor, number }) => ({ factor, point: multiple(number) }))),
     );
     for (const [i, list] of lists.entries()) {
       const total = list.reduce((sum, { factor, number }) => sum + BigInt(factor) * number, 0n);
-      expect(sums[i]).to.deep.equal(multiple(modulo(total, curveOrder)));
+      expect(sums[i]).to.deep.equal(multiple(modulo(total, p256.order)));
     }
   });
 
   it("knows the point at infinity, and points that are added to themselves", () => {
     const point = multiple(5n);
-    const [none, nothing, six, nine] = sumsOf([
+    const [none, nothing, six, nine] = sumsOf(p256, [
       [
         { factor: 3, point },
         { factor: -3, point },
@@ -66,17 +73,17 @@ describe("points of P-256", () => {
   });
 
   it("takes nothing for a point that is off the curve", () => {
-    const [bytes = new Uint8Array()] = multiplesOfBase([7n]);
-    expect(parsePoint(bytes)).to.deep.equal(multiple(7n));
-    expect(parsePoint(bytes.subarray(1))).to.equal(undefined);
+    const [bytes = new Uint8Array()] = multiplesOfBase(p256, [7n]);
+    expect(parsePoint(p256, bytes)).to.deep.equal(multiple(7n));
+    expect(parsePoint(p256, bytes.subarray(1))).to.equal(undefined);
     for (let bit = 0; bit < 512; bit += 13) {
       const wrong = Uint8Array.from(bytes);
       wrong[bit >> 3] = (wrong[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-      expect(parsePoint(wrong)).to.equal(undefined);
+      expect(parsePoint(p256, wrong)).to.equal(undefined);
     }
-    expect(parsePoint(new Uint8Array(64).fill(0xff))).to.equal(undefined);
-    expect(() => multiplesOfBase([0n])).to.throw();
-    expect(() => multiplesOfBase([curveOrder])).to.throw();
+    expect(parsePoint(p256, new Uint8Array(64).fill(0xff))).to.equal(undefined);
+    expect(() => multiplesOfBase(p256, [0n])).to.throw();
+    expect(() => multiplesOfBase(p256, [p256.order])).to.throw();
   });
 });
 
@@ -96,7 +103,7 @@ describe("ECDSA on digests", () => {
       "8496a60b5e9b47c825488827e0495b0e3fa109ec4568fd3f8d1097678eb97f002362ab1adbe2b8adf9cb9edab740ea6049c028114f2460f96554f61fae3302fe",
   };
   const signedBy = (hash: string, signature: string) => ({
-    number: numberOfMessage(messageOfDigest(createHash(hash).update("sample").digest())),
+    number: bytesToNumber(messageOfDigest(p256, createHash(hash).update("sample").digest())),
     signature: Buffer.from(signature, "hex"),
   });
 
@@ -114,8 +121,8 @@ describe("ECDSA on digests", () => {
     const wrong = [
       { number: number + 1n, signature },
       // Good for the same x and the other sign: of −h.
-      { number: curveOrder - number, signature },
-      { number: curveOrder - number, signature: bytes(r, curveOrder - s) },
+      { number: p256.order - number, signature },
+      { number: p256.order - number, signature: bytes(r, p256.order - s) },
       { number, signature: bytes(r, s + 1n) },
       { number, signature: bytes(r + 1n, s) },
       { number, signature: bytes(0n, s) },
@@ -125,7 +132,7 @@ describe("ECDSA on digests", () => {
     ];
     expect(verifyNumbers(key, wrong)).to.deep.equal(wrong.map(() => false));
     // As everywhere, (r, −s) is as good as (r, s).
-    expect(verifyNumbers(key, [{ number, signature: bytes(r, curveOrder - s) }])).to.deep.equal([
+    expect(verifyNumbers(key, [{ number, signature: bytes(r, p256.order - s) }])).to.deep.equal([
       true,
     ]);
   });
@@ -137,7 +144,7 @@ describe("ECDSA on digests", () => {
     const signed = Array.from({ length: 10 }, () => {
       const data = randomBytes(40);
       return {
-        number: numberOfMessage(messageOfDigest(createHash("sha256").update(data).digest())),
+        number: bytesToNumber(messageOfDigest(p256, createHash("sha256").update(data).digest())),
         signature: sign("sha256", data, { key: privateKey, dsaEncoding: "ieee-p1363" }),
       };
     });
@@ -146,11 +153,11 @@ describe("ECDSA on digests", () => {
   });
 
   it("signs no number that no digest becomes", () => {
-    expect(messageOfDigest(new Uint8Array(32).fill(0xff))).to.deep.equal(
-      numberToBytes(2n ** 256n - 1n - curveOrder, 32),
+    expect(messageOfDigest(p256, new Uint8Array(32).fill(0xff))).to.deep.equal(
+      numberToBytes(2n ** 256n - 1n - p256.order, 32),
     );
-    for (const message of [numberToBytes(curveOrder, 32), new Uint8Array(31)]) {
-      expectCode(() => numberOfMessage(message), "ERR_INVALID_ARGUMENT");
+    for (const message of [numberToBytes(p256.order, 32), new Uint8Array(31)]) {
+      expectCode(() => requireMessage(p256, message), "ERR_INVALID_ARGUMENT");
     }
   });
 });
@@ -167,13 +174,13 @@ describe("numbers from subset keys", () => {
       0n,
     );
     // Compared after multiplying, so that nothing has to be divided.
-    return modulo(sum * inverseOf(denominator), curveOrder);
+    return modulo(sum * inverseOf(denominator), p256.order);
   };
   const inverseOf = (value: bigint): bigint => {
-    let [result, base, exponent] = [1n, value, curveOrder - 2n];
+    let [result, base, exponent] = [1n, value, p256.order - 2n];
     for (; exponent > 0n; exponent >>= 1n) {
-      if ((exponent & 1n) === 1n) result = (result * base) % curveOrder;
-      base = (base * base) % curveOrder;
+      if ((exponent & 1n) === 1n) result = (result * base) % p256.order;
+      base = (base * base) % p256.order;
     }
     return result;
   };
@@ -194,7 +201,7 @@ describe("numbers from subset keys", () => {
       const all = Array.from({ length: parties }, (_, i) => i + 1);
       const shares = all.map((party) => {
         const own = keys.filter(({ excluded }) => !excluded.includes(party));
-        return randomShares(own, party, context, names);
+        return randomShares(p256, own, party, context, names);
       });
       for (const input of [0, 1, 2]) {
         const of = (pick: (one: ReturnType<typeof randomShares>[number]) => bigint) =>
@@ -219,13 +226,13 @@ describe("numbers from subset keys", () => {
         }
       }
       // A name has its numbers, wherever it stands.
-      const [first, , third] = randomShares(keys, 1, context, names);
-      expect(randomShares(keys, 1, context, names.toReversed())).to.deep.include.members([
+      const [first, , third] = randomShares(p256, keys, 1, context, names);
+      expect(randomShares(p256, keys, 1, context, names.toReversed())).to.deep.include.members([
         first,
         third,
       ]);
       expect(first?.nonce).to.not.equal(third?.nonce);
-      const [other] = randomShares(keys, 1, randomBytes(32), names);
+      const [other] = randomShares(p256, keys, 1, randomBytes(32), names);
       expect(other?.nonce).to.not.equal(first?.nonce);
     });
   }

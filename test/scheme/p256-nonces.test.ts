@@ -4,22 +4,22 @@
  */
 import { createHash, randomBytes } from "node:crypto";
 import { expect } from "chai";
-import { modulo, numberToBytes } from "../../src/scheme/math/bytes.js";
-import { commonPoints, scaleOf } from "../../src/scheme/p256/common-points.js";
-import { numberOfMessage } from "../../src/scheme/p256/ecdsa.js";
+import { bytesToNumber, modulo, numberToBytes } from "../../src/scheme/math/bytes.js";
+import { commonPoints, scaleOf } from "../../src/scheme/ecdsa/common-points.js";
 import { inverse } from "../../src/scheme/math/inverse.js";
-import { combineP256, type P256Answer } from "../../src/scheme/p256/answers.js";
-import { dealP256Key } from "../../src/scheme/p256/dealer.js";
-import { P256Share, excludedSets } from "../../src/scheme/p256/group.js";
-import { curveOrder, multiplesOfBase, parsePoint, sumsOf } from "../../src/scheme/p256/points.js";
-import { P256Signer } from "../../src/scheme/p256/signer.js";
+import { combineEcdsa, type EcdsaAnswer } from "../../src/scheme/ecdsa/answers.js";
+import { dealEcdsaKey } from "../../src/scheme/ecdsa/dealer.js";
+import { exposedShare } from "../support/ecdsa.js";
+import { multiplesOfBase, parsePoint, pointBytes, sumsOf } from "../../src/scheme/ecdsa/points.js";
+import { EcdsaSigner } from "../../src/scheme/ecdsa/signer.js";
 import { interpolation } from "../../src/scheme/math/polynomial.js";
-import { randomShares } from "../../src/scheme/p256/subset-keys.js";
+import { derive } from "../../src/scheme/ecdsa/reference.js";
 import { messageOf, newRequest, P256Parties, signWith } from "./p256-parties.js";
 import { expectCode, mutated } from "./support.js";
+import { p256 } from "../../src/scheme/ecdsa/curves.js";
 
 const divided = (value: bigint, by: bigint): bigint =>
-  modulo(value * (inverse(modulo(by, curveOrder), curveOrder) ?? 0n), curveOrder);
+  modulo(value * (inverse(modulo(by, p256.order), p256.order) ?? 0n), p256.order);
 
 function atZero(parties: readonly number[], values: readonly bigint[], at = 0): bigint {
   const { denominator, coefficients } = interpolation(parties, at);
@@ -32,37 +32,38 @@ const anyName = new Uint8Array(15);
 describe("a P-256 nonce", () => {
   const five = new P256Parties(3, 5);
   const { group } = five.dealt;
-  const secret = atZero(
-    [1, 2],
-    five.shares.slice(0, 2).map((one) => one.secret),
-  );
+  const scalarOf = (party: number): bigint =>
+    bytesToNumber(five.dealt.shares[party - 1]?.subarray(6, 38) ?? new Uint8Array());
+  function randomOf(party: number, context: Uint8Array) {
+    const share = five.shares[party - 1];
+    if (share === undefined) throw new Error("no share");
+    const { excluded, secrets } = share;
+    return derive(p256, { ...secrets, party, excluded, context, names: anyName })[0];
+  }
+  const secret = atZero([1, 2], [1, 2].map(scalarOf));
   const quorum = [1, 2, 3];
 
   /** An answer without any precaution: the first nonce of a context, for any number, by any share. */
-  function bare(party: number, context: Uint8Array, number: bigint, change = 0n): P256Answer {
-    const share = five.shares[party - 1];
-    const [random] = randomShares(share?.subsetKeys ?? [], party, context, [anyName]);
-    if (share === undefined || random === undefined) throw new Error("no share");
+  function bare(party: number, context: Uint8Array, number: bigint, change = 0n): EcdsaAnswer {
+    const random = randomOf(party, context);
+    if (random === undefined) throw new Error("no share");
     const { nonce, factor, masks } = random;
     const r = rOf(context);
     return {
       index: party,
       r,
-      denominator: (factor * nonce + masks[0]) % curveOrder,
-      numerator: modulo(factor * (number + r * (share.secret + change)) + masks[1], curveOrder),
+      denominator: (factor * nonce + masks[0]) % p256.order,
+      numerator: modulo(factor * (number + r * (scalarOf(party) + change)) + masks[1], p256.order),
     };
   }
 
   function rOf(context: Uint8Array): bigint {
-    const nonces = [1, 2].map((party) => {
-      const { subsetKeys = [] } = five.shares[party - 1] ?? {};
-      return randomShares(subsetKeys, party, context, [anyName])[0]?.nonce ?? 0n;
-    });
-    const [point = new Uint8Array()] = multiplesOfBase([atZero([1, 2], nonces)]);
-    return (parsePoint(point)?.x ?? 0n) % curveOrder;
+    const nonces = [1, 2].map((party) => randomOf(party, context)?.nonce ?? 0n);
+    const [point = new Uint8Array()] = multiplesOfBase(p256, [atZero([1, 2], nonces)]);
+    return (parsePoint(p256, point)?.x ?? 0n) % p256.order;
   }
 
-  const sOf = (answers: readonly P256Answer[]): bigint => {
+  const sOf = (answers: readonly EcdsaAnswer[]): bigint => {
     const parties = answers.map(({ index }) => index);
     const of = (half: "numerator" | "denominator"): bigint =>
       atZero(
@@ -74,7 +75,7 @@ describe("a P-256 nonce", () => {
 
   it("gives the key to everybody when it serves two messages", () => {
     const context = randomBytes(32);
-    const [h1, h2] = [messageOf("one"), messageOf("two")].map(numberOfMessage) as [bigint, bigint];
+    const [h1, h2] = [messageOf("one"), messageOf("two")].map(bytesToNumber) as [bigint, bigint];
     const [s1, s2] = [h1, h2].map((h) => sOf(quorum.map((party) => bare(party, context, h)))) as [
       bigint,
       bigint,
@@ -124,7 +125,7 @@ describe("a P-256 nonce", () => {
     let drawn = 0;
     const random = (length: number): Uint8Array =>
       createHash("shake256", { outputLength: length }).update(`vector ${drawn++}`).digest();
-    const dealt = dealP256Key({ threshold: 3, parties: 5, random });
+    const dealt = dealEcdsaKey(p256, { threshold: 3, parties: 5, random });
     const parties = new P256Parties(3, 5, dealt);
     const attempt = { request: "5".repeat(64), parties: [1, 3, 4] };
     const messages = [messageOf("one"), messageOf("two")];
@@ -134,7 +135,7 @@ describe("a P-256 nonce", () => {
       for (const word of words.get(party) ?? []) hash.update(word);
       for (const answer of parties.sign(party, messages, attempt, words)) hash.update(answer);
     }
-    // Who has to change this changes `protocol` in p256-signer.ts first: old requests can be asked again.
+    // Increment `protocolVersion` in ecdsa/signer.ts before you change this: old requests can be asked again.
     expect(hash.digest("hex")).to.equal(
       "b12c09e76ee4daaeb05772373727d8f18a2faa6103988bb957e44a702eb856d9",
     );
@@ -142,7 +143,7 @@ describe("a P-256 nonce", () => {
 
   it("gives the key to one thief when one bit of an honest share is wrong", () => {
     const context = randomBytes(32);
-    const number = numberOfMessage(messageOf("text"));
+    const number = bytesToNumber(messageOf("text"));
     const change = 2n ** 77n;
     const right = [2, 3, 4].map((party) => bare(party, context, number));
     const wrong = bare(1, context, number, change);
@@ -154,7 +155,7 @@ describe("a P-256 nonce", () => {
     );
     const r = rOf(context);
     const ofFirst = divided(wrong.numerator - should, r * change);
-    const [stolen] = randomShares(five.shares[4]?.subsetKeys ?? [], 5, context, [anyName]);
+    const stolen = randomOf(5, context);
     const factor = atZero([1, 5], [ofFirst, stolen?.factor ?? 0n]);
     const numerator = atZero(
       [2, 3, 4],
@@ -167,12 +168,11 @@ describe("a P-256 nonce", () => {
     const messages = [messageOf("text")];
     const attempt = { request: newRequest(), parties: [1, 2, 3, 4, 5] };
     const words = five.words(messages, attempt);
-    const excluded = excludedSets(1, 5).filter((of) => !of.includes(1));
     // In the middle of x_1, and in a subset key.
     for (const at of [20, 6 + 32 + 40]) {
       for (const isEarly of [true, false]) {
         const bytes = Uint8Array.from(five.dealt.shares[0] ?? []);
-        const signer = new P256Signer(group, new P256Share(1, bytes, excluded));
+        const signer = new EcdsaSigner(group, exposedShare(group, bytes));
         const flip = (): void => {
           bytes[at] = (bytes[at] ?? 0) ^ 4;
         };
@@ -186,7 +186,7 @@ describe("a P-256 nonce", () => {
         expectCode(() => signer.open(messages, attempt, 0), "ERR_INVALID_KEY_SHARE");
       }
       const damaged = mutated(five.dealt.shares[0] ?? new Uint8Array(), at, 1);
-      const load = (): unknown => new P256Signer(group, new P256Share(1, damaged, excluded));
+      const load = (): unknown => new EcdsaSigner(group, exposedShare(group, damaged));
       expectCode(load, "ERR_INVALID_KEY_SHARE");
     }
   });
@@ -213,11 +213,11 @@ describe("a P-256 nonce", () => {
     const words = five.words([messageOf("text")], { request: newRequest(), parties });
     const published = parties.map((party) => ({
       party,
-      points: (words.get(party) ?? []).flatMap((word) => parsePoint(word.subarray(32)) ?? []),
+      points: Buffer.concat((words.get(party) ?? []).map((word) => word.subarray(32))),
     }));
     const scale = scaleOf(parties, 1);
-    expect(commonPoints(published, 1, 1, scale)).to.have.length(1);
-    expect(commonPoints(published.slice(1), 1, 1, scale)).to.equal(undefined);
+    expect(commonPoints(p256, published, 1, 1, scale)).to.have.length(1);
+    expect(commonPoints(p256, published.slice(1), 1, 1, scale)).to.equal(undefined);
   });
 
   it("cannot be turned by a word from another request and a point that fits it", () => {
@@ -227,10 +227,10 @@ describe("a P-256 nonce", () => {
     const [replay = new Uint8Array()] =
       five.words(messages, { ...attempt, request: newRequest() }).get(2) ?? [];
     const [own = new Uint8Array()] = words.get(1) ?? [];
-    const [ownPoint, replayed] = [own, replay].map((word) => parsePoint(word.subarray(32)));
+    const [ownPoint, replayed] = [own, replay].map((word) => parsePoint(p256, word.subarray(32)));
     if (ownPoint === undefined || replayed === undefined) throw new Error("no point");
     // On the line through both, at 5: 4·P₂ − 3·P₁.
-    const [fitting] = sumsOf([
+    const [fitting] = sumsOf(p256, [
       [
         { factor: 4, point: replayed },
         { factor: -3, point: ownPoint },
@@ -238,12 +238,12 @@ describe("a P-256 nonce", () => {
     ]);
     if (fitting === undefined) throw new Error("no point");
     const published = [
-      { party: 1, points: [ownPoint] },
-      { party: 2, points: [replayed] },
-      { party: 5, points: [fitting] },
+      { party: 1, points: pointBytes(p256, ownPoint) },
+      { party: 2, points: pointBytes(p256, replayed) },
+      { party: 5, points: pointBytes(p256, fitting) },
     ];
     // By themselves the points agree, on an R that nobody else will have.
-    expect(commonPoints(published, 1, 1, scaleOf(attempt.parties, 1))).to.have.length(1);
+    expect(commonPoints(p256, published, 1, 1, scaleOf(attempt.parties, 1))).to.have.length(1);
     const forged = Buffer.concat([
       own.subarray(0, 32),
       numberToBytes(fitting.x, 32),
@@ -260,10 +260,10 @@ describe("a P-256 nonce", () => {
   it("is of use to no signature that does not verify", () => {
     const message = messageOf("text");
     const context = randomBytes(32);
-    const answers = quorum.map((party) => bare(party, context, numberOfMessage(message)));
-    expect(combineP256(group, [message], [answers])[0]).to.have.length(64);
-    expect(combineP256(group, [messageOf("other")], [answers])).to.deep.equal([undefined]);
+    const answers = quorum.map((party) => bare(party, context, bytesToNumber(message)));
+    expect(combineEcdsa(group, [message], [answers])[0]).to.have.length(64);
+    expect(combineEcdsa(group, [messageOf("other")], [answers])).to.deep.equal([undefined]);
     const zero = answers.map((one) => ({ ...one, numerator: 0n, denominator: 0n }));
-    expect(combineP256(group, [message], [zero])).to.deep.equal([undefined]);
+    expect(combineEcdsa(group, [message], [zero])).to.deep.equal([undefined]);
   });
 });

@@ -1,38 +1,42 @@
 /** @module All parties of a P-256 key in one process: their words go round at once. */
 import { createHash, createPublicKey, randomBytes, verify } from "node:crypto";
-import { messageOfDigest } from "../../src/scheme/p256/ecdsa.js";
-import { combineP256, parseP256Answer, type P256Answer } from "../../src/scheme/p256/answers.js";
-import { dealP256Key, type DealtP256Key } from "../../src/scheme/p256/dealer.js";
-import { parseP256Share, type P256Share } from "../../src/scheme/p256/group.js";
-import { P256Signer } from "../../src/scheme/p256/signer.js";
+import {
+  combineEcdsa,
+  parseEcdsaAnswer,
+  type EcdsaAnswer,
+} from "../../src/scheme/ecdsa/answers.js";
+import { dealEcdsaKey, type DealtEcdsaKey } from "../../src/scheme/ecdsa/dealer.js";
+import { parseEcdsaShare, type EcdsaShare } from "../../src/scheme/ecdsa/share.js";
+import { EcdsaSigner } from "../../src/scheme/ecdsa/signer.js";
 import type { Attempt } from "../../src/scheme/scheme.js";
+import { messageOfDigest, p256 } from "../../src/scheme/ecdsa/curves.js";
 
 export const digestOf = (text: string, hash: string = "sha256"): Uint8Array =>
   createHash(hash).update(text).digest();
-export const messageOf = (text: string): Uint8Array => messageOfDigest(digestOf(text));
+export const messageOf = (text: string): Uint8Array => messageOfDigest(p256, digestOf(text));
 export const newRequest = (): string => randomBytes(32).toString("hex");
 
 /** What each party says, one word an input. */
 export type Words = Map<number, readonly Uint8Array[]>;
 
 export class P256Parties {
-  readonly dealt: DealtP256Key;
-  readonly shares: readonly P256Share[];
-  readonly signers: readonly P256Signer[];
+  readonly dealt: DealtEcdsaKey;
+  readonly shares: readonly EcdsaShare[];
+  readonly signers: readonly EcdsaSigner[];
 
   constructor(
     threshold: number,
     parties: number,
-    dealt: DealtP256Key = dealP256Key({ threshold, parties }),
+    dealt: DealtEcdsaKey = dealEcdsaKey(p256, { threshold, parties }),
   ) {
     this.dealt = dealt;
-    this.shares = dealt.shares.map((bytes) => parseP256Share(bytes, dealt.group));
+    this.shares = dealt.shares.map((bytes) => parseEcdsaShare(bytes, dealt.group));
     this.signers = dealt.shares.map(
-      (bytes) => new P256Signer(dealt.group, parseP256Share(bytes, dealt.group)),
+      (bytes) => new EcdsaSigner(dealt.group, parseEcdsaShare(bytes, dealt.group)),
     );
   }
 
-  signer(party: number): P256Signer {
+  signer(party: number): EcdsaSigner {
     const signer = this.signers[party - 1];
     if (signer === undefined) throw new RangeError(`no party ${party}`);
     return signer;
@@ -59,7 +63,7 @@ export class P256Parties {
   }
 
   /** Both rounds. Each input's answers, in the order of the parties. */
-  answers(messages: readonly Uint8Array[], attempt: Attempt): P256Answer[][] {
+  answers(messages: readonly Uint8Array[], attempt: Attempt): EcdsaAnswer[][] {
     const words = this.words(messages, attempt);
     const given = attempt.parties.map((party) =>
       this.parsed(party, this.sign(party, messages, attempt, words)),
@@ -67,8 +71,8 @@ export class P256Parties {
     return messages.map((_, input) => given.flatMap((answers) => answers[input] ?? []));
   }
 
-  parsed(party: number, answers: readonly Uint8Array[]): P256Answer[] {
-    return answers.map((bytes) => parseP256Answer(this.dealt.group, party, bytes));
+  parsed(party: number, answers: readonly Uint8Array[]): EcdsaAnswer[] {
+    return answers.map((bytes) => parseEcdsaAnswer(this.dealt.group, party, bytes));
   }
 
   signatures(
@@ -76,7 +80,7 @@ export class P256Parties {
     parties: readonly number[],
   ): (Uint8Array | undefined)[] {
     const answers = this.answers(messages, { request: newRequest(), parties });
-    return combineP256(this.dealt.group, messages, answers);
+    return combineEcdsa(this.dealt.group, messages, answers);
   }
 
   isSigned(text: string, signature: Uint8Array | undefined): boolean {
@@ -104,7 +108,7 @@ export function isSignedByP256(
 }
 
 export function signWith(
-  signer: P256Signer,
+  signer: EcdsaSigner,
   messages: readonly Uint8Array[],
   attempt: Attempt,
   heard: Words,

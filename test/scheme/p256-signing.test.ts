@@ -1,20 +1,21 @@
 /** @module Threshold ECDSA with all parties in one process: signatures, liars in either round, and who is named. */
 import { expect } from "chai";
 import { bytesToNumber, numberToBytes } from "../../src/scheme/math/bytes.js";
-import { combineP256, judgeP256, type P256Answer } from "../../src/scheme/p256/answers.js";
-import { dealP256Key } from "../../src/scheme/p256/dealer.js";
+import { combineEcdsa, judgeEcdsa, type EcdsaAnswer } from "../../src/scheme/ecdsa/answers.js";
+import { dealEcdsaKey } from "../../src/scheme/ecdsa/dealer.js";
 import {
-  isP256GroupSound,
-  isP256Threshold,
-  parseP256Group,
-  parseP256Share,
-} from "../../src/scheme/p256/group.js";
-import { curveOrder, multiplesOfBase } from "../../src/scheme/p256/points.js";
-import { prss } from "../../src/scheme/p256/prss.js";
+  isEcdsaGroupSound,
+  isEcdsaThreshold,
+  parseEcdsaGroup,
+} from "../../src/scheme/ecdsa/group.js";
+import { multiplesOfBase } from "../../src/scheme/ecdsa/points.js";
+import { prss } from "../support/ecdsa.js";
 import { subsets } from "../../src/scheme/rsa/quorum.js";
 import { Chance } from "../support/random.js";
 import { messageOf, newRequest, P256Parties, signWith, type Words } from "./p256-parties.js";
 import { expectCode, mutated, numRuns } from "./support.js";
+import { p256 } from "../../src/scheme/ecdsa/curves.js";
+import { parseEcdsaShare } from "../../src/scheme/ecdsa/share.js";
 
 const chance = new Chance("p256 signing");
 const allOf = (parties: number): number[] => Array.from({ length: parties }, (_, i) => i + 1);
@@ -42,31 +43,31 @@ describe("threshold ECDSA", () => {
 
   it("takes an odd threshold of 3 … 9 parties, more than half of them", () => {
     const valid = allOf(12).flatMap((parties) =>
-      allOf(parties).flatMap((k) => (isP256Threshold(k, parties) ? [`${k}/${parties}`] : [])),
+      allOf(parties).flatMap((k) => (isEcdsaThreshold(k, parties) ? [`${k}/${parties}`] : [])),
     );
     expect(valid.join(" ")).to.equal("3/3 3/4 3/5 5/5 5/6 5/7 7/7 5/8 7/8 5/9 7/9 9/9");
     const parties = new P256Parties(5, 9);
     const [signature] = parties.signatures([messageOf("nine")], [1, 2, 5, 8, 9]);
     expect(parties.isSigned("nine", signature)).to.equal(true);
-    expect(() => dealP256Key({ threshold: 4, parties: 7 })).to.throw(RangeError);
+    expect(() => dealEcdsaKey(p256, { threshold: 4, parties: 7 })).to.throw(RangeError);
   });
 
   it("knows a dealing whose parts do not belong together", () => {
     const { group } = five.dealt;
-    expect(isP256GroupSound(group)).to.equal(true);
-    const [stranger = new Uint8Array()] = multiplesOfBase([77n]);
+    expect(isEcdsaGroupSound(group)).to.equal(true);
+    const [stranger = new Uint8Array()] = multiplesOfBase(p256, [77n]);
     for (const at of [0, 2, 5]) {
       const bytes = Uint8Array.from(group.bytes);
       bytes.set(stranger, at * 64);
-      expect(isP256GroupSound(parseP256Group(bytes, 3, 5))).to.equal(false);
+      expect(isEcdsaGroupSound(parseEcdsaGroup(p256, bytes, 3, 5))).to.equal(false);
     }
     for (const bytes of [group.bytes.subarray(1), mutated(group.bytes, 70, 1), new Uint8Array()]) {
-      expectCode(() => parseP256Group(bytes, 3, 5), "ERR_INVALID_MESSAGE");
+      expectCode(() => parseEcdsaGroup(p256, bytes, 3, 5), "ERR_INVALID_MESSAGE");
     }
-    expectCode(() => parseP256Group(group.bytes, 4, 5), "ERR_INVALID_MESSAGE");
+    expectCode(() => parseEcdsaGroup(p256, group.bytes, 4, 5), "ERR_INVALID_MESSAGE");
     const [share = new Uint8Array()] = five.dealt.shares;
     for (const bytes of [share.subarray(1), mutated(share, 0, 1), mutated(share, 5, 8)]) {
-      expectCode(() => parseP256Share(bytes, group), "ERR_INVALID_KEY_SHARE");
+      expectCode(() => parseEcdsaShare(bytes, group), "ERR_INVALID_KEY_SHARE");
     }
   });
 
@@ -117,7 +118,7 @@ describe("threshold ECDSA", () => {
     const attempt = { request: newRequest(), parties: allOf(7) };
     const words = seven.words(messages, attempt);
     const expected = seven.sign(1, messages, attempt, words);
-    const [other = new Uint8Array()] = multiplesOfBase([5n]);
+    const [other = new Uint8Array()] = multiplesOfBase(p256, [5n]);
     for (const [liar, input] of [
       [2, 1],
       [6, 2],
@@ -148,7 +149,7 @@ describe("as many liars as may be, in either round", () => {
     [5, 7],
     [5, 8],
   ].map(([threshold = 0, parties = 0]) => new P256Parties(threshold, parties));
-  const [wrong = new Uint8Array()] = multiplesOfBase([5n]);
+  const [wrong = new Uint8Array()] = multiplesOfBase(p256, [5n]);
   const falseWord = (word: Uint8Array): Uint8Array => Buffer.concat([word.subarray(0, 32), wrong]);
   const sometimes = (bytes: Uint8Array, lie: (bytes: Uint8Array) => Uint8Array): Uint8Array =>
     chance.once(2) ? lie(bytes) : bytes;
@@ -185,7 +186,7 @@ describe("as many liars as may be, in either round", () => {
       });
       for (const [input, text] of texts.entries()) {
         const answers = given.flatMap((all) => all[input] ?? []);
-        const judged = judgeP256(group, messages[input] ?? new Uint8Array(), answers);
+        const judged = judgeEcdsa(group, messages[input] ?? new Uint8Array(), answers);
         expect(cluster.isSigned(text, judged?.signature)).to.equal(true);
         const named = [...(judged?.culprits ?? []), ...(judged?.suspects ?? [])];
         expect(liars).to.include.members(named);
@@ -211,7 +212,7 @@ describe("a P-256 key that is dealt anew", () => {
   it("is the same for whoever verifies, and signs with other shares", async () => {
     const secrets = [5, 2, 3].map((party) => five.dealt.shares[party - 1] ?? new Uint8Array());
     const whole = (await prss.recover?.(key, secrets)) ?? new Uint8Array();
-    const dealt = dealP256Key({ threshold: 5, parties: 7, secret: bytesToNumber(whole) });
+    const dealt = dealEcdsaKey(p256, { threshold: 5, parties: 7, secret: bytesToNumber(whole) });
     const seven = new P256Parties(5, 7, dealt);
     const [signature] = seven.signatures([messageOf("text")], [1, 2, 4, 6, 7]);
     expect(five.isSigned("text", signature)).to.equal(true);
@@ -225,7 +226,7 @@ describe("a P-256 key that is dealt anew", () => {
     const [one = new Uint8Array(), two = new Uint8Array()] = five.dealt.shares;
     const [, , three = new Uint8Array()] = other.dealt.shares;
     expectCode(() => prss.recover?.(key, [one, two, three]), "ERR_INVALID_KEY_SHARE");
-    expect(() => dealP256Key({ threshold: 3, parties: 5, secret: curveOrder })).to.throw(
+    expect(() => dealEcdsaKey(p256, { threshold: 3, parties: 5, secret: p256.order })).to.throw(
       RangeError,
     );
   });
@@ -236,25 +237,25 @@ describe("answers that are wrong", () => {
   const { group } = five.dealt;
   const message = messageOf("text");
 
-  const answersOf = (parties: readonly number[]): P256Answer[] =>
+  const answersOf = (parties: readonly number[]): EcdsaAnswer[] =>
     five.answers([message], { request: newRequest(), parties })[0] ?? [];
   const changed = (
-    answers: readonly P256Answer[],
+    answers: readonly EcdsaAnswer[],
     party: number,
-    by: Partial<Pick<P256Answer, "r" | "numerator" | "denominator">>,
-  ): P256Answer[] =>
+    by: Partial<Pick<EcdsaAnswer, "r" | "numerator" | "denominator">>,
+  ): EcdsaAnswer[] =>
     answers.map((one) =>
       one.index === party
         ? {
             ...one,
-            r: (one.r + (by.r ?? 0n)) % curveOrder,
-            numerator: (one.numerator + (by.numerator ?? 0n)) % curveOrder,
-            denominator: (one.denominator + (by.denominator ?? 0n)) % curveOrder,
+            r: (one.r + (by.r ?? 0n)) % p256.order,
+            numerator: (one.numerator + (by.numerator ?? 0n)) % p256.order,
+            denominator: (one.denominator + (by.denominator ?? 0n)) % p256.order,
           }
         : one,
     );
-  const signatureOf = (answers: readonly P256Answer[]): Uint8Array | undefined =>
-    combineP256(group, [message], [answers])[0];
+  const signatureOf = (answers: readonly EcdsaAnswer[]): Uint8Array | undefined =>
+    combineEcdsa(group, [message], [answers])[0];
 
   it("are named for certain when four answer, whoever they are", () => {
     for (const parties of [
@@ -264,7 +265,7 @@ describe("answers that are wrong", () => {
     ]) {
       for (const lie of [{ r: 1n }, { numerator: 3n }, { denominator: 1n }]) {
         const liar = chance.pick(parties);
-        const judged = judgeP256(group, message, changed(answersOf(parties), liar, lie));
+        const judged = judgeEcdsa(group, message, changed(answersOf(parties), liar, lie));
         expect(judged).to.deep.include({ culprits: [liar], suspects: [] });
         expect(judged?.quorum).to.have.length(3).and.not.include(liar);
         expect(five.isSigned("text", judged?.signature)).to.equal(true);
@@ -275,10 +276,10 @@ describe("answers that are wrong", () => {
   it("cost the signature when three answer", () => {
     const three = changed(answersOf([1, 2, 3]), 2, { numerator: 1n });
     expect(signatureOf(three)).to.equal(undefined);
-    expect(judgeP256(group, message, three)).to.equal(undefined);
+    expect(judgeEcdsa(group, message, three)).to.equal(undefined);
     // Who says another r than two others is alone with it.
     const alone = changed(answersOf([1, 2, 3]), 2, { r: 1n });
-    expect(judgeP256(group, message, alone)).to.deep.equal({
+    expect(judgeEcdsa(group, message, alone)).to.deep.equal({
       signature: undefined,
       quorum: [],
       culprits: [2],
@@ -291,10 +292,10 @@ describe("answers that are wrong", () => {
     const attempt = { request: newRequest(), parties: allOf(7) };
     const [honest = []] = seven.answers([message], attempt);
     const lied = changed(honest, 3, { numerator: 1n });
-    const judged = judgeP256(seven.dealt.group, message, lied.slice(0, 6));
+    const judged = judgeEcdsa(seven.dealt.group, message, lied.slice(0, 6));
     expect(judged).to.deep.include({ culprits: [], suspects: [3] });
     const both = changed(lied, 6, { denominator: 1n });
-    const certain = judgeP256(seven.dealt.group, message, both);
+    const certain = judgeEcdsa(seven.dealt.group, message, both);
     expect(certain).to.deep.include({ culprits: [3, 6], suspects: [], quorum: [1, 2, 4, 5, 7] });
   });
 
@@ -303,13 +304,13 @@ describe("answers that are wrong", () => {
     const signature = signatureOf(honest.slice(0, 3)) ?? new Uint8Array();
     const s = BigInt(`0x${Buffer.from(signature.subarray(32)).toString("hex")}`);
     // Who answers last knows s, and keeps it in every quorum.
-    const lied = changed(honest, 2, { denominator: 9n, numerator: (9n * s) % curveOrder });
+    const lied = changed(honest, 2, { denominator: 9n, numerator: (9n * s) % p256.order });
     expect(signatureOf(lied.slice(0, 3))).to.deep.equal(signature);
     const nobody = { signature, culprits: [], suspects: [] };
-    expect(judgeP256(group, message, lied.slice(0, 4))).to.deep.include(nobody);
+    expect(judgeEcdsa(group, message, lied.slice(0, 4))).to.deep.include(nobody);
     // With one more the others are enough to prove it, whoever is looked at first.
     for (const answers of [lied, lied.toReversed(), chance.shuffled(lied)]) {
-      const judged = judgeP256(group, message, answers);
+      const judged = judgeEcdsa(group, message, answers);
       expect(judged).to.deep.include({ ...nobody, culprits: [2] });
     }
   });
@@ -322,8 +323,8 @@ describe("answers that are wrong", () => {
     expect(five.parsed(1, [bytes(r, denominator, numerator)])).to.deep.equal([answer]);
     for (const wrong of [
       bytes(0n, denominator, numerator),
-      bytes(r, curveOrder, numerator),
-      bytes(r, denominator, curveOrder),
+      bytes(r, p256.order, numerator),
+      bytes(r, denominator, p256.order),
       bytes(r, denominator),
       new Uint8Array(),
     ]) {

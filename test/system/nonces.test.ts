@@ -12,7 +12,7 @@ import { thresholdKeyOf } from "../../src/keys/group-key.js";
 import { encodedInputs } from "../../src/keys/inputs.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { frost } from "../../src/scheme/frost/frost.js";
-import { prss } from "../../src/scheme/p256/prss.js";
+import { prss } from "../support/ecdsa.js";
 import type { SignRequest } from "../../src/streams/requests.js";
 import type { ShareMessage } from "../../src/streams/shares.js";
 import type { FakeClient } from "../node/fake-client.js";

@@ -9,7 +9,7 @@ import type { DestroyResult } from "../../src/client/api.js";
 import { destroyKey } from "../../src/client/keys/destroy.js";
 import { Dealer } from "../../src/client/dealer/dealer.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { prss } from "../../src/scheme/p256/prss.js";
+import { prss } from "../support/ecdsa.js";
 import { auditedSource } from "../audit/audited.js";
 import {
   spawnNodeWith,

@@ -3,6 +3,7 @@
  * creating one costs as much as a signature. The key shares are in memory that all threads share.
  */
 import { HsmError, RoundError, type HsmErrorCode } from "../../errors.js";
+import { revealSecret, type Secret } from "../../native/secrets.js";
 import {
   openKey,
   type Attempt,
@@ -16,8 +17,8 @@ import {
 /** Everything a thread needs to sign with a key. */
 export interface KeyMaterial {
   readonly record: PublicRecord;
-  /** What the dealer sealed to this party. Secret; zeros once the key is erased. */
-  readonly share: SharedArrayBuffer;
+  /** What the dealer sealed to this party. */
+  readonly share: Secret;
 }
 
 export type WorkerTask =
@@ -114,5 +115,10 @@ export class Signers {
 }
 
 async function makeSigner({ record, share }: KeyMaterial): Promise<Signer> {
-  return await openKey(record).signer(new Uint8Array(share));
+  const bytes = revealSecret(share);
+  try {
+    return await openKey(record).signer(bytes);
+  } finally {
+    bytes.fill(0);
+  }
 }

@@ -1,12 +1,13 @@
 /**
  * @module Computes signature shares on worker threads. Each thread is its own pool, so that a key is sent to
  * each once and can be erased from all of them. Owners, and each owner's requests, are served round-robin in
- * small portions, so one signature never waits behind thousands. A lone cheap share is computed on the main
+ * small portions, so one signature never waits behind thousands. A lone cheap job is computed on the main
  * thread.
  */
 import { fileURLToPath } from "node:url";
 import { HsmError, RoundError } from "../../errors.js";
 import { Histogram } from "../../metrics/measures.js";
+import { eraseSecret, holdSecret } from "../../native/secrets.js";
 import type {
   Attempt,
   ProofContext,
@@ -36,11 +37,16 @@ const portionPrice = 8;
  * that.
  */
 const maxInlinePrice = 1;
+/** The same for a whole batch with a round, which would need two handovers that cost as much as its arithmetic. */
+const maxInlineRoundPrice = 2;
+/** The second step of a round can follow the first at once, so the main thread may postpone this much of its rest. */
+const roundCreditMs = 20;
 
 /** A key that the pool can sign with. */
 export interface PoolKey {
   readonly handle: number;
   readonly price: ThresholdKey["price"];
+  readonly needsRound: boolean;
   readonly material: KeyMaterial;
 }
 
@@ -91,7 +97,7 @@ export class SigningPool {
   readonly #queues = new Map<string, QueuedJob[]>();
   /**
    * Keys in which a thread has found a fault. No thread signs with them until the node restarts, because one
-   * wrong P-256 answer can reveal the key, and this machine has proved unreliable.
+   * wrong ECDSA answer can reveal the key, and this machine has proved unreliable.
    */
   readonly #faults = new WeakMap<KeyMaterial, HsmError>();
   #signed = 0;
@@ -132,16 +138,11 @@ export class SigningPool {
     return this.#signed;
   }
 
-  /** Takes over a serialized key share: the bytes are moved into shared memory and overwritten. */
-  addKey({ price, record }: ThresholdKey, share: Uint8Array): PoolKey {
-    const shared = new SharedArrayBuffer(share.length);
-    new Uint8Array(shared).set(share);
+  /** Takes over a serialized key share: the bytes are moved into locked memory and overwritten. */
+  addKey({ price, needsRound, record }: ThresholdKey, share: Uint8Array): PoolKey {
+    const material = { record, share: holdSecret(share) };
     share.fill(0);
-    return {
-      handle: ++this.#handles,
-      price,
-      material: { record, share: shared },
-    };
+    return { handle: ++this.#handles, price, needsRound, material };
   }
 
   /** Whether a thread has found a fault in the share, so that none signs with it any more. */
@@ -151,7 +152,7 @@ export class SigningPool {
 
   /** Overwrites the share. Resolves when no thread holds anything of it. */
   async eraseKey({ handle, material }: PoolKey): Promise<void> {
-    new Uint8Array(material.share).fill(0);
+    eraseSecret(material.share);
     for (const thread of [this.#main, ...this.#threads]) {
       if (thread.handles.delete(handle)) await thread.pool.run({ type: "forget", handle });
     }
@@ -185,7 +186,9 @@ export class SigningPool {
     const price = job.proof === undefined ? share : proven;
     const portion = Math.max(1, Math.floor(portionPrice / price));
     return new Promise((resolve, reject) => {
-      const isCheap = count === 1 && price <= maxInlinePrice;
+      const isCheap = job.key.needsRound
+        ? count * price <= maxInlineRoundPrice
+        : count === 1 && price <= maxInlinePrice;
       this.#enqueue({
         ...job,
         type,
@@ -236,27 +239,29 @@ export class SigningPool {
         continue;
       }
       const from = job.next;
-      job.next += this.#portionOf(job);
+      const isInline = job.isCheap && from === 0 && this.#isAtRest(job);
+      job.next += isInline ? job.encodedMessages.length : this.#portionOf(job);
       job.inFlight++;
       this.#waiting.give(job.owner, job.next - from);
       if (job.next < job.encodedMessages.length) this.#enqueue(job);
-      if (job.isCheap && this.#isAtRest) void this.#runInline(job);
+      if (isInline) void this.#runInline(job);
       else void this.#work(thread, job, from, job.next);
     }
   }
 
-  get #isAtRest(): boolean {
+  #isAtRest({ key }: QueuedJob): boolean {
     return (
       this.#threads.every(({ inFlight }) => inFlight === 0) &&
-      performance.now() >= this.#restsUntilMs
+      performance.now() + (key.needsRound ? roundCreditMs : 0) >= this.#restsUntilMs
     );
   }
 
   async #runInline(job: QueuedJob): Promise<void> {
     const beganMs = performance.now();
+    const owedMs = Math.max(0, this.#restsUntilMs - beganMs);
     this.#restsUntilMs = Infinity;
-    await this.#work(this.#main, job, 0, 1);
-    this.#restsUntilMs = 2 * performance.now() - beganMs;
+    await this.#work(this.#main, job, 0, job.next);
+    this.#restsUntilMs = 2 * performance.now() - beganMs + owedMs;
   }
 
   /** The size of the next portion. A small request is divided among the idle threads. */

@@ -1,7 +1,6 @@
 /** @module What joint dealings need of an elliptic curve. Points and scalars are in the curve's own encoding. */
+import { withSecret, type Secret } from "../../native/secrets.js";
 import type { RandomSource } from "../types.js";
-
-export const scalarLength = 32;
 
 /** factor·point. An undefined point is the neutral element. */
 export type Multiple = readonly [factor: bigint, point: Uint8Array | undefined];
@@ -10,6 +9,7 @@ export type Multiple = readonly [factor: bigint, point: Uint8Array | undefined];
 export interface EllipticGroup {
   readonly name: string;
   readonly order: bigint;
+  readonly scalarLength: number;
   readonly base: Uint8Array;
   /** Whether the bytes are a canonical point of the prime-order subgroup, other than the neutral element. */
   isPoint(bytes: Uint8Array): boolean;
@@ -23,17 +23,18 @@ export interface EllipticGroup {
 
 /** Arithmetic on secret scalars. Every result is a new buffer. */
 export interface SecretArithmetic {
+  readonly scalarLength: number;
   isReduced(scalar: Uint8Array): boolean;
-  /** 64 bytes modulo the order. */
+  /** Twice the bytes of a scalar, modulo the order. */
   reduce(bytes: Uint8Array): Uint8Array;
   /** a·b + c */
   multiplyAdd(a: Uint8Array, b: Uint8Array, c: Uint8Array): Uint8Array;
-  /** The scalar must be reduced, and not 0. */
-  multiplyBase(scalar: Uint8Array): Uint8Array;
+  /** @throws RangeError if the scalar is 0 or not reduced */
+  multiplyBase(scalar: Secret): Uint8Array;
 }
 
 export function randomScalar(secrets: SecretArithmetic, random: RandomSource): Uint8Array {
-  const bytes = random(2 * scalarLength);
+  const bytes = random(2 * secrets.scalarLength);
   const scalar = secrets.reduce(bytes);
   bytes.fill(0);
   return scalar;
@@ -42,10 +43,20 @@ export function randomScalar(secrets: SecretArithmetic, random: RandomSource): U
 /** Whether `scalar` is canonical, and the discrete logarithm of `point`. */
 export function isLogarithm(
   secrets: SecretArithmetic,
-  scalar: Uint8Array,
+  scalar: Secret,
   point: Uint8Array | undefined,
 ): boolean {
-  if (!secrets.isReduced(scalar)) return false;
-  if (scalar.reduce((bits, byte) => bits | byte, 0) === 0) return point === undefined;
-  return point !== undefined && Buffer.compare(secrets.multiplyBase(scalar), point) === 0;
+  if (point === undefined)
+    return withSecret(scalar, (one) => secrets.isReduced(one) && isZero(one));
+  try {
+    return Buffer.compare(secrets.multiplyBase(scalar), point) === 0;
+  } catch (error) {
+    if (error instanceof RangeError) return false;
+    throw error;
+  }
+}
+
+/** Reads every byte, whatever the values are. */
+export function isZero(scalar: Uint8Array): boolean {
+  return scalar.reduce((bits, byte) => bits | byte, 0) === 0;
 }

@@ -1,5 +1,6 @@
 /** @module Joint dealings on an elliptic curve: each dealer shares its constant with Feldman's commitments. */
 import { HsmError } from "../../errors.js";
+import { joinSecrets } from "../../native/secrets.js";
 import { hedgedRandom } from "../../util/hedged-random.js";
 import type {
   JointContribution,
@@ -22,13 +23,7 @@ import { concatBytes, modulo } from "../math/bytes.js";
 import { inverse } from "../math/inverse.js";
 import { interpolation } from "../math/polynomial.js";
 import type { Contribution, PublicRecord, Scheme, ThresholdKey } from "../scheme.js";
-import {
-  type EllipticGroup,
-  isLogarithm,
-  randomScalar,
-  scalarLength,
-  type SecretArithmetic,
-} from "./group.js";
+import { type EllipticGroup, isLogarithm, randomScalar, type SecretArithmetic } from "./group.js";
 import { isLogarithmProof, proveLogarithm } from "./schnorr.js";
 
 type Commitments = readonly Uint8Array[];
@@ -188,7 +183,7 @@ export class EllipticJoint implements JointScheme {
       summands.map((one) => [1n, one]),
     );
     const keys = subsetKeys.received(plan, party, pieces.led);
-    const combined = concatBytes([magic, Uint8Array.of(party), scalar, ...keys]);
+    const combined = joinSecrets([magic, Uint8Array.of(party), scalar, ...keys]);
     scalar.fill(0);
     return combined;
   }
@@ -206,7 +201,7 @@ export class EllipticJoint implements JointScheme {
   }
 
   backupOf(_key: ThresholdKey, share: Uint8Array): Uint8Array {
-    return Uint8Array.from(this.#scalarIn(share));
+    return joinSecrets([this.#scalarIn(share)]);
   }
 
   async isBackupOf(key: ThresholdKey, party: number, backup: Uint8Array): Promise<boolean> {
@@ -270,14 +265,15 @@ export class EllipticJoint implements JointScheme {
       const next = secrets.multiplyAdd(group.scalarOf(modulo(factor, group.order)), scalar, sum);
       sum.fill(0);
       return next;
-    }, new Uint8Array(scalarLength));
+    }, new Uint8Array(group.scalarLength));
   }
 
   /** The public key, then each party's verification key. */
   #pointsOf(key: ThresholdKey): Uint8Array[] {
     const bytes = key.record.numbers["public"];
     const { length } = this.#group.base;
-    if (key.scheme !== this.#of.scheme.scheme || !(bytes instanceof Uint8Array)) {
+    const { algorithm, scheme } = this.#of.scheme;
+    if (key.algorithm !== algorithm || key.scheme !== scheme || !(bytes instanceof Uint8Array)) {
       throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `expected a key of type ${this.#group.name}`);
     }
     return [0, ...allParties(key)].map((i) => bytes.subarray(i * length, (i + 1) * length));
@@ -289,7 +285,7 @@ export class EllipticJoint implements JointScheme {
 
   #scalarIn(share: Uint8Array): Uint8Array {
     const start = this.#of.magic.length + 1;
-    return share.subarray(start, start + scalarLength);
+    return share.subarray(start, start + this.#group.scalarLength);
   }
 }
 

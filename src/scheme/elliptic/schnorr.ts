@@ -1,7 +1,7 @@
 /** @module Schnorr's proof of knowledge of x with X = x·G. A proof is c ‖ z, with z = r + c·x. */
 import { hedgedRandom } from "../../util/hedged-random.js";
 import { bytesToNumber, concatBytes, framedHash } from "../math/bytes.js";
-import { type EllipticGroup, randomScalar, scalarLength, type SecretArithmetic } from "./group.js";
+import { type EllipticGroup, randomScalar, type SecretArithmetic } from "./group.js";
 
 export function proveLogarithm(
   group: EllipticGroup,
@@ -24,9 +24,9 @@ export function isLogarithmProof(
   binding: Uint8Array,
 ): boolean {
   if (point === undefined || !group.isPoint(point)) return false;
-  if (proof.length !== 2 * scalarLength) return false;
-  const challenge = group.numberOf(proof.subarray(0, scalarLength));
-  const response = group.numberOf(proof.subarray(scalarLength));
+  if (proof.length !== 2 * group.scalarLength) return false;
+  const challenge = group.numberOf(proof.subarray(0, group.scalarLength));
+  const response = group.numberOf(proof.subarray(group.scalarLength));
   if (response >= group.order) return false;
   const first = group.sum([
     [response, group.base],

@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import { HsmError } from "../../errors.js";
-import { bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
+import { bytesToNumber, numberToBytes } from "../math/bytes.js";
 import { elementLength, groupOrder } from "./edwards.js";
 import { inverse } from "../math/inverse.js";
 import { interpolation } from "../math/polynomial.js";
@@ -111,13 +111,4 @@ export function hidingOf(nonceCommitment: Uint8Array): Uint8Array {
 
 export function bindingOf(nonceCommitment: Uint8Array): Uint8Array {
   return nonceCommitment.subarray(elementLength);
-}
-
-/** A signature share: R ‖ z_i, followed by all parties' commitments, so that it can be verified on its own. */
-export function shareBytes(
-  commitment: Uint8Array,
-  response: Uint8Array,
-  nonceCommitments: readonly Uint8Array[],
-): Uint8Array {
-  return concatBytes([commitment, response, ...nonceCommitments]);
 }

@@ -1,6 +1,6 @@
 /**
  * @module Variable-time Ed25519 (RFC 8032) arithmetic on public values, for the rare checks that must run
- * synchronously. Secrets go through libsodium, which is constant-time (`sodium.ts`).
+ * synchronously. Secrets go through constant-time code (`native.ts`, `sodium.ts`).
  */
 import { bytesToNumber, modulo, numberToBytes } from "../math/bytes.js";
 import { inverse } from "../math/inverse.js";

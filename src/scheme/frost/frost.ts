@@ -5,8 +5,10 @@
  */
 import { createPublicKey, randomBytes, verify, type KeyObject } from "node:crypto";
 import { HsmError, InvalidSignatureShareError } from "../../errors.js";
+import { holdSecret, joinSecrets } from "../../native/secrets.js";
+import { isLogarithm } from "../elliptic/group.js";
 import { isValidThreshold } from "../../util/threshold.js";
-import { concatBytes, randomBelow } from "../math/bytes.js";
+import { bytesToNumber, concatBytes, randomBelow } from "../math/bytes.js";
 import { elementLength, groupOrder, sumsToIdentity } from "./edwards.js";
 import { invalidShares, type FrostShare } from "./judge.js";
 import { addSubShares, contributeFrost, isFrostSubShare, refreshedPoints } from "./refresh.js";
@@ -18,7 +20,8 @@ import {
   nonceCommitmentLength,
   type FrostGroup,
 } from "./attempt.js";
-import { FrostSigner, isReduced, isSecretOf } from "./signer.js";
+import { nativeEdwards, type SignedMessages } from "./native.js";
+import { FrostSigner } from "./signer.js";
 import { evaluate, interpolation, randomPolynomial } from "../math/polynomial.js";
 import type {
   Attempt,
@@ -96,7 +99,7 @@ export function dealFrostKey(
     secretOf(party) {
       const share = shares[party];
       if (share === undefined || party === 0) throw new RangeError(`no party ${party}`);
-      return concatBytes([magic, Uint8Array.of(party), share]);
+      return joinSecrets([magic, Uint8Array.of(party), share]);
     },
   };
 }
@@ -132,8 +135,8 @@ export class FrostKey implements ThresholdKey {
     this.threshold = threshold;
     this.parties = parties;
     this.#group = { publicKey, verificationKeys, threshold, parties };
-    // Each other party's commitment costs one multiplication. Measured with native libsodium.
-    const share = (threshold + 1) / 20;
+    // Each other party's commitment costs one multiplication.
+    const share = threshold / 100;
     this.price = { share, proven: share };
   }
 
@@ -179,11 +182,11 @@ export class FrostKey implements ThresholdKey {
     const words = signers.map((_, i) =>
       part(2 * elementLength + i * nonceCommitmentLength, nonceCommitmentLength),
     );
-    const response = part(elementLength, elementLength);
+    const response = bytesToNumber(part(elementLength, elementLength).toReversed());
     const isInRange =
       signers.includes(index) &&
       bytes.length === 2 * elementLength + signers.length * nonceCommitmentLength &&
-      Buffer.from(scalarOf(numberOf(response))).equals(response);
+      response < groupOrder;
     if (!isInRange) {
       throw new InvalidSignatureShareError(
         [index],
@@ -191,7 +194,7 @@ export class FrostKey implements ThresholdKey {
       );
     }
     const commitment = part(0, elementLength);
-    return { index, commitment, response: numberOf(response), signers, words };
+    return { index, commitment, response, signers, words };
   }
 
   wordsOf({ words }: FrostShare): readonly Uint8Array[] {
@@ -202,7 +205,16 @@ export class FrostKey implements ThresholdKey {
     messages: readonly Uint8Array[],
     shares: readonly (readonly FrostShare[])[],
   ): (Uint8Array | undefined)[] {
-    return messages.map((message, i) => this.#combine(message, shares[i] ?? []));
+    const batch = this.#unverified(messages, shares);
+    return this.#validOnes(batch, messages.length > 1 && nativeEdwards()?.areAllValid(batch));
+  }
+
+  async combineInBackground(
+    messages: readonly Uint8Array[],
+    shares: readonly (readonly FrostShare[])[],
+  ): Promise<(Uint8Array | undefined)[]> {
+    const batch = this.#unverified(messages, shares);
+    return this.#validOnes(batch, await nativeEdwards()?.areAllValidInBackground(batch));
   }
 
   /**
@@ -213,7 +225,7 @@ export class FrostKey implements ThresholdKey {
     const first = new Map(shares.toReversed().map((share) => [share.index, share]));
     const distinct = [...first.values()].toSorted((one, other) => one.index - other.index);
     const indices = distinct.map(({ index }) => index);
-    const signature = this.#combine(message, distinct);
+    const [signature] = this.combineAll([message], [distinct]);
     if (signature !== undefined) return { signature, quorum: indices, culprits: [], suspects: [] };
     const culprits = invalidShares(this.#group, message, distinct).map(({ index }) => index);
     const views = new Set(distinct.map(({ words }) => Buffer.concat(words).toString("base64url")));
@@ -225,8 +237,8 @@ export class FrostKey implements ThresholdKey {
   async signer(secret: Uint8Array): Promise<Signer> {
     const curve = await loadCurve();
     const { party, scalar } = this.#parseSecret(curve, secret);
-    if (isSecretOf(curve, this.#group, party, scalar)) {
-      return new FrostSigner(curve, this.#group, party, scalar);
+    if (isLogarithm(curve, scalar, this.#group.verificationKeys[party - 1])) {
+      return new FrostSigner(curve, this.#group, party, holdSecret(scalar));
     }
     throw new HsmError("ERR_INVALID_KEY_SHARE", "key share: does not belong to this key");
   }
@@ -234,11 +246,9 @@ export class FrostKey implements ThresholdKey {
   async isShareOf(party: number, secret: Uint8Array): Promise<boolean> {
     const curve = await loadCurve();
     const own = this.#parseSecret(curve, secret);
-    try {
-      return own.party === party && isSecretOf(curve, this.#group, party, own.scalar);
-    } finally {
-      own.scalar.fill(0);
-    }
+    return (
+      own.party === party && isLogarithm(curve, own.scalar, this.#group.verificationKeys[party - 1])
+    );
   }
 
   /**
@@ -255,7 +265,6 @@ export class FrostKey implements ThresholdKey {
       0n,
     );
     const whole = scalarOf(sum % groupOrder);
-    for (const { scalar } of shares) scalar.fill(0);
     if (isQuorum && Buffer.from(curve.multiplyBase(whole)).equals(this.point)) return whole;
     throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not reconstruct the key");
   }
@@ -274,34 +283,51 @@ export class FrostKey implements ThresholdKey {
   async renew(secret: Uint8Array, subShares: readonly Uint8Array[]): Promise<Uint8Array> {
     const curve = await loadCurve();
     const { party, scalar } = this.#parseSecret(curve, secret);
-    const renewed = addSubShares(curve, scalar, subShares);
+    const renewed = addSubShares(curve, joinSecrets([scalar]), subShares);
     try {
-      return concatBytes([magic, Uint8Array.of(party), renewed]);
+      return joinSecrets([magic, Uint8Array.of(party), renewed]);
     } finally {
       renewed.fill(0);
     }
   }
 
-  /** R ‖ Σ z_i, if it verifies. Needs a share from every requested party. */
-  #combine(message: Uint8Array, shares: readonly FrostShare[]): Uint8Array | undefined {
-    const [first] = shares;
-    if (first === undefined || shares.length !== first.signers.length) return undefined;
-    const sum = shares.reduce((total, { response }) => total + response, 0n) % groupOrder;
-    const signature = concatBytes([first.commitment, scalarOf(sum)]);
-    return this.verify(message, signature) ? signature : undefined;
+  /** R ‖ Σ z_i for each message. It is empty unless every requested party has sent a share. */
+  #unverified(
+    messages: readonly Uint8Array[],
+    shares: readonly (readonly FrostShare[])[],
+  ): SignedMessages {
+    const signatures = messages.map((_, input) => {
+      const some = shares[input] ?? [];
+      const [first] = some;
+      if (first === undefined || some.length !== first.signers.length) return new Uint8Array();
+      const sum = some.reduce((total, { response }) => total + response, 0n) % groupOrder;
+      return concatBytes([first.commitment, scalarOf(sum)]);
+    });
+    return { publicKey: this.point, messages, signatures };
   }
 
-  /** @throws HsmError `ERR_INVALID_KEY_SHARE` */
+  /** If the batch did not pass as a whole, OpenSSL decides on each signature. */
+  #validOnes(
+    { messages, signatures }: SignedMessages,
+    areAllValid: boolean | undefined,
+  ): (Uint8Array | undefined)[] {
+    return messages.map((message, i) => {
+      const signature = signatures[i] ?? new Uint8Array();
+      return areAllValid === true || this.verify(message, signature) ? signature : undefined;
+    });
+  }
+
+  /** The scalar is a view of `secret`. @throws HsmError `ERR_INVALID_KEY_SHARE` */
   #parseSecret(curve: Curve, secret: Uint8Array): { party: number; scalar: Uint8Array } {
     const start = secret.subarray(0, magic.length);
     const party = secret[magic.length] ?? 0;
-    const scalar = Uint8Array.from(secret.subarray(magic.length + 1));
+    const scalar = secret.subarray(magic.length + 1);
     const isWellFormed =
       Buffer.from(magic).equals(start) &&
       party >= 1 &&
       party <= this.parties &&
       scalar.length === elementLength;
-    if (isWellFormed && isReduced(curve, scalar)) return { party, scalar };
+    if (isWellFormed && curve.isReduced(scalar)) return { party, scalar };
     throw new HsmError("ERR_INVALID_KEY_SHARE", "key share: out of range");
   }
 }

@@ -1,4 +1,4 @@
-/** @module Joint dealings of Ed25519 keys. All arithmetic on secrets runs in libsodium. */
+/** @module Joint dealings of Ed25519 keys. */
 import { HsmError } from "../../errors.js";
 import type { EllipticGroup } from "../elliptic/group.js";
 import { EllipticJoint } from "../elliptic/joint.js";
@@ -6,9 +6,8 @@ import type { JointScheme } from "../joint.js";
 import { leadsNothing } from "../joint-plan.js";
 import { bytesToNumber, modulo } from "../math/bytes.js";
 import { scalarOf } from "./attempt.js";
-import { basePoint, groupOrder } from "./edwards.js";
+import { basePoint, elementLength, groupOrder } from "./edwards.js";
 import { frost, magic } from "./frost.js";
-import { isReduced } from "./signer.js";
 import { availablePoints, loadCurve } from "./sodium.js";
 
 /** y = 1 */
@@ -17,6 +16,7 @@ const neutral = scalarOf(1n);
 export const edwardsGroup: EllipticGroup = {
   name: "ed25519",
   order: groupOrder,
+  scalarLength: elementLength,
   base: basePoint,
   isPoint: (bytes) => availablePoints().isGenerator(bytes),
   sum(terms) {
@@ -33,10 +33,7 @@ export const edwardsGroup: EllipticGroup = {
   },
   scalarOf,
   numberOf: (scalar) => bytesToNumber(scalar.toReversed()),
-  async secrets() {
-    const curve = await loadCurve();
-    return { ...curve, isReduced: (scalar) => isReduced(curve, scalar) };
-  },
+  secrets: loadCurve,
 };
 
 export const frostJoint: JointScheme = new EllipticJoint({

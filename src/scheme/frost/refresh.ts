@@ -1,13 +1,12 @@
 /**
  * @module Dealerless refresh of Ed25519 shares: x_i' = x_i + Σ g_j(i) mod L, for random polynomials with
- * g_j(0) = 0 (Herzberg et al., "Proactive secret sharing", CRYPTO '95). All secret arithmetic uses libsodium,
+ * g_j(0) = 0 (Herzberg et al., "Proactive secret sharing", CRYPTO '95). All secret arithmetic is constant-time,
  * and secrets are zeroed after use.
  */
 import { randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import { elementLength, type Points } from "./edwards.js";
 import { scalarOf } from "./attempt.js";
-import { isReduced } from "./signer.js";
 import type { Contribution } from "../scheme.js";
 import { availablePoints, type Curve } from "./sodium.js";
 import type { RandomSource } from "../types.js";
@@ -98,7 +97,7 @@ export function addSubShares(
 ): Uint8Array {
   const one = scalarOf(1n);
   return subShares.reduce((sum, subShare) => {
-    if (!isReduced(curve, subShare)) {
+    if (!curve.isReduced(subShare)) {
       sum.fill(0);
       throw new HsmError("ERR_INVALID_KEY_SHARE", "a sub-share is out of range");
     }
@@ -117,8 +116,7 @@ export function isFrostSubShare(
   subShare: Uint8Array,
 ): boolean {
   const isParty = Number.isInteger(party) && party >= 1 && party <= parties;
-  // libsodium's base multiplication ignores bit 255 of the sub-share, but its scalar addition does not.
-  if (!isParty || !isReduced(curve, subShare) || commitments.length !== threshold - 1) {
+  if (!isParty || !curve.isReduced(subShare) || commitments.length !== threshold - 1) {
     return false;
   }
   try {

@@ -1,18 +1,15 @@
 /**
- * @module Constant-time Ed25519 arithmetic through libsodium. The WebAssembly build is complete and portable.
- * The native build does point operations three times as fast, and is preferred where it loads.
+ * @module Ed25519 arithmetic through libsodium: for public points, and for secrets where the addon does not load. The
+ * WebAssembly build is complete and portable. The native build does point operations three times as fast.
  */
 import { sodiumFunction } from "../../native/libsodium.js";
+import { secretBytes, withSecret } from "../../native/secrets.js";
+import type { SecretArithmetic } from "../elliptic/group.js";
 import { elementLength, publicPoints, type Points } from "./edwards.js";
+import { nativeEdwards } from "./native.js";
+import { referenceRounds, type FrostRounds } from "./rounds.js";
 
-export interface Curve extends Points {
-  /** k·B. */
-  multiplyBase(scalar: Uint8Array): Uint8Array;
-  /** a·b + c mod L. */
-  multiplyAdd(a: Uint8Array, b: Uint8Array, c: Uint8Array): Uint8Array;
-  /** 64 bytes mod L. */
-  reduce(bytes: Uint8Array): Uint8Array;
-}
+export interface Curve extends Points, SecretArithmetic, FrostRounds {}
 
 /** Writes its result to `out` and returns 0 or nothing. A predicate returns its answer instead. */
 type Primitive = (out: Uint8Array, ...inputs: readonly Uint8Array[]) => unknown;
@@ -21,10 +18,16 @@ type Finder<T> = (name: string) => T;
 let loading: Promise<Curve> | undefined;
 let loaded: Points | undefined;
 
-/** Takes a tenth of a second and some memory, once in each thread that needs it. */
+/** Where WebAssembly is needed, this takes a tenth of a second and some memory, once in each thread. */
 export function loadCurve(): Promise<Curve> {
-  loading ??= openCurve(sodiumFunction);
+  loading ??= fastestCurve();
   return loading;
+}
+
+async function fastestCurve(): Promise<Curve> {
+  const [points, native] = [pointsOf(sodiumFunction), nativeEdwards()];
+  if (points !== undefined && native !== undefined) return { ...points, ...native };
+  return { ...(await openCurve(sodiumFunction)), ...native };
 }
 
 /** For public values, synchronously. Without native libsodium it is slow until the WebAssembly has loaded. */
@@ -48,9 +51,16 @@ export async function openCurve(native: Finder<Primitive | undefined>): Promise<
   const multiplyScalars = wasm("crypto_core_ed25519_scalar_mul");
   const addScalars = wasm("crypto_core_ed25519_scalar_add");
   const reduce = wasm("crypto_core_ed25519_scalar_reduce");
-  return {
+  const curve: Points & SecretArithmetic = {
     ...points,
-    multiplyBase: (scalar) => callPrimitive(base, scalar),
+    scalarLength: elementLength,
+    isReduced: (scalar) => isReduced(curve, scalar),
+    multiplyBase: (secret) =>
+      withSecret(secret, (scalar) => {
+        // libsodium ignores bit 255 here, but not when it adds scalars.
+        if (!isReduced(curve, scalar)) throw new RangeError("invalid scalar");
+        return callPrimitive(base, scalar);
+      }),
     multiplyAdd(a, b, c) {
       const product = callPrimitive(multiplyScalars, a, b);
       const sum = callPrimitive(addScalars, product, c);
@@ -59,11 +69,22 @@ export async function openCurve(native: Finder<Primitive | undefined>): Promise<
     },
     reduce(bytes) {
       if (bytes.length !== 2 * elementLength) throw new RangeError("expected 64 bytes");
-      const out = new Uint8Array(elementLength);
+      const out = secretBytes(elementLength);
       reduce(out, bytes);
       return out;
     },
   };
+  return { ...curve, ...referenceRounds(curve) };
+}
+
+function isReduced(curve: SecretArithmetic, scalar: Uint8Array): boolean {
+  if (scalar.length !== elementLength) return false;
+  const long = secretBytes(2 * elementLength);
+  long.set(scalar);
+  const rest = curve.reduce(long);
+  const difference = rest.reduce((bits, byte, i) => bits | (byte ^ (scalar[i] ?? 0)), 0);
+  for (const copy of [long, rest]) copy.fill(0);
+  return difference === 0;
 }
 
 /** Undefined if a primitive is missing. */
@@ -74,7 +95,7 @@ function pointsOf(find: Finder<Primitive | undefined>): Points | undefined {
   if (!multiply || !add || !isValid) return undefined;
   return {
     multiply(scalar, point) {
-      const out = new Uint8Array(elementLength);
+      const out = secretBytes(elementLength);
       const isWellFormed = areElements([scalar, point]);
       return isWellFormed && multiply(out, scalar, point) === 0 ? out : undefined;
     },
@@ -84,7 +105,7 @@ function pointsOf(find: Finder<Primitive | undefined>): Points | undefined {
 }
 
 function callPrimitive(primitive: Primitive, ...inputs: readonly Uint8Array[]): Uint8Array {
-  const out = new Uint8Array(elementLength);
+  const out = secretBytes(elementLength);
   const succeeded = areElements(inputs) && (primitive(out, ...inputs) ?? 0) === 0;
   if (!succeeded) throw new RangeError("invalid point or scalar");
   return out;

@@ -43,6 +43,13 @@ export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
   return joined;
 }
 
+/** Views of consecutive parts of this length. */
+export function splitBytes(bytes: Uint8Array, length: number): Uint8Array[] {
+  const parts = [];
+  for (let at = 0; at < bytes.length; at += length) parts.push(bytes.subarray(at, at + length));
+  return parts;
+}
+
 /** Bits of a number above 0, without leading zeros. */
 export function bitLength(value: bigint): number {
   return value.toString(2).length;

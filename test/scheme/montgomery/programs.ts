@@ -32,8 +32,9 @@ export function compile(file: string, ...parameters: string[]): string {
 
 /** By its own Makefile, to which warnings are errors. */
 export function buildAddon(directory: string, compiler: string): string {
-  output("make", "-s", "-C", addonSources, `BUILD=${directory}`, `CC=${compiler}`);
-  return join(directory, "kernel.node");
+  const file = join(directory, "kernel.node");
+  output("make", "-s", "-C", addonSources, `BUILD=${directory}`, `CC=${compiler}`, file);
+  return file;
 }
 
 export function feed(

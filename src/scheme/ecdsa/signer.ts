@@ -1,5 +1,5 @@
 /**
- * @module A P-256 signer. It first publishes R_i = k_i·G for each input; 2t+1 such points determine R, and so
+ * @module An ECDSA signer. It first publishes R_i = k_i·G for each input; 2t+1 such points determine R, and so
  * r. It then outputs w_i = λ_i·k_i + z_i and v_i = λ_i·(h + r·x_i) + z'_i. These are shares of polynomials of
  * degree 2t that give s = v/w at 0, and reveal nothing else to an adversary who lacks one subset key.
  *
@@ -8,28 +8,23 @@
  */
 import { hash } from "node:crypto";
 import { HsmError, RoundError } from "../../errors.js";
-import { concatBytes, framedHash, numberToBytes } from "../math/bytes.js";
-import { commonPoints, type PartyPoints, scaleOf } from "./common-points.js";
-import { numberOfMessage } from "./ecdsa.js";
-import { fitsRecord, type P256Group, type P256Share } from "./group.js";
-import {
-  curveOrder,
-  isOnCurve,
-  multiplesOfBase,
-  numberLength,
-  parsePoint,
-  type Point,
-  pointLength,
-} from "./points.js";
+import { concatBytes, framedHash, splitBytes } from "../math/bytes.js";
 import type { Attempt, Round, RoundOpening, Signer } from "../scheme.js";
-import { inputNameLength, type RandomShares, randomShares } from "./subset-keys.js";
+import type { Derivation, EcdsaArithmetic } from "./arithmetic.js";
+import { commonPoints, type PartyPoints, scaleOf } from "./common-points.js";
+import { requireMessage } from "./curves.js";
+import type { EcdsaGroup } from "./group.js";
+import { arithmeticOf } from "./native.js";
+import type { EcdsaShare } from "./share.js";
+import { inputNameLength } from "./subset-keys.js";
 
 /**
  * Increment this whenever a party's output for a request changes: digest truncation, derivation, encoding or
  * arithmetic. Otherwise an upgraded node that is sent an old request reuses its nonce.
  */
-const protocol = Buffer.from("thsm/v1 p256-prss 1");
+const protocolVersion = 1;
 const nameLength = 32;
+const noState = new Uint8Array();
 
 /** A run of consecutive inputs of one request. */
 interface InputBatch {
@@ -41,35 +36,36 @@ interface InputBatch {
 
 /** The hashes that identify a batch. Inputs that differ in anything get different names. */
 interface NamedBatch {
-  /** Hash of the protocol version, the key, the request and its parties. */
-  readonly context: Uint8Array;
   /** One hash per input, covering everything that its round message and share depend on. */
   readonly names: readonly Uint8Array[];
-  /** The PRF inputs from which the random shares are derived. */
-  readonly shortNames: readonly Uint8Array[];
+  readonly derivation: Derivation;
 }
 
-export class P256Signer implements Signer {
-  readonly #group: P256Group;
-  readonly #share: P256Share;
+export class EcdsaSigner implements Signer {
+  readonly #group: EcdsaGroup;
+  readonly #share: EcdsaShare;
+  readonly #arithmetic: EcdsaArithmetic;
   /** Once set, the signer refuses all further work. */
   #fault: HsmError | undefined;
 
   /** Takes over the share. @throws HsmError `ERR_INVALID_KEY_SHARE` unless it fits the record */
-  constructor(group: P256Group, share: P256Share) {
-    if (!fitsRecord(group, share)) throw damaged("does not match the key's public record");
+  constructor(group: EcdsaGroup, share: EcdsaShare) {
+    if (!share.fitsRecord()) {
+      share.erase();
+      throw damaged("does not match the key's public record");
+    }
+    this.#arithmetic = arithmeticOf(group.curve);
     this.#group = group;
     this.#share = share;
   }
 
   /** A round message is the input's name and R_i. No state is kept: `sign` derives the nonce again. */
   open(messages: readonly Uint8Array[], attempt: Attempt, first: number): RoundOpening[] {
-    const named = this.#name({ messages, attempt, first });
-    const points = multiplesOfBase(this.#draw(named).map(({ nonce }) => nonce));
-    return named.names.map((name, i) => ({
-      word: concatBytes([name, points[i] ?? new Uint8Array()]),
-      secret: new Uint8Array(),
-    }));
+    const { names, derivation } = this.#name({ messages, attempt, first });
+    const { pointLength } = this.#group.curve;
+    const points = splitBytes(this.#arithmetic.commit(derivation), pointLength);
+    const words = concatBytes(names.flatMap((name, i) => [name, points[i] ?? noState]));
+    return splitBytes(words, nameLength + pointLength).map((word) => ({ word, secret: noState }));
   }
 
   /**
@@ -88,20 +84,26 @@ export class P256Signer implements Signer {
     const batch = { messages, attempt, first };
     const named = this.#name(batch);
     const nonces = this.#commonNonces(named, attempt.parties, rounds);
-    const answers = this.#answers(batch, this.#draw(named), nonces);
+    const answers = this.#answers(batch, named, nonces);
     // Recompute from the raw inputs: after a bit flip, this nonce would sign a message other than the
     // requested one.
-    const again = this.#answers(batch, this.#draw(this.#name(batch)), nonces);
-    const isSame = Buffer.compare(concatBytes(answers), concatBytes(again)) === 0;
-    // Both computations use the same R, so check it separately. A corrupted R also amounts to nonce reuse.
-    if (!isSame || !nonces.every(isOnCurve)) {
+    const again = this.#answers(batch, this.#name(batch), nonces);
+    // Both computations use the same R, so each checks that it is on the curve. A corrupted R amounts to nonce reuse.
+    if (answers === undefined || again === undefined || Buffer.compare(answers, again) !== 0) {
       throw this.#stop(damaged("gave different results when a computation was repeated"));
     }
     // Check last, to cover the secrets that were actually used.
-    if (!fitsRecord(this.#group, this.#share)) {
+    if (!this.#share.fitsRecord()) {
       throw this.#stop(damaged("no longer matches the key's public record"));
     }
-    return answers;
+    const { numberLength } = this.#group.curve;
+    const shares = splitBytes(answers, 3 * numberLength);
+    if (shares.every((share) => share.subarray(0, numberLength).some(Boolean))) return shares;
+    // As unlikely as guessing the key.
+    throw new HsmError(
+      "ERR_INTERNAL",
+      "the nonce for this request gives r = 0: send a new request",
+    );
   }
 
   erase(): void {
@@ -110,49 +112,53 @@ export class P256Signer implements Signer {
 
   #name({ messages, attempt: { request, parties }, first }: InputBatch): NamedBatch {
     if (this.#fault !== undefined) throw this.#fault;
-    requireParties(this.#group, this.#share.index, parties);
+    const { curve } = this.#group;
+    const { index: party, excluded, secrets } = this.#share;
+    requireParties(this.#group, party, parties);
     // Ensures that all messages have the same length.
-    for (const message of messages) numberOfMessage(message);
+    for (const message of messages) requireMessage(curve, message);
     const context = framedHash([
-      protocol,
+      Buffer.from(`thsm/v1 ${curve.algorithm}-prss ${protocolVersion}`),
       this.#group.hash,
       Buffer.from(request),
       Uint8Array.from(parties),
     ]);
-    const names = messages.map((message, i) =>
-      hash("sha256", concatBytes([context, Uint8Array.of(first + i), message]), "buffer"),
-    );
-    // The index guarantees distinct names within a request. The hash separates different messages at one
-    // index.
-    const shortNames = names.map((name, i) =>
-      concatBytes([name.subarray(0, inputNameLength - 1), Uint8Array.of(first + i)]),
-    );
-    return { context, names, shortNames };
-  }
-
-  #draw({ context, shortNames }: NamedBatch): RandomShares[] {
-    const { subsetKeys, index } = this.#share;
-    return randomShares(subsetKeys, index, context, shortNames);
+    const hashed = concatBytes([context, new Uint8Array(1 + curve.numberLength)]);
+    const shortNames = new Uint8Array(messages.length * inputNameLength);
+    const names = messages.map((message, i) => {
+      hashed[context.length] = first + i;
+      hashed.set(message, context.length + 1);
+      const name = hash("sha256", hashed, "buffer");
+      // The index guarantees distinct names within a request. The hash separates different messages at one index.
+      shortNames.set(name.subarray(0, inputNameLength - 1), i * inputNameLength);
+      shortNames[(i + 1) * inputNameLength - 1] = first + i;
+      return name;
+    });
+    const { subsetKeys } = secrets;
+    return { names, derivation: { party, subsetKeys, excluded, context, names: shortNames } };
   }
 
   #commonNonces(
     { names }: NamedBatch,
     parties: readonly number[],
     rounds: readonly Round[],
-  ): readonly Point[] {
+  ): Uint8Array {
+    const { curve, maxStolen } = this.#group;
     const published = parties.flatMap((party, at): PartyPoints[] => {
-      const points = names.flatMap((name, i) => pointIn(rounds[i]?.words[at], name) ?? []);
-      return points.length === names.length ? [{ party, points }] : [];
+      const points = names.flatMap(
+        (name, i) => pointIn(rounds[i]?.words[at], name, curve.pointLength) ?? [],
+      );
+      return points.length === names.length ? [{ party, points: concatBytes(points) }] : [];
     });
     let nonces;
     try {
-      const { maxStolen } = this.#group;
       const scale = scaleOf(parties, maxStolen);
-      nonces = commonPoints(published, this.#share.index, maxStolen, scale);
+      nonces = commonPoints(curve, published, this.#share.index, maxStolen, scale);
     } catch (error) {
-      throw error instanceof HsmError ? this.#stop(error) : error;
+      const isFault = error instanceof HsmError && error.code === "ERR_INVALID_KEY_SHARE";
+      throw isFault ? this.#stop(error) : error;
     }
-    if (nonces !== undefined) return nonces;
+    if (nonces !== undefined) return concatBytes(nonces);
     const others = parties.filter((party) => party !== this.#share.index);
     throw new RoundError(others, "the nodes' round messages for this request are inconsistent");
   }
@@ -160,25 +166,14 @@ export class P256Signer implements Signer {
   /** `r ‖ w_i ‖ v_i` for each input. */
   #answers(
     { messages, attempt }: InputBatch,
-    random: readonly RandomShares[],
-    nonces: readonly Point[],
-  ): Uint8Array[] {
-    const scale = BigInt(scaleOf(attempt.parties, this.#group.maxStolen));
-    const { secret } = this.#share;
-    return random.map(({ nonce, factor, masks }, i) => {
-      const number = numberOfMessage(messages[i] ?? new Uint8Array());
-      const r = (nonces[i]?.x ?? 0n) % curveOrder;
-      // As unlikely as guessing the key.
-      if (r === 0n)
-        throw new HsmError(
-          "ERR_INTERNAL",
-          "the nonce for this request gives r = 0: send a new request",
-        );
-      const w = factor * ((scale * nonce) % curveOrder) + masks[0];
-      // Multiply the key share by the secret factor first, so that it never meets an attacker-chosen operand
-      // directly.
-      const v = factor * number + r * ((factor * secret) % curveOrder) + masks[1];
-      return concatBytes([r, w, v].map((one) => numberToBytes(one % curveOrder, numberLength)));
+    { derivation }: NamedBatch,
+    points: Uint8Array,
+  ): Uint8Array | undefined {
+    return this.#arithmetic.answer(derivation, {
+      scalar: this.#share.secrets.scalar,
+      scale: scaleOf(attempt.parties, this.#group.maxStolen),
+      messages: concatBytes(messages),
+      points,
     });
   }
 
@@ -188,14 +183,18 @@ export class P256Signer implements Signer {
   }
 }
 
-/** Undefined if the round message is missing, malformed or for another input. */
-function pointIn(word: Uint8Array | undefined, name: Uint8Array): Point | undefined {
+/** Undefined if the round message is missing, has the wrong length or is for another input. */
+function pointIn(
+  word: Uint8Array | undefined,
+  name: Uint8Array,
+  pointLength: number,
+): Uint8Array | undefined {
   if (word?.length !== nameLength + pointLength) return undefined;
   if (Buffer.compare(word.subarray(0, nameLength), name) !== 0) return undefined;
-  return parsePoint(word.subarray(nameLength));
+  return word.subarray(nameLength);
 }
 
-function requireParties(group: P256Group, own: number, asked: readonly number[]): void {
+function requireParties(group: EcdsaGroup, own: number, asked: readonly number[]): void {
   const isAscending = asked.every(
     (party, i) => Number.isInteger(party) && party > (asked[i - 1] ?? 0) && party <= group.parties,
   );

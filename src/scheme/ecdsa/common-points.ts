@@ -4,14 +4,15 @@
  * result.
  */
 import { HsmError } from "../../errors.js";
-import { type Point, sumsOf } from "./points.js";
+import type { EcdsaCurve } from "./curves.js";
+import { arithmeticOf } from "./native.js";
 import { interpolation, leastCommonMultiple } from "../math/polynomial.js";
 import { subsets } from "../rsa/quorum.js";
 
-/** A party's points, one per input. */
+/** A party's points, one per input, concatenated. They may be invalid. */
 export interface PartyPoints {
   readonly party: number;
-  readonly points: readonly Point[];
+  readonly points: Uint8Array;
 }
 
 /**
@@ -41,16 +42,17 @@ function windowsOf<T>(list: readonly T[], degree: number): (readonly T[])[] {
  * polynomials
  */
 export function commonPoints(
+  curve: EcdsaCurve,
   published: readonly PartyPoints[],
   own: number,
   degree: number,
   scale: number,
-): readonly Point[] | undefined {
+): readonly Uint8Array[] | undefined {
   // A party that was paused has lost its own round message. That says nothing about its key share.
   if (!published.some(({ party }) => party === own)) return undefined;
   let candidates = published;
   while (candidates.length > 2 * degree) {
-    const found = valuesAtZero(candidates, degree, scale);
+    const found = valuesAtZero(curve, candidates, degree, scale);
     const failed = found.indexOf(undefined);
     if (failed < 0) {
       if (candidates.some(({ party }) => party === own)) return found.filter(isDefined);
@@ -58,14 +60,15 @@ export function commonPoints(
         "the values that this node derives from its key share are inconsistent with those of the other nodes";
       throw new HsmError("ERR_INVALID_KEY_SHARE", text);
     }
-    candidates = largestAgreement(candidates, failed, degree, scale);
+    candidates = largestAgreement(curve, candidates, failed, degree, scale);
   }
   return undefined;
 }
 
 /** Whether all points are on one polynomial, and `point` is its value at 0. */
 export function isCommonPoint(
-  point: Point,
+  curve: EcdsaCurve,
+  point: Uint8Array,
   published: readonly PartyPoints[],
   degree: number,
 ): boolean {
@@ -73,13 +76,14 @@ export function isCommonPoint(
     published.map(({ party }) => party),
     degree,
   );
-  const [found] = valuesAtZero(published, degree, scale);
-  const [expected] = sumsOf([[{ factor: scale, point }]]);
-  return isSame(found, expected);
+  const [found] = valuesAtZero(curve, published, degree, scale);
+  const [expected] = arithmeticOf(curve).commonSums([point], [[scale]]);
+  return found !== undefined && expected !== undefined && Buffer.compare(found, expected) === 0;
 }
 
 /** All parties that lie on one polynomial with some 2t+1 for this input. Empty if no 2t+1 agree. */
 function largestAgreement(
+  curve: EcdsaCurve,
   published: readonly PartyPoints[],
   input: number,
   degree: number,
@@ -88,9 +92,9 @@ function largestAgreement(
   const agree = (some: readonly PartyPoints[]): boolean => {
     const one = some.map(({ party, points }) => ({
       party,
-      points: points.slice(input, input + 1),
+      points: points.subarray(input * curve.pointLength, (input + 1) * curve.pointLength),
     }));
-    return valuesAtZero(one, degree, scale)[0] !== undefined;
+    return valuesAtZero(curve, one, degree, scale)[0] !== undefined;
   };
   for (const some of subsets(published, 2 * degree + 1)) {
     if (!agree(some)) continue;
@@ -105,35 +109,19 @@ function largestAgreement(
  * Comparing all windows therefore checks every party's point, and computes the result redundantly.
  */
 function valuesAtZero(
+  curve: EcdsaCurve,
   published: readonly PartyPoints[],
   degree: number,
   scale: number,
-): (Point | undefined)[] {
-  const windows = windowsOf(published, degree).map((some) => {
-    const parties = some.map(({ party }) => party);
-    const { denominator, coefficients } = interpolation(parties, 0);
+): (Uint8Array | undefined)[] {
+  const parties = published.map(({ party }) => party);
+  const rows = windowsOf(parties, degree).map((some, first) => {
+    const { denominator, coefficients } = interpolation(some, 0);
     const times = scale / Number(denominator);
-    return some.map(({ points }, i) => ({ points, factor: times * Number(coefficients[i] ?? 0n) }));
+    return parties.map((_, i) => times * Number(coefficients[i - first] ?? 0n));
   });
-  const inputs = published[0]?.points.length ?? 0;
-  const sums = sumsOf(
-    Array.from({ length: inputs }, (_, input) =>
-      windows.map((some) =>
-        some.flatMap(({ points, factor }) => {
-          const point = points[input];
-          return point === undefined ? [] : [{ factor, point }];
-        }),
-      ),
-    ).flat(),
-  );
-  return Array.from({ length: inputs }, (_, input) => {
-    const [first, ...others] = sums.slice(input * windows.length, (input + 1) * windows.length);
-    return others.every((other) => isSame(first, other)) ? first : undefined;
-  });
-}
-
-function isSame(one: Point | undefined, other: Point | undefined): boolean {
-  return one !== undefined && one.x === other?.x && one.y === other.y;
+  const points = published.map((one) => one.points);
+  return arithmeticOf(curve).commonSums(points, rows);
 }
 
 function isDefined<T>(value: T | undefined): value is T {

@@ -1,5 +1,5 @@
 /**
- * @module Combines P-256 signature shares and identifies misbehaving parties.
+ * @module Combines ECDSA signature shares and identifies misbehaving parties.
  *
  * A valid signature does not prove the shares valid: a single rushing party can add e to its w_i and s·e to
  * its v_i without changing s. But a wrong polynomial of degree 2t meets the correct one in at most 2t parties,
@@ -10,18 +10,19 @@
  * signature. A party in no such quorum is then a culprit. With fewer answers it is only a suspect.
  */
 import { InvalidSignatureShareError } from "../../errors.js";
-import { bytesToNumber, concatBytes, modulo, numberToBytes } from "../math/bytes.js";
+import { bytesToNumber, concatBytes, modulo, numberToBytes, splitBytes } from "../math/bytes.js";
 import { ascending } from "../../util/threshold.js";
-import { numberOfMessage, verifyNumbers } from "./ecdsa.js";
+import type { SignedBatch } from "./arithmetic.js";
+import { requireMessage } from "./curves.js";
 import { inverses } from "../math/inverse.js";
-import type { P256Group } from "./group.js";
-import { curveOrder, numberLength } from "./points.js";
+import type { EcdsaGroup } from "./group.js";
+import { arithmeticOf } from "./native.js";
 import { interpolation } from "../math/polynomial.js";
 import { subsets } from "../rsa/quorum.js";
 import type { Judgement, PartyShare } from "../scheme.js";
 
 /** One party's answer to one message, in range and not yet proven right. */
-export interface P256Answer extends PartyShare {
+export interface EcdsaAnswer extends PartyShare {
   /** The signature's first half. */
   readonly r: bigint;
   /** w_i */
@@ -31,18 +32,18 @@ export interface P256Answer extends PartyShare {
 }
 
 /** `r ‖ w_i ‖ v_i`. @throws HsmError `ERR_INVALID_SIGNATURE_SHARE`, with the party as culprit */
-export function parseP256Answer(
-  { parties }: P256Group,
+export function parseEcdsaAnswer(
+  { parties, curve: { order, numberLength } }: EcdsaGroup,
   index: number,
   bytes: Uint8Array,
-): P256Answer {
+): EcdsaAnswer {
   if (!Number.isInteger(index) || index < 1 || index > parties) {
     throw new InvalidSignatureShareError([], `party ${index} is not in 1…${parties}`);
   }
   const [r = 0n, denominator = 0n, numerator = 0n] = [0, 1, 2].map((i) =>
     bytesToNumber(bytes.subarray(i * numberLength, (i + 1) * numberLength)),
   );
-  const isInRange = [r, denominator, numerator].every((number) => number < curveOrder);
+  const isInRange = [r, denominator, numerator].every((number) => number < order);
   if (bytes.length === 3 * numberLength && isInRange && r !== 0n) {
     return { index, r, denominator, numerator };
   }
@@ -50,11 +51,46 @@ export function parseP256Answer(
 }
 
 /** Combines each message's 2t+1 shares and verifies the signature. Undefined where that fails. */
-export function combineP256(
-  group: P256Group,
+export function combineEcdsa(
+  group: EcdsaGroup,
   messages: readonly Uint8Array[],
-  answers: readonly (readonly P256Answer[])[],
+  answers: readonly (readonly EcdsaAnswer[])[],
 ): (Uint8Array | undefined)[] {
+  const batch = unverified(group, messages, answers);
+  return validOnes(group, batch, arithmeticOf(group.curve).verify(batch));
+}
+
+/** As `combineEcdsa`, but another thread verifies. */
+export async function combineEcdsaInBackground(
+  group: EcdsaGroup,
+  messages: readonly Uint8Array[],
+  answers: readonly (readonly EcdsaAnswer[])[],
+): Promise<(Uint8Array | undefined)[]> {
+  const batch = unverified(group, messages, answers);
+  return validOnes(group, batch, await arithmeticOf(group.curve).verifyInBackground(batch));
+}
+
+/** Copies, because the signatures go to different callers. */
+function validOnes(
+  { curve }: EcdsaGroup,
+  { signatures }: SignedBatch,
+  isValid: readonly boolean[],
+): (Uint8Array | undefined)[] {
+  const all = splitBytes(signatures, 2 * curve.numberLength);
+  return all.map((signature, i) => (isValid[i] === true ? signature.slice() : undefined));
+}
+
+/**
+ * s = v/w for each message, with one inversion for all. The signatures cannot be verified as a batch, because r does not
+ * determine the sign of R.
+ */
+function unverified(
+  group: EcdsaGroup,
+  messages: readonly Uint8Array[],
+  answers: readonly (readonly EcdsaAnswer[])[],
+): SignedBatch {
+  const { order, numberLength } = group.curve;
+  for (const message of messages) requireMessage(group.curve, message);
   const weights = new Map<string, readonly bigint[]>();
   const weightsOf = (parties: readonly number[]): readonly bigint[] => {
     const known = weights.get(String(parties));
@@ -64,7 +100,8 @@ export function combineP256(
     weights.set(String(parties), coefficients);
     return coefficients;
   };
-  const fractions = answers.map((some) => {
+  const fractions = messages.map((_, input) => {
+    const some = answers[input] ?? [];
     const [r] = some.map((one) => one.r);
     const isComplete = some.length >= group.threshold && some.every((one) => one.r === r);
     if (r === undefined || !isComplete) return { r: 0n, numerator: 0n, denominator: 0n };
@@ -73,36 +110,35 @@ export function combineP256(
       some.reduce((total, one, i) => total + one[of] * (coefficients[i] ?? 0n), 0n);
     return {
       r,
-      numerator: modulo(sum("numerator"), curveOrder),
-      denominator: modulo(sum("denominator"), curveOrder),
+      numerator: modulo(sum("numerator"), order),
+      denominator: modulo(sum("denominator"), order),
     };
   });
   const inverted = inverses(
     fractions.map(({ denominator }) => denominator),
-    curveOrder,
+    order,
   );
-  const signed = fractions.map(({ r, numerator }, i) => ({
-    number: numberOfMessage(messages[i] ?? new Uint8Array()),
-    signature: concatBytes(
-      [r, (numerator * (inverted[i] ?? 0n)) % curveOrder].map((half) =>
-        numberToBytes(half, numberLength),
-      ),
-    ),
-  }));
-  const isValid = verifyNumbers(group.publicKey, signed);
-  return signed.map(({ signature }, i) => (isValid[i] === true ? signature : undefined));
+  const halves = fractions.flatMap(({ r, numerator }, i) => [
+    r,
+    (numerator * (inverted[i] ?? 0n)) % order,
+  ]);
+  return {
+    publicKey: group.publicKey,
+    messages: concatBytes(messages),
+    signatures: concatBytes(halves.map((half) => numberToBytes(half, numberLength))),
+  };
 }
 
 /**
  * Finds the first quorum that yields a valid signature, and classifies the other shares. Undefined if more
  * shares are needed to decide anything.
  */
-export function judgeP256(
-  group: P256Group,
+export function judgeEcdsa(
+  group: EcdsaGroup,
   message: Uint8Array,
-  answers: readonly P256Answer[],
+  answers: readonly EcdsaAnswer[],
 ): Judgement | undefined {
-  const { threshold, maxStolen } = group;
+  const { threshold, maxStolen, curve } = group;
   const first = new Map(answers.toReversed().map((one) => [one.index, one]));
   const all = [...first.values()].toReversed();
   // More than t parties include an honest one, and all honest parties have the same R.
@@ -114,15 +150,15 @@ export function judgeP256(
 
   const proven = provenAnswers(group, agreed);
   let found: { readonly signature: Uint8Array; readonly quorum: number[] } | undefined;
-  const cleared = new Set<P256Answer>();
+  const cleared = new Set<EcdsaAnswer>();
   for (const quorum of subsets(agreed, threshold)) {
     if (quorum.every((one) => cleared.has(one))) continue;
-    const [signature] = combineP256(group, [message], [quorum]);
+    const [signature] = combineEcdsa(group, [message], [quorum]);
     if (signature === undefined) continue;
     found ??= { signature, quorum: partiesOf(quorum) };
     if (proven !== undefined) break;
     // A share on the quorum's polynomials could replace any member of the quorum.
-    for (const one of agreed) if (isOnPolynomials(quorum, one)) cleared.add(one);
+    for (const one of agreed) if (isOnPolynomials(curve.order, quorum, one)) cleared.add(one);
   }
   if (found === undefined) {
     const nothing = { signature: undefined, quorum: [], suspects: [] };
@@ -139,27 +175,31 @@ export function judgeP256(
  * preserved s, even though every quorum with that party yields the signature.
  */
 function provenAnswers(
-  { threshold, maxStolen }: P256Group,
-  answers: readonly P256Answer[],
-): readonly P256Answer[] | undefined {
+  { threshold, maxStolen, curve }: EcdsaGroup,
+  answers: readonly EcdsaAnswer[],
+): readonly EcdsaAnswer[] | undefined {
   if (answers.length <= 3 * maxStolen) return undefined;
   for (const quorum of subsets(answers, threshold)) {
-    const on = answers.filter((one) => isOnPolynomials(quorum, one));
+    const on = answers.filter((one) => isOnPolynomials(curve.order, quorum, one));
     if (on.length > 3 * maxStolen) return on;
   }
   return undefined;
 }
 
-function isOnPolynomials(quorum: readonly P256Answer[], answer: P256Answer): boolean {
+function isOnPolynomials(
+  order: bigint,
+  quorum: readonly EcdsaAnswer[],
+  answer: EcdsaAnswer,
+): boolean {
   if (quorum.includes(answer)) return true;
   const parties = quorum.map(({ index }) => index);
   const { denominator, coefficients } = interpolation(parties, answer.index);
   return (["numerator", "denominator"] as const).every((half) => {
     const expected = quorum.reduce((sum, one, i) => sum + one[half] * (coefficients[i] ?? 0n), 0n);
-    return (expected - denominator * answer[half]) % curveOrder === 0n;
+    return (expected - denominator * answer[half]) % order === 0n;
   });
 }
 
-function partiesOf(answers: readonly P256Answer[]): number[] {
+function partiesOf(answers: readonly EcdsaAnswer[]): number[] {
   return ascending(answers.map(({ index }) => index));
 }

@@ -5,7 +5,7 @@
  */
 import { createCipheriv, createHmac } from "node:crypto";
 import { bytesToNumber, modulo } from "../math/bytes.js";
-import { curveOrder } from "./points.js";
+import type { EcdsaCurve } from "./curves.js";
 
 export const subsetKeyLength = 32;
 
@@ -25,18 +25,20 @@ export interface RandomShares {
   readonly masks: readonly [bigint, bigint];
 }
 
-/** Bytes per scalar. The bias after reduction modulo q is at most 2^-64. */
-const drawnLength = 40;
+/** Each scalar is drawn this much longer, so that its bias after reduction modulo q is at most 2^-64. */
+const extraLength = 8;
 const polynomials = 4;
 /** Of AES. */
 const blockLength = 16;
 export const inputNameLength = 15;
-/** Cannot collide with a context, which is 32 bytes long. */
-const commitmentLabel = "thsm/v1 p256 subset key";
 
-/** Lets parties check that they hold the same key, without revealing it. */
-export function commitmentTo(key: Uint8Array): Uint8Array {
-  return createHmac("sha256", key).update(commitmentLabel).digest();
+/** Cannot collide with a context, which is 32 bytes long. */
+export function commitmentLabel({ algorithm }: EcdsaCurve): string {
+  return `thsm/v1 ${algorithm} subset key`;
+}
+
+export function commitmentTo(curve: EcdsaCurve, key: Uint8Array): Uint8Array {
+  return createHmac("sha256", key).update(commitmentLabel(curve)).digest();
 }
 
 /**
@@ -46,11 +48,13 @@ export function commitmentTo(key: Uint8Array): Uint8Array {
  * accumulated bytewise and converted to `bigint` once.
  */
 export function randomShares(
+  curve: EcdsaCurve,
   keys: readonly SubsetKey[],
   party: number,
   context: Uint8Array,
   names: readonly Uint8Array[],
 ): RandomShares[] {
+  const drawnLength = curve.numberLength + extraLength;
   const degree = keys[0]?.excluded.length ?? 0;
   // One value for each polynomial of degree t, and t coefficients (X to X^t) for each mask.
   const powers = Array.from({ length: degree }, (_, i) => party ** (i + 1));
@@ -80,7 +84,7 @@ export function randomShares(
   }
   const shares = names.map((_, input): RandomShares => {
     const number = (polynomial: number): bigint =>
-      numberIn(sums, (input * polynomials + polynomial) * drawnLength);
+      numberIn(curve, sums, (input * polynomials + polynomial) * drawnLength);
     return { nonce: number(0), factor: number(1), masks: [number(2), number(3)] };
   });
   sums.fill(0);
@@ -108,7 +112,8 @@ function streamOf(key: Uint8Array, context: Uint8Array, blocks: Uint8Array): Uin
 }
 
 /** Reduces big-endian base-256 digits modulo q. The digits are unnormalised sums of any size and sign. */
-function numberIn(sums: Float64Array, at: number): bigint {
+function numberIn(curve: EcdsaCurve, sums: Float64Array, at: number): bigint {
+  const drawnLength = curve.numberLength + extraLength;
   const bytes = new Uint8Array(drawnLength);
   let carry = 0;
   for (let i = drawnLength - 1; i >= 0; i--) {
@@ -118,7 +123,7 @@ function numberIn(sums: Float64Array, at: number): bigint {
   }
   const number = modulo(
     (BigInt(carry) << BigInt(8 * drawnLength)) + bytesToNumber(bytes),
-    curveOrder,
+    curve.order,
   );
   bytes.fill(0);
   return number;

@@ -2,47 +2,52 @@
  * @module Subset keys without a dealer. Each is drawn by its leader: the first receiver that may hold it. The one key
  * that t compromised parties lack therefore comes from an honest party.
  */
+import { joinSecrets } from "../../native/secrets.js";
 import { hedgedRandom } from "../../util/hedged-random.js";
 import type { JointSubsetKeys } from "../elliptic/joint.js";
 import type { JointPlan } from "../joint.js";
 import { erasedContribution, requireReceiver } from "../joint-plan.js";
-import { concatBytes } from "../math/bytes.js";
+import type { EcdsaCurve } from "./curves.js";
 import { commitmentLength, excludedSets, maxCompromisedOf } from "./group.js";
-import { commitmentTo, subsetKeyLength } from "./subset-keys.js";
+import { arithmeticOf } from "./native.js";
+import { subsetKeyLength } from "./subset-keys.js";
 
-export const ledSubsetKeys: JointSubsetKeys = {
-  lead(plan, leader) {
-    const random = hedgedRandom(Buffer.from(`subset keys ${leader}`));
-    const keys = ledBy(plan, leader).map(() => random(subsetKeyLength));
-    let isErased = false;
-    return {
-      commitments: keys.map(commitmentTo),
-      pieceOf(party) {
-        if (isErased) throw erasedContribution();
-        requireReceiver(plan, party);
-        return concatBytes(heldBy(party, ledBy(plan, leader), keys));
-      },
-      erase() {
-        isErased = true;
-        for (const key of keys) key.fill(0);
-      },
-    };
-  },
-  isLead,
-  recorded: (plan, led) => merge(setsOf(plan), (leader, i) => led.get(leader)?.[i]),
-  isPiece(plan, leader, party, commitments, piece) {
-    const expected = heldBy(party, ledBy(plan, leader), commitments);
-    return (
-      isLead(plan, leader, commitments) &&
-      piece.length === expected.length * subsetKeyLength &&
-      expected.every((one, i) => Buffer.compare(commitmentTo(keyAt(piece, i)), one) === 0)
-    );
-  },
-  received(plan, party, pieces) {
-    const sets = setsOf(plan).filter(({ excluded }) => !excluded.includes(party));
-    return merge(sets, (leader, i) => keyAt(pieces.get(leader) ?? new Uint8Array(), i));
-  },
-};
+export function ledSubsetKeys(curve: EcdsaCurve): JointSubsetKeys {
+  const commitmentTo = (key: Uint8Array): Uint8Array => arithmeticOf(curve).keyCommitments(key, 1);
+  return {
+    lead(plan, leader) {
+      const random = hedgedRandom(Buffer.from(`subset keys ${leader}`));
+      const keys = ledBy(plan, leader).map(() => random(subsetKeyLength));
+      let isErased = false;
+      return {
+        commitments: keys.map(commitmentTo),
+        pieceOf(party) {
+          if (isErased) throw erasedContribution();
+          requireReceiver(plan, party);
+          return joinSecrets(heldBy(party, ledBy(plan, leader), keys));
+        },
+        erase() {
+          isErased = true;
+          for (const key of keys) key.fill(0);
+        },
+      };
+    },
+    isLead,
+    recorded: (plan, led) => merge(setsOf(plan), (leader, i) => led.get(leader)?.[i]),
+    isPiece(plan, leader, party, commitments, piece) {
+      const expected = heldBy(party, ledBy(plan, leader), commitments);
+      return (
+        isLead(plan, leader, commitments) &&
+        piece.length === expected.length * subsetKeyLength &&
+        expected.every((one, i) => Buffer.compare(commitmentTo(keyAt(piece, i)), one) === 0)
+      );
+    },
+    received(plan, party, pieces) {
+      const sets = setsOf(plan).filter(({ excluded }) => !excluded.includes(party));
+      return merge(sets, (leader, i) => keyAt(pieces.get(leader) ?? new Uint8Array(), i));
+    },
+  };
+}
 
 interface LedSet {
   readonly excluded: readonly number[];

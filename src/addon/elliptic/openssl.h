@@ -1,0 +1,74 @@
+/*
+ * The functions that the addon takes from the OpenSSL in Node.js. They are declared here because many distributions install
+ * Node.js without OpenSSL's headers. A test compiles this file together with the real headers.
+ */
+#ifndef THSM_OPENSSL_H
+#define THSM_OPENSSL_H
+
+#include <stddef.h>
+
+typedef struct bignum_st BIGNUM;
+typedef struct bignum_ctx BN_CTX;
+typedef struct ec_group_st EC_GROUP;
+typedef struct ec_key_st EC_KEY;
+typedef struct ec_point_st EC_POINT;
+typedef struct ECDSA_SIG_st ECDSA_SIG;
+typedef struct engine_st ENGINE;
+typedef struct evp_cipher_st EVP_CIPHER;
+typedef struct evp_cipher_ctx_st EVP_CIPHER_CTX;
+typedef struct evp_md_st EVP_MD;
+typedef struct evp_md_ctx_st EVP_MD_CTX;
+
+#define NID_X9_62_prime256v1 415
+#define NID_secp384r1 715
+#define BN_FLG_CONSTTIME 0x04
+
+BN_CTX *BN_CTX_new(void);
+void BN_CTX_free(BN_CTX *);
+BIGNUM *BN_new(void);
+void BN_clear_free(BIGNUM *);
+BIGNUM *BN_bin2bn(const unsigned char *, int, BIGNUM *);
+int BN_bn2binpad(const BIGNUM *, unsigned char *, int);
+int BN_mask_bits(BIGNUM *, int);
+void BN_set_flags(BIGNUM *, int);
+
+EC_GROUP *EC_GROUP_new_by_curve_name(int);
+const BIGNUM *EC_GROUP_get0_order(const EC_GROUP *);
+EC_POINT *EC_POINT_new(const EC_GROUP *);
+void EC_POINT_clear_free(EC_POINT *);
+int EC_POINT_oct2point(const EC_GROUP *, EC_POINT *, const unsigned char *, size_t, BN_CTX *);
+int EC_POINT_get_affine_coordinates(const EC_GROUP *, const EC_POINT *, BIGNUM *, BIGNUM *, BN_CTX *);
+int EC_POINT_set_to_infinity(const EC_GROUP *, EC_POINT *);
+int EC_POINT_add(const EC_GROUP *, EC_POINT *, const EC_POINT *, const EC_POINT *, BN_CTX *);
+int EC_POINT_dbl(const EC_GROUP *, EC_POINT *, const EC_POINT *, BN_CTX *);
+int EC_POINT_invert(const EC_GROUP *, EC_POINT *, BN_CTX *);
+int EC_POINT_cmp(const EC_GROUP *, const EC_POINT *, const EC_POINT *, BN_CTX *);
+int EC_POINT_mul(const EC_GROUP *, EC_POINT *, const BIGNUM *, const EC_POINT *, const BIGNUM *, BN_CTX *);
+
+EC_KEY *EC_KEY_new(void);
+void EC_KEY_free(EC_KEY *);
+int EC_KEY_set_group(EC_KEY *, const EC_GROUP *);
+int EC_KEY_set_public_key(EC_KEY *, const EC_POINT *);
+ECDSA_SIG *ECDSA_SIG_new(void);
+void ECDSA_SIG_free(ECDSA_SIG *);
+int ECDSA_SIG_set0(ECDSA_SIG *, BIGNUM *, BIGNUM *);
+int ECDSA_do_verify(const unsigned char *, int, const ECDSA_SIG *, EC_KEY *);
+
+const EVP_MD *EVP_sha256(void);
+const EVP_MD *EVP_sha512(void);
+EVP_MD_CTX *EVP_MD_CTX_new(void);
+void EVP_MD_CTX_free(EVP_MD_CTX *);
+int EVP_DigestInit_ex(EVP_MD_CTX *, const EVP_MD *, ENGINE *);
+int EVP_DigestUpdate(EVP_MD_CTX *, const void *, size_t);
+int EVP_DigestFinal_ex(EVP_MD_CTX *, unsigned char *, unsigned int *);
+unsigned char *HMAC(const EVP_MD *, const void *, int, const unsigned char *, size_t, unsigned char *, unsigned int *);
+
+const EVP_CIPHER *EVP_aes_256_ecb(void);
+EVP_CIPHER_CTX *EVP_CIPHER_CTX_new(void);
+void EVP_CIPHER_CTX_free(EVP_CIPHER_CTX *);
+int EVP_EncryptInit_ex(EVP_CIPHER_CTX *, const EVP_CIPHER *, ENGINE *, const unsigned char *, const unsigned char *);
+int EVP_EncryptUpdate(EVP_CIPHER_CTX *, unsigned char *, int *, const unsigned char *, int);
+
+void ERR_clear_error(void);
+
+#endif

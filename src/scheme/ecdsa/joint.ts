@@ -1,0 +1,53 @@
+/** @module Joint dealings of ECDSA keys. */
+import { HsmError } from "../../errors.js";
+import type { EllipticGroup } from "../elliptic/group.js";
+import { EllipticJoint } from "../elliptic/joint.js";
+import type { JointScheme } from "../joint.js";
+import { bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
+import type { EcdsaCurve } from "./curves.js";
+import { isEcdsaThreshold, maxEcdsaParties } from "./group.js";
+import { ledSubsetKeys } from "./leaders.js";
+import { arithmeticOf } from "./native.js";
+import { multiplesOfBase, parsePoint, pointBytes, sumsOf, termOf } from "./points.js";
+import { prssOn } from "./prss.js";
+
+export function ellipticGroupOf(curve: EcdsaCurve): EllipticGroup {
+  let base: Uint8Array | undefined;
+  return {
+    name: curve.algorithm,
+    order: curve.order,
+    scalarLength: curve.numberLength,
+    // Most programs never need it, so it does not delay their start.
+    get base() {
+      base ??= concatBytes(multiplesOfBase(curve, [1n]));
+      return base;
+    },
+    isPoint: (bytes) => parsePoint(curve, bytes) !== undefined,
+    sum(multiples) {
+      const terms = multiples.flatMap(([factor, bytes]) => {
+        if (bytes === undefined) return [];
+        const point = parsePoint(curve, bytes);
+        if (point === undefined) throw new HsmError("ERR_INVALID_MESSAGE", "invalid point");
+        return [termOf(curve, factor, point)];
+      });
+      const [total] = sumsOf(curve, [terms]);
+      return total && pointBytes(curve, total);
+    },
+    scalarOf: (number) => numberToBytes(number, curve.numberLength),
+    numberOf: bytesToNumber,
+    secrets: () => Promise.resolve(arithmeticOf(curve)),
+  };
+}
+
+export function prssJointOn(curve: EcdsaCurve): JointScheme {
+  return new EllipticJoint({
+    scheme: prssOn(curve),
+    group: ellipticGroupOf(curve),
+    magic: curve.magic,
+    subsetKeys: ledSubsetKeys(curve),
+    fault: ({ threshold, parties }) =>
+      isEcdsaThreshold(threshold, parties)
+        ? undefined
+        : `${curve.name} keys need an odd threshold of at least 3 and at most ${maxEcdsaParties} nodes, not ${threshold} of ${parties}`,
+  });
+}

@@ -1,0 +1,99 @@
+/** @module Ed25519 in the addon: arithmetic on secrets, both rounds of FROST, and batch verification. */
+import { randomBytes } from "node:crypto";
+import {
+  loadElliptic,
+  Status,
+  type EllipticAddon,
+  type NativeCall,
+} from "../../native/elliptic.js";
+import type { SecretArithmetic } from "../elliptic/group.js";
+import {
+  computeWith,
+  integerBytes,
+  nativeSecrets,
+  noOutput,
+  requireDone,
+} from "../elliptic/native.js";
+import { concatBytes } from "../math/bytes.js";
+import { scalarOf, weight } from "./attempt.js";
+import { basePoint, elementLength, groupOrder } from "./edwards.js";
+import {
+  corruptedShare,
+  invalidCommitment,
+  neutralCommitment,
+  type FrostRounds,
+} from "./rounds.js";
+
+export interface SignedMessages {
+  readonly publicKey: Uint8Array;
+  readonly messages: readonly Uint8Array[];
+  readonly signatures: readonly Uint8Array[];
+}
+
+export interface NativeEdwards extends SecretArithmetic, FrostRounds {
+  /** True only if every signature is valid. If it is false, verify each one. */
+  areAllValid(batch: SignedMessages): boolean;
+  areAllValidInBackground(batch: SignedMessages): Promise<boolean>;
+}
+
+const curve = "ed25519";
+/** Bytes of each signature's random factor in a batch. */
+const factorLength = 16;
+
+let chosen: { readonly native: NativeEdwards | undefined } | undefined;
+
+/** Undefined if the addon does not load, or fails its self-test. */
+export function nativeEdwards(): NativeEdwards | undefined {
+  if (chosen === undefined) {
+    const addon = loadElliptic();
+    chosen = { native: addon && passesSelfTest(addon) ? bind(addon) : undefined };
+  }
+  return chosen.native;
+}
+
+/** (L − 1)·B = −B. A wrong build would otherwise make the node report all its shares as damaged. */
+function passesSelfTest(addon: EllipticAddon): boolean {
+  const found = new Uint8Array(elementLength);
+  addon.run("multiplyBase", curve, found, scalarOf(groupOrder - 1n));
+  return Buffer.compare(found, basePoint.with(elementLength - 1, 0xe6)) === 0;
+}
+
+function bind(addon: EllipticAddon): NativeEdwards {
+  const compute = computeWith(addon, curve);
+  return {
+    ...nativeSecrets(addon, curve, elementLength, elementLength),
+    commit: (secret, seeds) => compute("commit", seeds.length, secret, seeds),
+    answer(secret, seeds, { group, party, signers, messages, commitments }) {
+      const out = new Uint8Array(seeds.length);
+      const request = [
+        messageList(messages),
+        concatBytes(commitments.flat()),
+        Uint8Array.from(signers),
+        Uint8Array.of(party),
+        scalarOf(weight(signers, party)),
+        group.publicKey,
+        group.verificationKeys[party - 1] ?? new Uint8Array(),
+      ];
+      const status = addon.run("answer", curve, out, secret, seeds, ...request);
+      if (status > 0) throw invalidCommitment(status);
+      if (status === Status.rejected) throw neutralCommitment();
+      if (status === Status.faulty) throw corruptedShare();
+      requireDone(status);
+      return out;
+    },
+    areAllValid: (batch) => addon.run(...verification(batch)) === Status.done,
+    areAllValidInBackground: async (batch) =>
+      (await addon.runInBackground(...verification(batch))) === Status.done,
+  };
+}
+
+function verification({ publicKey, messages, signatures }: SignedMessages): NativeCall {
+  const factors = randomBytes(messages.length * factorLength);
+  const inputs = [publicKey, messageList(messages), concatBytes(signatures), factors];
+  return ["verify", curve, noOutput, ...inputs];
+}
+
+function messageList(messages: readonly Uint8Array[]): Uint8Array {
+  const lengths = integerBytes(messages.map(({ length }) => length));
+  return concatBytes(messages.flatMap((one, i) => [lengths.subarray(4 * i, 4 * i + 4), one]));
+}
