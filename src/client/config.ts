@@ -114,7 +114,9 @@ export class ClientConfig extends LoginSettings {
   @Max(64)
   readonly window: number = 4;
 
-  @Setting("maximum number of signatures per request; doubled for Ed25519 and P-256 keys")
+  @Setting(
+    "maximum number of signatures per request; for elliptic keys, times 4 up to 3 of 5 nodes, otherwise times 2",
+  )
   @IsInt()
   @Min(1)
   @Max(64)

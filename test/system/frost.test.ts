@@ -2,6 +2,11 @@
 import { createPublicKey, randomBytes, verify } from "node:crypto";
 import { expect } from "chai";
 import { liveHistory } from "../../src/audit/history/sources.js";
+import { maxCarriedBytes } from "../../src/client/blame/blame-book.js";
+import { carry } from "../../src/streams/carried.js";
+import { readRequest, readShare } from "../../src/streams/open.js";
+import { StreamReader } from "../../src/streams/read.js";
+import { allRequests, answerSubject, streamNames } from "../../src/streams/subjects.js";
 import { toHex } from "../../src/util/encoding.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { frost } from "../../src/scheme/frost/frost.js";
@@ -150,6 +155,39 @@ describe("an Ed25519 key", function () {
       expect(refused).to.include({ kind: "refusal", code: "ERR_UNSUPPORTED_MECHANISM" });
     },
   );
+
+  step("has 64 inputs in a request to three nodes, whose evidence fits into a report", async () => {
+    const ofThree = await client.makeKey(["eddsa"], ["sha512"], { threshold: 3, minimum: 3 });
+    // The longest that still fill a request.
+    await client.sign(
+      ofThree,
+      how,
+      Array.from({ length: 256 }, () => randomBytes(192)),
+    );
+    const reader = new StreamReader(await harness.connect("aud"));
+    const seq = await reader.lastSeq(streamNames.requests, allRequests);
+    const entry = await reader.at(streamNames.requests, seq);
+    if (entry === undefined || !("message" in entry)) throw new Error("no request is stored");
+    expect(readRequest(entry.message).inputs).to.have.length(64);
+    const attempt = [entry.message];
+    for (const node of nodeNames) {
+      await eventually(`the answer of ${node}`, async () => {
+        const answer = await reader.last(
+          streamNames.shares,
+          answerSubject(entry.message.subject, node),
+        );
+        if (answer === undefined || readShare(answer).reqSeq !== seq) return false;
+        attempt.push(answer);
+        return true;
+      });
+    }
+    const evidence = [
+      ...(await client.bus.keys.proposalAndAcceptance(ofThree.dealing, 1)),
+      ...attempt,
+    ];
+    // Leaves room for the longest names, and for the larger record of a joint dealing.
+    expect(JSON.stringify(evidence.map(carry)).length).to.be.below(maxCarriedBytes - 3000);
+  });
 
   describe("with a node that lies", () => {
     let running: FrostLiar | undefined;

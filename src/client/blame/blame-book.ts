@@ -56,7 +56,7 @@ export interface BlameBookOptions {
 }
 
 /** The message size limit of THSM_AUDIT, less space for the other fields. */
-const maxCarriedBytes = 100_000;
+export const maxCarriedBytes = 100_000;
 /**
  * Polling makes up for lost notifications. Each poll reads only some subjects: if every client read all of
  * them, the load on NATS would grow quadratically with the number of clients.

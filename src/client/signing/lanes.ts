@@ -22,11 +22,6 @@ import type { Outcome, RunContext, Work } from "./work.js";
 
 /** Keeps a request within the message size limit of every stream, and its evidence small enough to publish. */
 const batchBytes = 12 * 1024;
-/**
- * In schemes with a round, requests cost more messages and signatures are cheap, so batches are larger by this
- * factor. With still larger batches, the evidence would not fit into a report.
- */
-const roundFactor = 2;
 const fewestOfRound = 32;
 /** Long enough for threads that were answered together to call again, and short compared with a signature. */
 const maxGatherMs = 10;
@@ -84,7 +79,7 @@ export class Lanes {
     // Drop idle lanes, because keys come and go. A lane is recreated on demand.
     for (const [name, one] of this.#batchers) if (one.isIdle) this.#batchers.delete(name);
     const { bus, window, batch } = this.#context;
-    const most = key.needsRound ? roundFactor * batch : batch;
+    const most = batchFactor(key) * batch;
     const backlog = bus.backlogs.get(key) ?? new Backlog(window * most);
     bus.backlogs.set(key, backlog);
     const batcher = new Batcher({
@@ -252,6 +247,15 @@ export class Lanes {
       );
     track(this.#runs, inquiry.catch(failed).then(onDone));
   }
+}
+
+/**
+ * In schemes with a round, a request costs as much as dozens of its signatures, so batches are larger. The evidence
+ * against a node must still fit into a report. It has every answer, and an Ed25519 share grows with the threshold.
+ */
+function batchFactor({ needsRound, threshold, parties }: ThresholdKey): number {
+  if (!needsRound) return 1;
+  return threshold <= 3 && parties <= 5 ? 4 : 2;
 }
 
 function lastDeadline(items: readonly Item[]): number {
