@@ -9,6 +9,7 @@ import { writeFile } from "node:fs/promises";
 import type { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { Option, type Command } from "commander";
+import { curveWith, isEcdsa } from "../dns/ecdsa-curves.js";
 import { hashes, type Hash, type KeyInfo, type SignInput } from "../client/index.js";
 import { toDer } from "../util/ecdsa-der.js";
 import { HsmError, reasonOf } from "../errors.js";
@@ -20,7 +21,7 @@ import { exitCodes } from "./exit-codes.js";
 interface SignFlags {
   readonly key: string;
   readonly token?: string;
-  readonly hash: Hash;
+  readonly hash?: Hash;
   readonly pss?: boolean;
   readonly output?: string;
 }
@@ -33,22 +34,23 @@ export function addSignCommand(program: Command): void {
     .requiredOption("--key <key>", "the key's label, id or id prefix (required)")
     .option("--token <name>", "search only this token")
     .addOption(
-      new Option("--hash <name>", "the hash algorithm for RSA and P-256 keys")
-        .choices([...hashes])
-        .default("sha256"),
+      new Option(
+        "--hash <name>",
+        "the hash algorithm for RSA and ECDSA keys; by default sha384 for P-384, otherwise sha256",
+      ).choices([...hashes]),
     )
     .option("--pss", "RSA only: use RSASSA-PSS instead of PKCS#1 v1.5")
     .option("-o, --output <file>", "write the signature to this file instead of standard output")
     .addHelpText(
       "after",
       `
-RSA and P-256 keys sign a digest of the file. P-256 signatures are DER-encoded.
+RSA and ECDSA keys sign a digest of the file. ECDSA signatures are DER-encoded.
 An Ed25519 key signs the file itself, which may have at most 64 KiB.
 
 Example:
   thsm sign --key demo -o file.sig file
   thsm key show demo --pem > key.pem
-  # Verify an RSA or P-256 signature
+  # Verify an RSA or P-256 signature; for P-384, use -sha384
   openssl dgst -sha256 -verify key.pem -signature file.sig file
   # Verify an Ed25519 signature
   openssl pkeyutl -verify -rawin -pubin -inkey key.pem -sigfile file.sig \\
@@ -56,12 +58,12 @@ Example:
 
 ${exitCodes}`,
     )
-    .action(async (file: string, flags: SignFlags, command: Command) => {
+    .action(async (file: string, flags: SignFlags) => {
       const options = program.opts<GlobalOptions>();
       await withClient(options, async (client) => {
         await login(options, client);
         const key = await chooseKey(client, flags.token, flags.key);
-        if (key.algorithm === "ed25519" && command.getOptionValueSource("hash") === "cli") {
+        if (key.algorithm === "ed25519" && flags.hash !== undefined) {
           process.stderr.write(
             "warning: --hash has no effect, because Ed25519 signs the file itself\n",
           );
@@ -71,7 +73,7 @@ ${exitCodes}`,
         let signature;
         try {
           signature = await session.sign({ keyId: key.keyId, ...input });
-          if (key.algorithm === "p256") signature = toDer(signature);
+          if (isEcdsa(key.algorithm)) signature = toDer(signature);
         } finally {
           await session.close();
         }
@@ -90,7 +92,7 @@ ${exitCodes}`,
 async function inputOf(
   { algorithm, label }: KeyInfo,
   file: string,
-  { hash, pss }: SignFlags,
+  { hash = curveWith("algorithm", algorithm)?.hash ?? "sha256", pss }: SignFlags,
 ): Promise<Omit<SignInput, "keyId">> {
   if (algorithm !== "rsa" && pss === true) {
     throw new HsmError(
@@ -109,7 +111,7 @@ async function inputOf(
   }
   const digest = createHash(hash);
   await read(file, () => pipeline(input, digest));
-  const encoding = algorithm === "p256" ? "ecdsa" : pss === true ? "pss" : "pkcs1v15";
+  const encoding = isEcdsa(algorithm) ? "ecdsa" : pss === true ? "pss" : "pkcs1v15";
   return { encoding, hash, data: digest.digest() };
 }
 

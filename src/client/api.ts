@@ -119,13 +119,13 @@ export interface KeyInfo {
   /** Big-endian, without leading zeros. Empty for an elliptic-curve key. */
   readonly publicExponent: Uint8Array;
   /**
-   * The public key of an elliptic-curve key: 32 bytes (RFC 8032) for "ed25519", or 65 bytes (X9.62,
-   * uncompressed) for "p256".
+   * The public key of an elliptic-curve key: 32 bytes (RFC 8032) for "ed25519", or an uncompressed
+   * point (X9.62) of 65 bytes for "p256" and 97 for "p384".
    */
   readonly point?: Uint8Array;
   /** k, the number of nodes needed to sign. */
   readonly threshold: number;
-  /** How many compromised nodes the key tolerates: k−1, or (k−1)/2 for a P-256 key. */
+  /** How many compromised nodes the key tolerates: k−1, or (k−1)/2 for an ECDSA key. */
   readonly mayBeStolen: number;
   /** The names of the key's nodes. Party i is at index i−1. */
   readonly parties: readonly string[];
@@ -160,7 +160,7 @@ export interface KeyInfo {
   readonly isImported?: boolean;
   /** The recorded occasions on which one machine held the whole key. Empty only if the nodes generated it. */
   readonly exposures: readonly KeyExposure[];
-  /** A redeal of the key is a resharing, which does not reconstruct it. A P-256 key can be refreshed only if this is set. */
+  /** A redeal of the key is a resharing, which does not reconstruct it. An ECDSA key can be refreshed only if this is set. */
   readonly usesResharing?: boolean;
   /** Applications cannot destroy the key, and only node administrators can erase its shares. */
   readonly isUndestroyable?: boolean;
@@ -601,7 +601,8 @@ export interface SigningSession {
   readonly token: string;
   /**
    * Returns the signature. An RSA signature is big-endian and as long as the modulus. An Ed25519
-   * (R‖S) or P-256 (r‖s) signature has 64 bytes. Concurrent calls are batched. The default timeout
+   * (R‖S) or P-256 (r‖s) signature has 64 bytes, and a P-384 signature 96.
+   * Concurrent calls are batched. The default timeout
    * is `timeoutMs` in client.toml.
    */
   sign(input: SignInput, options?: CallOptions): Promise<Uint8Array>;

@@ -1,5 +1,6 @@
 /** @module Verifies a signature locally with the public key. */
 import { constants, publicEncrypt, verify } from "node:crypto";
+import { isEcdsa } from "../dns/ecdsa-curves.js";
 import { HsmError } from "../errors.js";
 import { publicKeyObject } from "../keys/public-key.js";
 import { encodeMessage, encodingsOf, pssSaltOf, verifyDigest } from "../scheme/index.js";
@@ -29,7 +30,7 @@ export function verifySignature(
     const text = `${algorithm} keys do not support the encoding ${encoding}`;
     throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
   }
-  if (algorithm === "p256") return verifyDigest(point ?? new Uint8Array(), data, signature);
+  if (isEcdsa(algorithm)) return verifyDigest(point ?? new Uint8Array(), data, signature);
   if (algorithm === "ed25519") return verifyMessage(point ?? new Uint8Array(), data, signature);
   const opened = open(key, signature);
   if (opened === undefined) return false;

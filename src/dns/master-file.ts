@@ -2,6 +2,7 @@
  * @module Parses DNS master files (RFC 1035 §5, RFC 4034 §3.2), in the syntax that BIND or Knot accepts:
  * multi-line entries, quoted strings, comments, $ORIGIN, $TTL, relative names and generic RDATA (RFC 3597).
  */
+import { namedCurves } from "./ecdsa-curves.js";
 import { HsmError } from "../errors.js";
 import { keyTagOfData } from "./dnskey.js";
 import { absolute, algorithmNumber, nameInWire, typeName, typeOf, wireOf } from "./names.js";
@@ -45,9 +46,9 @@ export interface ZoneKey {
 
 /** RSASHA1, RSASHA1-NSEC3-SHA1, RSASHA256, RSASHA512. */
 export const rsaAlgorithms: ReadonlySet<number> = new Set([5, 7, 8, 10]);
-/** ECDSAP256SHA256 and ED25519, with the bytes of a key (RFC 6605, RFC 8080). */
+/** The ECDSA algorithms and ED25519, with the bytes of a key (RFC 6605, RFC 8080). */
 const curves: ReadonlyMap<number, number> = new Map([
-  [13, 64],
+  ...namedCurves.map(({ dnssec, numberLength }) => [dnssec, 2 * numberLength] as const),
   [15, 32],
 ]);
 

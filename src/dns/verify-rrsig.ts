@@ -1,5 +1,6 @@
 /** @module Determines whether a given DNSKEY made an RRSIG's signature. A key tag cannot show that: tags collide. */
 import { constants, createPublicKey, publicDecrypt, verify, type KeyObject } from "node:crypto";
+import { curveWith, ecdsaJwk } from "./ecdsa-curves.js";
 import { rsaAlgorithms } from "./master-file.js";
 import { wireOf } from "./names.js";
 
@@ -21,8 +22,8 @@ export function publicKeyIn(rdata: Buffer): KeyObject | undefined {
   const [start, length] = key[0] === 0 ? [3, key.readUInt16BE(1)] : [1, key[0] ?? 0];
   const jwk = rsaAlgorithms.has(algorithm)
     ? { kty: "RSA", e: part(start, start + length), n: part(start + length) }
-    : algorithm === 13
-      ? { kty: "EC", crv: "P-256", x: part(0, 32), y: part(32) }
+    : curveWith("dnssec", algorithm) !== undefined
+      ? ecdsaJwk(key)
       : { kty: "OKP", crv: "Ed25519", x: part(0) };
   try {
     return createPublicKey({ key: jwk, format: "jwk" });
@@ -41,7 +42,7 @@ export function isRsaSignatureBy(key: KeyObject, signature: Buffer): boolean {
 }
 
 /**
- * Verifies a P-256 or Ed25519 signature over an RRset whose RDATA has no names (RFC 4034, section 3.1.8.1).
+ * Verifies an ECDSA or Ed25519 signature over an RRset whose RDATA has no names (RFC 4034, section 3.1.8.1).
  * `head`: the RRSIG's RDATA without the signature.
  */
 export function isRrsetSignatureBy(
@@ -55,7 +56,7 @@ export function isRrsetSignatureBy(
   const records = rdatas
     .toSorted((one, other) => one.compare(other))
     .flatMap((rdata) => [prefix, uint16(rdata.length), rdata]);
-  const hash = key.asymmetricKeyType === "ec" ? "sha256" : null;
+  const hash = curveWith("openssl", key.asymmetricKeyDetails?.namedCurve)?.hash ?? null;
   const data = Buffer.concat([head, ...records]);
   return verify(hash, data, { key, dsaEncoding: "ieee-p1363" }, signature);
 }

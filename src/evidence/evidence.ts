@@ -62,7 +62,7 @@ interface ProvenFault {
 }
 
 /**
- * A proof by other nodes' shares assumes that no more nodes are hostile than the key tolerates. A P-256 key tolerates
+ * A proof by other nodes' shares assumes that no more nodes are hostile than the key tolerates. An ECDSA key tolerates
  * fewer than the RSA and Ed25519 keys of the same nodes, and a coalition that these tolerate can forge such a proof.
  * Returns the key's limit in that case, with a clause that states it.
  */

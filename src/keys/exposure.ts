@@ -43,7 +43,7 @@ function inRedeal(record: KeyRecord, redeal: RedealRecord): KeyExposure[] {
   const occasion = { client: request.client, time: (dealing?.proposal ?? request).time };
   const isCertain = wasActivated(dealing?.state);
   if (backup === undefined) {
-    // Fewer than k shares reveal a P-256 key. A resharing releases none.
+    // Fewer than k shares reveal an ECDSA key. A resharing releases none.
     const isRevealed = released.size > toleratedCompromises(baseOf(record, request).proposal);
     return isRevealed ? [{ kind: "redealt", ...occasion, isCertain }] : [];
   }

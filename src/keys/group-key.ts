@@ -1,4 +1,5 @@
 /** @module The validated public values of a recorded key, which nodes use to sign and others use to verify. */
+import { isEcdsa } from "../dns/ecdsa-curves.js";
 import { HsmError } from "../errors.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 import {
@@ -24,8 +25,9 @@ export function isImportedProposal({ algorithm, scheme, imported }: Proposal): b
   return algorithm === shoupIntegers.algorithm && scheme === shoupIntegers.scheme;
 }
 
-/** Whether it is an RSA key of a size that releases up to 0.2.0 cannot sign with. */
+/** Whether the key has a modulus or curve of a size that releases up to 0.2.0 cannot sign with. */
 export function hasNewSize(proposal: Proposal): boolean {
+  if (proposal.algorithm === "p384") return true;
   if (proposal.algorithm !== "rsa" || proposal.modulus === undefined) return false;
   const modulus = Buffer.from(proposal.modulus, "base64url");
   const isWholeBytes = (modulus[0] ?? 0) >= 0x80;
@@ -85,7 +87,7 @@ export function dnskeyNameOf(proposal: Proposal): string | undefined {
   const point = pointOf(proposal);
   if (point === undefined) return undefined;
   // RFC 6605 leaves out the byte that says "uncompressed".
-  return toBase64url(algorithm === "p256" ? point.subarray(1) : point);
+  return toBase64url(isEcdsa(algorithm) ? point.subarray(1) : point);
 }
 
 /** Only a refreshed dealing has a `verificationRoot`. */

@@ -1,5 +1,6 @@
 /** @module Converts a public key to DER, to a node:crypto object and to a DNSKEY. */
 import { createPublicKey, type JsonWebKey, type KeyObject } from "node:crypto";
+import { curveWith, ecdsaJwk } from "../dns/ecdsa-curves.js";
 import { rsaKeyData, type Dnskey } from "../dns/dnskey.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 
@@ -9,7 +10,7 @@ export interface RsaNumbers {
   readonly publicExponent: Uint8Array;
 }
 
-/** An RSA key's numbers, or an elliptic key's point: 32 bytes of RFC 8032, or 65 of X9.62 on P-256. */
+/** An RSA key's numbers, or an elliptic key's point: 32 bytes of RFC 8032, or an uncompressed point of X9.62. */
 export type PublicNumbers = RsaNumbers | { readonly point: Uint8Array };
 
 /** The DER of its SubjectPublicKeyInfo, as `thsm key show --pem` writes it in PEM. */
@@ -24,10 +25,10 @@ export function publicKeyObject(key: PublicNumbers): KeyObject {
 
 /** The key's DNSKEY as a KSK. An RSA key gets RSASHA512 if it may sign only SHA-512, and otherwise RSASHA256. */
 export function dnskeyOf(key: KeyObject, hashes: readonly string[]): Dnskey {
-  const { n, e, x = "", y = "" } = key.export({ format: "jwk" });
+  const { n, e, crv, x = "", y = "" } = key.export({ format: "jwk" });
   if (n === undefined || e === undefined) {
     const point = Buffer.concat([fromBase64url(x, "x"), fromBase64url(y, "y")]);
-    return { flags: 257, algorithm: y === "" ? 15 : 13, key: point };
+    return { flags: 257, algorithm: curveWith("name", crv)?.dnssec ?? 15, key: point };
   }
   const algorithm = hashes.join() === "sha512" ? 10 : 8;
   const data = rsaKeyData(fromBase64url(e, "exponent"), fromBase64url(n, "modulus"));
@@ -40,6 +41,5 @@ function jwkOf(key: PublicNumbers): JsonWebKey {
   }
   const { point } = key;
   if (point.length === 32) return { kty: "OKP", crv: "Ed25519", x: toBase64url(point) };
-  const [x, y] = [point.subarray(1, 33), point.subarray(33)];
-  return { kty: "EC", crv: "P-256", x: toBase64url(x), y: toBase64url(y) };
+  return ecdsaJwk(point.subarray(1));
 }

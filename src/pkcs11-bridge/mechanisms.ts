@@ -38,7 +38,7 @@ const pss: ReadonlySet<number> = new Set([
 
 const ecdsa: ReadonlySet<number> = new Set([ckm.ECDSA_SHA256, ckm.ECDSA_SHA384, ckm.ECDSA_SHA512]);
 
-const wireAlgorithms: readonly KeyAlgorithm[] = ["rsa", "p256", "ed25519"];
+const wireAlgorithms: readonly KeyAlgorithm[] = ["rsa", "p256", "ed25519", "p384"];
 /** In place of a salt length: the length follows in two bytes. */
 const longSalt = 255;
 /** The longest PSS salt, with a 4096-bit key and SHA-1. */
@@ -59,7 +59,7 @@ export function readCurve(reader: Reader): KeyAlgorithm {
 }
 
 function unsupportedCurve(): CkrError {
-  const text = "unsupported curve: this token supports P-256 and Ed25519";
+  const text = "unsupported curve: this token supports P-256, P-384 and Ed25519";
   return new CkrError(ckr.CURVE_NOT_SUPPORTED, text);
 }
 

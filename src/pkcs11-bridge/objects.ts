@@ -1,5 +1,6 @@
 /** @module Keys as PKCS#11 objects: handles and attributes. */
 import { createHash } from "node:crypto";
+import { namedCurves } from "../dns/ecdsa-curves.js";
 import type { KeyAlgorithm, KeyInfo, Names, TokenObject } from "../client/index.js";
 import { cka, ckk, ckm, cko } from "./ckr.js";
 import { mechanismsOf } from "./key-policy.js";
@@ -19,7 +20,9 @@ const unavailable = 2n ** 64n - 1n;
 
 /** For each curve: the key type, the generation mechanism, and the DER of the curve's OID. */
 const onCurve: Readonly<Partial<Record<KeyAlgorithm, readonly [number, number, Uint8Array]>>> = {
-  p256: [ckk.EC, ckm.EC_KEY_PAIR_GEN, Buffer.from("06082a8648ce3d030107", "hex")],
+  ...Object.fromEntries(
+    namedCurves.map(({ algorithm, oid }) => [algorithm, [ckk.EC, ckm.EC_KEY_PAIR_GEN, oid]]),
+  ),
   ed25519: [ckk.EC_EDWARDS, ckm.EC_EDWARDS_KEY_PAIR_GEN, Buffer.from("06032b6570", "hex")],
 };
 

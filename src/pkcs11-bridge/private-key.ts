@@ -2,6 +2,7 @@
  * @module Encodes the attributes of an imported private key as a DER key file, which the dealer reads. The daemon
  * does not parse the key: only buffers that it can erase hold the secret.
  */
+import { curveWith, type NamedCurve } from "../dns/ecdsa-curves.js";
 import type { KeyAlgorithm } from "../client/index.js";
 import { cka, ckr } from "./ckr.js";
 import { CkrError } from "./ckr-error.js";
@@ -11,12 +12,12 @@ type Components = ReadonlyMap<number, Uint8Array>;
 type Chunks = readonly Uint8Array[];
 
 const [integerTag, octetStringTag, sequenceTag] = [0x02, 0x04, 0x30];
-/** SEC 1: the version before the secret, and the curve after it. */
+/** SEC 1: the version before the secret, and the tag of the curve after it. */
 const sec1Version = Buffer.from("020101", "hex");
-const sec1Curve = Buffer.from("a00a06082a8648ce3d030107", "hex");
+const sec1CurveTag = 0xa0;
 /** RFC 8410: everything before the seed. */
 const ed25519Head = Buffer.from("302e020100300506032b657004220420", "hex");
-const secretBytes = 32;
+const seedBytes = 32;
 
 export const importRefusal =
   "the application tried to import a private key, which needs allowImport = true in pkcs11d.toml: set that and restart the daemon, or use thsm key import";
@@ -28,7 +29,8 @@ export const importRefusal =
 export function keyFileOf(algorithm: KeyAlgorithm, components: Components): Buffer {
   if (algorithm === "rsa") return Buffer.concat(pkcs1(components));
   const value = required(components, "VALUE");
-  return Buffer.concat(algorithm === "p256" ? sec1(value) : [ed25519Head, seedOf(value)]);
+  const curve = curveWith("algorithm", algorithm);
+  return Buffer.concat(curve === undefined ? [ed25519Head, seedOf(value)] : sec1(curve, value));
 }
 
 function pkcs1(components: Components): Chunks {
@@ -43,19 +45,19 @@ function pkcs1(components: Components): Chunks {
   return element(sequenceTag, numbers.flatMap(integer));
 }
 
-function sec1(value: Uint8Array): Chunks {
+function sec1({ name, numberLength, oid }: NamedCurve, value: Uint8Array): Chunks {
   const digits = withoutLeadingZeros(value);
-  if (digits.length > secretBytes) throw wrongLength(value, "a P-256");
-  const secret = element(octetStringTag, [new Uint8Array(secretBytes - digits.length), digits]);
-  return element(sequenceTag, [sec1Version, ...secret, sec1Curve]);
+  if (digits.length > numberLength) throw wrongLength(value, `a ${name}`, numberLength);
+  const secret = element(octetStringTag, [new Uint8Array(numberLength - digits.length), digits]);
+  return element(sequenceTag, [sec1Version, ...secret, ...element(sec1CurveTag, [oid])]);
 }
 
 /** Some applications wrap the seed in an OCTET STRING, as PKCS #8 does. */
 function seedOf(value: Uint8Array): Uint8Array {
   const isWrapped =
-    value.length === secretBytes + 2 && value[0] === octetStringTag && value[1] === secretBytes;
-  if (!isWrapped && value.length !== secretBytes) throw wrongLength(value, "an Ed25519");
-  return value.subarray(-secretBytes);
+    value.length === seedBytes + 2 && value[0] === octetStringTag && value[1] === seedBytes;
+  if (!isWrapped && value.length !== seedBytes) throw wrongLength(value, "an Ed25519", seedBytes);
+  return value.subarray(-seedBytes);
 }
 
 function required(components: Components, name: keyof typeof cka): Uint8Array {
@@ -67,8 +69,8 @@ function required(components: Components, name: keyof typeof cka): Uint8Array {
   );
 }
 
-function wrongLength(value: Uint8Array, kind: string): CkrError {
-  const text = `CKA_VALUE has ${value.length} bytes, but ${kind} private key has ${secretBytes}`;
+function wrongLength(value: Uint8Array, kind: string, length: number): CkrError {
+  const text = `CKA_VALUE has ${value.length} bytes, but ${kind} private key has ${length}`;
   return new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, text);
 }
 

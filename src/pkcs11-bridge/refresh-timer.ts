@@ -2,6 +2,7 @@
  * @module Refreshes the shares of keys older than `refreshDays`, one key at a time, while an application is
  * logged in.
  */
+import { isEcdsa } from "../dns/ecdsa-curves.js";
 import type { HsmClient, KeyInfo } from "../client/index.js";
 import { describeError } from "../errors.js";
 import type { Logger } from "../log.js";
@@ -65,7 +66,7 @@ export class RefreshTimer {
   #isDue({ keyId, algorithm, owner, dealtAt, isImported, usesResharing }: KeyInfo): boolean {
     // A compromised node that knows the primes of an imported RSA key could spoil its refresh and lose the key.
     if (algorithm === "rsa" && isImported === true) return false;
-    if (algorithm === "p256" && usesResharing !== true) return false;
+    if (isEcdsa(algorithm) && usesResharing !== true) return false;
     // Session keys are destroyed with their application.
     if (owner !== undefined || this.#closing.signal.aborted) return false;
     const isOld = Date.now() - Date.parse(dealtAt) >= this.#options.days * dayMs;

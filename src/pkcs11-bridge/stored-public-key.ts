@@ -3,6 +3,7 @@
  * SubjectPublicKeyInfo, because members of earlier releases reject objects of other classes.
  */
 import { createPublicKey, type JsonWebKey } from "node:crypto";
+import { curveWith, ecdsaJwk } from "../dns/ecdsa-curves.js";
 import type { KeyInfo, TokenObject } from "../client/index.js";
 import { cka, ckr } from "./ckr.js";
 import { CkrError } from "./ckr-error.js";
@@ -27,7 +28,7 @@ export function publicKeyInfoOf(attributes: ReadonlyMap<number, Uint8Array>): Bu
     const key = createPublicKey({ key: jwkOf(attributes), format: "jwk" });
     return key.export({ type: "spki", format: "der" });
   } catch {
-    const reason = "the attributes are not a valid RSA, P-256 or Ed25519 public key";
+    const reason = "the attributes are not a valid RSA, P-256, P-384 or Ed25519 public key";
     throw new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, reason);
   }
 }
@@ -38,7 +39,7 @@ function jwkOf(attributes: ReadonlyMap<number, Uint8Array>): JsonWebKey {
     return { kty: "RSA", n: text(modulus), e: text(attributes.get(cka.PUBLIC_EXPONENT)) };
   }
   if (point.length === 32) return { kty: "OKP", crv: "Ed25519", x: text(point) };
-  return { kty: "EC", crv: "P-256", x: text(point.subarray(1, 33)), y: text(point.subarray(33)) };
+  return ecdsaJwk(point.subarray(1));
 }
 
 /** Undefined for other objects, including marked ones that hold no public key: any client can write the marker. */
@@ -52,9 +53,10 @@ export function storedPublicKey({
     const key = createPublicKey({ key: Buffer.from(value), type: "spki", format: "der" });
     const { kty, crv, n, e, x, y } = key.export({ format: "jwk" });
     if (crv === "Ed25519") return { ...noModulus, algorithm: "ed25519", point: bytes(x) };
-    if (crv === "P-256") {
+    const curve = curveWith("name", crv);
+    if (curve !== undefined) {
       const point = Buffer.concat([Uint8Array.of(4), bytes(x), bytes(y)]);
-      return { ...noModulus, algorithm: "p256", point };
+      return { ...noModulus, algorithm: curve.algorithm, point };
     }
     if (kty !== "RSA") return undefined;
     const modulusBits = key.asymmetricKeyDetails?.modulusLength ?? 0;

@@ -46,6 +46,7 @@ const newKeys: Readonly<Record<KeyAlgorithm, string>> = {
   rsa: "shoup",
   ed25519: "frost",
   p256: "prss",
+  p384: "prss",
 };
 
 /** The scheme for a new key. Undefined if this version cannot generate the algorithm. */

@@ -12,7 +12,7 @@ export const maxModulusBits = 4096;
 export const publicExponent = 65537n;
 
 /** Kinds of keys. Each has one scheme for new keys (`schemes.ts`), and may have others. */
-export const keyAlgorithms = ["rsa", "ed25519", "p256"] as const;
+export const keyAlgorithms = ["rsa", "ed25519", "p256", "p384"] as const;
 export type KeyAlgorithm = (typeof keyAlgorithms)[number];
 
 /**
@@ -39,6 +39,7 @@ export const encodingsOf: Readonly<Record<KeyAlgorithm, readonly Encoding[]>> = 
   rsa: ["pkcs1v15", "pss", "pkcs1v15-opaque", "raw", "decrypt", "checkpoint"],
   ed25519: ["eddsa"],
   p256: ["ecdsa"],
+  p384: ["ecdsa"],
 };
 
 export const hashes = ["sha1", "sha224", "sha256", "sha384", "sha512"] as const;

@@ -20,7 +20,7 @@ export type FaultCode = (typeof faultCodes)[number];
 export interface Fault {
   /** `node-fault` stands for a code of a later release. */
   readonly code: FaultCode | "node-fault";
-  /** `rounds`: Ed25519 and P-256 keys, whose nodes exchange round messages. */
+  /** `rounds`: Ed25519 and ECDSA keys, whose nodes exchange round messages. */
   readonly stops: "nothing" | "rounds" | "signing";
   /** What is wrong and what to do. For a `stream-` code, it starts with the name of the stream. */
   readonly text: string;

@@ -23,7 +23,7 @@ const purposes = ["generation", "redeal", "refresh"] as const;
 export type Purpose = (typeof purposes)[number];
 
 const maxProofBytes = 2048;
-/** A P-256 key of nine nodes has 126 subset keys. */
+/** An ECDSA key of nine nodes has 126 subset keys. */
 const maxSubsetKeys = 126;
 export const maxListedDealings = 64;
 
@@ -48,7 +48,7 @@ export class JointProposed extends ClientEvent {
 export class JointReady extends NodeEvent {
   /** Its one-time X25519 key, for all sub-shares. */
   @IsSealingKey() readonly sealingKey!: string;
-  /** For P-256: commitments to the subset keys that it leads. */
+  /** For ECDSA: commitments to the subset keys that it leads. */
   @IsList(canonical, 0, maxSubsetKeys, 43) readonly subsetKeys!: string[];
   /** In a generation: the hash of its commitments, so that it cannot choose them after seeing the others'. */
   @MayBeAbsent() @IsMessageHash() readonly commitmentHash?: string;

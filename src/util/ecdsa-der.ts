@@ -1,17 +1,17 @@
 /**
- * @module The two forms of an ECDSA signature over P-256: r ‖ s of 64 bytes, as DNSSEC and PKCS#11 have it, and
+ * @module The two forms of an ECDSA signature: r ‖ s, as DNSSEC and PKCS#11 have it, and
  * SEQUENCE { r INTEGER, s INTEGER }, as OpenSSL and certificates do.
  */
-const numberLength = 32;
 
 export function toDer(signature: Uint8Array): Uint8Array {
+  const numberLength = signature.length / 2;
   const numbers = [signature.subarray(0, numberLength), signature.subarray(numberLength)];
   const both = Buffer.concat(numbers.map(integerOf));
   return Buffer.concat([Buffer.of(0x30, both.length), both]);
 }
 
-/** Undefined for malformed DER. */
-export function fromDer(der: Uint8Array): Uint8Array | undefined {
+/** Undefined for malformed DER, or if r or s has more than `numberLength` bytes. */
+export function fromDer(der: Uint8Array, numberLength: number): Uint8Array | undefined {
   const signature = Buffer.alloc(2 * numberLength);
   if (der[0] !== 0x30 || der[1] !== der.length - 2) return undefined;
   let at = 2;

@@ -7,24 +7,27 @@ import { stepsAfterRecovery } from "../../src/cli/cluster-recover.js";
 import { stepsAfterCreation } from "../../src/cli/cluster.js";
 import { warningsAfterDestruction } from "../../src/cli/key/destroy.js";
 import { notesOn } from "../../src/cli/key/import.js";
-import { p256Warnings } from "../../src/cli/key/kinds.js";
+import { ecdsaWarnings } from "../../src/cli/key/kinds.js";
 import { describeReceipts, resharingWarnings } from "../../src/cli/key/redeal.js";
 
 describe("the warnings of thsm", () => {
   it("give the limits of this cluster's P-256 keys, once for each threshold", () => {
-    const key = (threshold: number, nodes: number): Parameters<typeof p256Warnings>[0][number] => ({
+    const key = (
+      threshold: number,
+      nodes: number,
+    ): Parameters<typeof ecdsaWarnings>[0][number] => ({
       algorithm: "p256",
       threshold,
       parties: Array.from({ length: nodes }, (_, i) => `n${i + 1}`),
       mayBeStolen: (threshold - 1) / 2,
     });
-    const warnings = p256Warnings([key(3, 3), key(3, 3), key(5, 7)]);
+    const warnings = ecdsaWarnings([key(3, 3), key(3, 3), key(5, 7)]);
     expect(warnings.slice(0, -1)).to.deep.equal([
       "A 3-of-3 P-256 key needs all 3 nodes to sign, and tolerates only 1 compromised node.",
       "A 5-of-7 P-256 key needs 5 of its 7 nodes to sign, and tolerates only 2 compromised nodes.",
     ]);
     expect(warnings.at(-1)).to.include("no external review");
-    expect(p256Warnings([{ ...key(3, 5), algorithm: "ed25519" }])).to.deep.equal([]);
+    expect(ecdsaWarnings([{ ...key(3, 5), algorithm: "ed25519" }])).to.deep.equal([]);
   });
 
   it("are about the key's copies after an import, and not about old releases", () => {

@@ -1,4 +1,5 @@
 /** @module Compares a verified certificate with a DNSKEY and a backup, and states what it certifies. */
+import { dnssecAlgorithmOf } from "../../dns/ecdsa-curves.js";
 import { backupHash } from "../../custodians/backup.js";
 import { envelopeMismatch, readBackupFile } from "../../custodians/joint-backup.js";
 import type { ZoneKey } from "../../dns/master-file.js";
@@ -19,8 +20,6 @@ export interface CertifiedKey extends Pick<KeyRecord, "keyId" | "label" | "creat
   readonly unconfirmed: readonly string[];
   readonly backup: CustodianSet | undefined;
 }
-
-const dnssecAlgorithms: Readonly<Record<string, number>> = { p256: 13, ed25519: 15 };
 
 /** `record` is the result of `verifyCertificate`. @throws HsmError `ERR_AUDIT_MISMATCH` */
 export function certifiedKey(
@@ -47,7 +46,7 @@ export function certifiedKey(
 }
 
 function requireMatch({ keyId, proposal }: KeyRecord, dnskey: ZoneKey): void {
-  const isSameAlgorithm = dnssecAlgorithms[proposal.algorithm] === dnskey.algorithm;
+  const isSameAlgorithm = dnssecAlgorithmOf(proposal.algorithm) === dnskey.algorithm;
   if (isSameAlgorithm && dnskeyNameOf(proposal) === dnskey.publicKey) return;
   const text = `the certificate is for key ${keyId}, but the DNSKEY with tag ${dnskey.keyTag} has another public key`;
   throw new HsmError("ERR_AUDIT_MISMATCH", text);

@@ -2,6 +2,7 @@
  * @module Parses an audit query: a request id, a signature in base64, or an RRSIG record from a zone file or
  * `dig`.
  */
+import { namedCurves } from "../../dns/ecdsa-curves.js";
 import { fromDer } from "../../util/ecdsa-der.js";
 import { HsmError } from "../../errors.js";
 import { toBase64url } from "../../util/encoding.js";
@@ -46,7 +47,11 @@ export async function parseQuestions(text: string): Promise<Question[]> {
   const joined = trimmed.replaceAll(/\s/g, "");
   if (base64Form.test(joined) && !/\b(?:RRSIG|TYPE46)\b/i.test(records)) {
     const signature = Buffer.from(joined, "base64");
-    return [{ signature: toBase64url(fromDer(signature) ?? signature) }];
+    // DER does not name the curve, so take the smallest one that r and s fit.
+    const [plain = signature] = namedCurves.flatMap(
+      ({ numberLength }) => fromDer(signature, numberLength) ?? [],
+    );
+    return [{ signature: toBase64url(plain) }];
   }
   const questions: Question[] = [];
   if (/\s(?:RRSIG|TYPE46)\s/i.test(records)) {

@@ -35,9 +35,9 @@ export function addZoneCommand(program: Command, audit: Command): void {
     .addHelpText(
       "after",
       `
-Checks the RRSIGs of RSA (algorithms 5, 7, 8 and 10), ECDSA P-256 (13) and
+Checks the RRSIGs of RSA (algorithms 5, 7, 8 and 10), ECDSA (13 and 14) and
 Ed25519 (15). Such an RRSIG is a finding if the audit log does not have its
-signature, unless it verifies under one of the --foreign-keys. For P-256 and
+signature, unless it verifies under one of the --foreign-keys. For ECDSA and
 Ed25519, only foreign signatures of DNSKEY, CDS and CDNSKEY RRsets can be
 verified. RRSIGs of other algorithms are only counted.
 

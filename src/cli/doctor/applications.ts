@@ -32,7 +32,7 @@ export interface Application {
 
 export const knotConfig = "/etc/knot/knot.conf";
 export const knotRestart = "systemctl restart knot";
-const supported = ["rsasha256", "rsasha512", "ecdsap256sha256", "ed25519"];
+const supported = ["rsasha256", "rsasha512", "ecdsap256sha256", "ecdsap384sha384", "ed25519"];
 
 /** Only the start of the file's name counts, because "softhsm" also contains "thsm". */
 export function isOurModule(module: string): boolean {

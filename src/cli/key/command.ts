@@ -27,7 +27,7 @@ import {
 } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { dealerWarnings } from "./exposures.js";
-import { p256Warnings, parseAlgorithm } from "./kinds.js";
+import { ecdsaWarnings, parseAlgorithm } from "./kinds.js";
 import { keyLines, keyTable, withoutShare } from "./list.js";
 import { showProgress } from "../progress.js";
 import { addKeyDestroy, addKeyKeep, listDestroyed } from "./destroy.js";
@@ -82,7 +82,7 @@ export function addKeyCommands(program: Command): Command {
     .description("generate a key whose shares the nodes hold")
     .option(
       "--algorithm <name>",
-      "rsa, ed25519 (DNSSEC algorithm 15) or p256 (13)",
+      "rsa, ed25519 (DNSSEC algorithm 15), p256 (13) or p384 (14)",
       parseAlgorithm,
       "rsa",
     )
@@ -100,17 +100,18 @@ restrictions that you specify. Only the list of clients can be changed later
 default. Each node applies --rate separately, so a k-of-n cluster can make up to
 n/k times that many signatures.
 
-If cluster.toml has the section [keys], the nodes generate Ed25519 and P-256
+If cluster.toml has the section [keys], the nodes generate Ed25519 and ECDSA
 keys among themselves. This machine deals all other keys, and briefly holds the
 whole private key. It also does so, with a warning, if [keys] does not allow the
 key's threshold or custodians.
 
-P-256 keys tolerate fewer compromised nodes than RSA and Ed25519 keys: 1 if 3
+ECDSA keys tolerate fewer compromised nodes than RSA and Ed25519 keys: 1 if 3
 nodes sign (clusters of 3 to 5 nodes), and 2 if 5 nodes sign (6 to 9 nodes). The
-threshold protocol for P-256 is new and has had no external review. Use RSA or
+threshold protocol for ECDSA is new and has had no external review. Use RSA or
 Ed25519 for a KSK.
 
 For P-256 and Ed25519 keys, all nodes and auditors need release 0.2.0 or later.
+P-384 keys need a release after 0.2.0.
 
 Examples:
   thsm key generate --label zsk --hash sha256 --encoding pkcs1v15 \\
@@ -133,7 +134,7 @@ ${exitCodes}`,
       });
       print(options, plain(created), created.keyId);
       for (const warning of dealerWarnings(cluster.keys, created)) printMessage(warning);
-      for (const warning of p256Warnings([created])) printMessage(warning);
+      for (const warning of ecdsaWarnings([created])) printMessage(warning);
     });
 
   key

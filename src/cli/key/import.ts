@@ -26,7 +26,7 @@ export function addKeyImport(key: Command, program: Command): void {
     )
     .argument(
       "<file>",
-      "an RSA, P-256 or Ed25519 private key of up to 1 MiB: BIND K*.private, PEM, DER, PKCS #12, OpenSSH or JWK; - reads standard input",
+      "an RSA, P-256, P-384 or Ed25519 private key of up to 1 MiB: BIND K*.private, PEM, DER, PKCS #12, OpenSSH or JWK; - reads standard input",
     )
     .option(
       "--passphrase-source <file>",

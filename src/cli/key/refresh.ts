@@ -4,6 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
+import { isEcdsa } from "../../dns/ecdsa-curves.js";
 import type { RefreshProgress, RefreshResult } from "../../client/index.js";
 import { HsmError } from "../../errors.js";
 import { oneLine } from "../../util/one-line.js";
@@ -51,11 +52,11 @@ public key does not change, and custodians' backups stay valid. All nodes that
 hold the key must be running.
 
 Old shares cannot be combined with new ones, so an attacker who has collected up
-to k-1 shares, or (k-1)/2 of a P-256 key, must start over. An attacker who
+to k-1 shares, or (k-1)/2 of an ECDSA key, must start over. An attacker who
 obtains more shares of one epoch has the key permanently, so refresh regularly.
 To refresh automatically, set refreshDays in pkcs11d.toml.
 
-To change a key's nodes or threshold, use 'thsm key redeal'. A P-256 key can be
+To change a key's nodes or threshold, use 'thsm key redeal'. An ECDSA key can be
 refreshed only if cluster.toml has the section [keys]; otherwise redeal it.
 
 Examples:
@@ -79,11 +80,11 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
     await login(options, client);
     const known = all === true ? await keysOf(client, token) : [];
     const others = known.filter(
-      ({ algorithm, usesResharing }) => algorithm === "p256" && usesResharing !== true,
+      ({ algorithm, usesResharing }) => isEcdsa(algorithm) && usesResharing !== true,
     );
     if (others.length > 0) {
       printMessage(
-        `without [keys] in cluster.toml, P-256 keys cannot be refreshed and were skipped; use thsm key redeal for: ${others.map(({ label }) => oneLine(label)).join(", ")}`,
+        `without [keys] in cluster.toml, ECDSA keys cannot be refreshed and were skipped; use thsm key redeal for: ${others.map(({ label }) => oneLine(label)).join(", ")}`,
       );
     }
     const imported = known.filter(

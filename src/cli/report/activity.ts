@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { curveWith } from "../../dns/ecdsa-curves.js";
 import { type KeyStatistics, type NodeStatistics } from "../../audit/index.js";
 import { hourMs } from "../../util/durations.js";
 import { bar, columnChart, type Column } from "./charts.js";
@@ -126,7 +127,9 @@ ${table(
 /** An algorithm from a later release is shown by its recorded name. */
 function kindOf({ algorithm, bits }: KeyStatistics): string {
   if (algorithm === "rsa") return `RSA ${bits}`;
-  return { ed25519: "Ed25519", p256: "ECDSA P-256" }[algorithm] ?? algorithm;
+  if (algorithm === "ed25519") return "Ed25519";
+  const curve = curveWith("algorithm", algorithm);
+  return curve === undefined ? algorithm : `ECDSA ${curve.name}`;
 }
 
 export function keysSection({ statistics: { keys }, exposures: byKey }: Report): Html {

@@ -1,4 +1,5 @@
 /** @module BIND's K*.private files, format v1.x, as BIND, ldns and PowerDNS write them. Runs only in the dealer process. */
+import { curveWith, namedCurves } from "../../dns/ecdsa-curves.js";
 import { rsaAlgorithms } from "../../dns/master-file.js";
 import { algorithmName, algorithmNumber } from "../../dns/names.js";
 import { ellipticKeyIn, type EllipticKey } from "./elliptic-key.js";
@@ -6,11 +7,9 @@ import { damaged, tokenReference, unsupported } from "./key-refusals.js";
 import { numberIn, requireKey, rsaKeyOf, type KeyInFile } from "./private-key.js";
 
 const ellipticKinds: ReadonlyMap<number, EllipticKey["kind"]> = new Map([
-  [13, "p256"],
+  ...namedCurves.map(({ dnssec, algorithm }) => [dnssec, algorithm] as const),
   [15, "ed25519"],
 ]);
-/** Base64 characters of an elliptic-curve key. */
-const secretCharacters = 44;
 
 export function isBindKey(text: string): boolean {
   return /Private-key-format[ \t]*:/i.test(text);
@@ -23,7 +22,7 @@ export function bindKey(text: string): KeyInFile {
   const format = /^v\d{1,3}\.\d{1,3}/i.exec(fields.get("private-key-format") ?? "")?.[0];
   if (format === undefined) throw damaged("the field Private-key-format is invalid");
   if (!/^v1\./i.test(format)) throw damaged(`its format is ${format}, not v1.2 or v1.3`);
-  const algorithm = algorithmNumber(/^[\w-]+/.exec(fields.get("algorithm") ?? "")?.[0] ?? "");
+  const algorithm = algorithmIn(fields);
   if (algorithm === undefined) throw damaged("the field Algorithm is missing or invalid");
   const kind = ellipticKinds.get(algorithm);
   if (kind === undefined && !rsaAlgorithms.has(algorithm)) {
@@ -50,11 +49,24 @@ export function bindKey(text: string): KeyInFile {
   return { ...key, algorithm };
 }
 
+function algorithmIn(fields: ReadonlyMap<string, string>): number | undefined {
+  return algorithmNumber(/^[\w-]{1,40}/.exec(fields.get("algorithm") ?? "")?.[0] ?? "");
+}
+
+/** Base64 characters of an elliptic-curve key. Before the field Algorithm, assumes the longest. */
+function secretCharacters(algorithm: number | undefined): number {
+  const longest = Math.max(...namedCurves.map(({ numberLength }) => numberLength));
+  const bytes =
+    algorithm === undefined ? longest : (curveWith("dnssec", algorithm)?.numberLength ?? 32);
+  return 4 * Math.ceil(bytes / 3);
+}
+
 /** Values by lower-case name. */
 function fieldsOf(text: string): Map<string, string> {
   const fields = new Map<string, string>();
   let last: string | undefined;
   let isPadded = false;
+  let least = secretCharacters(undefined);
   for (const whole of text.split("\n")) {
     const line = (whole.split(/[;#]/, 1)[0] ?? "").trim();
     if (line === "") continue;
@@ -64,7 +76,8 @@ function fieldsOf(text: string): Map<string, string> {
       last = name.toLowerCase();
       if (fields.has(last)) throw damaged(`the field ${name} appears twice`);
       fields.set(last, rest.trim());
-    } else if (last !== undefined && continuesValue(line, value.length, isPadded)) {
+      if (last === "algorithm") least = secretCharacters(algorithmIn(fields));
+    } else if (last !== undefined && continuesValue(line, value.length, least, isPadded)) {
       fields.set(last, value + line);
     } else last = undefined;
     isPadded = line.endsWith("=");
@@ -74,9 +87,9 @@ function fieldsOf(text: string): Map<string, string> {
 
 /**
  * Whether a line without a field name is the rest of a wrapped number, and not a remark. In doubt it is part of the
- * number: a P-256 key that has lost its end would silently be another key.
+ * number: an ECDSA key that has lost its end would silently be another key.
  */
-function continuesValue(line: string, length: number, isPadded: boolean): boolean {
+function continuesValue(line: string, length: number, least: number, isPadded: boolean): boolean {
   if (isPadded) return line === "=";
-  return length % 4 !== 0 || length < secretCharacters || /^[A-Za-z0-9+/=]+$/.test(line);
+  return length % 4 !== 0 || length < least || /^[A-Za-z0-9+/=]+$/.test(line);
 }

@@ -3,6 +3,7 @@
  * import does not change the record.
  */
 import { basename } from "node:path";
+import { dnssecAlgorithmOf } from "../../dns/ecdsa-curves.js";
 import { algorithmName } from "../../dns/names.js";
 import { keyTagOf } from "../../dns/dnskey.js";
 import { rsaAlgorithms, zoneKeyOf, zoneRecords, type ZoneKey } from "../../dns/master-file.js";
@@ -15,7 +16,7 @@ import type { ForeignKey } from "./read-key.js";
 /** The flags of a ZSK and a KSK. `allFlags` adds their revoked forms. */
 const usualFlags = [256, 257] as const;
 const allFlags = [...usualFlags, 384, 385] as const;
-const usualAlgorithms = { rsa: 8, p256: 13, ed25519: 15 } as const;
+const rsaSha256 = 8;
 const maxPublicFileBytes = 1 << 20;
 /** The file names that dnssec-keygen creates. */
 const bindName = /^K(.+)\+(\d{3})\+(\d{5})\.private$/;
@@ -85,12 +86,12 @@ function namedBy(file: string, key: ForeignKey): DnskeyInfo | undefined {
 }
 
 function usualKeys(key: ForeignKey): DnskeyInfo[] {
-  return keysWith(key, usualFlags, [key.algorithm ?? usualAlgorithms[key.kind]]);
+  return keysWith(key, usualFlags, [key.algorithm ?? dnssecAlgorithmOf(key.kind) ?? rsaSha256]);
 }
 
 function algorithmsOf({ algorithm, kind }: ForeignKey): number[] {
   if (algorithm !== undefined) return [algorithm];
-  return [usualAlgorithms[kind], ...(kind === "rsa" ? rsaAlgorithms : [])];
+  return [dnssecAlgorithmOf(kind) ?? rsaSha256, ...(kind === "rsa" ? rsaAlgorithms : [])];
 }
 
 function keysWith(

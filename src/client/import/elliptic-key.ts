@@ -1,4 +1,4 @@
-/** @module Imported Ed25519 and P-256 private keys. Runs only in the dealer process. */
+/** @module Imported Ed25519 and ECDSA private keys. Runs only in the dealer process. */
 import {
   createECDH,
   createHash,
@@ -7,26 +7,27 @@ import {
   type JsonWebKey,
   type KeyObject,
 } from "node:crypto";
+import { curveWith, type NamedCurve } from "../../dns/ecdsa-curves.js";
 import type { KeyAlgorithm } from "../../scheme/index.js";
 
 /** Secret. */
 export interface EllipticKey {
   readonly kind: Exclude<KeyAlgorithm, "rsa">;
-  /** 32 bytes: the seed of RFC 8032, or a big-endian scalar. */
+  /** The seed of RFC 8032, or a big-endian scalar of its curve's length. */
   readonly secret: Uint8Array;
   /** In DNSKEY format: 32 bytes, or x ‖ y. */
   readonly publicKey: Uint8Array;
 }
 
-const secretLength = 32;
+const seedLength = 32;
 /** The PKCS #8 prefix of an Ed25519 seed (RFC 8410). */
 const seedHead = Buffer.from("302e020100300506032b657004220420", "hex");
 
-/** Undefined unless the key is an Ed25519 or P-256 key. */
+/** Undefined unless the key is on a supported curve. */
 export function ellipticKindOf(key: KeyObject): EllipticKey["kind"] | undefined {
   const { asymmetricKeyType: type, asymmetricKeyDetails: details } = key;
   if (type === "ed25519") return type;
-  return type === "ec" && details?.namedCurve === "prime256v1" ? "p256" : undefined;
+  return type === "ec" ? curveWith("openssl", details?.namedCurve)?.algorithm : undefined;
 }
 
 /** Undefined unless the private and public keys match, which OpenSSL does not check. */
@@ -59,6 +60,8 @@ export function ellipticKeyFrom(
   kind: EllipticKey["kind"],
   written: Uint8Array,
 ): EllipticKey | undefined {
+  const curve = curveWith("algorithm", kind);
+  const secretLength = curve?.numberLength ?? seedLength;
   // A signed integer has a leading zero byte if its top bit is set. A number may also lack its leading zeros.
   const excess = Math.max(0, written.length - secretLength);
   if (written.subarray(0, excess).some((byte) => byte !== 0)) return undefined;
@@ -66,16 +69,16 @@ export function ellipticKeyFrom(
   if (kind === "ed25519" && bytes.length !== secretLength) return undefined;
   const secret = new Uint8Array(secretLength);
   secret.set(bytes, secretLength - bytes.length);
-  const publicKey = kind === "p256" ? pointOf(secret) : ed25519KeyOf(secret);
+  const publicKey = curve === undefined ? ed25519KeyOf(secret) : pointOf(curve, secret);
   return publicKey === undefined ? undefined : { kind, secret, publicKey };
 }
 
 /** The secret scalar, encoded as its scheme's dealer expects it. */
 export function wholeOf({ kind, secret }: EllipticKey): Uint8Array {
-  if (kind === "p256") return Uint8Array.from(secret);
+  if (kind !== "ed25519") return Uint8Array.from(secret);
   // Derives the little-endian scalar from the seed (RFC 8032, section 5.1.5).
   const digest = createHash("sha512").update(secret).digest();
-  const whole = Uint8Array.from(digest.subarray(0, secretLength));
+  const whole = Uint8Array.from(digest.subarray(0, seedLength));
   digest.fill(0);
   whole[0] = (whole[0] ?? 0) & 0xf8;
   whole[31] = ((whole[31] ?? 0) & 0x7f) | 0x40;
@@ -94,8 +97,8 @@ function ed25519KeyOf(seed: Uint8Array): Uint8Array {
 }
 
 /** Undefined if the scalar is not in 1 … q−1. */
-function pointOf(secret: Uint8Array): Uint8Array | undefined {
-  const curve = createECDH("prime256v1");
+function pointOf({ openssl }: NamedCurve, secret: Uint8Array): Uint8Array | undefined {
+  const curve = createECDH(openssl);
   try {
     curve.setPrivateKey(secret);
   } catch {

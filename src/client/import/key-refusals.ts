@@ -12,7 +12,7 @@ export function damaged(how: string): HsmError {
 export function unsupported(what: string): HsmError {
   return new HsmError(
     "ERR_UNSUPPORTED_MECHANISM",
-    `keys ${what} are not supported: the token supports RSA, P-256 and Ed25519`,
+    `keys ${what} are not supported: the token supports RSA, P-256, P-384 and Ed25519`,
   );
 }
 

@@ -1,4 +1,5 @@
 /** @module Private keys in OpenSSH's own format (PROTOCOL.key in its source). Runs only in the dealer process. */
+import { namedCurves } from "../../dns/ecdsa-curves.js";
 import { ellipticKeyFrom, type EllipticKey } from "./elliptic-key.js";
 import { damaged, refusal, severalKeys, unsupported } from "./key-refusals.js";
 import { numberOfBytes, requireKey, rsaKeyOf, type KeyInFile } from "./private-key.js";
@@ -36,16 +37,18 @@ export function opensshKey(bytes: Buffer): KeyInFile {
   return read(key);
 }
 
-const readers: ReadonlyMap<string, (key: Fields) => KeyInFile> = new Map([
+type KeyReader = (key: Fields) => KeyInFile;
+
+const readers: ReadonlyMap<string, KeyReader> = new Map([
   ["ssh-ed25519", (key) => matching("ed25519", key.string(), key.string().subarray(0, 32))],
-  [
-    "ecdsa-sha2-nistp256",
+  ...namedCurves.map(({ openssh, algorithm }): [string, KeyReader] => [
+    openssh,
     (key) => {
       // The curve's name.
       key.string();
-      return matching("p256", key.string().subarray(1), key.string());
+      return matching(algorithm, key.string().subarray(1), key.string());
     },
-  ],
+  ]),
   [
     "ssh-rsa",
     (key) => {

@@ -12,7 +12,7 @@ import type { CallOptions, GenerateKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";
 import type { ClientConfig } from "../config.js";
 import type { Session } from "../session.js";
-import { requireCapability } from "../capabilities.js";
+import { requireCapability, type Need } from "../capabilities.js";
 import { Dealer } from "../dealer/dealer.js";
 import { publishDecision } from "../keys/decisions.js";
 import {
@@ -74,6 +74,10 @@ export class KeyMaker {
     deadlineMs: number,
     dealer?: KeygenContext["dealer"],
   ): Promise<KeyInfo> {
+    if (options.algorithm === "p384") {
+      const need = { capability: "larger-curve", what: "a P-384 key" } as const;
+      await this.#requireOfNodes(bus, need, options, this.signalOf(options, deadlineMs));
+    }
     const record = await this.#activated(bus, { options, deadlineMs }, dealer);
     const terms = { ...options, ...this.terms(options) };
     return bus.keys.info(
@@ -190,8 +194,17 @@ export class KeyMaker {
       capability: "any-modulus-size",
       what: `a modulus of ${modulusBits} bits`,
     } as const;
+    await this.#requireOfNodes(bus, need, { algorithm: "rsa" }, signal);
+  }
+
+  async #requireOfNodes(
+    bus: Bus,
+    need: Need,
+    key: Pick<GenerateKeyOptions, "algorithm">,
+    signal: AbortSignal,
+  ): Promise<void> {
     const nodes = this.#context.cluster.parties.map(({ name }) => name);
-    const count = this.terms({ algorithm: "rsa" }).minimum;
+    const count = this.terms(key).minimum;
     await requireCapability(bus.health, need, { nodes, count }, { signal });
   }
 

@@ -35,11 +35,18 @@ export const defaultPolicy: KeyPolicy = {
   proofs: "on-failure",
 };
 
+const ecdsaPolicy: KeyPolicy = {
+  ...defaultPolicy,
+  encodings: ["ecdsa"],
+  hashes: ["sha256", "sha384", "sha512"],
+};
+
 /** Every policy must name a hash, so that of Ed25519 names the built-in SHA-512. */
 const defaults: Readonly<Record<KeyAlgorithm, KeyPolicy>> = {
   rsa: defaultPolicy,
   ed25519: { ...defaultPolicy, encodings: encodingsOf.ed25519, hashes: ["sha512"] },
-  p256: { ...defaultPolicy, encodings: encodingsOf.p256, hashes: ["sha256", "sha384", "sha512"] },
+  p256: ecdsaPolicy,
+  p384: ecdsaPolicy,
 };
 
 /** Returns the default policy for new keys of an algorithm. */

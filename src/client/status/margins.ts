@@ -20,7 +20,7 @@ import { leavingNodes } from "./rosters.js";
  * - `in-memory`: its share file is damaged, and it signs with a copy in memory until it stops.
  * - `stopped`: it has found a fault while signing with the share.
  * - `cluster-file`: its cluster.toml lacks the key's client or another of its members.
- * - `rounds`: it cannot exchange round messages, which Ed25519 and P-256 keys need.
+ * - `rounds`: it cannot exchange round messages, which Ed25519 and ECDSA keys need.
  * - `unsupported`: the key requires a feature that the node's release lacks.
  * - `rate-limited`, `rate-file`: the key has reached its rate limit, or the node cannot keep the count.
  * - `old-release`: it runs release 0.2.0 or earlier, which cannot use an RSA key of this size.

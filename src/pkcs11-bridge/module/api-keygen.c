@@ -22,12 +22,12 @@ CK_RV C_GenerateKeyPair(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK
     module_leave();
     return unsupported_mechanism(&target, asked.mechanism, CKF_GENERATE_KEY_PAIR, NULL);
   }
-  struct key_template key = {.in_session = true, .curve = parsed.curve};
+  struct key_template key = {.in_session = true, .type = parsed.key_type};
   if (result == CKR_OK) result = key_template_add(&key, CKO_PUBLIC_KEY, public_template, public_count);
   if (result == CKR_OK) result = key_template_add(&key, CKO_PRIVATE_KEY, private_template, private_count);
   if (result == CKR_OK) result = key_template_check(&key);
   if (result != CKR_OK) return module_leave_with(result);
-  if (key.named != key.curve) {
+  if (!curve_suits(key.curve, key.type)) {
     module_leave();
     return unsupported_curve(&target, asked.mechanism);
   }

@@ -22,7 +22,7 @@ static CK_RV request_verdict(struct work *work, const uint8_t *signature)
   write_fixed(&body, operation->public_key, operation->public_key_size);
   operation_write(operation, &body);
   write_bytes(&body, signature, operation->signature_size);
-  enum op op = operation->mechanism.curve == CURVE_NONE ? OP_VERIFY : OP_VERIFY_ON_CURVE;
+  enum op op = operation->mechanism.key_type == CKK_RSA ? OP_VERIFY : OP_VERIFY_ON_CURVE;
   struct call call = {.op = op, .body = &body, .deadline = work->target.deadline};
   struct reply reply;
   result = rpc_call(work->target.generation, &call, &reply);

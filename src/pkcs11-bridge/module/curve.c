@@ -2,9 +2,23 @@
 
 #include <string.h>
 
+#include "hello.h"
 #include "refusal.h"
 
 enum { DER_OCTET_STRING = 0x04, DER_PRINTABLE_STRING = 0x13, X962_UNCOMPRESSED = 0x04 };
+
+/* The curves of one key type are in ascending order. PKCS#11 v3.0 gives Ed25519 keys the size 255. */
+static const struct {
+  CK_KEY_TYPE type;
+  CK_ULONG bits;
+  size_t point_size, signature_size;
+  uint32_t feature;
+} curves[] = {
+  [CURVE_NONE] = {CKK_RSA, 0, 0, 0, 0},
+  [CURVE_P256] = {CKK_EC, 256, 65, 64, FEATURE_P256},
+  [CURVE_ED25519] = {CKK_EC_EDWARDS, 255, 32, 64, FEATURE_ED25519},
+  [CURVE_P384] = {CKK_EC, 384, 97, 96, FEATURE_P384},
+};
 
 /* PKCS#11 v3.0 section 2.3.10 lets a curve be named by its OID or, with Edwards curves, by a text. */
 static const struct {
@@ -13,6 +27,7 @@ static const struct {
   uint8_t oid[11];
 } oids[] = {
   {CURVE_P256, 10, {0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07}},
+  {CURVE_P384, 7, {0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22}},
   {CURVE_ED25519, 5, {0x06, 0x03, 0x2b, 0x65, 0x70}},
   /* The OID that predates RFC 8410, which GnuPG still uses. */
   {CURVE_ED25519, 11, {0x06, 0x09, 0x2b, 0x06, 0x01, 0x04, 0x01, 0xda, 0x47, 0x0f, 0x01}},
@@ -23,6 +38,7 @@ static const struct {
   const char *text;
 } names[] = {
   {CURVE_P256, "secp256r1"}, {CURVE_P256, "prime256v1"}, {CURVE_P256, "P-256"}, {CURVE_ED25519, "edwards25519"},
+  {CURVE_P384, "secp384r1"}, {CURVE_P384, "P-384"},
 };
 
 enum curve curve_named(const uint8_t *params, size_t size)
@@ -39,8 +55,8 @@ enum curve curve_named(const uint8_t *params, size_t size)
 
 static bool is_point(enum curve curve, const uint8_t *value, size_t size)
 {
-  if (curve == CURVE_ED25519) return size == 32;
-  return size == POINT_MAX && value[0] == X962_UNCOMPRESSED;
+  if (curve == CURVE_NONE || size != curves[curve].point_size) return false;
+  return curves[curve].type != CKK_EC || value[0] == X962_UNCOMPRESSED;
 }
 
 struct bytes curve_point(enum curve curve, const uint8_t *value, size_t size)
@@ -51,13 +67,27 @@ struct bytes curve_point(enum curve curve, const uint8_t *value, size_t size)
   return (struct bytes){NULL, 0};
 }
 
-CK_KEY_TYPE curve_key_type(enum curve curve)
+size_t curve_signature_size(enum curve curve) { return curves[curve].signature_size; }
+
+bool curve_suits(enum curve curve, CK_KEY_TYPE type)
 {
-  return curve == CURVE_NONE ? CKK_RSA : curve == CURVE_P256 ? CKK_EC : CKK_EC_EDWARDS;
+  return curves[curve].type == type && (curve == CURVE_NONE || hello_offers(curves[curve].feature));
+}
+
+struct curve_range curve_range(CK_KEY_TYPE type)
+{
+  struct curve_range range = {0, 0};
+  for (size_t i = 0; i < sizeof curves / sizeof curves[0]; i++) {
+    if (!curve_suits((enum curve)i, type)) continue;
+    if (range.min == 0) range.min = curves[i].bits;
+    range.max = curves[i].bits;
+  }
+  return range;
 }
 
 CK_RV curve_refused(void)
 {
   return REFUSE(CKR_CURVE_NOT_SUPPORTED, "CKA_EC_PARAMS names an unsupported curve: this token supports ECDSA with P-256 "
-                "and EdDSA with Ed25519 (DNSSEC algorithms 13 and 15)");
+                "or P-384, and EdDSA with Ed25519 (DNSSEC algorithms 13 to 15)%s",
+                hello_offers(FEATURE_P384) ? "" : ". The daemon is too old for P-384: upgrade thsm-pkcs11d");
 }

@@ -57,14 +57,14 @@ static CK_RV tolerate_flag(struct key_template *key, const CK_ATTRIBUTE *attribu
 
 static CK_RV take_size_or_curve(struct key_template *key, const CK_ATTRIBUTE *attribute)
 {
-  bool is_rsa = key->curve == CURVE_NONE;
+  bool is_rsa = key->type == CKK_RSA;
   if (is_rsa != (attribute->type != CKA_EC_PARAMS)) {
     return attribute_unknown(attribute, is_rsa ? "an RSA key" : "an elliptic-curve key");
   }
   if (attribute->type == CKA_PUBLIC_EXPONENT) return key->is_imported ? CKR_OK : require_f4(attribute);
   if (is_rsa) return attribute_number(attribute, &key->bits);
   key->has_params = true;
-  key->named = curve_named(attribute->pValue, attribute->ulValueLen);
+  key->curve = curve_named(attribute->pValue, attribute->ulValueLen);
   return CKR_OK;
 }
 
@@ -79,7 +79,7 @@ static CK_RV take_common(struct key_template *key, struct key_names *names, cons
   bool value;
   switch (attribute->type) {
   case CKA_KEY_TYPE:
-    return require_number(attribute, curve_key_type(key->curve));
+    return require_number(attribute, key->type);
   case CKA_LABEL:
     return take_value(&names->label, attribute, KEY_NAME_MAX);
   case CKA_ID:
@@ -196,7 +196,7 @@ CK_RV key_template_add(struct key_template *key, CK_OBJECT_CLASS class, const CK
 
 CK_RV key_template_check(const struct key_template *key)
 {
-  bool is_rsa = key->curve == CURVE_NONE, needs_size = is_rsa && !key->is_imported;
+  bool is_rsa = key->type == CKK_RSA, needs_size = is_rsa && !key->is_imported;
   if (!is_rsa && !key->has_params) return attribute_missing(CKA_EC_PARAMS);
   if (needs_size && key->bits == 0) return attribute_missing(CKA_MODULUS_BITS);
   if (key->signs == NO && !key_template_decrypts(key)) {
@@ -210,12 +210,12 @@ CK_RV key_template_check(const struct key_template *key)
 
 bool key_template_decrypts(const struct key_template *key)
 {
-  return key->curve == CURVE_NONE && key->decrypts == YES && key->signs != YES;
+  return key->type == CKK_RSA && key->decrypts == YES && key->signs != YES;
 }
 
 void key_template_report(const struct key_template *key)
 {
-  if (key->curve == CURVE_NONE && key->decrypts == YES && key->signs == YES) {
+  if (key->type == CKK_RSA && key->decrypts == YES && key->signs == YES) {
     notice("the new key signs, but does not decrypt: its template has both CKA_SIGN and CKA_DECRYPT, and a key has only "
            "one purpose. For a key that decrypts, leave out CKA_SIGN (pkcs11-tool --usage-decrypt)");
   }

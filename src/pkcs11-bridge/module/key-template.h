@@ -15,8 +15,8 @@ struct key_names {
 /* What the templates request. The pointers refer to the application's memory. */
 struct key_template {
   bool is_imported;
-  enum curve curve; /* by the mechanism or key type; CURVE_NONE for RSA */
-  enum curve named; /* by CKA_EC_PARAMS */
+  CK_KEY_TYPE type; /* by the mechanism or CKA_KEY_TYPE */
+  enum curve curve; /* by CKA_EC_PARAMS; CURVE_NONE for RSA */
   bool has_params;
   CK_ULONG bits;
   bool in_session;
@@ -31,7 +31,7 @@ struct key_template {
 
 /* Adds the template of the public or the private key. */
 CK_RV key_template_add(struct key_template *key, CK_OBJECT_CLASS class, const CK_ATTRIBUTE *template, CK_ULONG count);
-/* Checks the templates together. The caller compares `named` with `curve`. */
+/* Checks the templates together. The caller checks that `curve` suits `type`. */
 CK_RV key_template_check(const struct key_template *key);
 /* A key has one purpose. Applications that request both, as Knot does for every key, want to sign. */
 bool key_template_decrypts(const struct key_template *key);

@@ -3,11 +3,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "hello.h"
 #include "refusal.h"
 
-/* PKCS#11 v3.0 gives Ed25519 keys the size 255. */
-enum { P256_BITS = 256, ED25519_BITS = 255 };
 /* RFC 8017 section 7.2: two bytes, eight of padding, a zero. */
 enum { PKCS1_OVERHEAD = 11 };
 
@@ -18,7 +15,7 @@ struct known {
   enum hash_kind hash;
   bool hashes;
   enum { PLAIN, PSS, OAEP, EDDSA } parameters;
-  enum curve curve; /* of its keys; CURVE_NONE for RSA and digests */
+  CK_KEY_TYPE key_type; /* CKK_RSA also for digests */
 };
 
 /* CKF_HW means that the token performs the operation, not the library. pkcs11-tool --test requires it. */
@@ -29,33 +26,33 @@ struct known {
 #define EDWARDS (CKF_EC_F_P | CKF_EC_NAMEDCURVE | CKF_EC_COMPRESS | 0x04000000UL)
 #define NAMED(type) type, #type
 static const struct known table[] = {
-  {NAMED(CKM_RSA_PKCS_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR, HASH_NONE, false, PLAIN, CURVE_NONE},
-  {NAMED(CKM_RSA_PKCS), SIGN | CRYPT, HASH_NONE, false, PLAIN, CURVE_NONE},
-  {NAMED(CKM_RSA_X_509), SIGN | CRYPT, HASH_NONE, false, PLAIN, CURVE_NONE},
-  {NAMED(CKM_RSA_PKCS_OAEP), CRYPT, HASH_NONE, false, OAEP, CURVE_NONE},
-  {NAMED(CKM_SHA1_RSA_PKCS), SIGN, HASH_SHA1, true, PLAIN, CURVE_NONE},
-  {NAMED(CKM_SHA224_RSA_PKCS), SIGN, HASH_SHA224, true, PLAIN, CURVE_NONE},
-  {NAMED(CKM_SHA256_RSA_PKCS), SIGN, HASH_SHA256, true, PLAIN, CURVE_NONE},
-  {NAMED(CKM_SHA384_RSA_PKCS), SIGN, HASH_SHA384, true, PLAIN, CURVE_NONE},
-  {NAMED(CKM_SHA512_RSA_PKCS), SIGN, HASH_SHA512, true, PLAIN, CURVE_NONE},
-  {NAMED(CKM_RSA_PKCS_PSS), SIGN, HASH_NONE, false, PSS, CURVE_NONE},
-  {NAMED(CKM_SHA1_RSA_PKCS_PSS), SIGN, HASH_SHA1, true, PSS, CURVE_NONE},
-  {NAMED(CKM_SHA224_RSA_PKCS_PSS), SIGN, HASH_SHA224, true, PSS, CURVE_NONE},
-  {NAMED(CKM_SHA256_RSA_PKCS_PSS), SIGN, HASH_SHA256, true, PSS, CURVE_NONE},
-  {NAMED(CKM_SHA384_RSA_PKCS_PSS), SIGN, HASH_SHA384, true, PSS, CURVE_NONE},
-  {NAMED(CKM_SHA512_RSA_PKCS_PSS), SIGN, HASH_SHA512, true, PSS, CURVE_NONE},
-  {NAMED(CKM_EC_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR | PRIME_CURVE, HASH_NONE, false, PLAIN, CURVE_P256},
-  {NAMED(CKM_ECDSA), SIGN | PRIME_CURVE, HASH_NONE, false, PLAIN, CURVE_P256},
-  {NAMED(CKM_ECDSA_SHA256), SIGN | PRIME_CURVE, HASH_SHA256, true, PLAIN, CURVE_P256},
-  {NAMED(CKM_ECDSA_SHA384), SIGN | PRIME_CURVE, HASH_SHA384, true, PLAIN, CURVE_P256},
-  {NAMED(CKM_ECDSA_SHA512), SIGN | PRIME_CURVE, HASH_SHA512, true, PLAIN, CURVE_P256},
-  {NAMED(CKM_EC_EDWARDS_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR | EDWARDS, HASH_NONE, false, PLAIN, CURVE_ED25519},
-  {NAMED(CKM_EDDSA), SIGN | EDWARDS, HASH_NONE, false, EDDSA, CURVE_ED25519},
-  {NAMED(CKM_SHA_1), CKF_DIGEST, HASH_SHA1, true, PLAIN, CURVE_NONE},
-  {NAMED(CKM_SHA224), CKF_DIGEST, HASH_SHA224, true, PLAIN, CURVE_NONE},
-  {NAMED(CKM_SHA256), CKF_DIGEST, HASH_SHA256, true, PLAIN, CURVE_NONE},
-  {NAMED(CKM_SHA384), CKF_DIGEST, HASH_SHA384, true, PLAIN, CURVE_NONE},
-  {NAMED(CKM_SHA512), CKF_DIGEST, HASH_SHA512, true, PLAIN, CURVE_NONE},
+  {NAMED(CKM_RSA_PKCS_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR, HASH_NONE, false, PLAIN, CKK_RSA},
+  {NAMED(CKM_RSA_PKCS), SIGN | CRYPT, HASH_NONE, false, PLAIN, CKK_RSA},
+  {NAMED(CKM_RSA_X_509), SIGN | CRYPT, HASH_NONE, false, PLAIN, CKK_RSA},
+  {NAMED(CKM_RSA_PKCS_OAEP), CRYPT, HASH_NONE, false, OAEP, CKK_RSA},
+  {NAMED(CKM_SHA1_RSA_PKCS), SIGN, HASH_SHA1, true, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA224_RSA_PKCS), SIGN, HASH_SHA224, true, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA256_RSA_PKCS), SIGN, HASH_SHA256, true, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA384_RSA_PKCS), SIGN, HASH_SHA384, true, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA512_RSA_PKCS), SIGN, HASH_SHA512, true, PLAIN, CKK_RSA},
+  {NAMED(CKM_RSA_PKCS_PSS), SIGN, HASH_NONE, false, PSS, CKK_RSA},
+  {NAMED(CKM_SHA1_RSA_PKCS_PSS), SIGN, HASH_SHA1, true, PSS, CKK_RSA},
+  {NAMED(CKM_SHA224_RSA_PKCS_PSS), SIGN, HASH_SHA224, true, PSS, CKK_RSA},
+  {NAMED(CKM_SHA256_RSA_PKCS_PSS), SIGN, HASH_SHA256, true, PSS, CKK_RSA},
+  {NAMED(CKM_SHA384_RSA_PKCS_PSS), SIGN, HASH_SHA384, true, PSS, CKK_RSA},
+  {NAMED(CKM_SHA512_RSA_PKCS_PSS), SIGN, HASH_SHA512, true, PSS, CKK_RSA},
+  {NAMED(CKM_EC_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR | PRIME_CURVE, HASH_NONE, false, PLAIN, CKK_EC},
+  {NAMED(CKM_ECDSA), SIGN | PRIME_CURVE, HASH_NONE, false, PLAIN, CKK_EC},
+  {NAMED(CKM_ECDSA_SHA256), SIGN | PRIME_CURVE, HASH_SHA256, true, PLAIN, CKK_EC},
+  {NAMED(CKM_ECDSA_SHA384), SIGN | PRIME_CURVE, HASH_SHA384, true, PLAIN, CKK_EC},
+  {NAMED(CKM_ECDSA_SHA512), SIGN | PRIME_CURVE, HASH_SHA512, true, PLAIN, CKK_EC},
+  {NAMED(CKM_EC_EDWARDS_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR | EDWARDS, HASH_NONE, false, PLAIN, CKK_EC_EDWARDS},
+  {NAMED(CKM_EDDSA), SIGN | EDWARDS, HASH_NONE, false, EDDSA, CKK_EC_EDWARDS},
+  {NAMED(CKM_SHA_1), CKF_DIGEST, HASH_SHA1, true, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA224), CKF_DIGEST, HASH_SHA224, true, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA256), CKF_DIGEST, HASH_SHA256, true, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA384), CKF_DIGEST, HASH_SHA384, true, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA512), CKF_DIGEST, HASH_SHA512, true, PLAIN, CKK_RSA},
 };
 
 /* Unsupported mechanisms that applications commonly request, for log lines. */
@@ -85,8 +82,7 @@ _Static_assert(sizeof table / sizeof table[0] <= (size_t)MECHANISMS_MAX, "a list
 /* A daemon of another release may support fewer key types. */
 static bool is_offered(const struct known *known)
 {
-  if (known->curve == CURVE_NONE) return true;
-  return hello_offers(known->curve == CURVE_P256 ? FEATURE_P256 : FEATURE_ED25519);
+  return known->key_type == CKK_RSA || curve_range(known->key_type).max != 0;
 }
 
 static const struct known *find(CK_MECHANISM_TYPE type)
@@ -124,8 +120,8 @@ bool mechanism_info(CK_MECHANISM_TYPE type, CK_MECHANISM_INFO *info)
   const struct known *known = find(type);
   if (known == NULL) return false;
   *info = (CK_MECHANISM_INFO){.flags = known->flags};
-  if (known->curve == CURVE_P256) info->ulMinKeySize = info->ulMaxKeySize = P256_BITS;
-  else if (known->curve == CURVE_ED25519) info->ulMinKeySize = info->ulMaxKeySize = ED25519_BITS;
+  struct curve_range range = curve_range(known->key_type);
+  if (known->key_type != CKK_RSA) info->ulMinKeySize = range.min, info->ulMaxKeySize = range.max;
   else if (known->flags != CKF_DIGEST) info->ulMinKeySize = BITS_MIN, info->ulMaxKeySize = BITS_MAX;
   return true;
 }
@@ -247,7 +243,7 @@ CK_RV mechanism_parse(struct mechanism *mechanism, const CK_MECHANISM *given, CK
   const struct known *known = find(given->mechanism);
   if (known == NULL || (known->flags & purpose) == 0) return mechanism_refused(given->mechanism, purpose, NULL);
   *mechanism = (struct mechanism){.type = known->type, .hash = known->hash, .hashes = known->hashes,
-                                   .curve = known->curve};
+                                   .key_type = known->key_type};
   if (known->parameters == PSS) return parse_pss(mechanism, given);
   if (known->parameters == OAEP) return parse_oaep(mechanism, given);
   if (known->parameters == EDDSA) return parse_eddsa(given);
@@ -257,7 +253,7 @@ CK_RV mechanism_parse(struct mechanism *mechanism, const CK_MECHANISM *given, CK
 
 size_t mechanism_overhead(const struct mechanism *mechanism)
 {
-  if (mechanism->curve != CURVE_NONE) return 0;
+  if (mechanism->key_type != CKK_RSA) return 0;
   size_t digest = hash_size(mechanism->hash);
   const struct known *known = find(mechanism->type);
   /* Signature encodings: RFC 8017 sections 9.1.1 and 9.2. */

@@ -17,7 +17,7 @@ struct mechanism {
   CK_MECHANISM_TYPE type;
   enum hash_kind hash;   /* of the digest that is signed; HASH_NONE where there is none */
   bool hashes;           /* whether the module computes that digest from the document */
-  enum curve curve;      /* of the keys that it is for; CURVE_NONE for RSA */
+  CK_KEY_TYPE key_type;  /* of the keys that it is for */
   CK_ULONG salt;         /* PSS only, bytes */
   enum hash_kind mask;   /* OAEP only: the mask's hash; `hash` is the label's */
   uint16_t label_size;

@@ -157,10 +157,10 @@ CK_RV new_key_generate(struct session *session, struct key_template *key, struct
 
 static CK_RV read_imported(struct key_template *key, const CK_ATTRIBUTE *template, CK_ULONG count)
 {
-  CK_RV result = template_curve(template, count, &key->curve);
+  CK_RV result = template_key_type(template, count, &key->type);
   if (result == CKR_OK) result = key_template_add(key, CKO_PRIVATE_KEY, template, count);
   if (result == CKR_OK) result = key_template_check(key);
-  if (result == CKR_OK && key->named != key->curve) result = curve_refused();
+  if (result == CKR_OK && !curve_suits(key->curve, key->type)) result = curve_refused();
   if (result != CKR_OK || !key->in_session) return result;
   /* Java and NSS copy software keys into a session to use them once. Those must not be dealt to the cluster. */
   return REFUSE(CKR_TEMPLATE_INCONSISTENT, "a private key cannot be imported as a session object: set CKA_TOKEN = TRUE");

@@ -70,24 +70,24 @@ static bool take_rsa_key(struct operation *operation, const struct object *key)
 
 static bool take_point(struct operation *operation, const struct object *key)
 {
-  enum curve curve = operation->mechanism.curve;
   struct attribute params, value;
   if (!object_find(key, CKA_EC_PARAMS, &params) || !object_find(key, CKA_EC_POINT, &value)) return false;
   if (params.kind != KIND_BYTES || value.kind != KIND_BYTES) return false;
+  enum curve curve = curve_named(params.value, params.size);
   struct bytes point = curve_point(curve, value.value, value.size);
-  if (curve_named(params.value, params.size) != curve || point.data == NULL) return false;
+  if (!curve_suits(curve, operation->mechanism.key_type) || point.data == NULL) return false;
   struct writer writer = writer_over(operation->public_key, sizeof operation->public_key);
   write_u8(&writer, (uint8_t)curve);
   write_bytes(&writer, point.data, point.size);
   operation->public_key_size = writer.size;
-  operation->signature_size = CURVE_SIGNATURE;
+  operation->signature_size = curve_signature_size(curve);
   return true;
 }
 
 /* False for a key of another kind than the mechanism's. */
 static bool take_public_key(struct operation *operation, const struct object *key)
 {
-  return operation->mechanism.curve == CURVE_NONE ? take_rsa_key(operation, key) : take_point(operation, key);
+  return operation->mechanism.key_type == CKK_RSA ? take_rsa_key(operation, key) : take_point(operation, key);
 }
 
 static CK_RV operation_active(void)
@@ -142,7 +142,7 @@ static CK_RV init(struct operation *operation, const struct token *token, const 
   if (!take_public_key(&begun, key)) {
     mechanism_name(name, parsed.type);
     return REFUSE(CKR_KEY_TYPE_INCONSISTENT, "%s needs %s key, but this key has another type",
-                  name, parsed.curve == CURVE_NONE ? "an RSA" : parsed.curve == CURVE_P256 ? "a P-256" : "an Ed25519");
+                  name, parsed.key_type == CKK_RSA ? "an RSA" : parsed.key_type == CKK_EC ? "an ECDSA" : "an Ed25519");
   }
   if (policy != NULL && !has(policy, parsed.type)) return mechanism_refused(parsed.type, purpose, policy);
   /* CKM_RSA_PKCS_PSS names the hash in its parameter. The policy's hashes do not restrict verification. */

@@ -92,28 +92,29 @@ static CK_RV finish_rsa(struct object *object)
   return object_set_number(object, CKA_MODULUS_BITS, bits) ? CKR_OK : out_of_memory();
 }
 
-static CK_RV finish_on_curve(struct object *object, enum curve curve)
+static CK_RV finish_on_curve(struct object *object, CK_KEY_TYPE type)
 {
   struct attribute params, point;
   if (!object_find(object, CKA_EC_PARAMS, &params)) return attribute_missing(CKA_EC_PARAMS);
   if (!object_find(object, CKA_EC_POINT, &point)) return attribute_missing(CKA_EC_POINT);
-  if (curve_named(params.value, params.size) != curve) return curve_refused();
+  enum curve curve = curve_named(params.value, params.size);
+  if (!curve_suits(curve, type)) return curve_refused();
   if (curve_point(curve, point.value, point.size).data == NULL) {
     return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "CKA_EC_POINT has %lu bytes, but must be an uncompressed P-256 point of 65 "
-                  "bytes or an Ed25519 key of 32, bare or in a DER OCTET STRING", point.size);
+                  "bytes, a P-384 point of 97 or an Ed25519 key of 32, bare or in a DER OCTET STRING", point.size);
   }
   return object_set_bool(object, CKA_ENCRYPT, false) ? CKR_OK : out_of_memory();
 }
 
 CK_RV public_key_build(struct object *object, const CK_ATTRIBUTE *template, CK_ULONG count)
 {
-  enum curve curve;
-  CK_RV result = template_curve(template, count, &curve);
+  CK_KEY_TYPE type;
+  CK_RV result = template_key_type(template, count, &type);
   if (result != CKR_OK) return result;
-  if (!set_defaults(object) || !object_set_number(object, CKA_KEY_TYPE, curve_key_type(curve))) return out_of_memory();
+  if (!set_defaults(object) || !object_set_number(object, CKA_KEY_TYPE, type)) return out_of_memory();
   for (CK_ULONG i = 0; result == CKR_OK && i < count; i++) result = set_attribute(object, &template[i]);
   if (result != CKR_OK) return result;
-  return curve == CURVE_NONE ? finish_rsa(object) : finish_on_curve(object, curve);
+  return type == CKK_RSA ? finish_rsa(object) : finish_on_curve(object, type);
 }
 
 CK_RV public_key_store(const struct session *session, struct object *object, CK_OBJECT_HANDLE *created)

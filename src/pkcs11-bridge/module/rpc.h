@@ -25,7 +25,7 @@ enum op {
   OP_RESET_PIN = 17,
   OP_GENERATE_PAIR = 18, /* these two with FEATURE_PAIRS */
   OP_END_SESSION = 19,
-  OP_GENERATE_ON_CURVE = 20, /* these with FEATURE_P256 or FEATURE_ED25519 */
+  OP_GENERATE_ON_CURVE = 20, /* these with any curve's feature */
   OP_VERIFY_ON_CURVE = 21,
   OP_GENERATE_RESTRICTED = 22, /* these two with FEATURE_TEMPLATES */
   OP_KEEP = 23,

@@ -30,13 +30,13 @@ bool template_is_true(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE
   return found != NULL && found->ulValueLen == sizeof(CK_BBOOL) && *(const CK_BBOOL *)found->pValue != CK_FALSE;
 }
 
-CK_RV template_curve(const CK_ATTRIBUTE *template, CK_ULONG count, enum curve *curve)
+CK_RV template_key_type(const CK_ATTRIBUTE *template, CK_ULONG count, CK_KEY_TYPE *key_type)
 {
   const CK_ATTRIBUTE *given = template_find(template, count, CKA_KEY_TYPE);
   CK_KEY_TYPE type = CKK_RSA;
   CK_RV result = given == NULL ? attribute_missing(CKA_KEY_TYPE) : attribute_number(given, &type);
-  *curve = type == CKK_EC ? CURVE_P256 : type == CKK_EC_EDWARDS ? CURVE_ED25519 : CURVE_NONE;
-  if (result != CKR_OK || type == curve_key_type(*curve)) return result;
+  *key_type = type;
+  if (result != CKR_OK || type == CKK_RSA || type == CKK_EC || type == CKK_EC_EDWARDS) return result;
   return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "CKA_KEY_TYPE is 0x%lx, but this token supports CKK_RSA, CKK_EC and "
                 "CKK_EC_EDWARDS", type);
 }

@@ -13,8 +13,8 @@ CK_RV template_check(const CK_ATTRIBUTE *template, CK_ULONG count);
 const CK_ATTRIBUTE *template_find(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type);
 /* Whether the template has a boolean attribute that is TRUE. */
 bool template_is_true(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_TYPE type);
-/* The curve that CKA_KEY_TYPE implies; CURVE_NONE for RSA. */
-CK_RV template_curve(const CK_ATTRIBUTE *template, CK_ULONG count, enum curve *curve);
+/* Reads CKA_KEY_TYPE, and refuses an unsupported one. */
+CK_RV template_key_type(const CK_ATTRIBUTE *template, CK_ULONG count, CK_KEY_TYPE *key_type);
 
 /* Each refuses a value of the wrong length. */
 CK_RV attribute_bool(const CK_ATTRIBUTE *attribute, bool *value);

@@ -11,7 +11,7 @@ const templates = 16;
 const imports = 32;
 /** A feature of the module. */
 const errorReasons = 1;
-const curves: Readonly<Partial<Record<KeyAlgorithm, number>>> = { p256: 2, ed25519: 4 };
+const curves: Readonly<Partial<Record<KeyAlgorithm, number>>> = { p256: 2, ed25519: 4, p384: 64 };
 const magic: Buffer = Buffer.from("thsm-p11", "ascii");
 const maxProgramBytes = 64;
 
