@@ -49,7 +49,7 @@ describe("a zone against the log", () => {
   it("matches every signature, and counts the old ones by key and time", async () => {
     const { history, asked } = zoneHistory();
     const [one = "", two = ""] = asked.map(({ body }) => history.signatures(body, [1, 2])[0]);
-    const text = `${dnskey(history)}${rrsig("a.z.", one)}${rrsig("b.z.", two, 10)}${rrsig("c.z.", "AAAA", 14)}`;
+    const text = `${dnskey(history)}${rrsig("a.z.", one)}${rrsig("b.z.", two, 10)}${rrsig("c.z.", "AAAA", 16)}`;
     const report = await audited(history, text);
     expect(report).to.deep.include({
       rrsigs: 3,
@@ -64,7 +64,7 @@ describe("a zone against the log", () => {
     expect(report.keys[0]?.elsewhere.count).to.equal(1);
     expect(report.keys[0]?.elsewhere.first).to.match(/^2026-03-01/);
     expect(formatZoneReport(report)).to.match(
-      /3 RRSIGs: 2 are recorded, 0 findings, 1 use other algorithms \(ECDSAP384SHA384: 1\)/,
+      /3 RRSIGs: 2 are recorded, 0 findings, 1 use other algorithms \(ED448: 1\)/,
     );
   });
 

@@ -1,4 +1,4 @@
-/** @module Private keys on P-256 and Ed25519 as programs write them: the same public key, and dealt as what it is. */
+/** @module Private keys on P-256, P-384 and Ed25519 as programs write them: the same public key, and dealt as what it is. */
 import { expect } from "chai";
 import { createPublicKey, generateKeyPairSync, type KeyObject } from "node:crypto";
 import { wholeOf } from "../../src/client/import/elliptic-key.js";
@@ -32,9 +32,10 @@ function read(
 }
 
 describe("client/import/elliptic-key", () => {
-  const pairs: Record<keyof typeof published, KeyObject> = {
+  const pairs: Record<keyof typeof published | "p384", KeyObject> = {
     ed25519: generateKeyPairSync("ed25519").privateKey,
     p256: generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey,
+    p384: generateKeyPairSync("ec", { namedCurve: "P-384" }).privateKey,
   };
 
   for (const [kind, [algorithm, secret, dnskey]] of Object.entries(published)) {
@@ -49,7 +50,7 @@ describe("client/import/elliptic-key", () => {
   for (const [kind, key] of Object.entries(pairs)) {
     const { x = "", y = "" } = createPublicKey(key).export({ format: "jwk" });
     const expected = Buffer.concat([x, y].map((one) => Buffer.from(one, "base64url")));
-    const types = kind === "p256" ? (["pkcs8", "sec1"] as const) : (["pkcs8"] as const);
+    const types = kind !== "ed25519" ? (["pkcs8", "sec1"] as const) : (["pkcs8"] as const);
     const passphrase = Buffer.from("correct horse");
     for (const type of types) {
       const publicKeyIn = (bytes: Uint8Array | string, secret?: Uint8Array): string => {
@@ -81,7 +82,7 @@ describe("client/import/elliptic-key", () => {
       const scheme = schemeOfNew(found.kind);
       const dealt = await scheme?.deal?.(wholeOf(found), 5, 3);
       const { point } = (dealt && scheme?.open(dealt.record)) ?? {};
-      expect(Buffer.from(point ?? []).subarray(kind === "p256" ? 1 : 0)).to.deep.equal(expected);
+      expect(Buffer.from(point ?? []).subarray(kind !== "ed25519" ? 1 : 0)).to.deep.equal(expected);
     });
   }
 

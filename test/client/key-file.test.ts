@@ -100,7 +100,7 @@ describe("client/import/key-file", () => {
     expectCode(() => numbersIn(bytes, Buffer.from("wrong")), "ERR_WRONG_PIN");
   });
 
-  const { privateKey: other } = generateKeyPairSync("ec", { namedCurve: "P-384" });
+  const { privateKey: other } = generateKeyPairSync("ec", { namedCurve: "P-521" });
   const publicPem = createPrivateKey(pem).export({ type: "pkcs1", format: "pem" }).toString();
   const wrong: [name: string, bytes: Uint8Array | string, text: string][] = [
     ["an empty file", "", "the file is empty"],
@@ -116,12 +116,12 @@ describe("client/import/key-file", () => {
     [
       "a key on another curve",
       textOf(other, "pkcs8"),
-      "keys of type ec secp384r1 are not supported",
+      "keys of type ec secp521r1 are not supported",
     ],
     [
       "a key of BIND's on another curve",
-      bind.replace("8 (RSASHA256)", "14 (ECDSAP384SHA384)"),
-      "of algorithm ECDSAP384SHA384 are not supported: the token supports RSA, P-256 and Ed25519",
+      bind.replace("8 (RSASHA256)", "16 (ED448)"),
+      "of algorithm ED448 are not supported: the token supports RSA, P-256, P-384 and Ed25519",
     ],
     [
       "a label in a token",

@@ -39,9 +39,9 @@ function expected(name: string): string {
   return [n, x, y].map((part = "") => Buffer.from(part, "base64url").toString("hex")).join("");
 }
 
-function bind(kind: "p256" | "ed25519", prefix = Buffer.alloc(0)): string {
+function bind(kind: "p256" | "p384" | "ed25519", prefix = Buffer.alloc(0)): string {
   const secret = Buffer.concat([prefix, Buffer.from(jwkOf(kind)["d"] ?? "", "base64url")]);
-  return `Private-key-format: v1.3\nAlgorithm: ${kind === "p256" ? 13 : 15}\nPrivateKey: ${secret.toString("base64")}\n`;
+  return `Private-key-format: v1.3\nAlgorithm: ${{ p256: 13, p384: 14, ed25519: 15 }[kind]}\nPrivateKey: ${secret.toString("base64")}\n`;
 }
 
 /** As in RFC 8410, section 10.3. */
@@ -67,6 +67,7 @@ describe("key files of other programs", () => {
     "ed25519.openssh": file("ed25519.openssh").toString(),
     "ed25519.bind": bind("ed25519"),
     "p256.bind with a leading zero byte": bind("p256", Buffer.of(0)),
+    "p384.bind": bind("p384"),
     "p256.jwk": `${JSON.stringify(jwkOf("p256"), undefined, 2)}\n`,
   };
   const others: Record<string, Buffer | string> = {
@@ -74,6 +75,12 @@ describe("key files of other programs", () => {
     "ed25519.bind in JSON": JSON.stringify([{ keytype: "csk", privatekey: bind("ed25519") }]),
     "ed25519.bind with comments": `; ksk\n${bind("ed25519").trimEnd()} ; old\n# moved\n`,
     "p256.bind with a wrapped key": bind("p256").replace(/(PrivateKey: .{20})/, "$1\n  "),
+    "p384.bind wrapped at the length of a P-256 key": bind("p384").replace(
+      /(PrivateKey: .{44})(.{8})/,
+      "$1\n  $2 ",
+    ),
+    "p384.bind before a remark of one word": `${bind("p384")}retired\n`,
+    "p384.jwk": JSON.stringify(jwkOf("p384")),
     "rsa.jwk in a set": JSON.stringify({ keys: [jwkOf("rsa")] }),
     "ed25519.jwk": JSON.stringify(jwkOf("ed25519")),
     "rsa.pem after a line that begins with 0": `0 keys before\n${texts["rsa.pem"]}`,
@@ -89,6 +96,10 @@ describe("key files of other programs", () => {
     "p256.explicit",
     "p256.compressed",
     "p256.no-public",
+    "p384.openssh",
+    "p384.open-p12",
+    "p384.explicit",
+    "p384.compressed",
   ];
   for (const name of clear) others[name] = file(name);
 
@@ -158,7 +169,7 @@ describe("key files of other programs", () => {
     "rsa.des-pem": /encrypted with a cipher.* openssl pkey -provider legacy/,
     "rsa.certificate-p12": /PKCS #12 with only certificates/,
     "three-primes.pem": /more than two primes/,
-    "p384.openssh": /ecdsa-sha2-nistp384 are not supported/,
+    "p521.openssh": /ecdsa-sha2-nistp521 are not supported/,
     "ed448.pem": /type ed448 are not supported/,
     "pss.pem": /type rsa-pss are not supported/,
     "p256.certificate": /only public data \(a certificate\)/,

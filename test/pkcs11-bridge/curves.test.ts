@@ -1,4 +1,4 @@
-/** @module Keys on P-256 and Ed25519 in programs that know nothing of us; behind the daemon is a fake HSM. */
+/** @module Keys on P-256, P-384 and Ed25519 in programs that know nothing of us; behind the daemon is a fake HSM. */
 import {
   createHash,
   createPublicKey,
@@ -47,9 +47,11 @@ describe("elliptic keys with the module", function () {
     return await succeed(bench.pkcs11Tool("--verify", "--id", id, "-m", mechanism, ...files));
   }
 
-  async function publicKey(id: string): Promise<ReturnType<typeof createPublicKey>> {
+  async function publicKey(id: string, isP384 = false): Promise<ReturnType<typeof createPublicKey>> {
     const file = bench.path(`${id}.key`);
-    await succeed(bench.pkcs11Tool("--read-object", "--type", "pubkey", "--id", id, "-o", file));
+const url = `${token};id=${id.replaceAll(/../g, "%$&")};type=public`;
+// pkcs11-tool 0.23 cannot export a P-384 key, even from SoftHSM2.
+await succeed(isP384 ? bench.p11tool("--export", "--outfile", file, url) : bench.pkcs11Tool("--read-object", "--type", "pubkey", "--id", id, "-o", file));
     const bytes = readFileSync(file);
     return bytes.includes("BEGIN")
       ? createPublicKey(bytes)
@@ -62,6 +64,7 @@ describe("elliptic keys with the module", function () {
       expect(listed).to.contain(name);
     }
     expect(listed).to.match(/ EDDSA, keySize=\{255,255\}.* EC F_P/);
+    expect(listed).to.contain(" ECDSA, keySize={256,384}");
     const other = new Bench();
     try {
       await other.startDaemon({ algorithms: ["rsa", "ed25519"] });
@@ -77,24 +80,26 @@ describe("elliptic keys with the module", function () {
     }
   });
 
-  it("of P-256 are made by pkcs11-tool, sign digests and documents, and OpenSSL agrees", async () => {
-    expect(await keygen("EC:secp256r1", "01")).to.contain("EC_POINT 256 bits");
-    const key = await publicKey("01");
-    const options = { key, dsaEncoding: "ieee-p1363" } as const;
-    for (const [mechanism, hash, input] of [
-      ["ECDSA", "sha256", "digest"],
-      ["ECDSA-SHA256", "sha256", "document"],
-      ["ECDSA-SHA384", "sha384", "document"],
-      ["ECDSA-SHA512", "sha512", "document"],
-    ] as const) {
-      expect(verify(hash, document, options, await sign("01", mechanism, input))).to.equal(true);
-      expect(await verdict("01", mechanism, input)).to.contain("Signature is valid");
-      const wrong = readFileSync(bench.path("signature"));
-      wrong.writeUInt8(wrong.readUInt8(40) ^ 1, 40);
-      writeFileSync(bench.path("signature"), wrong);
-      expect(await verdict("01", mechanism, input)).to.contain("Invalid signature");
-    }
-  });
+  for (const bits of [256, 384])
+    it(`of P-${bits} are made by pkcs11-tool, sign digests and documents, and OpenSSL agrees`, async () => {
+      const id = `0${bits}`;
+      expect(await keygen(`EC:secp${bits}r1`, id)).to.contain(`EC_POINT ${bits} bits`);
+      const key = await publicKey(id, bits === 384);
+      const options = { key, dsaEncoding: "ieee-p1363" } as const;
+      for (const [mechanism, hash, input] of [
+        ["ECDSA", "sha256", "digest"],
+        ["ECDSA-SHA256", "sha256", "document"],
+        ["ECDSA-SHA384", "sha384", "document"],
+        ["ECDSA-SHA512", "sha512", "document"],
+      ] as const) {
+        expect(verify(hash, document, options, await sign(id, mechanism, input))).to.equal(true);
+        expect(await verdict(id, mechanism, input)).to.contain("Signature is valid");
+        const wrong = readFileSync(bench.path("signature"));
+        wrong.writeUInt8(wrong.readUInt8(40) ^ 1, 40);
+        writeFileSync(bench.path("signature"), wrong);
+        expect(await verdict(id, mechanism, input)).to.contain("Invalid signature");
+      }
+    });
 
   it("of Ed25519 are made by pkcs11-tool, sign whole documents, and OpenSSL agrees", async () => {
     expect(await keygen("EC:edwards25519", "02")).to.contain("EC_EDWARDS");
@@ -119,9 +124,10 @@ describe("elliptic keys with the module", function () {
 
   for (const [type, curve, hash] of [
     ["ecdsa", "secp256r1", "SHA256"],
+    ["ecdsa", "secp384r1", "SHA384"],
     ["ed25519", undefined, "SHA512"],
   ] as const) {
-    it(`of type ${type} are made, listed, used and deleted by p11tool`, async () => {
+    it(`on ${curve ?? type} are made, listed, used and deleted by p11tool`, async () => {
       const more = curve === undefined ? [] : ["--curve", curve];
       const out = ["--outfile", bench.path("gnutls.pem")];
       const making = ["--generate-privkey", type, ...more, "--label", type, ...out, token];
@@ -137,18 +143,19 @@ describe("elliptic keys with the module", function () {
     });
   }
 
-  it("are stored as public keys on the token, verify there, and are deleted", async () => {
-    const { publicKey: key, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
-    writeFileSync(bench.path("foreign"), key.export({ type: "spki", format: "der" }));
-    const named = ["--type", "pubkey", "--id", "04", "--label", "foreign"];
-    await succeed(bench.pkcs11Tool("--write-object", bench.path("foreign"), ...named));
-    expect((await publicKey("04")).equals(key)).to.equal(true);
-    const options = { key: privateKey, dsaEncoding: "ieee-p1363" } as const;
-    writeFileSync(bench.path("signature"), signLocally("sha256", document, options));
-    expect(await verdict("04", "ECDSA-SHA256")).to.contain("Signature is valid");
-    await succeed(bench.pkcs11Tool("--delete-object", ...named));
-    expect(await succeed(bench.pkcs11Tool("--list-objects"))).not.to.contain("foreign");
-  });
+  for (const namedCurve of ["P-256", "P-384"])
+    it(`of ${namedCurve} are stored as public keys on the token, verify there, and are deleted`, async () => {
+      const { publicKey: key, privateKey } = generateKeyPairSync("ec", { namedCurve });
+      writeFileSync(bench.path("foreign"), key.export({ type: "spki", format: "der" }));
+      const named = ["--type", "pubkey", "--id", "04", "--label", "foreign"];
+      await succeed(bench.pkcs11Tool("--write-object", bench.path("foreign"), ...named));
+      expect((await publicKey("04", namedCurve === "P-384")).equals(key)).to.equal(true);
+      const options = { key: privateKey, dsaEncoding: "ieee-p1363" } as const;
+      writeFileSync(bench.path("signature"), signLocally("sha256", document, options));
+      expect(await verdict("04", "ECDSA-SHA256")).to.contain("Signature is valid");
+      await succeed(bench.pkcs11Tool("--delete-object", ...named));
+      expect(await succeed(bench.pkcs11Tool("--list-objects"))).not.to.contain("foreign");
+    });
 
   it("keep to the mechanisms of their template, or the log says why they cannot", async () => {
     const making = [
@@ -166,8 +173,8 @@ describe("elliptic keys with the module", function () {
   });
 
   it("are refused on other curves, and by mechanisms of other keys", async () => {
-    const { stderr } = await bench.pkcs11Tool("--keypairgen", "--key-type", "EC:secp384r1");
-    expect(stderr).to.contain("0x140").and.contain("algorithms 13 and 15");
+    const { stderr } = await bench.pkcs11Tool("--keypairgen", "--key-type", "EC:secp521r1");
+    expect(stderr).to.contain("0x140").and.contain("algorithms 13 to 15");
     const files = ["--input-file", bench.path("digest"), "--output-file", "/dev/null"];
     await keygen("EC:secp256r1", "03");
     const wrong = await bench.pkcs11Tool("--sign", "--id", "03", "-m", "RSA-PKCS", ...files);

@@ -17,6 +17,7 @@ import {
 import { appendFileSync, existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
+import { ecdsaCurveOf, ecdsaCurves, p256 } from "../../src/scheme/ecdsa/curves.js";
 import type {
   CallOptions,
   ClientFigures,
@@ -197,7 +198,9 @@ export class FakeClient implements HsmClient {
       modulus: half(n),
       publicExponent: algorithm === "rsa" ? Uint8Array.of(1, 0, 1) : new Uint8Array(0),
       ...(algorithm === "ed25519" ? { point: half(x) } : {}),
-      ...(algorithm === "p256" ? { point: Buffer.concat([Buffer.of(4), half(x), half(y)]) } : {}),
+      ...(ecdsaCurveOf(algorithm)
+        ? { point: Buffer.concat([Buffer.of(4), half(x), half(y)]) }
+        : {}),
       threshold: 2,
       mayBeStolen: 1,
       exposures: [],
@@ -472,25 +475,33 @@ async function newKey(algorithm: KeyAlgorithm, modulusLength: number): Promise<K
   }
   return algorithm === "ed25519"
     ? (await promisify(generateKeyPair)("ed25519")).privateKey
-    : (await promisify(generateKeyPair)("ec", { namedCurve: "P-256" })).privateKey;
+    : (
+        await promisify(generateKeyPair)("ec", {
+          namedCurve: (ecdsaCurveOf(algorithm) ?? p256).name,
+        })
+      ).privateKey;
 }
 
-/** ECDSA on P-256 of a digest as it is: OpenSSL signs messages only. */
+/** ECDSA of a digest as it is: OpenSSL signs messages only. */
 function signDigest(key: KeyObject, digest: Uint8Array): Uint8Array {
-  const order = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
+  const { order, openssl, numberLength } =
+    ecdsaCurves.find((curve) => curve.openssl === key.asymmetricKeyDetails?.namedCurve) ?? p256;
   const numberOf = (bytes: Uint8Array): bigint =>
     BigInt(`0x0${Buffer.from(bytes).toString("hex")}`);
   const secret = numberOf(Buffer.from(key.export({ format: "jwk" }).d ?? "", "base64url"));
-  const ecdh = createECDH("prime256v1");
-  const r = numberOf(ecdh.generateKeys().subarray(1, 33)) % order;
+  const ecdh = createECDH(openssl);
+  const r = numberOf(ecdh.generateKeys().subarray(1, 1 + numberLength)) % order;
   const nonce = numberOf(ecdh.getPrivateKey());
   let inverse = 1n;
-  for (let bit = 255n; bit >= 0n; bit--) {
+  for (let bit = BigInt(8 * numberLength - 1); bit >= 0n; bit--) {
     inverse = (inverse * inverse) % order;
     if (((order - 2n) >> bit) & 1n) inverse = (inverse * nonce) % order;
   }
-  const s = (inverse * (numberOf(digest.subarray(0, 32)) + r * secret)) % order;
-  return Buffer.from([r, s].map((one) => one.toString(16).padStart(64, "0")).join(""), "hex");
+  const s = (inverse * (numberOf(digest.subarray(0, numberLength)) + r * secret)) % order;
+  return Buffer.from(
+    [r, s].map((one) => one.toString(16).padStart(2 * numberLength, "0")).join(""),
+    "hex",
+  );
 }
 
 function padding({ encoding }: SignInput): { padding: number } {

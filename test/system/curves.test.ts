@@ -1,4 +1,4 @@
-/** @module P-256 and Ed25519 keys: OpenSSL verifies what `thsm` signs, and signing goes on while shares change. */
+/** @module ECDSA and Ed25519 keys: OpenSSL verifies what `thsm` signs, and signing goes on while shares change. */
 import { expect } from "chai";
 import { constants, createPublicKey, generateKeyPairSync, randomBytes, verify } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -34,6 +34,7 @@ describe("elliptic keys on a cluster", function () {
     for (const [called, algorithm, verifying] of [
       ["15", "ed25519", ["pkeyutl", "-verify", "-rawin", "-pubin", "-inkey", "PEM", "-sigfile"]],
       ["ECDSAP256SHA256", "p256", ["dgst", "-sha256", "-verify", "PEM", "-signature"]],
+      ["14", "p384", ["dgst", "-sha384", "-verify", "PEM", "-signature"]],
     ] as const) {
       it(`makes a key called ${called}, and OpenSSL verifies what it signs`, async () => {
         const data = cluster.path("data");
@@ -42,6 +43,7 @@ describe("elliptic keys on a cluster", function () {
         const generated = await cluster.thsm("--json", "key", "generate", ...made);
         expect(generated.code, generated.text).to.equal(0);
         expect(generated.text.includes("P-256 key needs")).to.equal(algorithm === "p256");
+        expect(generated.text.includes("P-384 key needs")).to.equal(algorithm === "p384");
         const { keyId } = JSON.parse(generated.stdout.toString()) as Listed;
         expect((await cluster.thsm("key", "list")).text).not.to.include("P-256 key needs");
         const keys = await cluster.thsmJson<Listed[]>("key", "list");
@@ -136,6 +138,7 @@ describe("elliptic keys on a cluster", function () {
       const before = (await succeed("--list-objects", "--type", "pubkey")).split("Object").length;
       for (const [algorithm, { privateKey }] of [
         ["13", generateKeyPairSync("ec", { namedCurve: "P-256" })],
+        ["14", generateKeyPairSync("ec", { namedCurve: "P-384" })],
         ["15", generateKeyPairSync("ed25519")],
       ] as const) {
         const file = cluster.path("knot.pem");
@@ -156,7 +159,7 @@ describe("elliptic keys on a cluster", function () {
         expect(imported.code, imported.text).to.equal(0);
       }
       const listed = await succeed("--list-objects", "--type", "pubkey");
-      expect(listed.split("Object")).to.have.length(before + 2);
+      expect(listed.split("Object")).to.have.length(before + 3);
     });
 
     it("refuses an undestroyable key without a deletion delay, and says what to set", async () => {

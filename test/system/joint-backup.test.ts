@@ -160,7 +160,7 @@ describe("backups without a dealer", function () {
     return result;
   }
 
-  for (const algorithm of ["ed25519", "p256"] as const) {
+  for (const algorithm of ["ed25519", "p256", "p384"] as const) {
     it(`restores a generated ${algorithm} key after a refresh and a resharing, and as a new key`, async () => {
       const key = await withProcesses(0, () => generate(algorithm));
       expect((await read(pathOf(key))).envelopes).to.have.length(5);

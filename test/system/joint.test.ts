@@ -61,6 +61,7 @@ describe("keys without a dealer", function () {
     const input = {
       rsa: { encoding: "pkcs1v15", ...digest },
       p256: { encoding: "ecdsa", ...digest },
+      p384: { encoding: "ecdsa", ...digest },
       ed25519: { encoding: "eddsa", data: text },
     } as const;
     const session = await client.openSession("other", "test");
@@ -95,7 +96,7 @@ describe("keys without a dealer", function () {
     return lists.map((files) => files.filter((file) => file.startsWith(keyId)).length);
   }
 
-  for (const algorithm of ["ed25519", "p256", "rsa"] as const) {
+  for (const algorithm of ["ed25519", "p256", "p384", "rsa"] as const) {
     it(`refreshes a ${algorithm} key, moves it to three nodes and back, and erases the old shares`, async () => {
       const key = await generate(algorithm);
       const { keyId } = key;
@@ -276,6 +277,17 @@ describe("keys without a dealer", function () {
       expect((await audit(own)).code).to.equal(0);
       expect((await audit(other)).code).to.equal(3);
       expect((await audit(`${own}\n${other}`)).text).to.contain("found 2");
+    });
+
+    it("of a P-384 key matches its DNSKEY of algorithm 14", async () => {
+      const large = await generate("p384");
+      const [file, members] = [join(cluster.dir, "p384.json"), join(cluster.dir, "cluster.toml")];
+      await writeFile(file, JSON.stringify(await certificateOf(large)));
+      const dnskey = dnskeyOf(publicKeyObject(large), []);
+      expect(dnskey.algorithm).to.equal(14);
+      const record = `257 3 14 ${Buffer.from(dnskey.key).toString("base64")}`;
+      const { text } = await thsm("audit", "key", file, "--cluster", members, "--dnskey", record);
+      expect(text).to.match(/^CERTIFIED/);
     });
   });
 });

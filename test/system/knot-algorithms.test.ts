@@ -96,12 +96,17 @@ describe("Knot and its algorithms", function () {
     });
   });
 
-  describe("with RSA", () => {
+  describe("with other algorithms", () => {
     afterEach(() => knot.stop());
 
     it("signs with RSASHA512, and every signature has its record", async () => {
       await start(rsa("sha512"));
       await matchesItsRecord("10");
+    });
+
+    it("signs with ECDSAP384SHA384, and every signature has its record", async () => {
+      await start("algorithm: ecdsap384sha384");
+      await matchesItsRecord("14");
     });
 
     it("rolls from RSASHA256 to ECDSAP256SHA256", async () => {

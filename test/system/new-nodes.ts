@@ -50,7 +50,7 @@ export async function reloadNats(cluster: TestCluster): Promise<void> {
 }
 
 /** Runs `action`, and waits until the process logs `text` after that. */
-async function untilLogged(
+export async function untilLogged(
   cluster: TestCluster,
   name: string,
   text: string,

@@ -7,6 +7,7 @@ import { publicKeyObject } from "../../src/keys/public-key.js";
 const digests = {
   rsa: { encoding: "pkcs1v15", hash: "sha256" },
   p256: { encoding: "ecdsa", hash: "sha256" },
+  p384: { encoding: "ecdsa", hash: "sha256" },
   ed25519: { encoding: "eddsa" },
 } as const;
 

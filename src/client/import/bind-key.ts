@@ -65,7 +65,7 @@ function secretCharacters(algorithm: number | undefined): number {
 function fieldsOf(text: string): Map<string, string> {
   const fields = new Map<string, string>();
   let last: string | undefined;
-  let isPadded = false;
+  let isComplete = false;
   let least = secretCharacters(undefined);
   for (const whole of text.split("\n")) {
     const line = (whole.split(/[;#]/, 1)[0] ?? "").trim();
@@ -77,10 +77,12 @@ function fieldsOf(text: string): Map<string, string> {
       if (fields.has(last)) throw damaged(`the field ${name} appears twice`);
       fields.set(last, rest.trim());
       if (last === "algorithm") least = secretCharacters(algorithmIn(fields));
-    } else if (last !== undefined && continuesValue(line, value.length, least, isPadded)) {
+    } else if (last !== undefined && continuesValue(line, value.length, least, isComplete)) {
       fields.set(last, value + line);
     } else last = undefined;
-    isPadded = line.endsWith("=");
+    // A P-384 key has no padding. One with a leading zero byte is longer, and begins with A.
+    const secret = last === "privatekey" ? (fields.get(last) ?? "") : "";
+    isComplete = line.endsWith("=") || (secret.length === 64 && /^[^A]\S+$/.test(secret));
   }
   return fields;
 }
@@ -89,7 +91,7 @@ function fieldsOf(text: string): Map<string, string> {
  * Whether a line without a field name is the rest of a wrapped number, and not a remark. In doubt it is part of the
  * number: an ECDSA key that has lost its end would silently be another key.
  */
-function continuesValue(line: string, length: number, least: number, isPadded: boolean): boolean {
-  if (isPadded) return line === "=";
+function continuesValue(line: string, length: number, least: number, isComplete: boolean): boolean {
+  if (isComplete) return line === "=";
   return length % 4 !== 0 || length < least || /^[A-Za-z0-9+/=]+$/.test(line);
 }

@@ -87,7 +87,8 @@ struct curve_range curve_range(CK_KEY_TYPE type)
 
 CK_RV curve_refused(void)
 {
-  return REFUSE(CKR_CURVE_NOT_SUPPORTED, "CKA_EC_PARAMS names an unsupported curve: this token supports ECDSA with P-256 "
-                "or P-384, and EdDSA with Ed25519 (DNSSEC algorithms 13 to 15)%s",
-                hello_offers(FEATURE_P384) ? "" : ". The daemon is too old for P-384: upgrade thsm-pkcs11d");
+  const char *curves_offered = hello_offers(FEATURE_P384)
+                                 ? "P-256, P-384 and Ed25519 (DNSSEC algorithms 13 to 15)"
+                                 : "P-256 and Ed25519. The daemon is too old for P-384: upgrade thsm-pkcs11d";
+  return REFUSE(CKR_CURVE_NOT_SUPPORTED, "CKA_EC_PARAMS names an unsupported curve: this token supports %s", curves_offered);
 }

@@ -1,5 +1,5 @@
 /*
- * Keys on P-256 and Ed25519 (v2.40 section 2.3 of the mechanisms; v3.0 for Edwards curves): how they are asked for, by
+ * Keys on P-256, P-384 and Ed25519 (v2.40 section 2.3 of the mechanisms; v3.0 for Edwards curves): how they are asked for, by
  * whom, and that their operations begin, go on and end like all others. The keys are a session's, and go with it.
  */
 #include <stdlib.h>
@@ -7,11 +7,12 @@
 
 #include "suite.h"
 
-enum { SIGNATURE_SIZE = 64, MESSAGE_MAX = 65535 };
+enum { SIGNATURE_SIZE = 64, P384_SIGNATURE_SIZE = 96, MESSAGE_MAX = 65535 };
 
 static CK_BBOOL yes = CK_TRUE, no = CK_FALSE;
 static CK_BYTE p256[] = {0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07}, ed25519[] = {0x06, 0x03, 0x2b, 0x65, 0x70};
 static CK_BYTE edwards[] = "\x13\x0c" "edwards25519", p384[] = {0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22};
+static CK_BYTE p521[] = {0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23};
 static CK_MECHANISM ecdsa = {CKM_ECDSA, NULL, 0}, ecdsa_sha256 = {CKM_ECDSA_SHA256, NULL, 0}, eddsa = {CKM_EDDSA, NULL, 0};
 
 struct pair {
@@ -33,7 +34,8 @@ static void check_wishes(CK_SESSION_HANDLE h)
   CK_MECHANISM curve = {CKM_EC_KEY_PAIR_GEN, NULL, 0}, rsa = {CKM_RSA_PKCS_KEY_PAIR_GEN, NULL, 0};
   CK_ATTRIBUTE public[] = {{CKA_EC_PARAMS, p256, sizeof p256}, {CKA_MODULUS_BITS, &bits, sizeof bits}}, none = {CKA_SIGN, &no, 1};
   EXPECT(generate(h, CKM_EC_KEY_PAIR_GEN, NULL, 0, &pair), CKR_TEMPLATE_INCOMPLETE);
-  EXPECT(generate(h, CKM_EC_KEY_PAIR_GEN, p384, sizeof p384, &pair), CKR_CURVE_NOT_SUPPORTED);
+  EXPECT(generate(h, CKM_EC_KEY_PAIR_GEN, p521, sizeof p521, &pair), CKR_CURVE_NOT_SUPPORTED);
+  EXPECT(generate(h, CKM_EC_EDWARDS_KEY_PAIR_GEN, p384, sizeof p384, &pair), CKR_CURVE_NOT_SUPPORTED);
   EXPECT(generate(h, CKM_EC_KEY_PAIR_GEN, ed25519, sizeof ed25519, &pair), CKR_CURVE_NOT_SUPPORTED);
   EXPECT(generate(h, CKM_EC_EDWARDS_KEY_PAIR_GEN, p256, sizeof p256 - 1, &pair), CKR_CURVE_NOT_SUPPORTED);
   EXPECT(p11->C_GenerateKeyPair(h, &curve, public, 2, NULL, 0, &pair.public, &pair.private), CKR_ATTRIBUTE_TYPE_INVALID);
@@ -44,7 +46,7 @@ static void check_wishes(CK_SESSION_HANDLE h)
 static void check_attributes(CK_SESSION_HANDLE h, const struct pair *pair, CK_KEY_TYPE type, CK_ULONG point_size)
 {
   CK_KEY_TYPE found = 0;
-  CK_BYTE params[16], point[80];
+  CK_BYTE params[16], point[100];
   CK_ATTRIBUTE read[] = {{CKA_KEY_TYPE, &found, sizeof found}, {CKA_EC_PARAMS, params, sizeof params},
                          {CKA_EC_POINT, point, sizeof point}, {CKA_MODULUS, NULL, 0}};
   EXPECT(p11->C_GetAttributeValue(h, pair->public, read, 3), CKR_OK);
@@ -59,7 +61,7 @@ static void check_attributes(CK_SESSION_HANDLE h, const struct pair *pair, CK_KE
   CK_OBJECT_HANDLE own;
   CK_ATTRIBUTE template[] = {{CKA_CLASS, &class, sizeof class}, {CKA_KEY_TYPE, &type, sizeof type},
                              {CKA_EC_PARAMS, params, read[1].ulValueLen}, {CKA_EC_POINT, point, 2 + point_size}};
-  CK_BYTE signature[SIGNATURE_SIZE], text[32] = "text";
+  CK_BYTE signature[P384_SIGNATURE_SIZE], text[32] = "text";
   CK_ULONG size = sizeof signature;
   CK_MECHANISM *mechanism = type == CKK_EC ? &ecdsa : &eddsa;
   EXPECT(p11->C_SignInit(h, mechanism, pair->private), CKR_OK);
@@ -77,20 +79,20 @@ static void check_attributes(CK_SESSION_HANDLE h, const struct pair *pair, CK_KE
 }
 
 /* Lengths are told, buffers kept, and what is signed in parts is what is signed at once. */
-static void check_signing(CK_SESSION_HANDLE h, const struct pair *pair, CK_MECHANISM *mechanism)
+static void check_signing(CK_SESSION_HANDLE h, const struct pair *pair, CK_MECHANISM *mechanism, CK_ULONG expected)
 {
-  CK_BYTE text[64] = "a message", signature[SIGNATURE_SIZE + 1] = {0};
+  CK_BYTE text[64] = "a message", signature[P384_SIGNATURE_SIZE + 1] = {0};
   CK_ULONG size = 0;
   EXPECT(p11->C_SignInit(h, mechanism, pair->private), CKR_OK);
   EXPECT(p11->C_Sign(h, text, sizeof text, NULL, &size), CKR_OK);
-  HOLDS(size == SIGNATURE_SIZE);
+  HOLDS(size == expected);
   size--;
   EXPECT(p11->C_Sign(h, text, sizeof text, signature, &size), CKR_BUFFER_TOO_SMALL);
-  HOLDS(size == SIGNATURE_SIZE);
+  HOLDS(size == expected);
   EXPECT(p11->C_SignUpdate(h, text, 5), CKR_OK);
   EXPECT(p11->C_SignUpdate(h, text + 5, sizeof text - 5), CKR_OK);
   EXPECT(p11->C_SignFinal(h, signature, &size), CKR_OK);
-  HOLDS(signature[SIGNATURE_SIZE] == 0);
+  HOLDS(signature[expected] == 0);
   EXPECT(p11->C_VerifyInit(h, mechanism, pair->public), CKR_OK);
   EXPECT(p11->C_Verify(h, text, sizeof text, signature, size), CKR_OK);
   EXPECT(p11->C_VerifyInit(h, mechanism, pair->public), CKR_OK);
@@ -111,7 +113,7 @@ static void check_messages(CK_SESSION_HANDLE h, const struct pair *pair)
   CK_MECHANISM given = {CKM_EDDSA, &parameters, sizeof parameters};
   CK_BYTE signature[SIGNATURE_SIZE], *long_one = calloc(1, MESSAGE_MAX + 1);
   CK_ULONG size = sizeof signature;
-  check_signing(h, pair, &given);
+  check_signing(h, pair, &given, SIGNATURE_SIZE);
   parameters.is_prehashed = CK_TRUE;
   EXPECT(p11->C_SignInit(h, &given, pair->private), CKR_MECHANISM_PARAM_INVALID);
   parameters.is_prehashed = CK_FALSE;
@@ -138,18 +140,21 @@ static void check_messages(CK_SESSION_HANDLE h, const struct pair *pair)
 void check_curves(void)
 {
   struct keys keys;
-  struct pair on_p256, on_edwards, by_gnutls;
+  struct pair on_p256, on_p384, on_edwards, by_gnutls;
   EXPECT(p11->C_Initialize(NULL), CKR_OK);
   CK_SESSION_HANDLE session = open_for_user(&keys), h = open_session(0);
   check_wishes(h);
   EXPECT(generate(h, CKM_EC_KEY_PAIR_GEN, p256, sizeof p256, &on_p256), CKR_OK);
   EXPECT(generate(h, CKM_EC_EDWARDS_KEY_PAIR_GEN, edwards, sizeof edwards - 1, &on_edwards), CKR_OK);
   EXPECT(generate(h, CKM_EDDSA, ed25519, sizeof ed25519, &by_gnutls), CKR_OK);
+  EXPECT(generate(h, CKM_EC_KEY_PAIR_GEN, p384, sizeof p384, &on_p384), CKR_OK);
+  check_attributes(h, &on_p384, CKK_EC, 97);
+  check_signing(h, &on_p384, &ecdsa, P384_SIGNATURE_SIZE);
   check_attributes(h, &on_p256, CKK_EC, 65);
   check_attributes(h, &by_gnutls, CKK_EC_EDWARDS, 32);
-  check_signing(h, &on_p256, &ecdsa);
-  check_signing(h, &on_p256, &ecdsa_sha256);
-  check_signing(h, &on_edwards, &eddsa);
+  check_signing(h, &on_p256, &ecdsa, SIGNATURE_SIZE);
+  check_signing(h, &on_p256, &ecdsa_sha256, SIGNATURE_SIZE);
+  check_signing(h, &on_edwards, &eddsa, SIGNATURE_SIZE);
   EXPECT(p11->C_SignInit(h, &eddsa, on_p256.private), CKR_KEY_TYPE_INCONSISTENT);
   EXPECT(p11->C_SignInit(h, &ecdsa, keys.signer), CKR_KEY_TYPE_INCONSISTENT);
   EXPECT(p11->C_EncryptInit(h, &ecdsa, on_p256.public), CKR_MECHANISM_INVALID);

@@ -195,7 +195,7 @@ static void answer_hello(void)
   write_u32(&to, 15);
   write_fixed(&to, "thsm-p11", 8);
   write_u16(&to, 2);
-  write_u32(&to, FEATURE_PAIRS | FEATURE_P256 | FEATURE_ED25519 | surroundings.more_features);
+  write_u32(&to, FEATURE_PAIRS | FEATURE_P256 | FEATURE_P384 | FEATURE_ED25519 | surroundings.more_features);
   write_u8(&to, surroundings.status);
   received_size = to.size;
   received_at = 0;

@@ -133,6 +133,7 @@ describe("programs of Debian", function () {
     row("OpenSSL with its engine", openssl, "ECDSA: dgst and req -x509", async () => {
       const text = await follow("Use an ECDSA key");
       expect(text).to.contain("Verified OK").and.to.contain("www-ecdsa.pem: OK");
+      expect(text).to.contain("www-p384.pem: OK");
     });
     row("OpenSSL with its engine", openssl, "req -x509", async () => {
       expect(await certificate()).to.contain("www.pem: OK");
@@ -197,9 +198,9 @@ describe("programs of Debian", function () {
     });
     step("OpenSSH", ssh, "ssh-keygen -D, P-256", async () => {
       await guide("ssh").follow("Use an ECDSA key");
-      expect(readFileSync(guide("ssh").path("authorized_keys"), "utf8")).to.match(
-        /^ecdsa-sha2-nistp256 .* ssh-ecdsa$/m,
-      );
+      expect(readFileSync(guide("ssh").path("authorized_keys"), "utf8"))
+        .to.match(/^ecdsa-sha2-nistp256 .* ssh-ecdsa$/m)
+        .and.to.match(/^ecdsa-sha2-nistp384 .* ssh-p384$/m);
     });
     step("OpenSSH", ssh, "ssh login", async () => {
       const keys = guide("ssh");
@@ -268,10 +269,11 @@ UsePAM no
         const text = await guide("java").follow("Generate a key, sign and verify");
         expect(text).to.contain("SHA256withRSA true").and.to.contain("SHA512withRSA true");
         expect(text).to.contain("SHA256withECDSA true").and.to.contain("SHA512withECDSA true");
+        expect(text).to.contain("SHA384withECDSA true");
       });
       step("Java SunPKCS11", java, "key store with a certificate", async () => {
         const text = await guide("java").follow("Use a key from the key store");
-        expect(text).to.contain("java, PrivateKeyEntry");
+        expect(text).to.contain("java, PrivateKeyEntry").and.to.contain("java-ec, PrivateKeyEntry");
       });
     });
   }

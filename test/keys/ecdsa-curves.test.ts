@@ -1,0 +1,13 @@
+import { expect } from "chai";
+import { namedCurves } from "../../src/dns/ecdsa-curves.js";
+import { ecdsaCurves } from "../../src/scheme/ecdsa/curves.js";
+
+describe("dns/ecdsa-curves", () => {
+  it("agrees with the curves of the scheme, which it may not import", () => {
+    for (const field of ["algorithm", "name", "openssl", "hash", "numberLength"] as const) {
+      expect(namedCurves.map((curve) => curve[field])).to.deep.equal(
+        ecdsaCurves.map((curve) => curve[field]),
+      );
+    }
+  });
+});
