@@ -47,11 +47,18 @@ describe("elliptic keys with the module", function () {
     return await succeed(bench.pkcs11Tool("--verify", "--id", id, "-m", mechanism, ...files));
   }
 
-  async function publicKey(id: string, isP384 = false): Promise<ReturnType<typeof createPublicKey>> {
+  async function publicKey(
+    id: string,
+    isP384 = false,
+  ): Promise<ReturnType<typeof createPublicKey>> {
     const file = bench.path(`${id}.key`);
-const url = `${token};id=${id.replaceAll(/../g, "%$&")};type=public`;
-// pkcs11-tool 0.23 cannot export a P-384 key, even from SoftHSM2.
-await succeed(isP384 ? bench.p11tool("--export", "--outfile", file, url) : bench.pkcs11Tool("--read-object", "--type", "pubkey", "--id", id, "-o", file));
+    const url = `${token};id=${id.replaceAll(/../g, "%$&")};type=public`;
+    // pkcs11-tool 0.23 cannot export a P-384 key, even from SoftHSM2.
+    await succeed(
+      isP384
+        ? bench.p11tool("--export", "--outfile", file, url)
+        : bench.pkcs11Tool("--read-object", "--type", "pubkey", "--id", id, "-o", file),
+    );
     const bytes = readFileSync(file);
     return bytes.includes("BEGIN")
       ? createPublicKey(bytes)
