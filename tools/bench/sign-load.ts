@@ -34,6 +34,12 @@ export const keyTypes: Readonly<Record<string, KeyType>> = {
   4096: rsa(4096),
 };
 
+export function keyTypeOf(name: string): KeyType {
+  const type = keyTypes[name];
+  if (type === undefined) throw new RangeError(`there is no key type ${name}`);
+  return type;
+}
+
 function ecdsa(bits: number): KeyType {
   return {
     name: `P-${bits}`,
@@ -83,6 +89,7 @@ export interface LoadResult {
   /** Of the program, including the module. */
   readonly processorMs: number;
   readonly medianMs: number;
+  readonly p99Ms: number;
   readonly publicValue: string;
   readonly samples: readonly (readonly [input: number, signature: string])[];
 }

@@ -1,6 +1,7 @@
 /** @module Reads the applications' logs of calls, with the start, end and result of each. */
-import { publicDecrypt, type KeyObject } from "node:crypto";
+import { publicDecrypt, verify, type KeyObject } from "node:crypto";
 import { open } from "node:fs/promises";
+import { p256, p384 } from "@noble/curves/nist.js";
 
 export interface Call {
   /** Who called: "module 2" or "library 0". */
@@ -63,9 +64,23 @@ const sha256Prefix = Buffer.from("3031300d060960864801650304020105000420", "hex"
 
 /** Whether a call that succeeded gave the signature that it was asked for. */
 export function isRight({ digest = "", signature }: Call, key: KeyObject): boolean {
-  const info = Buffer.concat([sha256Prefix, Buffer.from(digest, "hex")]);
+  if (signature === undefined) return false;
+  const data = Buffer.from(digest, "hex");
   try {
-    return signature !== undefined && publicDecrypt(key, signature).equals(info);
+    const { kty, crv, x = "", y = "" } = key.export({ format: "jwk" });
+    if (kty === "RSA")
+      return publicDecrypt(key, signature).equals(Buffer.concat([sha256Prefix, data]));
+    if (kty === "OKP") return verify(undefined, data, key, signature);
+    // Node.js cannot verify ECDSA for a given digest.
+    const point = Buffer.concat([
+      Buffer.of(4),
+      Buffer.from(x, "base64url"),
+      Buffer.from(y, "base64url"),
+    ]);
+    return (crv === "P-256" ? p256 : p384).verify(signature, data, point, {
+      prehash: false,
+      lowS: false,
+    });
   } catch {
     return false;
   }

@@ -12,6 +12,7 @@ import { streamNames } from "../../src/streams/subjects.js";
 import { reservePorts } from "../../test/support/ports.js";
 import { compile } from "../../test/support/compile.js";
 import { run, succeed, type Outcome } from "../../test/support/run.js";
+import type { KeyType } from "../bench/sign-load.js";
 import { CallLog, type Call } from "./calls.js";
 import { allHosts, clientHost, nodeNames, serverNames } from "./hosts.js";
 import type { Network } from "./network.js";
@@ -22,6 +23,8 @@ const thsmProgram = join(built, "programs/thsm.js");
 export const pkcs11Module: string = join(built, "module/libthsm-pkcs11.so");
 export const daemonName = "daemon";
 const label = "load";
+/** As in thsm-nats.service. */
+const serverEnv = { GOGC: "50" };
 /** Each caller's pause between calls: short enough to catch every fault, and long enough not to load the machine. */
 const pauseMs = 400;
 /** Small disks, that can be filled. */
@@ -31,7 +34,6 @@ export interface ClusterOptions {
   readonly dir: string;
   readonly network: Network;
   readonly natsServer: string;
-  readonly modulusBits: number;
 }
 
 /** Of one replicated thing, a stream or a consumer, as NATS' monitoring tells it. */
@@ -58,7 +60,7 @@ export class FaultCluster {
     this.#callLogs = ["module", "library"].map((name) => new CallLog(this.#path(name), name));
   }
 
-  /** A cluster with a key, on which both programs sign. */
+  /** Starts the NATS servers, and creates the streams. */
   static async start(options: ClusterOptions): Promise<FaultCluster> {
     const cluster = new FaultCluster(options);
     await cluster.#configure();
@@ -66,12 +68,16 @@ export class FaultCluster {
     await cluster.healthy();
     await cluster.#succeed("provision", "--dir", cluster.#path("cluster"), "--wait", "60");
     cluster.#replicated = Object.keys(streamNames).length + 2 * nodeNames.length;
-    for (const name of [...nodeNames, daemonName]) cluster.service(name).start();
-    for (const name of nodeNames) await cluster.service(name).logged('"serving"');
-    const bits = String(options.modulusBits);
-    await cluster.#succeed("key", "generate", "--label", label, "--bits", bits);
-    await cluster.#startLoads();
     return cluster;
+  }
+
+  async startMembers(): Promise<void> {
+    for (const name of [...nodeNames, daemonName]) this.service(name).start();
+    for (const name of nodeNames) await this.service(name).logged('"serving"');
+  }
+
+  async generateKey({ flags }: KeyType, keyLabel: string): Promise<void> {
+    await this.#succeed("key", "generate", "--label", keyLabel, ...flags);
   }
 
   #path(...names: string[]): string {
@@ -106,7 +112,7 @@ export class FaultCluster {
         ":6222": `:${routes}`,
         "0.0.0.0": network.address(name),
       });
-      this.#add(name, name, [natsServer, "-c", config], 1000);
+      this.#add(name, name, [natsServer, "-c", config], 1000, serverEnv);
     }
     const program = (name: string): string[] => [
       process.execPath,
@@ -136,12 +142,14 @@ export class FaultCluster {
     this.#services.set(name, new Service(plan));
   }
 
-  async #startLoads(): Promise<void> {
+  /** Generates a key, with which both programs then sign. */
+  async startLoads(type: KeyType): Promise<void> {
+    await this.generateKey(type, label);
     const program = this.#path("module-load");
     await compile("tools/faults/module-load.c", program);
     const pause = String(pauseMs);
     const module = [program, pkcs11Module, this.#pinFile, label, "4", pause, this.#path("module")];
-    this.#add("module-load", clientHost, module, 1000, this.moduleEnv);
+    this.#add("module-load", clientHost, [...module, String(type.mechanism)], 1000, this.moduleEnv);
     const library = fileURLToPath(new URL("library-load.js", import.meta.url));
     const given = [this.clientConfig, this.#pinFile, label, "2", pause, this.#path("library")];
     this.#add("library-load", clientHost, [process.execPath, library, ...given], 1000);
@@ -165,6 +173,10 @@ export class FaultCluster {
     return this.#path("cluster", "auditor", "auditor.toml");
   }
 
+  get operatorConfig(): string {
+    return this.#path("cluster", "operator", "operator.toml");
+  }
+
   get moduleEnv(): NodeJS.ProcessEnv {
     return { THSM_PKCS11_CONF: this.#moduleConfig };
   }
@@ -186,6 +198,11 @@ export class FaultCluster {
   /** How often something ended by itself, until now. */
   get exits(): number {
     return [...this.#services.values()].reduce((sum, { exits }) => sum + exits, 0);
+  }
+
+  /** The peak resident memory of each process so far, in MiB. */
+  get peaks(): Record<string, number> {
+    return Object.fromEntries([...this.#services].map(([name, one]) => [name, one.notePeak()]));
   }
 
   /** A program on the client's host. */

@@ -2,7 +2,8 @@
  * @module Runs a program in its own network, mount and PID namespaces, so that nothing remains after it exits or is
  * killed. Users other than root need user namespaces.
  */
-import { spawn, type ChildProcess } from "node:child_process";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { run } from "../../test/support/run.js";
 
 const own = ["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--net"];
@@ -28,13 +29,17 @@ export async function whyNotIsolated(): Promise<string | undefined> {
   }
 }
 
-/** Runs a module of Node.js so, or as it is. Its standard input ends with this process: it has to end then, too. */
-export function start(
+/** Runs a module of Node.js, and returns its exit code. The module must exit when its standard input ends. */
+export async function runToTheEnd(
   isIsolated: boolean,
   parameters: readonly string[],
   env: NodeJS.ProcessEnv,
-): ChildProcess {
+): Promise<number> {
   const command = [process.execPath, "--enable-source-maps", ...parameters];
   const [program = "", ...rest] = isIsolated ? ["unshare", ...unshare(...command)] : command;
-  return spawn(program, rest, { env, stdio: ["pipe", "inherit", "inherit"] });
+  const child = spawn(program, rest, { env, stdio: ["pipe", "inherit", "inherit"] });
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"])
+    process.once(signal, () => child.stdin.end());
+  const [code] = (await once(child, "exit")) as [number | null];
+  return code ?? 1;
 }

@@ -14,7 +14,9 @@ await client.unlock(readFileSync(pinFile, "utf8").trim());
 const [token = ""] = client.tokens;
 const key = (await client.keys(token)).find((one) => one.label === label);
 if (key === undefined) throw new Error(`there is no key ${label}`);
-const { keyId } = key;
+const { keyId, algorithm } = key;
+const encoding = algorithm === "rsa" ? "pkcs1v15" : algorithm === "ed25519" ? "eddsa" : "ecdsa";
+const hash = algorithm === "rsa" ? ({ hash: "sha256" } as const) : {};
 const session = await client.openSession(token, "faults");
 const stopped = new AbortController();
 process.once("SIGTERM", () => stopped.abort());
@@ -25,7 +27,7 @@ async function loop(index: number): Promise<void> {
     const begin = Date.now();
     let [result, signature] = ["0x0", "-"];
     try {
-      const made = await session.sign({ keyId, encoding: "pkcs1v15", hash: "sha256", data });
+      const made = await session.sign({ keyId, encoding, ...hash, data });
       signature = Buffer.from(made).toString("hex");
     } catch (error) {
       result = error instanceof HsmError ? error.code : "unknown";

@@ -4,13 +4,13 @@
  * otherwise with 3.
  */
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
-import { once } from "node:events";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { Command } from "commander";
+import { Command, Option } from "commander";
 import { findNatsServer } from "../../src/cli/programs.js";
-import { start, whyNotIsolated } from "./isolation.js";
+import { keyTypes } from "../bench/sign-load.js";
+import { runToTheEnd, whyNotIsolated } from "./isolation.js";
 import type { RunPlan, RunResult } from "./run.js";
 import { schedule, smallSchedule, describeFault, type Fault } from "./schedule.js";
 import { writeTable } from "./table.js";
@@ -21,7 +21,8 @@ interface Flags {
   readonly small?: true;
   readonly loopback?: true;
   readonly nats?: string;
-  readonly bits: string;
+  readonly key: string;
+  readonly memory: string;
   readonly dir?: string;
   readonly write?: true;
 }
@@ -33,7 +34,12 @@ const command = new Command("npm run faults --")
   .option("--small", "few faults, and short ones: what npm run test:system does")
   .option("--loopback", "without networks of its own: nothing is cut off and no disk filled")
   .option("--nats <file>", "this nats-server instead of the installed one")
-  .option("--bits <number>", "size of the key", "2048")
+  .addOption(
+    new Option("--bits, --key <type>", "the curve, or the size of an RSA key")
+      .choices(Object.keys(keyTypes))
+      .default("2048"),
+  )
+  .option("--memory <MiB>", "fail if a process's peak resident memory exceeds this", "150")
   .option("--dir <dir>", "keep logs, calls and history there; absent or empty")
   .option("--write", "update the failover times in docs/performance.md")
   .addHelpText(
@@ -42,6 +48,7 @@ const command = new Command("npm run faults --")
   )
   .parse();
 const flags = command.opts<Flags>();
+if (!(Number(flags.memory) > 0)) command.error("--memory: expected a number of MiB");
 process.exitCode = await main();
 
 function chosen(): Fault[] {
@@ -69,11 +76,14 @@ async function main(): Promise<number> {
       dir,
       isIsolated: missing === undefined,
       natsServer: resolve(flags.nats ?? findNatsServer()),
-      modulusBits: Number(flags.bits),
+      key: flags.key,
+      maxMiB: Number(flags.memory),
       faults: faults.map(({ name }) => name),
       isSmall: flags.small === true,
     };
-    const code = await runToTheEnd(plan);
+    const program = fileURLToPath(new URL("run.js", import.meta.url));
+    const env = { ...process.env, THSM_SEED: flags.seed };
+    const code = await runToTheEnd(plan.isIsolated, [program, JSON.stringify(plan)], env);
     if (flags.write === true && (code === 0 || code === 3)) {
       const result = JSON.parse(await readFile(join(dir, "result.json"), "utf8")) as RunResult;
       await writeTable(result.outcomes, plan.natsServer);
@@ -82,15 +92,4 @@ async function main(): Promise<number> {
   } finally {
     if (flags.dir === undefined) await rm(dir, { recursive: true, force: true, maxRetries: 5 });
   }
-}
-
-async function runToTheEnd(plan: RunPlan): Promise<number> {
-  const program = fileURLToPath(new URL("run.js", import.meta.url));
-  const env = { ...process.env, THSM_SEED: flags.seed };
-  const child = start(plan.isIsolated, [program, JSON.stringify(plan)], env);
-  // Its standard input ends, and all that it started with it.
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"])
-    process.once(signal, () => child.stdin?.end());
-  const [code] = (await once(child, "exit")) as [number | null];
-  return code ?? 1;
 }

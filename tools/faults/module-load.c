@@ -1,6 +1,6 @@
 /*
  * Signs through the PKCS#11 module from several threads, and writes down every call.
- * usage: module-load MODULE PINFILE LABEL THREADS PAUSE_MS OUT; environment: THSM_PKCS11_CONF
+ * usage: module-load MODULE PINFILE LABEL THREADS PAUSE_MS OUT MECHANISM; environment: THSM_PKCS11_CONF
  * Ends on SIGTERM, after the calls that are in flight. Each call is a line of OUT, as calls.ts reads it:
  * thread, begin and end in ms, return value, digest, signature or "-".
  */
@@ -21,6 +21,7 @@ enum { DIGEST = 32, PREFIX = 19, MOST_THREADS = 64, AGAIN_MS = 500 };
 static CK_FUNCTION_LIST *p11;
 static const char *pin_file, *label;
 static long pause_ms;
+static CK_MECHANISM_TYPE mechanism_type;
 static FILE *out;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static volatile sig_atomic_t is_stopped;
@@ -90,7 +91,9 @@ static void *work(void *argument)
   long thread = (long)(intptr_t)argument;
   CK_SESSION_HANDLE session = 0;
   CK_OBJECT_HANDLE key = 0;
-  CK_MECHANISM mechanism = {CKM_RSA_PKCS, NULL, 0};
+  CK_MECHANISM mechanism = {mechanism_type, NULL, 0};
+  /* Only RSA takes the DigestInfo. */
+  size_t skipped = mechanism_type == CKM_RSA_PKCS ? 0 : PREFIX;
   CK_BYTE info[PREFIX + DIGEST] = {0x30, 0x31, 0x30, 0x0d, 0x06, 0x09, 0x60, 0x86, 0x48, 0x01,
                                    0x65, 0x03, 0x04, 0x02, 0x01, 0x05, 0x00, 0x04, 0x20};
   int is_open = 0;
@@ -113,7 +116,7 @@ static void *work(void *argument)
     CK_ULONG size = sizeof signature;
     begin = now_ms();
     CK_RV rv = p11->C_SignInit(session, &mechanism, key);
-    if (rv == CKR_OK) rv = p11->C_Sign(session, info, sizeof info, signature, &size);
+    if (rv == CKR_OK) rv = p11->C_Sign(session, info + skipped, sizeof info - skipped, signature, &size);
     write_down(thread, begin, rv, info + PREFIX, signature, rv == CKR_OK ? size : 0);
     if (must_open_again(rv)) is_open = 0;
     sleep_ms(pause_ms);
@@ -123,13 +126,14 @@ static void *work(void *argument)
 
 int main(int count, char **arguments)
 {
-  if (count != 7) return 2;
+  if (count != 8) return 2;
   void *module = dlopen(arguments[1], RTLD_NOW | RTLD_LOCAL);
   CK_C_GetFunctionList get_list = module == NULL ? NULL : (CK_C_GetFunctionList)dlsym(module, "C_GetFunctionList");
   pin_file = arguments[2];
   label = arguments[3];
   long threads = atol(arguments[4]);
   pause_ms = atol(arguments[5]);
+  mechanism_type = strtoul(arguments[7], NULL, 10);
   out = fopen(arguments[6], "a");
   if (get_list == NULL || out == NULL || threads < 1 || threads > MOST_THREADS) return 2;
   signal(SIGTERM, stop);

@@ -4,6 +4,8 @@
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
+import { join } from "node:path";
+import { compile } from "../../test/support/compile.js";
 import { succeed } from "../../test/support/run.js";
 import { allHosts, sites } from "./hosts.js";
 
@@ -25,8 +27,10 @@ export interface Network {
 
 const indexOf = (host: string): number => allHosts.indexOf(host) + 1;
 
-/** @param delayProgram delay.c, compiled */
-export async function ownNetwork(delayProgram: string): Promise<Network> {
+/** @param dir receives delay.c, compiled */
+export async function ownNetwork(dir: string): Promise<Network> {
+  const delayProgram = join(dir, "delay");
+  await compile("tools/faults/delay.c", delayProgram);
   const ip = (...parameters: string[]): Promise<unknown> => succeed("ip", parameters);
   const nft = (text: string): Promise<unknown> => succeed("nft", [text]);
   const address = (host: string): string => `10.77.0.${indexOf(host)}`;

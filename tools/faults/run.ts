@@ -2,8 +2,8 @@
 import { appendFile, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { compile } from "../../test/support/compile.js";
 import { Chance } from "../../test/support/random.js";
+import { keyTypeOf } from "../bench/sign-load.js";
 import { FaultCluster } from "./cluster.js";
 import { World } from "./injections.js";
 import { nodeNames, serverNames } from "./hosts.js";
@@ -17,7 +17,8 @@ export interface RunPlan {
   readonly dir: string;
   readonly isIsolated: boolean;
   readonly natsServer: string;
-  readonly modulusBits: number;
+  readonly key: string;
+  readonly maxMiB: number;
   readonly faults: readonly string[];
   readonly isSmall: boolean;
 }
@@ -46,12 +47,12 @@ function print(text: string): void {
 }
 
 async function run(): Promise<boolean> {
-  const { dir, isIsolated, natsServer, modulusBits } = plan;
-  const delayProgram = join(dir, "delay");
-  if (isIsolated) await compile("tools/faults/delay.c", delayProgram);
-  const network = isIsolated ? await ownNetwork(delayProgram) : loopback();
+  const { dir, isIsolated, natsServer } = plan;
+  const network = isIsolated ? await ownNetwork(dir) : loopback();
   print("starting three servers, five nodes, the PKCS#11 daemon, and two programs that sign");
-  const cluster = await FaultCluster.start({ dir, network, natsServer, modulusBits });
+  const cluster = await FaultCluster.start({ dir, network, natsServer });
+  await cluster.startMembers();
+  await cluster.startLoads(keyTypeOf(plan.key));
   const world = new World(cluster, new Chance("faults"));
   await mkdir(join(dir, "status"));
   const courses: Course[] = [];
@@ -73,6 +74,7 @@ async function run(): Promise<boolean> {
   return report(
     outcomes,
     findings,
+    cluster.peaks,
     calls.filter(({ signature }) => signature !== undefined).length,
   );
 }
@@ -131,9 +133,17 @@ async function askStatus(
     .filter((host) => !first.includes(host) && !first.includes(cluster.network.address(host)));
 }
 
-function report(outcomes: readonly Outcome[], findings: Findings, signatures: number): boolean {
+function report(
+  outcomes: readonly Outcome[],
+  findings: Findings,
+  peaks: Readonly<Record<string, number>>,
+  signatures: number,
+): boolean {
   const broken = outcomes.filter((one) => !one.isKept);
   const { audit, blames, wrong, withoutRequest, withoutShares, withoutResult } = findings;
+  const above = (limit: number): string[] =>
+    Object.entries(peaks).flatMap(([name, peak]) => (peak > limit ? [`${name} ${peak}`] : []));
+  print(`peak resident MiB: ${above(0).join(", ")}`);
   const wrongs: readonly (readonly [readonly string[], string])[] = [
     [audit, "findings of thsm audit verify"],
     [blames, "times an honest node was called suspect or culprit"],
@@ -141,6 +151,7 @@ function report(outcomes: readonly Outcome[], findings: Findings, signatures: nu
     [withoutRequest, "signatures without a stored request"],
     [withoutShares, "signatures without stored shares"],
     [withoutResult, "signatures without a result on record"],
+    [above(plan.maxMiB), `processes with more than ${plan.maxMiB} MiB`],
   ];
   print(
     `${signatures} signatures; ${outcomes.length - broken.length} of ${outcomes.length} promises kept`,

@@ -1,7 +1,7 @@
 /** @module Supervises a process as systemd does: it is restarted if it exits. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, fstatSync, openSync } from "node:fs";
+import { closeSync, fstatSync, openSync, readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { eventually } from "../../test/support/eventually.js";
 
@@ -25,6 +25,7 @@ export class Service {
   #child: ChildProcess | undefined;
   #isWanted = false;
   #logged = 0;
+  #peakMiB = 0;
 
   constructor(plan: ServicePlan) {
     this.#plan = plan;
@@ -57,6 +58,15 @@ export class Service {
 
   get isUp(): boolean {
     return this.#child !== undefined;
+  }
+
+  /** Returns the peak resident memory of all its runs, in MiB. The kernel forgets it when a process ends. */
+  notePeak(): number {
+    const pid = this.#child?.pid;
+    const status = pid === undefined ? "" : readFileSync(`/proc/${pid}/status`, "utf8");
+    const [, kibibytes = 0] = /^VmHWM:\s*(\d+)/m.exec(status) ?? [];
+    this.#peakMiB = Math.max(this.#peakMiB, Math.ceil(Number(kibibytes) / 1024));
+    return this.#peakMiB;
   }
 
   /** SIGKILL, as a crash that nobody repairs until `start`. */
@@ -112,6 +122,7 @@ export class Service {
   async #end(signal: "SIGTERM" | "SIGKILL"): Promise<void> {
     const child = this.#child;
     if (child === undefined) return;
+    this.notePeak();
     const ended = once(child, "exit");
     child.kill(signal);
     await ended;

@@ -1,0 +1,111 @@
+/** @module The measurements of `sites.ts`, which starts this program in its own namespaces. */
+import { availableParallelism, cpus } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { findNatsServer } from "../../src/cli/programs.js";
+import { openMember } from "../../src/members/member.js";
+import { StreamReader } from "../../src/streams/read.js";
+import { streamNames } from "../../src/streams/subjects.js";
+import { compile } from "../../test/support/compile.js";
+import { FaultCluster, pkcs11Module } from "../faults/cluster.js";
+import { sites } from "../faults/hosts.js";
+import { ownNetwork } from "../faults/network.js";
+import { note, tableOf } from "./command-line.js";
+import { keyTypeOf, signLoad, type LoadPlan, type LoadResult } from "./sign-load.js";
+
+export interface SitesOptions {
+  readonly keys: readonly string[];
+  readonly roundTripMs: number;
+  readonly leaders: readonly string[];
+  readonly threads: number;
+  readonly seconds: number;
+}
+
+const placementMs = 180_000;
+
+const [dir = "", json = ""] = process.argv.slice(2);
+const { keys, roundTripMs, leaders, threads, seconds } = JSON.parse(json) as SitesOptions;
+process.stdin.on("end", () => process.exit(1)).resume();
+
+note("starting the cluster");
+const program = join(dir, "sign-load");
+await compile("tools/bench/sign-load.c", program);
+const network = await ownNetwork(dir);
+const cluster = await FaultCluster.start({ dir, network, natsServer: findNatsServer() });
+const { connection } = await openMember(cluster.operatorConfig);
+const reader = new StreamReader(connection);
+const env = { ...process.env, ...cluster.moduleEnv, THSM_PIN: await cluster.pin() };
+// Every member has the same list of servers, and must find the nearest one by itself.
+await network.delay(roundTripMs);
+await cluster.startMembers();
+
+await network.delay(0);
+const undelayed = new Map<LoadPlan, LoadResult>();
+for (const type of keys.map(keyTypeOf)) {
+  note(`${type.name}: generating a key, and signing without delay`);
+  await cluster.generateKey(type, type.name);
+  for (const callers of new Set([1, threads])) {
+    const plan = { type, threads: callers, seconds };
+    undelayed.set(plan, await sign(plan));
+  }
+}
+
+const rows = [];
+for (const site of leaders) {
+  await network.delay(0);
+  await placeLeaders(site);
+  await network.delay(roundTripMs);
+  for (const [plan, local] of undelayed) rows.push(await measure(plan, local));
+}
+const machine = `${availableParallelism()} cores of ${cpus()[0]?.model}`;
+console.log(`${machine}, nats-server ${connection.info?.version}, round trip ${roundTripMs} ms\n`);
+console.log(tableOf(Object.keys(rows[0] ?? {}), rows.map(Object.values)));
+const peaks = Object.entries(cluster.peaks).map((entry) => entry.join(" "));
+console.log(`\nPeak resident MiB: ${peaks.join(", ")}`);
+process.exit(0);
+
+function sign(plan: LoadPlan): Promise<LoadResult> {
+  return signLoad(program, { module: pkcs11Module, env }, plan);
+}
+
+async function measure(plan: LoadPlan, local: LoadResult): Promise<Record<string, unknown>> {
+  note(`${plan.type.name}: ${plan.threads} at a time, with delay`);
+  const count = async (): Promise<number> => (await reader.state(streamNames.requests))?.last ?? 0;
+  // The members' timeouts must first adapt to the delay, which a real cluster always has.
+  await sign({ ...plan, seconds: Math.ceil(seconds / 5) });
+  const earlier = await count();
+  const { medianMs, p99Ms, signatures, elapsedMs } = await sign(plan);
+  const both = (unitMs: number, digits: number): string =>
+    [medianMs, p99Ms].map((ms) => (ms / unitMs).toFixed(digits)).join(" / ");
+  return {
+    Key: plan.type.name,
+    Callers: plan.threads,
+    Leader: siteOf((await cluster.leaders()).get(streamNames.requests) ?? ""),
+    "Median / p99, ms": both(1, 0),
+    "In round trips": both(roundTripMs, 2),
+    "Median without delay, ms": local.medianMs.toFixed(0),
+    "Signatures/s": ((1000 * signatures) / elapsedMs).toFixed(0),
+    "Inputs per request": (signatures / ((await count()) - earlier)).toFixed(1),
+  };
+}
+
+function siteOf(server: string): string | undefined {
+  return Object.keys(sites).find((site) => sites[site]?.includes(server));
+}
+
+/** Servers before 2.11 cannot be told the next leader, so each leader steps down until the right one is elected. */
+async function placeLeaders(site: string): Promise<void> {
+  const wanted = { STREAM: site, CONSUMER: site === "b" ? "c" : "b" };
+  note(`moving the streams' leaders to site ${site}, and the consumers' to ${wanted.CONSUMER}`);
+  for (const deadline = Date.now() + placementMs; Date.now() < deadline; await sleep(700)) {
+    await cluster.healthy();
+    const calls = [...(await cluster.leaders())].flatMap(([name, server]) => {
+      const kind = name.includes(" ") ? "CONSUMER" : "STREAM";
+      const stays = name.startsWith(streamNames.deals) || siteOf(server) === wanted[kind];
+      return stays ? [] : [`$JS.API.${kind}.LEADER.STEPDOWN.${name.replace(" ", ".")}`];
+    });
+    if (calls.length === 0) return;
+    await Promise.allSettled(calls.map((call) => connection.request(call)));
+  }
+  throw new Error(`the leaders did not move to site ${site} in time`);
+}
