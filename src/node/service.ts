@@ -40,6 +40,7 @@ import { KeyStore } from "./keys/key-store.js";
 import { NodeOutbox, readMarker } from "./storage/outbox.js";
 import { PathWatch } from "./monitoring/path-watch.js";
 import { beatMs } from "./monitoring/heartbeats.js";
+import { EarlyRequests } from "./signing/early-requests.js";
 import { RateLimits } from "./signing/rate-limits.js";
 import { RequestHandler } from "./signing/request-handler.js";
 import { Rounds } from "./signing/rounds.js";
@@ -376,11 +377,16 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   const { boot, rounds } = parts;
   const { name: node } = config;
   const stopping = new AbortController();
+  const early = new EarlyRequests({
+    after: parts.requestsBefore,
+    handle: (one) => handler.handle(one),
+    now,
+  });
   const undelivered = new UndeliveredRequests({
     reader: parts.reader,
     log,
     after: parts.requestsBefore,
-    handle: (one) => handler.handle(one),
+    handle: (one) => early.deliver(one),
     signal: stopping.signal,
   });
   const health = await watchHealth(options, parts, undelivered);
@@ -420,7 +426,9 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     setInterval(() => void parts.requireHistory().catch(() => undefined), compareMs),
   ];
   undo.push(() => timers.forEach((timer) => clearInterval(timer)));
-  const consumers = consumeAll(node, parts, undelivered, log, stopping.signal);
+  const consumers = consumeAll(node, parts, undelivered, early, log, stopping.signal);
+  // With one server the consumer is just as fast, and a second copy of each request only costs time.
+  if (options.cluster.servers.length > 1) early.listen(connection, stopping.signal);
   undo.push(() => stopping.abort());
   void watchConnection(
     connection,
@@ -480,8 +488,9 @@ async function watchHealth(
 /** Consumes signing requests, and the shares that are dealt to this node. */
 function consumeAll(
   node: string,
-  { connection, ignored, checkpoints, handler, custody }: Parts,
+  { connection, ignored, checkpoints, custody }: Parts,
   undelivered: UndeliveredRequests,
+  early: EarlyRequests,
   log: Logger,
   signal: AbortSignal,
 ): Promise<void>[] {
@@ -502,7 +511,7 @@ function consumeAll(
       silent: (isSilent) => undelivered.silent(isSilent),
       handle: (one) => {
         undelivered.delivered(one.message.seq);
-        checkpoints.take(one, (known) => handler.handle(known));
+        checkpoints.take(one, (known) => early.deliver(known));
       },
       ignore: (error, junk) => {
         undelivered.delivered(junk.seq);

@@ -17,10 +17,11 @@ import type { Logger } from "../log.js";
 import { dayMs } from "../util/durations.js";
 import { expiringFiles, rejectionOf, type TlsFiles } from "./certificates.js";
 import { describeFailure, explainFailure } from "./connect-failure.js";
-import { limitErrorOf } from "./greetings.js";
+import { addressOf, limitErrorOf } from "./greetings.js";
 import { guardInbound } from "./inbound.js";
 import { dialMs, Link, linkOf } from "./link.js";
 import { readLogin } from "./login.js";
+import { distantMs, nearerServer } from "./nearest.js";
 import { knownVulnerabilities } from "./server-versions.js";
 
 export interface NatsOptions {
@@ -141,7 +142,7 @@ async function firstConnection(
     if (isStopped()) throw new HsmError("ERR_ABORTED", "stopped while connecting");
     try {
       const timeout = Math.min(timeoutMs ?? firstTryMs, firstTryMs, firstMs * tries);
-      const connection = await connect({ ...settings, timeout });
+      const connection = await connectNearby({ ...settings, timeout }, servers);
       if (!isStopped()) return guardInbound(connection, log);
       await connection.close();
     } catch (error) {
@@ -170,6 +171,27 @@ async function firstConnection(
       );
     }
   }
+}
+
+/** Connects to any server, and then to a nearer one if there is one that accepts the login. */
+async function connectNearby(
+  settings: ConnectionOptions,
+  servers: readonly string[],
+): Promise<NatsConnection> {
+  const first = await connect(settings);
+  if (servers.length < 2) return first;
+  // `Link` handles a server that has failed since the login.
+  const pingMs = await Promise.race([first.rtt().catch(() => 0), delay(dialMs, 0, { ref: false })]);
+  if (pingMs < distantMs) return first;
+  const address = await nearerServer(first.getServer(), servers.map(addressOf));
+  const nearer = servers.find((server) => addressOf(server) === address);
+  if (nearer === undefined) return first;
+  const ordered = [...new Set([nearer, ...servers])];
+  const second = await connect({ ...settings, servers: ordered, noRandomize: true }).catch(
+    () => undefined,
+  );
+  if (second !== undefined) void first.close();
+  return second ?? first;
 }
 
 /** With TLS, nats.js reports a rejected certificate or a full server as a timeout or as a broken handshake. */

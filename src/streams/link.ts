@@ -1,5 +1,5 @@
 /**
- * @module Monitors a NATS connection, and switches to another server if the current one is silent or its
+ * @module Monitors a NATS connection, and switches to another server if the current one is silent or distant, or its
  * streams have no leader. The library alone needs half a minute to notice, and then redials the same server
  * first.
  */
@@ -8,6 +8,7 @@ import type { NatsConnection, NatsConnectionImpl } from "nats";
 import type { Logger } from "../log.js";
 import { describeFailure, explainFailure } from "./connect-failure.js";
 import { greetings } from "./greetings.js";
+import { nearerServer, SearchSchedule } from "./nearest.js";
 
 /** Time is counted in ticks, so that a pause of this process does not count as the server's silence. */
 const tickMs = 500;
@@ -83,6 +84,7 @@ export class Link {
   readonly #timer: NodeJS.Timeout;
   readonly #trackers: LeaderRequests[] = [];
   readonly #onReconnect: (() => void)[] = [];
+  readonly #searches = new SearchSchedule();
   #received = 0;
   #isPinged = false;
   #silence = 0;
@@ -157,6 +159,7 @@ export class Link {
     this.failure = undefined;
     this.isInboxDenied = false;
     this.#logged.clear();
+    this.#searches.pause();
     this.#dials = 0;
     this.#sinceMs = performance.now();
     this.#connection.protocol.options.timeout = dialMs;
@@ -231,6 +234,18 @@ export class Link {
     this.#disconnect(found);
   }
 
+  async #moveNearer(): Promise<void> {
+    const { servers } = this.#connection.protocol;
+    const [all, sinceMs] = [servers.getServers(), this.#sinceMs];
+    const server = await nearerServer(
+      servers.getCurrentServer().listen,
+      all.map(({ listen }) => listen),
+    );
+    if (server === undefined || !this.isConnected || this.#sinceMs !== sinceMs) return;
+    this.#log.info({ event: "nats-server-is-nearer", server }, "switching to a nearer NATS server");
+    this.#disconnect(all.find(({ listen }) => listen === server));
+  }
+
   /** Any inbound bytes are a sign of life, because the reply to a ping may be queued behind much other data. */
   #checkLiveness(): void {
     const { inBytes } = this.#connection.protocol;
@@ -239,9 +254,13 @@ export class Link {
     this.#silence += 1;
     if (this.#isPinged) return;
     this.#isPinged = true;
+    const sentMs = performance.now();
     this.#connection
       .flush()
-      .then(() => (this.#silence = 0))
+      .then(() => {
+        this.#silence = 0;
+        if (this.#searches.isDueAfter(performance.now() - sentMs)) void this.#moveNearer();
+      })
       // The connection was lost meanwhile.
       .catch(() => undefined)
       .finally(() => (this.#isPinged = false));

@@ -18,12 +18,13 @@ describe("the batcher", () => {
     for (let ms = 0; ms < 100 && !condition(); ms++) await clock.advance(1);
     expect(condition(), what).to.equal(true);
   }
-  const batcherOf = (window: number, batch: number, gatherMs = 1): Batcher =>
+  const batcherOf = (window: number, batch: number, gatherMs = 1, isDistant = false): Batcher =>
     new Batcher({
       batchBytes: 1000,
       window,
       batch,
       gatherMs: () => gatherMs,
+      isDistant: () => isDistant,
       sign: (items) => {
         sent.push(items.map(({ data }) => data[0] ?? 0));
         return new Promise((resolve) => {
@@ -56,6 +57,23 @@ describe("the batcher", () => {
     await soon("answers", () => done.length === 9);
     expect(done.toSorted((a, b) => a - b)).to.deep.equal([1, 2, 3, 4, 5, 6, 7, 8, 9]);
     expect(batcher.isIdle).to.equal(true);
+  });
+
+  it("lets no caller wait for an earlier request between sites, up to four windows", async () => {
+    const batcher = batcherOf(2, 16, 1, true);
+    for (let n = 1; n <= 9; n++) {
+      batcher.add(item(n));
+      await clock.advance(1);
+      await clock.advance(5);
+    }
+    expect(sent).to.deep.equal([[1], [2], [3], [4], [5], [6], [7], [8]]);
+  });
+
+  it("fills requests between sites as it does on a LAN", async () => {
+    const batcher = batcherOf(4, 16, 1, true);
+    for (let n = 1; n <= 64; n++) batcher.add(item(n));
+    await soon("all inputs", () => sent.flat().length === 64);
+    expect(sent).to.have.length(4);
   });
 
   it("has a third request under way only when each carries four signatures", async () => {

@@ -55,6 +55,10 @@ for (const site of leaders) {
   await network.delay(0);
   await placeLeaders(site);
   await network.delay(roundTripMs);
+  // The members must forget the time without delay, which a real cluster never has.
+  const [first] = undelayed.keys();
+  if (first !== undefined)
+    await sign({ ...first, threads: 8, seconds: Math.ceil(roundTripMs / 15) });
   for (const [plan, local] of undelayed) rows.push(await measure(plan, local));
 }
 const machine = `${availableParallelism()} cores of ${cpus()[0]?.model}`;
@@ -71,8 +75,6 @@ function sign(plan: LoadPlan): Promise<LoadResult> {
 async function measure(plan: LoadPlan, local: LoadResult): Promise<Record<string, unknown>> {
   note(`${plan.type.name}: ${plan.threads} at a time, with delay`);
   const count = async (): Promise<number> => (await reader.state(streamNames.requests))?.last ?? 0;
-  // The members' timeouts must first adapt to the delay, which a real cluster always has.
-  await sign({ ...plan, seconds: Math.ceil(seconds / 5) });
   const earlier = await count();
   const { medianMs, p99Ms, signatures, elapsedMs } = await sign(plan);
   const both = (unitMs: number, digits: number): string =>

@@ -2,7 +2,8 @@
  * @module Batches concurrent calls for one key, because messaging costs per request and exponentiation per
  * input. A few callers share two requests, which are sent at once. With more callers, each request waits
  * briefly to fill, because the callers of an answered request submit their next inputs one by one. If `grouping.ts` has measured that it
- * is faster, callers wait for each other and fill as few requests as possible.
+ * is faster, callers wait for each other and fill as few requests as possible. Between distant sites,
+ * no caller waits for an earlier request, because that would cost several round trips.
  */
 import { HsmError } from "../../errors.js";
 import { atMost } from "../deadline.js";
@@ -30,6 +31,8 @@ const joinFactor = 2;
 const maxJoinMs = 250;
 /** Callers that were just answered are expected back within this multiple of `gatherMs`. */
 const returnFactor = 3;
+/** The window grows by this factor if requests spend most of their time in transit. */
+const distantFactor = 4;
 
 export interface BatcherOptions {
   /** The maximum number of requests in flight. */
@@ -45,6 +48,7 @@ export interface BatcherOptions {
   readonly batchBytes: number;
   /** How long a request waits to fill, given the mean request duration. */
   readonly gatherMs: (meanMs: number) => number;
+  readonly isDistant?: () => boolean;
   /** Shared with the other batchers of the key. */
   readonly backlog?: Backlog;
   readonly grouping?: Pick<Grouping, "isTogether" | "count" | "learn">;
@@ -115,10 +119,12 @@ export class Batcher {
 
   /** Sends at most `most` requests. With `isLate`, it does not wait for more items. */
   #send(isLate = false, most = Infinity): void {
-    if (this.#inFlight >= this.#options.window || this.#backlog.isWaiting(this.#turn)) return;
+    const isDistant = this.#options.isDistant?.() === true;
+    const window = this.#options.window * (isDistant ? distantFactor : 1);
+    if (this.#inFlight >= window || this.#backlog.isWaiting(this.#turn)) return;
     this.#waiting = this.#waiting.filter(({ call }) => !call.isOver);
-    const { requests, wanted, waitMs } = this.#plan();
-    const allowed = Math.min(requests, this.#inFlight + most);
+    const { requests, wanted, waitMs } = this.#plan(isDistant);
+    const allowed = Math.min(isDistant ? window : requests, this.#inFlight + most);
     while (this.#waiting.length > 0 && this.#inFlight < allowed) {
       if (!this.#backlog.hasCapacity) {
         this.#backlog.wait(this.#turn);
@@ -140,7 +146,7 @@ export class Batcher {
    * How many requests may be in flight, how many inputs the next one should have, and how long it waits for
    * them.
    */
-  #plan(): { requests: number; wanted: number; waitMs: number } {
+  #plan(isDistant: boolean): { requests: number; wanted: number; waitMs: number } {
     const { window, batch, inputsPerExtraRequest = fewestInputs, gatherMs } = this.#options;
     const requests = Math.min(
       window,
@@ -149,7 +155,7 @@ export class Batcher {
     const { callers: before, untilMs } = this.#expected;
     const all = Math.max(this.#callers, performance.now() < untilMs ? before : 0);
     const full = Math.ceil(all / batch);
-    if (!this.#grouping.isTogether || full >= requests) {
+    if (isDistant || !this.#grouping.isTogether || full >= requests) {
       const wanted = Math.min(batch, Math.ceil(this.#callers / requests));
       return { requests, wanted, waitMs: gatherMs(this.#meanMs) };
     }

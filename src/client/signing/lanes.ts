@@ -89,6 +89,7 @@ export class Lanes {
       require: (items) => key.requireSignable(...items.map(({ encoded }) => encoded)),
       ...(key.needsRound ? { inputsPerExtraRequest: fewestOfRound } : {}),
       batchBytes,
+      isDistant: () => bus.health.distance.isLong,
       gatherMs: (meanMs) => Math.min(maxGatherMs, meanMs / 10),
       sign: async (items) => {
         this.#context.onSigning?.();

@@ -6,11 +6,12 @@ import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
 import { Counts } from "../../metrics/measures.js";
 import type { Heartbeat, CapabilityAnnouncement } from "../../streams/beats.js";
-import { AdaptiveTimeout, waitLimitMs } from "../../util/adaptive-timeout.js";
+import { AdaptiveTimeout, maxAdaptiveTimeoutMs, waitLimitMs } from "../../util/adaptive-timeout.js";
 import { listenForHeartbeats } from "../../streams/heartbeats.js";
 import type { AnswerKind } from "../../streams/shares.js";
 import type { NodeCapability } from "../../streams/capabilities.js";
 import { Disputes, type Dispute } from "./disputes.js";
+import { Distance } from "./distance.js";
 import { mayLogIn } from "../../identity/membership.js";
 
 /** Nodes send a heartbeat every second. Silence is counted in ticks during which this process was running. */
@@ -86,6 +87,7 @@ export interface NodeSeen {
 
 export class NodeHealth {
   readonly disputes: Disputes;
+  readonly distance: Distance;
   readonly #states = new Map<string, NodeState>();
   readonly #responseTimeout = new AdaptiveTimeout();
   readonly #avoided = new Set<string>();
@@ -102,6 +104,7 @@ export class NodeHealth {
     now: () => number = () => performance.now(),
   ) {
     this.#now = now;
+    this.distance = new Distance(cluster.servers.length);
     this.disputes = new Disputes(now);
     this.#followMembers(cluster);
     // If this process was suspended or busy, only one tick passes, however long that took.
@@ -234,6 +237,7 @@ export class NodeHealth {
 
   /** Records how long publishing a request took. An outage restarts each node's silence timer, because nodes must find their consumers again. */
   stored(elapsedMs: number): void {
+    this.distance.learn(elapsedMs);
     if (elapsedMs < outageMs) return;
     for (const state of this.#states.values()) state.silentSinceMs = this.#now();
   }
@@ -260,7 +264,11 @@ export class NodeHealth {
     const now = this.#now();
     this.overdue(node, waitedMs);
     // After a general stall, the answers arrive in quick succession, and the last is not at fault.
-    if (waitedMs < this.responseTimeoutMs || othersMs < this.responseTimeoutMs / 2) return false;
+    if (
+      waitedMs < this.responseTimeoutMs ||
+      othersMs < (this.responseTimeoutMs - this.distance.ms) / 2
+    )
+      return false;
     if (state.misses === 0) state.silentSinceMs = Math.max(state.silentSinceMs, now - waitedMs);
     state.misses += 1;
     state.answers.add("silence");
@@ -271,9 +279,9 @@ export class NodeHealth {
     return true;
   }
 
-  /** The adaptive timeout: how long to wait for an answer before other nodes are asked. */
+  /** The adaptive timeout: how long to wait for an answer before other nodes are asked. Response times exclude storing the request. */
   get responseTimeoutMs(): number {
-    return this.#responseTimeout.ms;
+    return Math.min(maxAdaptiveTimeoutMs, this.distance.ms + this.#responseTimeout.ms);
   }
 
   /** The adaptive timeout for a request that was sent `leftMs` before its run's deadline. */
@@ -309,7 +317,9 @@ export class NodeHealth {
     // Try a node after its backoff, however slow it was. Otherwise the client would never learn whether it has
     // recovered.
     const meanMs = state.misses > 0 && isReady ? 0 : state.meanMs * freshness(state, this.#now());
-    return burden + meanMs * (1 + state.outstanding) * spread;
+    // Between sites, most outstanding inputs are in transit. A node's queue still shows in its response time.
+    const queued = this.distance.isLong ? 0 : state.outstanding;
+    return burden + meanMs * (1 + queued) * spread;
   }
 
   #release(node: string, inputs: number): NodeState | undefined {
