@@ -108,7 +108,9 @@ export class ClientConfig extends LoginSettings {
   @IsPath()
   readonly backupDirectory?: string;
 
-  @Setting("maximum number of requests in progress per session and key")
+  @Setting(
+    "maximum number of requests in progress per session and key; four times as many between distant sites",
+  )
   @IsInt()
   @Min(1)
   @Max(64)

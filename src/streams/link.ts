@@ -257,13 +257,15 @@ export class Link {
     const sentMs = performance.now();
     this.#connection
       .flush()
-      .then(() => {
-        this.#silence = 0;
-        if (this.#searches.isDueAfter(performance.now() - sentMs)) void this.#moveNearer();
-      })
+      .then(() => this.#pong(performance.now() - sentMs))
       // The connection was lost meanwhile.
       .catch(() => undefined)
       .finally(() => (this.#isPinged = false));
+  }
+
+  #pong(pingMs: number): void {
+    this.#silence = 0;
+    if (this.#searches.isDueAfter(pingMs)) void this.#moveNearer();
   }
 
   get #server(): string {

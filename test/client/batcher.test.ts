@@ -69,11 +69,19 @@ describe("the batcher", () => {
     expect(sent).to.deep.equal([[1], [2], [3], [4], [5], [6], [7], [8]]);
   });
 
-  it("fills requests between sites as it does on a LAN", async () => {
-    const batcher = batcherOf(4, 16, 1, true);
+  it("keeps requests full between sites, although their callers return one by one", async () => {
+    const batcher = batcherOf(4, 16, 10, true);
     for (let n = 1; n <= 64; n++) batcher.add(item(n));
     await soon("all inputs", () => sent.flat().length === 64);
-    expect(sent).to.have.length(4);
+    await clock.advance(400);
+    for (const one of release) one();
+    await soon("the answers", () => done.length === 64);
+    for (let n = 1; n <= 64; n++) {
+      batcher.add(item(n));
+      await clock.advance(0.25);
+    }
+    await soon("all inputs again", () => sent.flat().length === 128);
+    expect(sent).to.have.length(8);
   });
 
   it("has a third request under way only when each carries four signatures", async () => {

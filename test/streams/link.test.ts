@@ -151,7 +151,7 @@ describe("a connection to one of three servers", function () {
     await pastShortWaits(connectTo(urls()));
     const endMs = clock.elapsedMs + 6000;
     while (clock.elapsedMs < endMs) await pastShortWaits(connection.flush());
-    expect(dials(gates)).to.equal(1);
+    expect(gates.reduce((sum, { logins }) => sum + logins, 0)).to.equal(1);
   });
 
   it("leaves one whose streams do not answer as soon as another one is there", async () => {

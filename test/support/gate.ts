@@ -10,6 +10,8 @@ export class Gate {
   delayMs = 0;
   /** How many connections were made through it. */
   count = 0;
+  /** How many of them did more than read the greeting. */
+  logins = 0;
   #isShut = false;
   #hangUps = 0;
   readonly #pairs = new Set<readonly [Socket, Socket]>();
@@ -22,6 +24,7 @@ export class Gate {
       const pair = [near, far] as const;
       this.#pairs.add(pair);
       if (this.#hangUps-- > 0) near.once("data", () => near.destroy());
+      near.once("data", () => (this.logins += 1));
       this.#carry(near, far);
       this.#carry(far, near);
       near.on("close", () => this.#pairs.delete(pair));

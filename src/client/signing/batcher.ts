@@ -33,6 +33,14 @@ const maxJoinMs = 250;
 const returnFactor = 3;
 /** The window grows by this factor if requests spend most of their time in transit. */
 const distantFactor = 4;
+const maxDistantGatherMs = 50;
+
+/** How many requests may be in flight, how many inputs the next one should have, and how long it waits for them. */
+interface Plan {
+  readonly requests: number;
+  readonly wanted: number;
+  readonly waitMs: number;
+}
 
 export interface BatcherOptions {
   /** The maximum number of requests in flight. */
@@ -76,6 +84,8 @@ export class Batcher {
   #requests = 0;
   /** How many callers there were when the last request ended, and until when they are expected back. */
   #expected = { callers: 0, untilMs: 0 };
+  /** How many callers were just answered, and have not called again. */
+  #returning = 0;
   #isScheduled = false;
   #onIdle: (() => void) | undefined;
   #gathering: NodeJS.Timeout | undefined;
@@ -97,6 +107,7 @@ export class Batcher {
   add(item: Item): void {
     this.#grouping.count(this.#callers);
     this.#waiting.push(item);
+    if (this.#returning > 0) this.#returning -= 1;
     this.#schedule();
   }
 
@@ -123,8 +134,8 @@ export class Batcher {
     const window = this.#options.window * (isDistant ? distantFactor : 1);
     if (this.#inFlight >= window || this.#backlog.isWaiting(this.#turn)) return;
     this.#waiting = this.#waiting.filter(({ call }) => !call.isOver);
-    const { requests, wanted, waitMs } = this.#plan(isDistant);
-    const allowed = Math.min(isDistant ? window : requests, this.#inFlight + most);
+    const { requests, wanted, waitMs } = isDistant ? this.#distantPlan() : this.#plan();
+    const allowed = Math.min(requests, this.#inFlight + most);
     while (this.#waiting.length > 0 && this.#inFlight < allowed) {
       if (!this.#backlog.hasCapacity) {
         this.#backlog.wait(this.#turn);
@@ -142,11 +153,22 @@ export class Batcher {
     if (this.isIdle) this.#onIdle?.();
   }
 
-  /**
-   * How many requests may be in flight, how many inputs the next one should have, and how long it waits for
-   * them.
-   */
-  #plan(isDistant: boolean): { requests: number; wanted: number; waitMs: number } {
+  /** Callers that were answered together stay together. Beyond the usual window, a request also waits for others. */
+  #distantPlan(): Plan {
+    const { window, batch } = this.#options;
+    const group = this.#inFlight < window ? this.#waiting.length + this.#stillReturning : batch;
+    return {
+      requests: distantFactor * window,
+      wanted: Math.min(batch, group),
+      waitMs: Math.min(maxDistantGatherMs, this.#meanMs / 10),
+    };
+  }
+
+  get #stillReturning(): number {
+    return performance.now() < this.#expected.untilMs ? this.#returning : 0;
+  }
+
+  #plan(): Plan {
     const { window, batch, inputsPerExtraRequest = fewestInputs, gatherMs } = this.#options;
     const requests = Math.min(
       window,
@@ -155,7 +177,7 @@ export class Batcher {
     const { callers: before, untilMs } = this.#expected;
     const all = Math.max(this.#callers, performance.now() < untilMs ? before : 0);
     const full = Math.ceil(all / batch);
-    if (isDistant || !this.#grouping.isTogether || full >= requests) {
+    if (!this.#grouping.isTogether || full >= requests) {
       const wanted = Math.min(batch, Math.ceil(this.#callers / requests));
       return { requests, wanted, waitMs: gatherMs(this.#meanMs) };
     }
@@ -226,6 +248,7 @@ export class Batcher {
       this.#meanMs +=
         (endedMs - startedMs - this.#meanMs) / Math.min(++this.#requests, averagedRequests);
       const untilMs = endedMs + returnFactor * this.#options.gatherMs(this.#meanMs);
+      this.#returning = this.#stillReturning + items.length;
       this.#expected = { callers: this.#callers, untilMs };
       // Release the callers that were waiting for this request.
       if (this.#grouping.isTogether) this.#endGathering();
