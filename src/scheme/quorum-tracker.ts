@@ -35,6 +35,11 @@ interface ParsedAnswer {
   readonly shares: readonly PartyShare[];
 }
 
+/** A smaller part of a batch is not worth waking a thread. */
+const minPartPrice = 0.2;
+/** Half of libuv's default pool, which also serves files and PINs. */
+const maxParts = 2;
+
 export class QuorumTracker {
   readonly #key: ThresholdKey;
   readonly #encoded: readonly Uint8Array[];
@@ -42,6 +47,8 @@ export class QuorumTracker {
   readonly #accused = new Map<number, Accusation>();
   readonly #proof: ProofContext | undefined;
   #suspects: readonly number[] = [];
+  /** The verified results of `prepare`. A party's shares never change, so the quorum identifies them. */
+  #prepared: { readonly quorum: string; readonly results: (Uint8Array | undefined)[] } | undefined;
 
   /**
    * `encoded`: the encoded messages of all inputs, in order. If `proof` is given and the scheme has share
@@ -82,6 +89,31 @@ export class QuorumTracker {
     } catch (error) {
       this.#accuse(party, hash, describeError(error));
     }
+  }
+
+  /** Does the work of the next `tryCombine` on other threads. Undefined if that would not save any time. */
+  prepare(): Promise<void> | undefined {
+    const { threshold, price } = this.#key;
+    const quorum = [...this.#good.keys()].slice(0, threshold);
+    const parts = Math.min(
+      maxParts,
+      Math.floor((this.#encoded.length * price.share) / minPartPrice),
+    );
+    const isNew = quorum.length === threshold && this.#prepared?.quorum !== String(quorum);
+    if (!isNew || parts === 0 || this.#key.combineInBackground === undefined) return undefined;
+    return this.#prepare(quorum, Math.ceil(this.#encoded.length / parts));
+  }
+
+  async #prepare(quorum: readonly number[], size: number): Promise<void> {
+    const parts = Array.from(
+      { length: Math.ceil(this.#encoded.length / size) },
+      async (_, part) => {
+        const messages = this.#encoded.slice(part * size, (part + 1) * size);
+        const shares = messages.map((_message, i) => this.#sharesOf(part * size + i, quorum));
+        return (await this.#key.combineInBackground?.(messages, shares)) ?? [undefined];
+      },
+    );
+    this.#prepared = { quorum: String(quorum), results: (await Promise.all(parts)).flat() };
   }
 
   /**
@@ -130,8 +162,13 @@ export class QuorumTracker {
   }
 
   #combineAll(quorum: readonly number[]): Combined | { readonly failedInput: number } {
-    const shares = this.#encoded.map((_, input) => this.#sharesOf(input, quorum));
-    const results = this.#key.combineAll(this.#encoded, shares);
+    const results =
+      this.#prepared?.quorum === String(quorum)
+        ? this.#prepared.results
+        : this.#key.combineAll(
+            this.#encoded,
+            this.#encoded.map((_, input) => this.#sharesOf(input, quorum)),
+          );
     const failedInput = results.indexOf(undefined);
     if (failedInput >= 0) return { failedInput };
     const signatures = results.filter((signature) => signature !== undefined);

@@ -73,6 +73,8 @@ export class SigningRun {
   /** NATS has acknowledged at least one request of this run. */
   #isRecorded = false;
   readonly #unacknowledged = new Set<SentAttempt>();
+  /** The attempts whose latest answers `#advance` has not seen yet. */
+  readonly #unjudged = new Set<SentAttempt>();
   #timer: NodeJS.Timeout | undefined;
   #nextSearchMs = Date.now() + searchMs;
 
@@ -311,8 +313,22 @@ export class SigningRun {
       const { request } = body;
       attempt.tracker.add(body.party, sharesIn(answer), { request, parties: attempt.parties });
     }
-    this.#advance(attempt);
+    void this.#combine(attempt);
   };
+
+  /** Answers that arrive while other threads verify are judged afterwards, because the run may have succeeded. */
+  async #combine(answered: SentAttempt): Promise<void> {
+    const isBusy = this.#unjudged.size > 0;
+    this.#unjudged.add(answered);
+    if (isBusy) return;
+    for (const attempt of this.#unjudged) {
+      const preparing = this.#isDone ? undefined : attempt.tracker.prepare();
+      // `tryCombine` repeats work that failed, and reports the error.
+      if (preparing !== undefined) await preparing.catch(() => undefined);
+      this.#unjudged.delete(attempt);
+      if (!this.#isDone) this.#advance(attempt);
+    }
+  }
 
   /** Whether the party's refusal is final. Only a failed round can succeed in another attempt. */
   #hasRefused(party: number): boolean {
@@ -356,6 +372,8 @@ export class SigningRun {
       return;
     }
     this.#addDisputes(this.#strategy.disputesOf(attempt), attempt);
+    // The answers to another attempt may still complete the run.
+    if (this.#unjudged.size > 0) return;
     const possible = this.#askableParties().length + this.#waitingFor.size;
     const kept = this.#strategy.keptShares?.contributors ?? 0;
     if (kept + possible < this.#work.key.threshold) {
@@ -429,6 +447,7 @@ export class SigningRun {
       if (this.#isRecorded) this.#fail(quorumError(this.#shortfall));
       return;
     }
+    if (this.#unjudged.size > 0) return;
     const awaited = this.#waitingFor.size;
     this.#stopWaiting((_, { renewAtMs }) => now >= renewAtMs);
     const coming = [...this.#waitingFor.keys()].filter((party) => !this.#isLate(party, now));
