@@ -3,15 +3,7 @@
  * encrypts the key, and one part of that secret is sealed to each custodian. A cleartext header describes the
  * key and the custodians.
  */
-import {
-  createCipheriv,
-  createDecipheriv,
-  createHash,
-  createPublicKey,
-  hkdfSync,
-  randomBytes,
-  timingSafeEqual,
-} from "node:crypto";
+import { createHash, createPublicKey, hkdfSync, randomBytes, timingSafeEqual } from "node:crypto";
 import { possibleDnskeys, type Dnskey } from "../dns/dnskey.js";
 import { HsmError } from "../errors.js";
 import { maxCustodians, sealingKeyOf, type Custodian } from "../identity/custodian.js";
@@ -52,6 +44,8 @@ import {
   Min,
 } from "../validation/validators.js";
 import type { CustodianKey } from "./custodian-key.js";
+import { decrypt, encrypt, type GcmParameters } from "../native/aes-gcm.js";
+import { joinSecrets } from "../native/secrets.js";
 
 /** The cleartext header. */
 export class BackupHead {
@@ -159,7 +153,6 @@ export function publicKeyText(key: ThresholdKey): string {
 const boundFields = [...Object.keys(new BackupHead()), "dealing", "recordHash", "party"];
 /** Longer than any key, so that the ciphertext's length reveals nothing. */
 const paddedLength = 2048;
-const tagLength = 16;
 /** A fixed nonce is safe because each cipher key is used once. */
 const cipherNonce = Buffer.alloc(12);
 
@@ -202,8 +195,7 @@ export async function encryptUnder(head: BackupHead, privateKey: Uint8Array): Pr
     );
     padded.writeUInt16BE(privateKey.length);
     padded.set(privateKey, 2);
-    const cipher = createCipheriv("aes-256-gcm", cipherKey(head, secret), cipherNonce);
-    const text = Buffer.concat([cipher.update(padded), cipher.final(), cipher.getAuthTag()]);
+    const text = withCipher(head, secret, (parameters) => encrypt(parameters, padded));
     const commitments = parts.map((part, i) => commitmentTo(head, i, part));
     const encrypted = { commitments, parts: sealed, ciphertext: toBase64url(text) };
     requireOpens(Object.assign({}, head, encrypted), parts, privateKey);
@@ -296,12 +288,9 @@ export function openBackup(backup: Backup, parts: ReadonlyMap<number, Uint8Array
   const secret = joinSecret(new Map(chosen.map(([index, part]) => [index + 1, part])));
   try {
     const text = fromBase64url(backup.ciphertext, "ciphertext");
-    const decipher = createDecipheriv("aes-256-gcm", cipherKey(backup, secret), cipherNonce, {
-      authTagLength: tagLength,
-    }).setAuthTag(text.subarray(-tagLength));
-    const padded = decipher.update(text.subarray(0, -tagLength));
-    decipher.final();
-    const privateKey = Uint8Array.from(padded.subarray(2, 2 + padded.readUInt16BE()));
+    const padded = withCipher(backup, secret, (parameters) => decrypt(parameters, text));
+    const length = new DataView(padded.buffer).getUint16(0);
+    const privateKey = joinSecrets([padded.subarray(2, 2 + length)]);
     padded.fill(0);
     return privateKey;
   } catch (cause) {
@@ -330,8 +319,17 @@ function partInfo(head: BackupHead, index: number): Uint8Array {
   return Buffer.concat([Buffer.from(`thsm backup v1 part ${index + 1}\0`), bindingOf(head)]);
 }
 
-function cipherKey(head: BackupHead, secret: Uint8Array): Uint8Array {
-  return new Uint8Array(hkdfSync("sha256", secret, bindingOf(head), "thsm backup v1 key", 32));
+function withCipher(
+  head: BackupHead,
+  secret: Uint8Array,
+  use: (parameters: GcmParameters) => Uint8Array,
+): Uint8Array {
+  const key = new Uint8Array(hkdfSync("sha256", secret, bindingOf(head), "thsm backup v1 key", 32));
+  try {
+    return use({ key, nonce: cipherNonce, associated: new Uint8Array() });
+  } finally {
+    key.fill(0);
+  }
 }
 
 /**

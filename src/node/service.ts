@@ -327,7 +327,7 @@ async function makeSigner(
   const { name: node, dataDir, workers, maxRequestLifetimeMs, clockToleranceMs } = config;
   const pool = new SigningPool(workers);
   undo.push(() => pool.close());
-  const keys = new SigningKeys(store, pool);
+  const keys = new SigningKeys(store, pool, log);
   const boot = toBase64url(randomBytes(16));
   const { directory, ignored } = history;
   const rounds = new Rounds({ node, boot, key, cluster, connection, ignored });

@@ -5,6 +5,7 @@
  */
 import { Aes256Gcm, CipherSuite, DhkemX25519HkdfSha256, HkdfSha256 } from "@hpke/core";
 import { HsmError } from "../errors.js";
+import { joinSecrets } from "../native/secrets.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { sealingInfo, type SealedShare } from "./deals.js";
 import { formatVersion } from "./fields.js";
@@ -85,6 +86,10 @@ export async function sealTo(
 ): Promise<Sealed> {
   const bytes = fromBase64url(sealingKey, "sealingKey");
   const recipientPublicKey = await suite.kem.deserializePublicKey(bytes);
-  const { enc, ct } = await suite.seal({ recipientPublicKey, info }, secret);
+  // The library would copy a view, and not erase the copy.
+  const plain = joinSecrets([secret]);
+  const { enc, ct } = await suite
+    .seal({ recipientPublicKey, info }, plain.buffer)
+    .finally(() => plain.fill(0));
   return { enc: toBase64url(new Uint8Array(enc)), ciphertext: toBase64url(new Uint8Array(ct)) };
 }

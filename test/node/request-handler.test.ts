@@ -121,7 +121,7 @@ describe("the request handler", () => {
     if (share === undefined) throw new Error("no share");
     await store.save(entry.binding, serializeKeyShare(share, dealt.group));
     pool = new SigningPool(1);
-    signingKeys = new SigningKeys(store, pool);
+    signingKeys = new SigningKeys(store, pool, silentLogger);
     const rates = await RateLimits.open(dataDir, () => now);
     answers = new Answers();
     guard = await HistoryGuard.open({ dataDir, log });

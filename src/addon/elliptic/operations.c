@@ -75,17 +75,19 @@ static int multiply_base(const struct curve *curve, bytes out, const bytes in[MA
 
 static const struct {
   const char *name;
-  operation *edwards, *nist;
+  operation *edwards, *nist, *without_curve;
 } operations[] = {
-    {"isReduced", is_reduced, is_reduced},
-    {"reduce", reduce, reduce},
-    {"multiplyAdd", multiply_add, multiply_add},
-    {"multiplyBase", multiply_base, multiply_base},
-    {"commit", frost_commit, prss_commit},
-    {"answer", frost_respond, prss_answer},
-    {"verify", frost_verify, nist_verify},
-    {"keyCommitments", NULL, prss_key_commitments},
-    {"commonSums", NULL, nist_common_sums},
+    {"isReduced", is_reduced, is_reduced, NULL},
+    {"reduce", reduce, reduce, NULL},
+    {"multiplyAdd", multiply_add, multiply_add, NULL},
+    {"multiplyBase", multiply_base, multiply_base, NULL},
+    {"commit", frost_commit, prss_commit, NULL},
+    {"answer", frost_respond, prss_answer, NULL},
+    {"verify", frost_verify, nist_verify, NULL},
+    {"keyCommitments", NULL, prss_key_commitments, NULL},
+    {"commonSums", NULL, nist_common_sums, NULL},
+    {"encrypt", NULL, NULL, gcm_encrypt},
+    {"decrypt", NULL, NULL, gcm_decrypt},
 };
 
 int run_operation(const char *name, const char *curve_name, bytes out, const bytes in[MAX_ARGUMENTS])
@@ -96,8 +98,10 @@ int run_operation(const char *name, const char *curve_name, bytes out, const byt
   for (size_t i = 0; i < COUNT(curves); i++)
     if (curves[i].name != NULL && strcmp(curves[i].name, curve_name) == 0) curve = &curves[i];
   operation *run = NULL;
-  for (size_t i = 0; curve != NULL && i < COUNT(operations); i++)
-    if (strcmp(operations[i].name, name) == 0) run = curve->group == NULL ? operations[i].edwards : operations[i].nist;
+  for (size_t i = 0; i < COUNT(operations); i++) {
+    if (strcmp(operations[i].name, name) != 0) continue;
+    run = curve == NULL ? operations[i].without_curve : curve->group == NULL ? operations[i].edwards : operations[i].nist;
+  }
   const int status = run == NULL ? FAILED : run(curve, out, in);
   if (status != DONE) memset(out.at, 0, out.length);
   /* Node.js would take an error that is left in this thread's queue for one of its own. */

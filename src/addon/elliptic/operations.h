@@ -32,6 +32,8 @@ typedef int operation(const struct curve *curve, bytes out, const bytes in[MAX_A
 /* FAILED for an unknown name, a wrong length, or a lack of memory. Unless the status is DONE, `out` is zeroed. */
 int run_operation(const char *name, const char *curve, bytes out, const bytes in[MAX_ARGUMENTS]);
 
+/* aes-gcm.c. These need no curve. */
+operation gcm_encrypt, gcm_decrypt;
 /* nist.c */
 operation nist_multiply_base, nist_common_sums, nist_verify;
 bool nist_are_points(const struct curve *curve, bytes points);

@@ -33,7 +33,7 @@ static bool fill_stream(EVP_CIPHER_CTX *cipher, uint8_t *stream, size_t length, 
     stream[block * BLOCK + NAME] = (uint8_t)block;
   }
   int written = 0;
-  return EVP_EncryptUpdate(cipher, stream, &written, stream, (int)length) == 1 && written == (int)length;
+  return EVP_CipherUpdate(cipher, stream, &written, stream, (int)length) == 1 && written == (int)length;
 }
 
 /*
@@ -58,7 +58,7 @@ static struct batch *draw(const struct order *q, const bytes in[MAX_ARGUMENTS])
     scalar weight[MAX_DRAWN];
     for (size_t j = 0; j < drawn; j++) weight[j] = scalar_of(q, integer_at(weights, key * drawn + j));
     good = hmac(batch->seed, keys.at + key * KEY, context) &&
-           EVP_EncryptInit_ex(cipher, EVP_aes_256_ecb(), NULL, batch->seed, NULL) == 1;
+           EVP_CipherInit_ex(cipher, EVP_aes_256_ecb(), NULL, batch->seed, NULL, true) == 1;
     for (size_t i = 0; good && i < inputs; i++) {
       good = fill_stream(cipher, batch->stream, drawn * value_length, names.at + i * NAME);
       for (size_t j = 0; j < drawn; j++) {

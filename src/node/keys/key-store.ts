@@ -1,15 +1,9 @@
 /**
  * @module Stores key shares in one file per dealing, encrypted with AES-256-GCM under a key derived from the
  * node's secret. The files are useless without the secret, and a file swapped for that of another key or
- * dealing fails to decrypt.
+ * dealing fails to decrypt. The secret outlives the shares, so the ciphertexts are erased from memory too.
  */
-import {
-  createCipheriv,
-  createDecipheriv,
-  hkdfSync,
-  randomBytes,
-  timingSafeEqual,
-} from "node:crypto";
+import { hkdfSync, randomBytes, timingSafeEqual } from "node:crypto";
 import { mkdir, readdir, rename, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError, reasonOf } from "../../errors.js";
@@ -24,11 +18,12 @@ import {
   syncDirectory,
   writeSecretFile,
 } from "../../identity/secret-file.js";
+import { decrypt, encrypt, tagLength } from "../../native/aes-gcm.js";
+import { joinSecrets } from "../../native/secrets.js";
 
 const secretLength = 32;
 const saltLength = 16;
 const nonceLength = 12;
-const tagLength = 16;
 /** File format 1: magic ‖ salt ‖ nonce ‖ ciphertext ‖ tag. */
 const magic = Buffer.from("THSMKS\0\x01", "latin1");
 const headerLength = magic.length + saltLength + nonceLength;
@@ -141,7 +136,7 @@ export class KeyStore {
   /** Checks what can be checked without the share's binding. @throws as `load` */
   async requireWellFormed({ key, proposal }: StoredShare): Promise<void> {
     const epoch = proposal === undefined ? 0 : 1;
-    await readShareFile(this.#path({ key, epoch, proposal: proposal ?? "" }));
+    (await readShareFile(this.#path({ key, epoch, proposal: proposal ?? "" }))).fill(0);
   }
 
   /** The key id of each stored share. */
@@ -176,7 +171,9 @@ export class KeyStore {
       if (!(error instanceof HsmError)) throw error;
       const bytes = await readIfPresent(this.#path(binding));
       // Zeros remain when a release up to 0.2.0 is killed between overwriting and removing a file.
-      if (bytes === undefined || bytes.every((byte) => byte === 0)) await this.erase(binding);
+      const isGone = bytes === undefined || bytes.every((byte) => byte === 0);
+      bytes?.fill(0);
+      if (isGone) await this.erase(binding);
       else if (error.code !== "ERR_INVALID_KEY_SHARE") throw error;
       return false;
     }
@@ -187,11 +184,10 @@ export class KeyStore {
     const salt = randomBytes(saltLength);
     const nonce = randomBytes(nonceLength);
     const key = this.#deriveKey(salt, binding.key);
-    const cipher = createCipheriv("aes-256-gcm", key, nonce).setAAD(associatedData(binding));
-    const sealed = [cipher.update(share), cipher.final(), cipher.getAuthTag()];
-    key.fill(0);
-    const bytes = Buffer.concat([magic, salt, nonce, ...sealed]);
-    await writeSecretFile(this.#path(binding), bytes);
+    const sealed = encrypt({ key, nonce, associated: associatedData(binding) }, share);
+    const bytes = joinSecrets([magic, salt, nonce, sealed]);
+    for (const used of [key, sealed]) used.fill(0);
+    await writeSecretFile(this.#path(binding), bytes).finally(() => bytes.fill(0));
     this.#present.add(nameOf(binding));
   }
 
@@ -206,17 +202,12 @@ export class KeyStore {
     const salt = bytes.subarray(magic.length, magic.length + saltLength);
     const key = this.#deriveKey(salt, binding.key);
     const nonce = bytes.subarray(magic.length + saltLength, headerLength);
-    let share: Buffer | undefined;
     try {
-      const decipher = createDecipheriv("aes-256-gcm", key, nonce, { authTagLength: tagLength })
-        .setAAD(associatedData(binding))
-        .setAuthTag(bytes.subarray(-tagLength));
-      share = decipher.update(bytes.subarray(headerLength, -tagLength));
-      // GCM buffers no data, so `final` only checks the tag.
-      decipher.final();
-      return share;
+      return decrypt(
+        { key, nonce, associated: associatedData(binding) },
+        bytes.subarray(headerLength),
+      );
     } catch (cause) {
-      share?.fill(0);
       throw new HsmError(
         "ERR_INVALID_KEY_SHARE",
         `cannot decrypt ${path}: the file is damaged, or belongs to another key, dealing or node`,
@@ -225,7 +216,7 @@ export class KeyStore {
         },
       );
     } finally {
-      key.fill(0);
+      for (const used of [key, bytes]) used.fill(0);
     }
   }
 

@@ -10,6 +10,7 @@ import type { SealingKey } from "../../streams/sealing.js";
 import { shareMessage } from "../../streams/share-channel.js";
 import { fromBase64url, toBase64url } from "../../util/encoding.js";
 import type { KeyEntry } from "./key-directory.js";
+import { joinSecrets } from "../../native/secrets.js";
 
 /** A refresh of the dealing `base`, with the arithmetic of its scheme. */
 export interface RefreshOf {
@@ -33,7 +34,7 @@ export async function dealSubShares(
   try {
     for (const [party, sealingKey] of ready) {
       const subShare = contribution.pieceOf(party);
-      const tagged = Buffer.concat([commitmentTag(commitments), subShare]);
+      const tagged = joinSecrets([commitmentTag(commitments), subShare]);
       subShare.fill(0);
       const addressee = { ...about, party, sealingKey, to: dealing.parties[party - 1] ?? "" };
       const sealing = shareMessage("sub-share", identity, addressee, tagged);
@@ -148,7 +149,7 @@ async function openSubShare(
   }
   const tag = commitmentTag(commitments);
   const isMatching = tag.equals(tagged.subarray(0, tag.length));
-  const subShare = isMatching ? Uint8Array.from(tagged.subarray(tag.length)) : undefined;
+  const subShare = isMatching ? joinSecrets([tagged.subarray(tag.length)]) : undefined;
   tagged.fill(0);
   return subShare;
 }

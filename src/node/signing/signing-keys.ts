@@ -3,10 +3,13 @@ import { HsmError } from "../../errors.js";
 import type { KeyEntry } from "../keys/key-directory.js";
 import type { KeyStore } from "../keys/key-store.js";
 import type { PoolKey, SigningPool } from "./signing-pool.js";
+import type { Logger } from "../../log.js";
+import { ProtectionWarnings } from "./protection-warnings.js";
 
 export class SigningKeys {
   readonly #store: KeyStore;
   readonly #pool: SigningPool;
+  readonly #warnings: ProtectionWarnings;
   /** By dealing: the hash of its proposal. */
   readonly #loaded = new Map<string, Promise<PoolKey>>();
   /** Those of `#loaded` that have finished loading. */
@@ -14,7 +17,8 @@ export class SigningKeys {
   /** Erased dealings, whose hashes never recur. A request admitted before the erasure may still ask for one. */
   readonly #erased = new Set<string>();
 
-  constructor(store: KeyStore, pool: SigningPool) {
+  constructor(store: KeyStore, pool: SigningPool, log: Logger) {
+    this.#warnings = new ProtectionWarnings(log);
     this.#store = store;
     this.#pool = pool;
   }
@@ -36,7 +40,9 @@ export class SigningKeys {
         () => this.#loaded.delete(hash),
       );
     }
-    return await loaded;
+    const ready = await loaded;
+    this.#warnings.check(ready.material.record.algorithm);
+    return ready;
   }
 
   isLoaded(entry: KeyEntry): boolean {

@@ -1,0 +1,37 @@
+/* AES-256-GCM into the caller's buffer. The arguments are the key, the nonce, the associated data and the input. */
+#include <limits.h>
+
+#include "operations.h"
+
+enum { KEY = 32, NONCE = 12, TAG = 16 };
+
+static int transform(bool encrypts, bytes out, const bytes in[MAX_ARGUMENTS])
+{
+  const bytes key = in[0], nonce = in[1], associated = in[2], input = in[3];
+  const bytes plain = encrypts ? input : out, sealed = encrypts ? out : input;
+  if (key.length != KEY || nonce.length != NONCE || sealed.length != plain.length + TAG) return FAILED;
+  if (plain.length > INT_MAX || associated.length > INT_MAX) return FAILED;
+  uint8_t *tag = sealed.at + plain.length;
+  int written = 0;
+  EVP_CIPHER_CTX *cipher = EVP_CIPHER_CTX_new();
+  const bool good = cipher != NULL && EVP_CipherInit_ex(cipher, EVP_aes_256_gcm(), NULL, key.at, nonce.at, encrypts) == 1 &&
+                    (encrypts || EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_SET_TAG, TAG, tag) == 1) &&
+                    EVP_CipherUpdate(cipher, NULL, &written, associated.at, (int)associated.length) == 1 &&
+                    EVP_CipherUpdate(cipher, out.at, &written, input.at, (int)plain.length) == 1 &&
+                    written == (int)plain.length && EVP_CipherFinal_ex(cipher, out.at + plain.length, &written) == 1 &&
+                    (!encrypts || EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_GET_TAG, TAG, tag) == 1);
+  EVP_CIPHER_CTX_free(cipher);
+  return good ? DONE : REJECTED;
+}
+
+int gcm_encrypt(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMENTS])
+{
+  (void)curve;
+  return transform(true, out, in);
+}
+
+int gcm_decrypt(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMENTS])
+{
+  (void)curve;
+  return transform(false, out, in);
+}

@@ -1,0 +1,55 @@
+/** @module Nodes without the elliptic addon or without locked memory work with the others, and warn. */
+import { randomBytes } from "node:crypto";
+import { expect } from "chai";
+import { connect } from "../../src/client/index.js";
+import { keyAlgorithms } from "../../src/scheme/types.js";
+import { startCluster } from "../support/cluster.js";
+import { spawnNode, spawnNodeBy, spawnNodeWith } from "./harness.js";
+
+/** Root ignores the limit unless it drops the capability. */
+const unprivileged =
+  process.getuid?.() === 0 ? ["setpriv", "--bounding-set=-ipc_lock", "--inh-caps=-ipc_lock"] : [];
+
+describe("nodes with less protection for their shares", function () {
+  this.timeout(120_000);
+
+  it("generate keys and sign with the other nodes, and warn once", async () => {
+    const cluster = await startCluster({ nodes: ["n1", "n2", "n3"], keys: [] });
+    const nodes = [
+      spawnNodeWith(new URL("without-addon.js", import.meta.url), await cluster.configure("n1")),
+      spawnNodeBy([...unprivileged, "prlimit", "--memlock=0"], await cluster.configure("n2")),
+      spawnNode(await cluster.configure("n3")),
+    ];
+    const algorithms = keyAlgorithms.filter((one) => one !== "rsa");
+    try {
+      await Promise.all(nodes.map((node) => node.logged('"serving"')));
+      const client = await connect({ configFile: await cluster.clientConfig("eve") });
+      try {
+        const session = await client.openSession("other", "test");
+        for (const algorithm of algorithms) {
+          const { keyId } = await client.generateKey({
+            token: "other",
+            label: algorithm,
+            algorithm,
+          });
+          const encoding = algorithm === "ed25519" ? "eddsa" : "ecdsa";
+          const sign = () => session.sign({ keyId, encoding, data: randomBytes(32) });
+          await Promise.all(Array.from({ length: 20 }, sign));
+        }
+      } finally {
+        await client.close();
+      }
+    } finally {
+      for (const node of nodes) await node.kill();
+      await cluster.stop();
+    }
+    const warnings = nodes.map((node) =>
+      node.output().match(/elliptic-addon-unavailable|memory-not-locked/g),
+    );
+    expect(warnings).to.deep.equal([
+      algorithms.map(() => "elliptic-addon-unavailable"),
+      ["memory-not-locked"],
+      null,
+    ]);
+  });
+});
