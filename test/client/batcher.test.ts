@@ -84,6 +84,20 @@ describe("the batcher", () => {
     expect(sent).to.have.length(8);
   });
 
+  it("does not let a third group of callers keep two requests small", async () => {
+    const batcher = batcherOf(2, 64, 10);
+    for (let n = 1; n <= 60; n++) {
+      batcher.add(item(n));
+      if (n === 40) await soon("two requests", () => sent.length === 2);
+    }
+    release[0]?.();
+    await clock.advance(1);
+    await clock.advance(1);
+    for (let n = 1; n <= 20; n++) batcher.add(item(n));
+    await soon("the next request", () => sent.length === 3);
+    expect(sent[2]).to.have.length(30);
+  });
+
   it("has a third request under way only when each carries four signatures", async () => {
     const batcher = batcherOf(4, 16);
     for (let n = 1; n <= 9; n++) {

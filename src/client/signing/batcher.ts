@@ -178,7 +178,8 @@ export class Batcher {
     const all = Math.max(this.#callers, performance.now() < untilMs ? before : 0);
     const full = Math.ceil(all / batch);
     if (!this.#grouping.isTogether || full >= requests) {
-      const wanted = Math.min(batch, Math.ceil(this.#callers / requests));
+      // Without the returning callers, one group more than there are requests would form, and all would stay small.
+      const wanted = Math.min(batch, Math.ceil(all / requests));
       return { requests, wanted, waitMs: gatherMs(this.#meanMs) };
     }
     const joinMs = Math.min(maxJoinMs, joinFactor * this.#meanMs);
