@@ -133,7 +133,7 @@ class RestartQuorum implements AttemptStrategy {
     const { health } = context;
     return anotherQuorum({
       open,
-      busy: this.#busy(),
+      busy: this.#busy().filter((node) => !open.includes(node)),
       threshold: work.key.threshold,
       tried: attempts
         .filter(({ renewAtMs }) => Date.now() < renewAtMs)

@@ -227,6 +227,8 @@ export class SigningRun {
     void this.#awaitRecord(stored, attempt);
     for (const party of parties) {
       this.#refusals.delete(party);
+      if (this.#waitingFor.has(party))
+        health.stoppedWaiting(this.#nodeOf(party), inputs.length, 0, undefined);
       this.#waitingFor.set(party, attempt);
       health.asked(this.#nodeOf(party), inputs.length);
     }
@@ -420,12 +422,20 @@ export class SigningRun {
     const { keptShares } = this.#strategy;
     return holdersOf(this.#work.record).filter(
       (party) =>
-        !this.#waitingFor.has(party) &&
+        (!this.#waitingFor.has(party) || this.#waitsInVain(party)) &&
         !this.#hasRefused(party) &&
         !wrong.includes(party) &&
         !this.#wouldIgnore(party) &&
         keptShares?.hasAnswered(party) !== true,
     );
+  }
+
+  /** Whether a live party's round lacks a quorum of live nodes. Its refusal could take five seconds. */
+  #waitsInVain(party: number): boolean {
+    const { needsRound, threshold } = this.#work.key;
+    const { parties = [] } = this.#waitingFor.get(party) ?? {};
+    const alive = parties.filter((one) => this.#context.health.isAlive(this.#nodeOf(one)));
+    return needsRound && alive.includes(party) && alive.length < threshold;
   }
 
   /** An earlier release takes the request for malformed. Its node would be blamed for the silence if it were asked. */
