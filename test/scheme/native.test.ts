@@ -156,6 +156,27 @@ describe("the native elliptic arithmetic", function () {
     });
   }
 
+  it("verifies with the table of the right P-256 key, while busy keys displace each other", async () => {
+    const all = await Promise.all(Array.from({ length: 10 }, () => answered("p256", 2)));
+    // The first message of each key is 0.
+    const messages = concatBytes(all.flatMap((one) => one.messages));
+    const signatures = concatBytes(all.flatMap(combined).map((one) => must(one)));
+    const arithmetic = arithmeticOf(p256);
+    for (const owner of [...all.keys(), 8, 0]) {
+      const publicKey = must(all[owner]?.key.point).subarray(1);
+      const [, valid] = await Promise.all([
+        arithmetic.verifyInBackground({
+          publicKey,
+          messages: new Uint8Array(2048 * 32),
+          signatures: new Uint8Array(2048 * 64),
+        }),
+        arithmetic.verifyInBackground({ publicKey, messages, signatures }),
+      ]);
+      expect(valid).to.deep.equal(all.flatMap((_, i) => [i === owner, i === owner]));
+      expect(arithmetic.verify({ publicKey, messages, signatures })).to.deep.equal(valid);
+    }
+  });
+
   it("is not used for ECDSA if it fails its self-test", () => {
     const addon = must(loadElliptic());
     const run = addon.run.bind(addon);
@@ -239,7 +260,7 @@ describe("the native elliptic arithmetic", function () {
       replace.restore();
       answers[1]?.push(mutated(must(answers[1].pop()), 55, 1));
       expect((await prepared()).tryCombine()).to.equal(undefined);
-      expect(combined(signed)).to.deep.equal(expected.with(-1, undefined));
+      expect(combined(signed)).to.deep.equal(expected.with(32, undefined));
     });
   }
 

@@ -60,7 +60,7 @@ for (const isJoint of [false, true]) {
           .load({ key, epoch, party: 1, proposal: entry.message.hash })
           .catch(() => undefined);
         if (share === undefined) continue;
-        const end = 6 + (String(algorithm) === "p384" ? 48 : 32);
+        const end = 6 + (algorithm === "p384" ? 48 : 32);
         const parts = [share.subarray(6, end), ...splitBytes(share.subarray(end), 32)];
         const name = (await readdir(join(data, "keys"))).find((one) => one.startsWith(key)) ?? "";
         const file = (await readFile(join(data, "keys", name))).subarray(36 + 6, 36 + end);

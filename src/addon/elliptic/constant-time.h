@@ -8,6 +8,9 @@
 
 __extension__ typedef unsigned __int128 wide;
 
+/* Calls that pass numbers through memory would double the time. */
+#define INLINE static inline __attribute__((always_inline))
+
 /* Marks a value that was computed from secrets and that the protocol publishes. The test under valgrind defines it. */
 #ifndef DECLASSIFY
 #define DECLASSIFY(address, length) ((void)0)

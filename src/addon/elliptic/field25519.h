@@ -12,8 +12,6 @@ typedef struct {
 } field;
 
 #define LIMB_MASK ((UINT64_C(1) << 51) - 1)
-/* Calls that pass these structures through memory would double the time. */
-#define INLINE static inline __attribute__((always_inline))
 
 INLINE field carried(wide r0, wide r1, wide r2, wide r3, wide r4)
 {

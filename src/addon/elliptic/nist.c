@@ -1,4 +1,7 @@
 /* Points of P-256 and P-384, all computed by OpenSSL. A point is encoded as x ‖ y. */
+#include <stdlib.h>
+
+#include "key-tables.h"
 #include "operations.h"
 
 enum { MAX_TERMS = 9 };
@@ -114,30 +117,61 @@ int nist_common_sums(const struct curve *curve, bytes out, const bytes in[MAX_AR
   return finish(&w, good);
 }
 
+static bool set_number(const struct order *q, BIGNUM *number, scalar a)
+{
+  uint8_t encoded[MAX_SCALAR];
+  scalar_encode(q, encoded, a);
+  return BN_bin2bn(encoded, (int)q->length, number) != NULL;
+}
+
+/* FIPS 186-5, section 6.4.2: r must be the x coordinate of (h/s)·G + (r/s)·X. X is the workspace's first point. */
+static bool is_valid(struct workspace *w, const struct order *q, const EC_GROUP *table, scalar h, scalar r, scalar inverse_of_s)
+{
+  EC_POINT *sum = w->points[1], *part = w->points[2];
+  if (!set_number(q, w->x, scalar_multiply(q, h, inverse_of_s)) || !set_number(q, w->y, scalar_multiply(q, r, inverse_of_s)))
+    return false;
+  const bool good = table == NULL ? EC_POINT_mul(w->group, sum, w->x, w->points[0], w->y, w->context) == 1
+                                  : EC_POINT_mul(w->group, sum, w->x, NULL, NULL, w->context) == 1 &&
+                                        EC_POINT_mul(table, part, w->y, NULL, NULL, w->context) == 1 &&
+                                        EC_POINT_add(w->group, sum, sum, part, w->context) == 1;
+  uint8_t point[2 * MAX_SCALAR];
+  if (!good || !encode(w, point, sum)) return false;
+  const scalar x = scalar_decode(q, point, q->length);
+  return memcmp(&x, &r, sizeof r) == 0;
+}
+
 /* The public key, the messages, and their signatures r ‖ s → a byte for each, which is 1 if the signature is valid. */
 int nist_verify(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMENTS])
 {
   const bytes public_key = in[0], messages = in[1], signatures = in[2];
-  const size_t length = curve->order.length;
+  const struct order *q = &curve->order;
+  const size_t length = q->length;
   if (public_key.length != 2 * length || messages.length != out.length * length || signatures.length != 2 * messages.length)
     return FAILED;
   struct workspace w;
-  EC_KEY *key = EC_KEY_new();
-  ECDSA_SIG *signature = ECDSA_SIG_new();
-  bool good = begin(&w, curve, 1) && key != NULL && signature != NULL && decode(&w, w.points[0], public_key.at) &&
-              EC_KEY_set_group(key, w.group) && EC_KEY_set_public_key(key, w.points[0]);
-  for (size_t i = 0; good && i < out.length; i++) {
-    const uint8_t *halves = signatures.at + 2 * i * length;
-    BIGNUM *r = BN_bin2bn(halves, (int)length, NULL), *s = BN_bin2bn(halves + length, (int)length, NULL);
-    good = ECDSA_SIG_set0(signature, r, s);
-    if (good) {
-      out.at[i] = ECDSA_do_verify(messages.at + i * length, (int)length, signature, key) == 1;
-    } else {
-      BN_clear_free(r);
-      BN_clear_free(s);
-    }
+  /* Montgomery's trick: one inversion serves all. products[i] is the product of every s before i that is in range. */
+  scalar *products = calloc(out.length + 1, sizeof *products);
+  if (!begin(&w, curve, 3) || products == NULL || !decode(&w, w.points[0], public_key.at)) {
+    free(products);
+    return finish(&w, false);
   }
-  ECDSA_SIG_free(signature);
-  EC_KEY_free(key);
-  return finish(&w, good);
+  products[0] = scalar_of(q, 1);
+  for (size_t i = 0; i < out.length; i++) {
+    const uint8_t *r = signatures.at + 2 * i * length, *s = r + length;
+    out.at[i] = scalar_is_invertible(q, r) && scalar_is_invertible(q, s);
+    products[i + 1] = out.at[i] ? scalar_multiply(q, products[i], scalar_decode(q, s, length)) : products[i];
+  }
+  /* For P-384, OpenSSL would ignore a table. */
+  EC_GROUP *table = public_key.length == TABLE_KEY ? key_table(w.group, w.points[0], public_key.at, out.length) : NULL;
+  scalar inverse = scalar_invert(q, products[out.length]);
+  for (size_t i = out.length; i-- > 0;) {
+    if (!out.at[i]) continue;
+    const uint8_t *r = signatures.at + 2 * i * length, *s = r + length;
+    const scalar h = scalar_decode(q, messages.at + i * length, length);
+    out.at[i] = is_valid(&w, q, table, h, scalar_decode(q, r, length), scalar_multiply(q, inverse, products[i]));
+    inverse = scalar_multiply(q, inverse, scalar_decode(q, s, length));
+  }
+  EC_GROUP_free(table);
+  free(products);
+  return finish(&w, true);
 }

@@ -10,9 +10,7 @@
 typedef struct bignum_st BIGNUM;
 typedef struct bignum_ctx BN_CTX;
 typedef struct ec_group_st EC_GROUP;
-typedef struct ec_key_st EC_KEY;
 typedef struct ec_point_st EC_POINT;
-typedef struct ECDSA_SIG_st ECDSA_SIG;
 typedef struct engine_st ENGINE;
 typedef struct evp_cipher_st EVP_CIPHER;
 typedef struct evp_cipher_ctx_st EVP_CIPHER_CTX;
@@ -27,6 +25,7 @@ typedef struct evp_md_ctx_st EVP_MD_CTX;
 
 BN_CTX *BN_CTX_new(void);
 void BN_CTX_free(BN_CTX *);
+const BIGNUM *BN_value_one(void);
 BIGNUM *BN_new(void);
 void BN_clear_free(BIGNUM *);
 BIGNUM *BN_bin2bn(const unsigned char *, int, BIGNUM *);
@@ -35,6 +34,10 @@ int BN_mask_bits(BIGNUM *, int);
 void BN_set_flags(BIGNUM *, int);
 
 EC_GROUP *EC_GROUP_new_by_curve_name(int);
+EC_GROUP *EC_GROUP_dup(const EC_GROUP *);
+void EC_GROUP_free(EC_GROUP *);
+int EC_GROUP_set_generator(EC_GROUP *, const EC_POINT *, const BIGNUM *, const BIGNUM *);
+int EC_GROUP_precompute_mult(EC_GROUP *, BN_CTX *);
 const BIGNUM *EC_GROUP_get0_order(const EC_GROUP *);
 EC_POINT *EC_POINT_new(const EC_GROUP *);
 void EC_POINT_clear_free(EC_POINT *);
@@ -46,15 +49,6 @@ int EC_POINT_dbl(const EC_GROUP *, EC_POINT *, const EC_POINT *, BN_CTX *);
 int EC_POINT_invert(const EC_GROUP *, EC_POINT *, BN_CTX *);
 int EC_POINT_cmp(const EC_GROUP *, const EC_POINT *, const EC_POINT *, BN_CTX *);
 int EC_POINT_mul(const EC_GROUP *, EC_POINT *, const BIGNUM *, const EC_POINT *, const BIGNUM *, BN_CTX *);
-
-EC_KEY *EC_KEY_new(void);
-void EC_KEY_free(EC_KEY *);
-int EC_KEY_set_group(EC_KEY *, const EC_GROUP *);
-int EC_KEY_set_public_key(EC_KEY *, const EC_POINT *);
-ECDSA_SIG *ECDSA_SIG_new(void);
-void ECDSA_SIG_free(ECDSA_SIG *);
-int ECDSA_SIG_set0(ECDSA_SIG *, BIGNUM *, BIGNUM *);
-int ECDSA_do_verify(const unsigned char *, int, const ECDSA_SIG *, EC_KEY *);
 
 const EVP_MD *EVP_sha256(void);
 const EVP_MD *EVP_sha512(void);

@@ -61,12 +61,7 @@ static int multiply_add(const struct curve *curve, bytes out, const bytes in[MAX
 /* A scalar → its multiple of the base point. REJECTED if it is 0 or not reduced. */
 static int multiply_base(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMENTS])
 {
-  if (is_reduced(curve, out, in) != DONE) return REJECTED;
-  uint64_t bits = 0;
-  for (size_t i = 0; i < in[0].length; i++) bits |= in[0].at[i];
-  uint64_t is_zero = mask_of((bits - 1) >> 63);
-  DECLASSIFY(&is_zero, sizeof is_zero);
-  if (is_zero) return REJECTED;
+  if (in[0].length != curve->order.length || !scalar_is_invertible(&curve->order, in[0].at)) return REJECTED;
   if (curve->group != NULL) return nist_multiply_base(curve, out, in);
   if (out.length != 32) return FAILED;
   edwards_encode(out.at, edwards_multiply_base(in[0].at));

@@ -1,10 +1,16 @@
 #include "scalar.h"
 
+#include <endian.h>
+#include <string.h>
+
+/* Inlined functions get the number of limbs as a constant, so that these loops are unrolled. */
+#define EACH_LIMB(i, first) _Pragma("GCC unroll 6") for (size_t i = first; i < limbs; i++)
+
 /* Returns the borrow. */
-static uint64_t subtract(const struct order *q, scalar *difference, const scalar *a, const scalar *b)
+INLINE uint64_t subtract(size_t limbs, scalar *difference, const scalar *a, const scalar *b)
 {
   uint64_t borrow = 0;
-  for (size_t i = 0; i < q->length / 8; i++) {
+  EACH_LIMB(i, 0) {
     const wide limb = (wide)a->limb[i] - b->limb[i] - borrow;
     difference->limb[i] = (uint64_t)limb;
     borrow = (uint64_t)(limb >> 64) & 1;
@@ -13,35 +19,34 @@ static uint64_t subtract(const struct order *q, scalar *difference, const scalar
 }
 
 /* Reduces a number below twice the order. `carry` is its bit above the limbs. */
-static scalar reduce_once(const struct order *q, scalar a, uint64_t carry)
+INLINE scalar reduce_once(const struct order *q, size_t limbs, scalar a, uint64_t carry)
 {
   scalar less = {{0}};
-  const uint64_t keep = mask_of(subtract(q, &less, &a, &q->modulus) & (carry ^ 1));
-  for (size_t i = 0; i < MAX_LIMBS; i++) less.limb[i] ^= (less.limb[i] ^ a.limb[i]) & keep;
+  const uint64_t keep = mask_of(subtract(limbs, &less, &a, &q->modulus) & (carry ^ 1));
+  EACH_LIMB(i, 0) less.limb[i] ^= (less.limb[i] ^ a.limb[i]) & keep;
   return less;
 }
 
-scalar scalar_add(const struct order *q, scalar a, scalar b)
+INLINE scalar add(const struct order *q, size_t limbs, scalar a, scalar b)
 {
   wide sum = 0;
-  for (size_t i = 0; i < q->length / 8; i++) {
+  EACH_LIMB(i, 0) {
     sum = (sum >> 64) + a.limb[i] + b.limb[i];
     a.limb[i] = (uint64_t)sum;
   }
-  return reduce_once(q, a, (uint64_t)(sum >> 64));
+  return reduce_once(q, limbs, a, (uint64_t)(sum >> 64));
 }
 
 /* a·b/R (Koç, Acar and Kaliski, 1996). `a` need not be reduced: the total stays below twice the order, because `b` is. */
-scalar scalar_multiply(const struct order *q, scalar a, scalar b)
+INLINE scalar multiply(const struct order *q, size_t limbs, scalar a, scalar b)
 {
-  const size_t limbs = q->length / 8;
   scalar total = {{0}};
   uint64_t carry = 0;
-  for (size_t i = 0; i < limbs; i++) {
+  EACH_LIMB(i, 0) {
     wide product = (wide)a.limb[i] * b.limb[0] + total.limb[0];
     const uint64_t factor = (uint64_t)product * q->inverse;
     wide reduced = (wide)factor * q->modulus.limb[0] + (uint64_t)product;
-    for (size_t j = 1; j < limbs; j++) {
+    EACH_LIMB(j, 1) {
       product = (wide)a.limb[i] * b.limb[j] + total.limb[j] + (uint64_t)(product >> 64);
       reduced = (wide)factor * q->modulus.limb[j] + (uint64_t)product + (uint64_t)(reduced >> 64);
       total.limb[j - 1] = (uint64_t)reduced;
@@ -50,16 +55,36 @@ scalar scalar_multiply(const struct order *q, scalar a, scalar b)
     total.limb[limbs - 1] = (uint64_t)top;
     carry = (uint64_t)(top >> 64);
   }
-  return reduce_once(q, total, carry);
+  return reduce_once(q, limbs, total, carry);
+}
+
+scalar scalar_add(const struct order *q, scalar a, scalar b) { return q->length == 32 ? add(q, 4, a, b) : add(q, 6, a, b); }
+
+scalar scalar_multiply(const struct order *q, scalar a, scalar b)
+{
+  return q->length == 32 ? multiply(q, 4, a, b) : multiply(q, 6, a, b);
+}
+
+/* a^(q−2). The lowest limb of each order is above 2. */
+scalar scalar_invert(const struct order *q, scalar a)
+{
+  scalar power = scalar_of(q, 1), exponent = q->modulus;
+  exponent.limb[0] -= 2;
+  for (size_t bit = 8 * q->length; bit-- > 0;) {
+    power = scalar_multiply(q, power, power);
+    if ((exponent.limb[bit / 64] >> (bit % 64)) & 1) power = scalar_multiply(q, power, a);
+  }
+  return power;
 }
 
 /* The limbs of an encoded number, without its `skipped` least significant bytes. */
 static scalar limbs_of(const struct order *q, const uint8_t *bytes, size_t length, size_t skipped)
 {
   scalar a = {{0}};
-  for (size_t i = 0; i < q->length && skipped + i < length; i++) {
-    const uint64_t byte = bytes[q->is_little_endian ? skipped + i : length - 1 - skipped - i];
-    a.limb[i / 8] |= byte << (8 * (i % 8));
+  for (size_t i = 0; i < q->length && skipped + i < length; i += 8) {
+    uint64_t word;
+    memcpy(&word, bytes + (q->is_little_endian ? skipped + i : length - 8 - skipped - i), 8);
+    a.limb[i / 8] = q->is_little_endian ? le64toh(word) : be64toh(word);
   }
   return a;
 }
@@ -81,15 +106,24 @@ void scalar_encode(const struct order *q, uint8_t *bytes, scalar a)
 bool scalar_is_reduced(const struct order *q, const uint8_t *bytes)
 {
   scalar a = limbs_of(q, bytes, q->length, 0);
-  uint64_t borrow = subtract(q, &a, &a, &q->modulus);
+  uint64_t borrow = subtract(q->length / 8, &a, &a, &q->modulus);
   DECLASSIFY(&borrow, sizeof borrow);
   return borrow == 1;
+}
+
+bool scalar_is_invertible(const struct order *q, const uint8_t *bytes)
+{
+  uint64_t bits = 0;
+  for (size_t i = 0; i < q->length; i++) bits |= bytes[i];
+  uint64_t is_zero = mask_of((bits - 1) >> 63);
+  DECLASSIFY(&is_zero, sizeof is_zero);
+  return !is_zero && scalar_is_reduced(q, bytes);
 }
 
 scalar scalar_of(const struct order *q, int32_t integer)
 {
   scalar a = {{(uint64_t)(integer < 0 ? -(int64_t)integer : integer)}};
-  if (integer < 0) subtract(q, &a, &q->modulus, &a);
+  if (integer < 0) subtract(q->length / 8, &a, &q->modulus, &a);
   return scalar_multiply(q, a, q->r_squared);
 }
 

@@ -12,7 +12,7 @@ typedef struct {
 } scalar;
 
 struct order {
-  /* Bytes of an encoded scalar: a multiple of 8. */
+  /* Bytes of an encoded scalar: 32 or 48. */
   size_t length;
   bool is_little_endian;
   scalar modulus, r_squared, r_cubed;
@@ -21,14 +21,17 @@ struct order {
 };
 
 void order_init(struct order *q, const uint8_t *modulus, size_t length, bool is_little_endian);
-/* Reduces up to 2·q->length bytes. */
+/* Reduces up to 2·q->length bytes. `length` is a multiple of 8. */
 scalar scalar_decode(const struct order *q, const uint8_t *bytes, size_t length);
 void scalar_encode(const struct order *q, uint8_t *bytes, scalar a);
 /* Whether the q->length bytes are below the order. The answer is public. */
 bool scalar_is_reduced(const struct order *q, const uint8_t *bytes);
+/* Whether they are also not 0. */
+bool scalar_is_invertible(const struct order *q, const uint8_t *bytes);
 /* For a public integer. */
 scalar scalar_of(const struct order *q, int32_t integer);
 scalar scalar_add(const struct order *q, scalar a, scalar b);
 scalar scalar_multiply(const struct order *q, scalar a, scalar b);
+scalar scalar_invert(const struct order *q, scalar a);
 
 #endif

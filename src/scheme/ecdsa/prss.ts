@@ -37,6 +37,7 @@ import type {
 const scheme = "prss";
 /** Bytes of the longest digest, SHA-512's. */
 const longestDigest = 64;
+const digestLengths = new Map<string | undefined, number>(Object.entries(hashLengths));
 
 export function prssOn(curve: EcdsaCurve): Scheme {
   return {
@@ -136,11 +137,11 @@ export class EcdsaKey implements ThresholdKey {
     if (encoding !== "ecdsa" || salt !== undefined) {
       throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `unsupported encoding: ${encoding}`);
     }
-    const named = Object.entries(hashLengths).find(([known]) => known === hash);
+    const named = digestLengths.get(hash);
     if (hash !== undefined && named === undefined) {
       throw new HsmError("ERR_UNSUPPORTED_MECHANISM", `unsupported hash: ${hash}`);
     }
-    const expected = named?.[1] ?? data.length;
+    const expected = named ?? data.length;
     if (data.length === expected && data.length >= 1 && data.length <= longestDigest) {
       return messageOfDigest(this.group.curve, data);
     }

@@ -124,18 +124,23 @@ export class EcdsaSigner implements Signer {
       Uint8Array.from(parties),
     ]);
     const hashed = concatBytes([context, new Uint8Array(1 + curve.numberLength)]);
-    const shortNames = new Uint8Array(messages.length * inputNameLength);
-    const names = messages.map((message, i) => {
+    const shortNames = Buffer.alloc(messages.length * inputNameLength);
+    const names = Buffer.alloc(messages.length * nameLength);
+    for (const [i, message] of messages.entries()) {
       hashed[context.length] = first + i;
       hashed.set(message, context.length + 1);
-      const name = hash("sha256", hashed, "buffer");
+      // A buffer for each digest would cost more than the hash.
+      const name = hash("sha256", hashed, "binary");
+      names.write(name, i * nameLength, "binary");
       // The index guarantees distinct names within a request. The hash separates different messages at one index.
-      shortNames.set(name.subarray(0, inputNameLength - 1), i * inputNameLength);
+      shortNames.write(name, i * inputNameLength, inputNameLength - 1, "binary");
       shortNames[(i + 1) * inputNameLength - 1] = first + i;
-      return name;
-    });
+    }
     const { subsetKeys } = secrets;
-    return { names, derivation: { party, subsetKeys, excluded, context, names: shortNames } };
+    return {
+      names: splitBytes(names, nameLength),
+      derivation: { party, subsetKeys, excluded, context, names: shortNames },
+    };
   }
 
   #commonNonces(
