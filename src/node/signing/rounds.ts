@@ -146,7 +146,12 @@ export class Rounds {
     // All parties have opened the round, so they stop asking soon. A busy node would waste tens of megabytes.
     if (received().length === nodes.size)
       round.keptUntilMs = performance.now() + maxAdaptiveTimeoutMs;
-    return [...nodes.values()].map(wordsOf);
+    const messages = [...nodes.values()].map(wordsOf);
+    // Relaying needs only the bytes. The parsed values would fill the old heap, and cause frequent full collections.
+    for (const [name, { body, message }] of round.words) {
+      round.words.set(name, { body: { ...body, words: [] }, message });
+    }
+    return messages;
   }
 
   /**
