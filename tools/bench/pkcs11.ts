@@ -16,7 +16,7 @@ import { quantile } from "./measure.js";
 import { keyTypes, signLoad, type KeyType, type LoadResult, type Token } from "./sign-load.js";
 import { processKinds, usageByKind } from "./usage.js";
 
-const usualKeys = "p256,ed25519,2048";
+const usualKeys = "p256,ed25519,2048,p384";
 const usualModule = "/usr/lib/softhsm/libsofthsm2.so";
 const usage = `npm run bench:pkcs11 -- [--keys ${usualKeys}] [--seconds 5] [--rounds 5] [--warm-up 20] [--threads 64]
 
