@@ -147,6 +147,23 @@ describe("a client's view of its nodes", () => {
     expect(health.rank(["unknown", "n3"])[0]).to.equal("n3");
   });
 
+  it("hears a node again that restarts after its clock was ahead, but not its old beats", async () => {
+    const beatOf = (boot: string, aheadMs: number): SignedMessage => {
+      const more = { boot: boot.repeat(22), time: new Date(Date.now() + aheadMs).toISOString() };
+      const at = formatSubject({ kind: "beat", node: "n1" });
+      return signMessage(keys.n1, "", at, { ...examples["beat"]?.body, ...more });
+    };
+    const ahead = beatOf("B", 300_000);
+    send(ahead);
+    await soon("its silence", () => !health.isAlive("n1"));
+    const corrected = beatOf("C", 0);
+    send(corrected);
+    expect(health.isAlive("n1")).to.equal(true);
+    await soon("its silence again", () => !health.isAlive("n1"));
+    for (const replayed of [ahead, corrected]) send(replayed);
+    expect(health.isAlive("n1")).to.equal(false);
+  });
+
   it("takes a time for past only if its own clock and k nodes agree", async () => {
     const ends = new Date(Date.now() + 1000).toISOString();
     const beat = (node: MemberName): void => {

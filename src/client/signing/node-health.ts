@@ -10,6 +10,7 @@ import { AdaptiveTimeout, maxAdaptiveTimeoutMs, waitLimitMs } from "../../util/a
 import { listenForHeartbeats } from "../../streams/heartbeats.js";
 import type { AnswerKind } from "../../streams/shares.js";
 import type { NodeCapability } from "../../streams/capabilities.js";
+import { maxClockOffsetMs } from "../clocks.js";
 import { Disputes, type Dispute } from "./disputes.js";
 import { Distance } from "./distance.js";
 import { mayLogIn } from "../../identity/membership.js";
@@ -54,6 +55,9 @@ interface NodeState {
   boot: string;
   beat: number;
   time: string;
+  /** The latest time in any heartbeat, and this host's time at the last one. */
+  latestTime: string;
+  heardMs: number;
   /** The exponentially weighted mean response time, and the monotonic time of its last update. */
   meanMs: number;
   learntMs: number;
@@ -337,7 +341,9 @@ export class NodeHealth {
     const state = this.#states.get(node);
     if (state === undefined || lacks !== undefined) return;
     // A replayed heartbeat, of this boot or an earlier one, must not make a dead node look alive.
-    if (state.boot === boot ? beat <= state.beat : time <= state.time) return;
+    if (state.boot === boot ? beat <= state.beat : !isLaterBoot(state, time)) return;
+    if (time > state.latestTime) state.latestTime = time;
+    state.heardMs = Date.now();
     if (!this.#hasAnyHeartbeat) {
       this.#hasAnyHeartbeat = true;
       for (const other of this.#states.values()) other.silence = silentAfter - firstBeats;
@@ -355,6 +361,8 @@ function newState(nowMs: number): NodeState {
     boot: "",
     beat: -1,
     time: "",
+    latestTime: "",
+    heardMs: 0,
     meanMs: 10,
     learntMs: nowMs,
     outstanding: 0,
@@ -367,6 +375,13 @@ function newState(nowMs: number): NodeState {
     skills: undefined,
     answers: new Counts(),
   };
+}
+
+/** A node's time goes back if it restarts with a corrected clock. This host's clock then shows that a heartbeat is new. */
+function isLaterBoot(state: NodeState, time: string): boolean {
+  const sentMs = Date.parse(time);
+  const isCurrent = sentMs > state.heardMs && sentMs < Date.now() + maxClockOffsetMs;
+  return time > state.latestTime || (isCurrent && !hasRecentHeartbeat(state));
 }
 
 function hasRecentHeartbeat({ silence }: NodeState): boolean {
