@@ -3,6 +3,7 @@ import { createHash, verify } from "node:crypto";
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
+import { isSlow } from "../support/slow.js";
 import { exportCertificate, type KeyCertificate } from "../../src/audit/certificate/certificate.js";
 import { verifyCertificate } from "../../src/audit/certificate/verify.js";
 import {
@@ -97,6 +98,8 @@ describe("keys without a dealer", function () {
   }
 
   for (const algorithm of ["ed25519", "p256", "p384", "rsa"] as const) {
+    // joint-backup.test.ts also refreshes and reshares a P-384 key.
+    if (algorithm === "p384" && !isSlow) continue;
     it(`refreshes a ${algorithm} key, moves it to three nodes and back, and erases the old shares`, async () => {
       const key = await generate(algorithm);
       const { keyId } = key;

@@ -10,7 +10,7 @@ import { isSlow } from "../support/slow.js";
 import { procedure } from "../support/steps.js";
 import { until } from "../support/until.js";
 import { auditAndClose } from "./final-audit.js";
-import { startServing, untilLogged } from "./new-nodes.js";
+import { approveAll, startServing, untilLogged } from "./new-nodes.js";
 import { signText } from "./sign-text.js";
 
 /** `bin/setup --with-released` builds it. */
@@ -111,6 +111,23 @@ if (existsSync(released)) {
     });
 
     if (!isSlow) return;
+    step("survives a redeal that an old node rejects, and is redealt to the others", async () => {
+      const approving = new AbortController();
+      const approvals = approveAll(cluster, ["n1", "n2", "n3", "n4"], approving.signal);
+      const redeal = (nodes: string): Promise<Outcome> =>
+        cluster.thsm("key", "redeal", "large", "--nodes", nodes);
+      try {
+        const { code, text } = await redeal("n1,n2,n3,n4,n5");
+        expect(text).to.contain("ERR_KEY_ABANDONED");
+        expect(code, text).not.to.equal(0);
+        await textOf(cluster.thsm(...sign("large")));
+        await textOf(redeal("n1,n2,n3,n4"));
+      } finally {
+        approving.abort();
+        await approvals;
+      }
+    });
+
     step("keeps its share on a node that is downgraded, which signs with other keys", async () => {
       await cluster.processes.stop("n4");
       const args = [
