@@ -44,7 +44,7 @@ import {
   Min,
 } from "../validation/validators.js";
 import type { CustodianKey } from "./custodian-key.js";
-import { decrypt, encrypt, type GcmParameters } from "../native/aes-gcm.js";
+import { decrypt, encrypt, type GcmParameters } from "../native/symmetric.js";
 import { joinSecrets } from "../native/secrets.js";
 
 /** The cleartext header. */

@@ -1,10 +1,12 @@
 /** @module The addon's elliptic arithmetic against the reference code and libsodium, and its handles. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { setImmediate } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { Worker } from "node:worker_threads";
 import { expect } from "chai";
-import { decrypt, encrypt } from "../../src/native/aes-gcm.js";
+import { prepareInBackground } from "../../src/client/signing/background.js";
+import { decrypt, encrypt, shake } from "../../src/native/symmetric.js";
 import { loadElliptic, Status } from "../../src/native/elliptic.js";
 import { sodiumFunction } from "../../src/native/libsodium.js";
 import { eraseSecret, holdSecret, revealSecret } from "../../src/native/secrets.js";
@@ -25,7 +27,7 @@ import { Chance } from "../support/random.js";
 import { replacements } from "../support/replace.js";
 import { isSlow } from "../support/slow.js";
 import { must } from "./joint-parties.js";
-import { answered, combined, ellipticNames } from "./native/signing.js";
+import { answered, combined, ellipticNames, type Answered } from "./native/signing.js";
 import { expectCode, fromHex, mutated, toHex } from "./support.js";
 
 const chance = new Chance("native arithmetic");
@@ -50,6 +52,13 @@ function expectSame<T>(both: readonly T[], call: (one: T) => unknown): unknown {
   });
   expect(native).to.deep.equal(reference);
   return native;
+}
+
+function trackerOf({ key, messages, attempt, answers }: Answered): QuorumTracker {
+  const tracker = new QuorumTracker(key, messages);
+  for (const [i, party] of attempt.parties.entries())
+    tracker.add(party, { hash: "", shares: must(answers[i]) }, attempt);
+  return tracker;
 }
 
 describe("the native elliptic arithmetic", function () {
@@ -246,11 +255,9 @@ describe("the native elliptic arithmetic", function () {
   for (const algorithm of ellipticNames) {
     it(`verifies a ${algorithm} batch on other threads, and releases nothing if one share is wrong`, async () => {
       const signed = await answered(algorithm, 33);
-      const { key, messages, attempt, answers } = signed;
+      const { key, answers } = signed;
       const prepared = async (): Promise<QuorumTracker> => {
-        const tracker = new QuorumTracker(key, messages);
-        for (const [i, party] of attempt.parties.entries())
-          tracker.add(party, { hash: "", shares: must(answers[i]) }, attempt);
+        const tracker = trackerOf(signed);
         await must(tracker.prepare());
         return tracker;
       };
@@ -264,21 +271,38 @@ describe("the native elliptic arithmetic", function () {
     });
   }
 
+  it("verifies on the main thread while the other threads are blocked", async () => {
+    const signed = await answered("p256", 20);
+    const unblocked = new AbortController();
+    replace.value(must(loadElliptic()), "runInBackground", () =>
+      once(unblocked.signal, "abort").then(() => Status.failed),
+    );
+    const tracker = trackerOf(signed);
+    await must(prepareInBackground(tracker));
+    expect(tracker.tryCombine()?.signatures).to.have.length(20);
+    expect(prepareInBackground(trackerOf(signed))).to.equal(undefined);
+    unblocked.abort();
+    replace.restore();
+    await setImmediate();
+    await must(prepareInBackground(trackerOf(signed)));
+  });
+
   it("leaves no Ed25519 nonce in memory after an answer", async () => {
     const child = spawn(process.execPath, [
       fileURLToPath(new URL("native/one-answer.js", import.meta.url)),
     ]);
     try {
       const state = fromHex(String(await once(child.stdout, "data")).trim());
+      const drawn = state.subarray(128).map((byte) => ~byte);
       const digests = splitBytes(state.subarray(0, 64), 32).map((seed) =>
         hash("nonce", seed, scalarOf(1n)),
       );
       const nonces = digests.map((digest) => sodium.reduce(digest));
       expect(toHex(concatBytes(nonces.map((one) => sodium.multiplyBase(one))))).to.equal(
-        toHex(state.subarray(64)),
+        toHex(state.subarray(64, 128)),
       );
       const montgomery = nonces.map((one) => sodium.reduce(concatBytes([new Uint8Array(32), one])));
-      const secrets = Object.fromEntries([...digests, ...nonces, ...montgomery].entries());
+      const secrets = Object.fromEntries([drawn, ...digests, ...nonces, ...montgomery].entries());
       const found = findInMemory(must(child.pid), { ...secrets, control: state });
       expect([...new Set(found.map(({ name }) => name))]).to.deep.equal(["control"]);
     } finally {
@@ -286,7 +310,7 @@ describe("the native elliptic arithmetic", function () {
     }
   });
 
-  it("encrypts and decrypts as Node.js does", () => {
+  it("encrypts, decrypts and hashes as Node.js does", () => {
     const parameters = {
       key: chance.bytes(32),
       nonce: chance.bytes(12),
@@ -294,12 +318,14 @@ describe("the native elliptic arithmetic", function () {
     };
     const plain = Uint8Array.from(chance.bytes(166));
     const sealed = encrypt(parameters, plain);
+    const digest = toHex(shake(200, plain, sealed));
     for (const isNative of [true, false]) {
       if (!isNative) replace.value(must(loadElliptic()), "run", () => Status.failed);
       expect([encrypt(parameters, plain), decrypt(parameters, sealed)]).to.deep.equal([
         sealed,
         plain,
       ]);
+      expect(toHex(shake(200, plain, sealed))).to.equal(digest);
       for (const at of [0, 181])
         expect(() => decrypt(parameters, mutated(sealed, at, 1))).to.throw();
     }

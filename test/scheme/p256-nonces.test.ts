@@ -191,6 +191,17 @@ describe("a P-256 nonce", () => {
     }
   });
 
+  it("gets no other answer after a bit of a subset key's weight has flipped", () => {
+    const [messages, attempt] = [[messageOf("text")], { request: newRequest(), parties: quorum }];
+    const words = five.words(messages, attempt);
+    const share = exposedShare(group, five.dealt.shares[0] ?? new Uint8Array());
+    const signer = new EcdsaSigner(group, share);
+    share.excluded[0]?.fill(3);
+    expect(signWith(signer, messages, attempt, words)).to.deep.equal(
+      five.sign(1, messages, attempt, words),
+    );
+  });
+
   it("serves no message of which a bit has turned since the party looked at the words", () => {
     const message = Uint8Array.from(messageOf("text"));
     const attempt = { request: newRequest(), parties: quorum };

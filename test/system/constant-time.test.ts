@@ -5,7 +5,7 @@ import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { decrypt, encrypt } from "../../src/native/aes-gcm.js";
+import { decrypt, encrypt } from "../../src/native/symmetric.js";
 import { loadElliptic, type NativeCall } from "../../src/native/elliptic.js";
 import { revealSecret } from "../../src/native/secrets.js";
 import { ecdsaCurves, p256 } from "../../src/scheme/ecdsa/curves.js";
@@ -40,6 +40,7 @@ function secretsOf({ operation, curve }: Call): number[] {
     commit: isFrost ? [0, 1] : [0],
     answer: isFrost ? [0, 1] : [0, 4],
     encrypt: [0, 3],
+    shake: [1, 2],
     // OpenSSL's verdict on the tag depends on the key, and is public.
     decrypt: [],
     verify: [],
@@ -125,8 +126,8 @@ describe("addon/elliptic", function () {
         `${asInstalled} -include valgrind/memcheck.h -DDECLASSIFY=VALGRIND_MAKE_MEM_DEFINED`,
       );
       const options = ["-q", "--error-exitcode=99", `--suppressions=${own}/openssl.supp`, program];
-      // Seven operations on Ed25519, nine on each other curve, and two ciphers.
-      expect(calls).to.have.length(27);
+      // Seven operations on Ed25519, nine on each other curve, and three without a curve.
+      expect(calls).to.have.length(28);
       const lines = calls.map(({ printed }) => printed);
       const found = replay(calls, "valgrind", ...options);
       expect(found, found.stderr).to.deep.equal({ status: 0, stderr: "", lines });

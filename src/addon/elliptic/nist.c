@@ -57,7 +57,7 @@ bool nist_are_points(const struct curve *curve, bytes points)
 }
 
 /* Secret, reduced scalars → their multiples of the base point. OpenSSL computes its own ECDSA nonces' points in this way. */
-int nist_multiply_base(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMENTS])
+int p256_multiply_base(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMENTS])
 {
   struct workspace w;
   BIGNUM *factor = BN_new();

@@ -39,6 +39,8 @@ void EC_GROUP_free(EC_GROUP *);
 int EC_GROUP_set_generator(EC_GROUP *, const EC_POINT *, const BIGNUM *, const BIGNUM *);
 int EC_GROUP_precompute_mult(EC_GROUP *, BN_CTX *);
 const BIGNUM *EC_GROUP_get0_order(const EC_GROUP *);
+const EC_POINT *EC_GROUP_get0_generator(const EC_GROUP *);
+int EC_GROUP_get_curve(const EC_GROUP *, BIGNUM *, BIGNUM *, BIGNUM *, BN_CTX *);
 EC_POINT *EC_POINT_new(const EC_GROUP *);
 void EC_POINT_clear_free(EC_POINT *);
 int EC_POINT_oct2point(const EC_GROUP *, EC_POINT *, const unsigned char *, size_t, BN_CTX *);
@@ -52,11 +54,13 @@ int EC_POINT_mul(const EC_GROUP *, EC_POINT *, const BIGNUM *, const EC_POINT *,
 
 const EVP_MD *EVP_sha256(void);
 const EVP_MD *EVP_sha512(void);
+const EVP_MD *EVP_shake256(void);
 EVP_MD_CTX *EVP_MD_CTX_new(void);
 void EVP_MD_CTX_free(EVP_MD_CTX *);
 int EVP_DigestInit_ex(EVP_MD_CTX *, const EVP_MD *, ENGINE *);
 int EVP_DigestUpdate(EVP_MD_CTX *, const void *, size_t);
 int EVP_DigestFinal_ex(EVP_MD_CTX *, unsigned char *, unsigned int *);
+int EVP_DigestFinalXOF(EVP_MD_CTX *, unsigned char *, size_t);
 unsigned char *HMAC(const EVP_MD *, const void *, int, const unsigned char *, size_t, unsigned char *, unsigned int *);
 
 const EVP_CIPHER *EVP_aes_256_ecb(void);

@@ -11,12 +11,13 @@
 static struct curve curves[3];
 
 /* A curve that this OpenSSL lacks stays without a name. */
-static void init_nist(struct curve *curve, const char *name, int identifier, int length)
+static void init_nist(struct curve *curve, const char *name, int identifier, int length, operation *multiply)
 {
   uint8_t order[MAX_SCALAR];
   curve->group = EC_GROUP_new_by_curve_name(identifier);
   if (curve->group == NULL || BN_bn2binpad(EC_GROUP_get0_order(curve->group), order, length) != length) return;
   order_init(&curve->order, order, (size_t)length, false);
+  curve->multiply_base = multiply;
   curve->name = name;
 }
 
@@ -26,8 +27,8 @@ static void init_curves(void)
                                     0x9c, 0xf7, 0xa2, 0xde, 0xf9, 0xde, 0x14, [31] = 0x10};
   order_init(&curves[0].order, order, sizeof order, true);
   curves[0].name = "ed25519";
-  init_nist(&curves[1], "p256", NID_X9_62_prime256v1, 32);
-  init_nist(&curves[2], "p384", NID_secp384r1, 48);
+  init_nist(&curves[1], "p256", NID_X9_62_prime256v1, 32, p256_multiply_base);
+  init_nist(&curves[2], "p384", NID_secp384r1, 48, p384_multiply_base);
 }
 
 static int is_reduced(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMENTS])
@@ -62,7 +63,7 @@ static int multiply_add(const struct curve *curve, bytes out, const bytes in[MAX
 static int multiply_base(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMENTS])
 {
   if (in[0].length != curve->order.length || !scalar_is_invertible(&curve->order, in[0].at)) return REJECTED;
-  if (curve->group != NULL) return nist_multiply_base(curve, out, in);
+  if (curve->group != NULL) return curve->multiply_base(curve, out, in);
   if (out.length != 32) return FAILED;
   edwards_encode(out.at, edwards_multiply_base(in[0].at));
   return DONE;
@@ -83,6 +84,7 @@ static const struct {
     {"commonSums", NULL, nist_common_sums, NULL},
     {"encrypt", NULL, NULL, gcm_encrypt},
     {"decrypt", NULL, NULL, gcm_decrypt},
+    {"shake", NULL, NULL, shake},
 };
 
 int run_operation(const char *name, const char *curve_name, bytes out, const bytes in[MAX_ARGUMENTS])

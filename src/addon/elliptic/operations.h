@@ -20,23 +20,27 @@ typedef struct {
   size_t length;
 } bytes;
 
+struct curve;
+typedef int operation(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMENTS]);
+
 struct curve {
   const char *name;
   struct order order;
-  /* NULL for Ed25519. */
+  /* These are NULL for Ed25519. */
   const EC_GROUP *group;
+  operation *multiply_base;
 };
-
-typedef int operation(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMENTS]);
 
 /* FAILED for an unknown name, a wrong length, or a lack of memory. Unless the status is DONE, `out` is zeroed. */
 int run_operation(const char *name, const char *curve, bytes out, const bytes in[MAX_ARGUMENTS]);
 
-/* aes-gcm.c. These need no curve. */
-operation gcm_encrypt, gcm_decrypt;
+/* symmetric.c. These need no curve. */
+operation gcm_encrypt, gcm_decrypt, shake;
 /* nist.c */
-operation nist_multiply_base, nist_common_sums, nist_verify;
+operation p256_multiply_base, nist_common_sums, nist_verify;
 bool nist_are_points(const struct curve *curve, bytes points);
+/* p384.c */
+operation p384_multiply_base;
 /* prss.c */
 operation prss_key_commitments, prss_commit, prss_answer;
 /* frost.c */

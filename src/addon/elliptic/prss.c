@@ -7,6 +7,7 @@ enum { NONCE, FACTOR, FIRST_MASK, SECOND_MASK, POLYNOMIALS };
 
 /* The secrets of a batch, in locked memory. */
 struct batch {
+  uint8_t *block;
   size_t size, inputs;
   uint8_t seed[KEY], stream[MAX_STREAM];
   scalar shares[][POLYNOMIALS];
@@ -47,9 +48,14 @@ static struct batch *draw(const struct order *q, const bytes in[MAX_ARGUMENTS])
   if (key_count == 0 || keys.length % KEY != 0 || names.length % NAME != 0 || context.length != 32) return NULL;
   const size_t drawn = weights.length / (4 * key_count), degree = drawn / 2 - 1;
   if (drawn < 4 || drawn > MAX_DRAWN || drawn % 2 != 0 || weights.length != 4 * key_count * drawn) return NULL;
-  const size_t size = sizeof(struct batch) + inputs * POLYNOMIALS * sizeof(scalar);
-  struct batch *batch = locked_allocate(size);
-  if (batch == NULL) return NULL;
+  const size_t size = 8 + sizeof(struct batch) + inputs * POLYNOMIALS * sizeof(scalar);
+  uint8_t *block = locked_allocate(size);
+  if (block == NULL) return NULL;
+  /* An answer is computed twice, usually in the same block. A stuck bit of that memory must not change both results alike. */
+  static _Thread_local size_t offset;
+  offset ^= 8;
+  struct batch *batch = (struct batch *)(block + offset);
+  batch->block = block;
   batch->size = size;
   batch->inputs = inputs;
   EVP_CIPHER_CTX *cipher = EVP_CIPHER_CTX_new();
@@ -70,7 +76,7 @@ static struct batch *draw(const struct order *q, const bytes in[MAX_ARGUMENTS])
   }
   EVP_CIPHER_CTX_free(cipher);
   if (good) return batch;
-  locked_free(batch, size);
+  locked_free(block, size);
   return NULL;
 }
 
@@ -84,10 +90,10 @@ int prss_commit(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMEN
   int status = FAILED;
   if (nonces.at != NULL) {
     for (size_t i = 0; i < batch->inputs; i++) scalar_encode(q, nonces.at + i * q->length, batch->shares[i][NONCE]);
-    status = nist_multiply_base(curve, out, (bytes[MAX_ARGUMENTS]){nonces});
+    status = curve->multiply_base(curve, out, (bytes[MAX_ARGUMENTS]){nonces});
   }
   locked_free(nonces.at, nonces.length);
-  locked_free(batch, batch->size);
+  locked_free(batch->block, batch->size);
   return status;
 }
 
@@ -116,6 +122,6 @@ int prss_answer(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMEN
     scalar_encode(q, answer + length, scalar_add(q, w, own[FIRST_MASK]));
     scalar_encode(q, answer + 2 * length, scalar_add(q, v, own[SECOND_MASK]));
   }
-  locked_free(batch, batch->size);
+  locked_free(batch->block, batch->size);
   return nist_are_points(curve, points) ? DONE : FAULTY;
 }

@@ -60,6 +60,12 @@ INLINE scalar multiply(const struct order *q, size_t limbs, scalar a, scalar b)
 
 scalar scalar_add(const struct order *q, scalar a, scalar b) { return q->length == 32 ? add(q, 4, a, b) : add(q, 6, a, b); }
 
+scalar scalar_subtract(const struct order *q, scalar a, scalar b)
+{
+  subtract(MAX_LIMBS, &b, &q->modulus, &b);
+  return scalar_add(q, a, b);
+}
+
 scalar scalar_multiply(const struct order *q, scalar a, scalar b)
 {
   return q->length == 32 ? multiply(q, 4, a, b) : multiply(q, 6, a, b);

@@ -31,6 +31,7 @@ bool scalar_is_invertible(const struct order *q, const uint8_t *bytes);
 /* For a public integer. */
 scalar scalar_of(const struct order *q, int32_t integer);
 scalar scalar_add(const struct order *q, scalar a, scalar b);
+scalar scalar_subtract(const struct order *q, scalar a, scalar b);
 scalar scalar_multiply(const struct order *q, scalar a, scalar b);
 scalar scalar_invert(const struct order *q, scalar a);
 

@@ -34,6 +34,7 @@ import {
   type SentAttempt,
 } from "./attempt-strategies.js";
 import type { Outcome, RunContext, Work } from "./work.js";
+import { prepareInBackground } from "./background.js";
 
 const tickMs = 50;
 /** How often the stream is searched for answers that the subscription may have missed. */
@@ -324,9 +325,8 @@ export class SigningRun {
     this.#unjudged.add(answered);
     if (isBusy) return;
     for (const attempt of this.#unjudged) {
-      const preparing = this.#isDone ? undefined : attempt.tracker.prepare();
-      // `tryCombine` repeats work that failed, and reports the error.
-      if (preparing !== undefined) await preparing.catch(() => undefined);
+      const preparing = this.#isDone ? undefined : prepareInBackground(attempt.tracker);
+      if (preparing !== undefined) await preparing;
       this.#unjudged.delete(attempt);
       if (!this.#isDone) this.#advance(attempt);
     }

@@ -18,7 +18,7 @@ import {
   syncDirectory,
   writeSecretFile,
 } from "../../identity/secret-file.js";
-import { decrypt, encrypt, tagLength } from "../../native/aes-gcm.js";
+import { decrypt, encrypt, tagLength } from "../../native/symmetric.js";
 import { joinSecrets } from "../../native/secrets.js";
 
 const secretLength = 32;

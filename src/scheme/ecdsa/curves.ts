@@ -49,7 +49,7 @@ export const p384: EcdsaCurve = {
   numberLength: 48,
   pointLength: 96,
   magic: Buffer.from("THP3\x01"),
-  price: 0.3,
+  price: 0.1,
 };
 
 export const ecdsaCurves: readonly EcdsaCurve[] = [p256, p384];

@@ -24,8 +24,6 @@ export interface EcdsaSecrets {
 /** The secrets are in a private field, so that they are never printed. */
 export class EcdsaShare {
   readonly index: number;
-  /** The parties that each of its subset keys excludes. */
-  readonly excluded: readonly (readonly number[])[];
   readonly #group: EcdsaGroup;
   readonly #commitments: Uint8Array;
   #secrets: EcdsaSecrets | undefined;
@@ -35,12 +33,17 @@ export class EcdsaShare {
     const sets = excludedSets(group.maxStolen, group.parties);
     const isHeld = (_: unknown, i: number): boolean => sets[i]?.includes(index) === false;
     this.index = index;
-    this.excluded = sets.filter(isHeld);
     this.#group = group;
     this.#commitments = concatBytes(group.commitments.filter(isHeld));
     this.#secrets = secrets;
     eraseWhenCollected(this, secrets.scalar);
     eraseWhenCollected(this, secrets.subsetKeys);
+  }
+
+  /** The parties that each subset key excludes. A stored list could have a flipped bit, which no check would find. */
+  get excluded(): number[][] {
+    const { maxStolen, parties } = this.#group;
+    return excludedSets(maxStolen, parties).filter((set) => !set.includes(this.index));
   }
 
   /** @throws HsmError `ERR_KEY_NOT_ACTIVE` after `erase` */

@@ -15,7 +15,7 @@ import {
   requireDone,
 } from "../elliptic/native.js";
 import { concatBytes } from "../math/bytes.js";
-import { scalarOf, weight } from "./attempt.js";
+import { challenge, scalarOf, weight } from "./attempt.js";
 import { basePoint, elementLength, groupOrder } from "./edwards.js";
 import {
   corruptedShare,
@@ -46,16 +46,21 @@ let chosen: { readonly native: NativeEdwards | undefined } | undefined;
 export function nativeEdwards(): NativeEdwards | undefined {
   if (chosen === undefined) {
     const addon = loadElliptic();
-    chosen = { native: addon && passesSelfTest(addon) ? bind(addon) : undefined };
+    const native = addon && bind(addon);
+    chosen = { native: native && passesSelfTest(native) ? native : undefined };
   }
   return chosen.native;
 }
 
-/** (L − 1)·B = −B. A wrong build would otherwise make the node report all its shares as damaged. */
-function passesSelfTest(addon: EllipticAddon): boolean {
-  const found = new Uint8Array(elementLength);
-  addon.run("multiplyBase", curve, found, scalarOf(groupOrder - 1n));
-  return Buffer.compare(found, basePoint.with(elementLength - 1, 0xe6)) === 0;
+/** Verification uses nearly all of the arithmetic. With the private key 1 and the nonce 1, s is 1 + c. */
+function passesSelfTest(native: NativeEdwards): boolean {
+  const [publicKey, message] = [basePoint, new Uint8Array()];
+  const accepts = (nonce: bigint): boolean => {
+    const response = (nonce + challenge({ publicKey }, basePoint, message)) % groupOrder;
+    const signatures = [concatBytes([basePoint, scalarOf(response)])];
+    return native.areAllValid({ publicKey, messages: [message], signatures });
+  };
+  return accepts(1n) && !accepts(2n);
 }
 
 function bind(addon: EllipticAddon): NativeEdwards {

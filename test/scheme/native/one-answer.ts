@@ -7,6 +7,7 @@ import { scalarOf } from "../../../src/scheme/frost/attempt.js";
 import { basePoint } from "../../../src/scheme/frost/edwards.js";
 import { FrostSigner } from "../../../src/scheme/frost/signer.js";
 import { loadCurve } from "../../../src/scheme/frost/sodium.js";
+import { hedgedRandom } from "../../../src/scheme/hedged-random.js";
 
 const group = { publicKey: basePoint, verificationKeys: [basePoint], threshold: 2, parties: 3 };
 const signer = new FrostSigner(await loadCurve(), group, 1, holdSecret(scalarOf(1n)));
@@ -17,6 +18,10 @@ for (const { word, secret } of signer.open(messages, attempt)) {
     { secret, words: [word, Buffer.concat([basePoint, basePoint])] },
   ]);
   Object.assign(globalThis, { state });
-  console.log(state);
+  // Subset keys and polynomials come from this source. The value is printed inverted, and then erased.
+  const drawn = hedgedRandom()(32);
+  const inverted = Buffer.from(drawn.map((byte) => ~byte)).toString("hex");
+  drawn.fill(0);
+  console.log(state + inverted);
 }
 process.stdin.resume();

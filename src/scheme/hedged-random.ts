@@ -5,6 +5,7 @@
  */
 import { createHash, randomBytes } from "node:crypto";
 import { openSync, readSync } from "node:fs";
+import { shake } from "../native/symmetric.js";
 
 const seedLength = 32;
 
@@ -18,12 +19,10 @@ export function hedgedRandom(...context: readonly Uint8Array[]): (length: number
   const digest = purpose.digest();
   return (length) => {
     const seeds = [kernelBytes(), randomBytes(seedLength)];
-    const hash = createHash("shake256", { outputLength: length }).update(digest);
-    for (const seed of seeds) {
-      hash.update(seed);
-      seed.fill(0);
-    }
-    return hash.update(`${Date.now()} ${process.hrtime.bigint()}`).digest();
+    const clocks = Buffer.from(`${Date.now()} ${process.hrtime.bigint()}`);
+    const output = shake(length, digest, ...seeds, clocks);
+    for (const seed of seeds) seed.fill(0);
+    return output;
   };
 }
 

@@ -1,8 +1,8 @@
 /**
- * @module AES-256-GCM for key shares. Node's ciphers resize their output and free the first copy without erasing it, so
+ * @module AES-256-GCM and SHAKE256 for secrets. Node's ciphers and hashes leave copies of their output in memory, so
  * the addon is preferred. Whenever the addon fails, Node.js decides.
  */
-import { createCipheriv, createDecipheriv } from "node:crypto";
+import { createCipheriv, createDecipheriv, createHash } from "node:crypto";
 import { loadElliptic, Status } from "./elliptic.js";
 import { joinSecrets, secretBytes } from "./secrets.js";
 
@@ -40,4 +40,13 @@ export function decrypt({ key, nonce, associated }: GcmParameters, sealed: Uint8
   } finally {
     unverified.fill(0);
   }
+}
+
+/** The caller erases the result. */
+export function shake(length: number, ...parts: readonly Uint8Array[]): Uint8Array {
+  const out = secretBytes(length);
+  if (loadElliptic()?.run("shake", "", out, ...parts) === Status.done) return out;
+  const hash = createHash("shake256", { outputLength: length });
+  for (const part of parts) hash.update(part);
+  return hash.digest();
 }

@@ -1,10 +1,11 @@
-/* AES-256-GCM into the caller's buffer. The arguments are the key, the nonce, the associated data and the input. */
+/* AES-256-GCM and SHAKE256 into the caller's buffer, so that no other copy of the output exists. */
 #include <limits.h>
 
 #include "operations.h"
 
 enum { KEY = 32, NONCE = 12, TAG = 16 };
 
+/* The arguments are the key, the nonce, the associated data and the input. */
 static int transform(bool encrypts, bytes out, const bytes in[MAX_ARGUMENTS])
 {
   const bytes key = in[0], nonce = in[1], associated = in[2], input = in[3];
@@ -34,4 +35,16 @@ int gcm_decrypt(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMEN
 {
   (void)curve;
   return transform(false, out, in);
+}
+
+/* Hashes the concatenation of the arguments. */
+int shake(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMENTS])
+{
+  (void)curve;
+  EVP_MD_CTX *hash = EVP_MD_CTX_new();
+  bool good = hash != NULL && EVP_DigestInit_ex(hash, EVP_shake256(), NULL) == 1;
+  for (size_t i = 0; good && i < MAX_ARGUMENTS; i++) good = EVP_DigestUpdate(hash, in[i].at, in[i].length) == 1;
+  good = good && EVP_DigestFinalXOF(hash, out.at, out.length) == 1;
+  EVP_MD_CTX_free(hash);
+  return good ? DONE : FAILED;
 }
