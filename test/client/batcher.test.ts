@@ -64,9 +64,19 @@ describe("the batcher", () => {
     for (let n = 1; n <= 9; n++) {
       batcher.add(item(n));
       await clock.advance(1);
-      await clock.advance(5);
+      await clock.advance(15);
     }
     expect(sent).to.deep.equal([[1], [2], [3], [4], [5], [6], [7], [8]]);
+  });
+
+  it("makes few requests of a session's first calls between sites", async () => {
+    const batcher = batcherOf(4, 64, 0, true);
+    for (let n = 1; n <= 64; n++) {
+      batcher.add(item(n));
+      await clock.advance(0.5);
+    }
+    await soon("all inputs", () => sent.flat().length === 64);
+    expect(sent.length).to.be.within(7, 8);
   });
 
   it("keeps requests full between sites, although their callers return one by one", async () => {

@@ -33,7 +33,9 @@ const maxJoinMs = 250;
 const returnFactor = 3;
 /** The window grows by this factor if requests spend most of their time in transit. */
 const distantFactor = 4;
-const maxDistantGatherMs = 50;
+const distantGatherMs = { min: 10, max: 50 };
+/** A smaller group of callers is not split between distant sites. */
+const unsplitGroup = 16;
 
 /** How many requests may be in flight, how many inputs the next one should have, and how long it waits for them. */
 interface Plan {
@@ -157,10 +159,12 @@ export class Batcher {
   #distantPlan(): Plan {
     const { window, batch } = this.#options;
     const group = this.#inFlight < window ? this.#waiting.length + this.#stillReturning : batch;
+    // Each caller waits for its whole request to be computed. One request stays free for latecomers.
+    const part = Math.ceil((this.#callers + this.#stillReturning) / Math.max(1, window - 1));
     return {
       requests: distantFactor * window,
-      wanted: Math.min(batch, group),
-      waitMs: Math.min(maxDistantGatherMs, this.#meanMs / 10),
+      wanted: Math.min(batch, group, Math.max(unsplitGroup, part)),
+      waitMs: Math.min(distantGatherMs.max, Math.max(distantGatherMs.min, this.#meanMs / 10)),
     };
   }
 
