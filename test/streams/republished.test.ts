@@ -62,13 +62,32 @@ for (const binary of natsServers) {
       }
     });
 
+    // A node can pull such a request into another stream, which stores it under its subject and another number.
+    it("exclude one that hides the name of its stream, wherever it is read from", async () => {
+      await store(message.subject, rawHeaders(`${start()}Hidden: \r\n`));
+      expect(republishedRequest(await next())).to.equal(undefined);
+      const pull = "$JS.API.CONSUMER.MSG.NEXT.THSM_REQ.node-n1";
+      node.publish(pull, '{"batch":10,"no_wait":true}', { reply: "thsm.v1.key.x" });
+      const copy = await eventually("the copy in THSM_KEY", async () => {
+        const query = JSON.stringify({ last_by_subj: message.subject });
+        node.publish("$JS.API.DIRECT.GET.THSM_KEY", query, {
+          reply: storedSubject(message.subject),
+        });
+        const reply = await next();
+        return Buffer.compare(reply.data, message.payload) === 0 ? reply : undefined;
+      });
+      expect(republishedRequest(copy)).to.equal(undefined);
+    });
+
     it("exclude a consumer's delivery, even under the expected subject", async () => {
       const subject = storedSubject(message.subject);
       await store("thsm.v1.deal.n1.x", rawHeaders(forged()));
       node.publish("$JS.API.CONSUMER.MSG.NEXT.THSM_DEAL.node-n1", "1", { reply: subject });
-      const { headers, data, reply } = await next();
-      expect(republishedRequest({ subject, headers, data, reply } as Msg)).to.equal(undefined);
-      expect(republishedRequest({ subject, headers, data } as Msg)).to.include({ seq: 7 });
+      const moved = Object.create(await next(), { subject: { value: subject } });
+      expect(republishedRequest(moved)).to.equal(undefined);
+      expect(republishedRequest(Object.create(moved, { reply: { value: "" } }))).to.include({
+        seq: 7,
+      });
     });
   });
 }

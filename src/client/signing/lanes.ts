@@ -84,7 +84,8 @@ export class Lanes {
     bus.backlogs.set(key, backlog);
     const batcher = new Batcher({
       window,
-      batch: Math.min(most, record.proposal.maxInputs),
+      // Nodes would refuse a batch above the rate limit as a whole.
+      batch: Math.min(most, record.proposal.maxInputs, record.proposal.rateLimit ?? most),
       backlog,
       require: (items) => key.requireSignable(...items.map(({ encoded }) => encoded)),
       ...(key.needsRound ? { inputsPerExtraRequest: fewestOfRound } : {}),

@@ -376,7 +376,7 @@ export class SigningRun {
     this.#addDisputes(this.#strategy.disputesOf(attempt), attempt);
     // The answers to another attempt may still complete the run.
     if (this.#unjudged.size > 0) return;
-    const possible = this.#askableParties().length + this.#waitingFor.size;
+    const possible = new Set([...this.#askableParties(), ...this.#waitingFor.keys()]).size;
     const kept = this.#strategy.keptShares?.contributors ?? 0;
     if (kept + possible < this.#work.key.threshold) {
       this.#fail(shortfallError(this.#shortfall));
