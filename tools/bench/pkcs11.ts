@@ -1,6 +1,6 @@
 /**
  * @module `npm run bench:pkcs11` compares a 3-of-5 cluster on this machine with SoftHSM2, which holds the whole key
- * in the application's process. One program signs through both modules in turns, so that other load affects both.
+ * in the application's process. One program signs through both modules in turns. Run it on an idle machine.
  */
 import { mkdir, writeFile } from "node:fs/promises";
 import { availableParallelism, cpus } from "node:os";
@@ -18,7 +18,7 @@ import { processKinds, usageByKind } from "./usage.js";
 
 const usualKeys = "p256,ed25519,2048,p384";
 const usualModule = "/usr/lib/softhsm/libsofthsm2.so";
-const usage = `npm run bench:pkcs11 -- [--keys ${usualKeys}] [--seconds 5] [--rounds 5] [--warm-up 20] [--threads 64]
+const usage = `npm run bench:pkcs11 -- [--keys ${usualKeys}] [--seconds 5] [--rounds 5] [--warm-up 60] [--threads 64]
 
   --keys LIST  some of ${Object.keys(keyTypes).join(", ")}
   --seconds N  the length of one turn
@@ -54,7 +54,7 @@ const flags = readFlags(usage, ["keys", "seconds", "rounds", "warm-up", "threads
   keys: typed.list("keys", usualKeys, Object.keys(keyTypes)),
   seconds: typed.number("seconds", 5, 600),
   rounds: typed.number("rounds", 5, 100),
-  warmUp: typed.number("warm-up", 20, 600),
+  warmUp: typed.number("warm-up", 60, 600),
   threads: typed.number("threads", 64, 256),
 }));
 if (flags !== undefined) await main(flags);
