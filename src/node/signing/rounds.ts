@@ -149,7 +149,7 @@ export class Rounds {
     const messages = [...nodes.values()].map(wordsOf);
     // Relaying needs only the bytes. The parsed values would fill the old heap, and cause frequent full collections.
     for (const [name, { body, message }] of round.words) {
-      round.words.set(name, { body: { ...body, words: [] }, message });
+      round.words.set(name, { body: Object.assign({}, body, { words: [] }), message });
     }
     return messages;
   }
