@@ -200,6 +200,19 @@ describe("a client's view of its nodes", () => {
     expect(health.haveAll("seats"), "another life, of an earlier version").to.equal(false);
   });
 
+  it("learns the capabilities of a node that restarts after its clock was ahead", () => {
+    for (const [what, boot, aheadMs] of [
+      ["skills", "A", 300_000],
+      ["beat", "B", 0],
+      ["skills", "B", 0],
+    ] as const) {
+      const { subject: on = "", body: usual } = examples[what] ?? {};
+      const time = new Date(Date.now() + aheadMs).toISOString();
+      send(signMessage(keys.n1, "", on, { ...usual, boot: boot.repeat(22), time }));
+    }
+    expect([health.isAlive("n1"), health.lacks("n1", "seats")]).to.deep.equal([true, false]);
+  });
+
   it("needs a capability of only so many nodes, once all have had time to announce it", async () => {
     const names = ["n1", "n2", "n3"] as const;
     const say = (what: "beat" | "skills", node: MemberName, more: object): void => {

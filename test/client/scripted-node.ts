@@ -358,6 +358,7 @@ export async function activeKey(
   cluster: TestCluster,
   proofs?: string,
   encodings?: readonly string[],
+  limits: object = {},
 ): Promise<string> {
   const connection = await cluster.connect("alice");
   const publisher = new Publisher(connection, new StreamReader(connection), "alice");
@@ -368,7 +369,10 @@ export async function activeKey(
     await publisher.publish(message);
     return message.hash;
   };
-  const hash = await say("alice", proposal(key, "alice", "zones", 5, proofs, encodings));
+  const hash = await say("alice", {
+    ...proposal(key, "alice", "zones", 5, proofs, encodings),
+    ...limits,
+  });
   const common = { version: 1, key, proposal: hash, time: now() };
   const accepted = [1, 2, 3, 4, 5];
   for (const party of accepted) {

@@ -184,6 +184,20 @@ describe("signing through five nodes, three of which are enough", () => {
     expect(nodeOf("n3").asked).to.have.lengthOf.below(3);
   });
 
+  it("puts no more inputs into a request than the key's rate limit allows", async () => {
+    const limited = await activeKey(cluster, undefined, undefined, {
+      rateLimit: 2,
+      ratePeriodSeconds: 1,
+    });
+    await eventually("the key", async () =>
+      (await client.keys("zones")).some((one) => one.keyId === limited && one.state === "active"),
+    );
+    await Promise.all(
+      Array.from({ length: 12 }, () => session.sign({ ...input(), keyId: limited })),
+    );
+    expect(Math.max(...requests().map(({ inputs }) => inputs.length))).to.equal(2);
+  });
+
   it("signs with two misbehaving nodes among five", async () => {
     nodeOf("n1").behaviour = { lie: spoil };
     nodeOf("n4").behaviour = {

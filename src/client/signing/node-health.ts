@@ -334,7 +334,10 @@ export class NodeHealth {
 
   #learn(skills: CapabilityAnnouncement): void {
     const state = this.#states.get(skills.node);
-    if (state !== undefined && skills.time > (state.skills?.time ?? "")) state.skills = skills;
+    if (state === undefined) return;
+    // An earlier boot has the later time if the node's clock was ahead.
+    const isOfNewBoot = skills.boot === state.boot && state.skills?.boot !== state.boot;
+    if (isOfNewBoot || skills.time > (state.skills?.time ?? "")) state.skills = skills;
   }
 
   #beat({ node, boot, beat, time, halted, lacks }: Heartbeat): void {
