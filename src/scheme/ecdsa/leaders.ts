@@ -3,7 +3,7 @@
  * that t compromised parties lack therefore comes from an honest party.
  */
 import { joinSecrets } from "../../native/secrets.js";
-import { hedgedRandom } from "../hedged-random.js";
+import { hedgedRandom } from "../../native/hedged-random.js";
 import type { JointSubsetKeys } from "../elliptic/joint.js";
 import type { JointPlan } from "../joint.js";
 import { erasedContribution, requireReceiver } from "../joint-plan.js";

@@ -11,7 +11,7 @@ import {
   secretBytes,
   type Secret,
 } from "../../native/secrets.js";
-import { hedgedRandom } from "../hedged-random.js";
+import { hedgedRandom } from "../../native/hedged-random.js";
 import { isZero } from "../elliptic/group.js";
 import { concatBytes, splitBytes } from "../math/bytes.js";
 import type { Attempt, Round, RoundOpening, Signer } from "../scheme.js";

@@ -1,6 +1,6 @@
 /** @module Joint refresh and resharing for both RSA schemes. Nodes cannot generate an RSA key. */
 import { HsmError } from "../../errors.js";
-import { hedgedRandom } from "../hedged-random.js";
+import { hedgedRandom } from "../../native/hedged-random.js";
 import type { JointPlan, JointScheme } from "../joint.js";
 import {
   contributionBinding,

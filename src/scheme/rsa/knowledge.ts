@@ -5,7 +5,7 @@
  * is the fraction a/e. Such a record is sound, needs no private key, and can answer every challenge that e divides. So
  * the same response must also open a commitment P to s in a group where the prover has no roots.
  */
-import { hedgedRandom } from "../hedged-random.js";
+import { hedgedRandom } from "../../native/hedged-random.js";
 import { bytesToNumber, concatBytes, framedHash, numberToBytes } from "../math/bytes.js";
 import { inverse } from "../math/inverse.js";
 import { Exponentiator, publicPower } from "../math/modexp.js";

@@ -3,7 +3,7 @@
  * erasable memory.
  */
 import { HsmError } from "../../errors.js";
-import { hedgedRandom } from "../hedged-random.js";
+import { hedgedRandom } from "../../native/hedged-random.js";
 import { numberToBytes } from "../math/bytes.js";
 import { isParty } from "./group-key.js";
 import type { KeyShare } from "./key-share.js";

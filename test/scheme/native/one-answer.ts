@@ -7,7 +7,7 @@ import { scalarOf } from "../../../src/scheme/frost/attempt.js";
 import { basePoint } from "../../../src/scheme/frost/edwards.js";
 import { FrostSigner } from "../../../src/scheme/frost/signer.js";
 import { loadCurve } from "../../../src/scheme/frost/sodium.js";
-import { hedgedRandom } from "../../../src/scheme/hedged-random.js";
+import { hedgedRandom } from "../../../src/native/hedged-random.js";
 
 const group = { publicKey: basePoint, verificationKeys: [basePoint], threshold: 2, parties: 3 };
 const signer = new FrostSigner(await loadCurve(), group, 1, holdSecret(scalarOf(1n)));

@@ -5,7 +5,7 @@
  */
 import { createHash, randomBytes } from "node:crypto";
 import { openSync, readSync } from "node:fs";
-import { shake } from "../native/symmetric.js";
+import { shake } from "./symmetric.js";
 
 const seedLength = 32;
 
