@@ -103,8 +103,9 @@ function replaceCryptography(): void {
     deserializePublicKey: (key: Buffer) => Promise.resolve(key),
   });
   Object.assign(CipherSuite.prototype, {
-    seal: ({ recipientPublicKey: enc }: { recipientPublicKey: Buffer }, secret: Uint8Array) =>
-      Promise.resolve({ enc, ct: Buffer.from(secret) }),
+    // The result must be a copy, because the caller erases the plaintext.
+    seal: ({ recipientPublicKey: enc }: { recipientPublicKey: Buffer }, secret: ArrayBuffer) =>
+      Promise.resolve({ enc, ct: secret.slice(0) }),
     open: (to: { recipientKey: { publicKey: Buffer }; enc: Buffer }, ciphertext: Uint8Array) =>
       to.recipientKey.publicKey.equals(to.enc)
         ? Promise.resolve(ciphertext)
