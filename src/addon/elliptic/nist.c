@@ -1,4 +1,4 @@
-/* Points of P-256 and P-384, all computed by OpenSSL. A point is encoded as x ‖ y. */
+/* The points that OpenSSL computes: all of P-256, and the public ones of P-384. A point is encoded as x ‖ y. */
 #include <stdlib.h>
 
 #include "key-tables.h"
