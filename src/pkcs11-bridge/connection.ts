@@ -6,6 +6,7 @@ import type { Logger } from "../log.js";
 import type { Application, Applications } from "./application.js";
 import type { Call, CallContext } from "./calls/call.js";
 import { ckr } from "./ckr.js";
+import { erasingSocket } from "./erasing-socket.js";
 import { ckrOf, isTransient } from "./errors-to-ckr.js";
 import type { Calls } from "./calls/call.js";
 import { Writer } from "./rpc/codec.js";
@@ -70,17 +71,19 @@ export class Connection {
   #hello: Hello | undefined;
   #application: Application | undefined;
   #isBusy = false;
+  /** The payload of the latest call, which erases it when it ends. */
+  #inUse: Buffer | undefined;
   #isClosing = false;
   readonly #disconnected = new AbortController();
 
   /** If `refusal` is set, the peer is refused after its hello, and `refusal` is logged as the reason. */
-  constructor(socket: Socket, services: Services, user: User, refusal: string | undefined) {
+  constructor(accepted: Socket, services: Services, user: User, refusal: string | undefined) {
+    const socket = erasingSocket(accepted, (chunk) => this.#receive(chunk));
     this.#socket = socket;
     this.#services = services;
     this.#user = user;
     this.#refusal = refusal;
     this.#limitFrame(true);
-    socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     socket.on("error", () => socket.destroy());
     socket.on("close", () => this.#closed());
   }
@@ -97,8 +100,10 @@ export class Connection {
 
   #receive(chunk: Buffer): void {
     if (this.#isClosing && !this.#isBusy) return;
+    let payloads: Buffer[] = [];
     try {
-      for (const payload of this.#frames.push(chunk)) this.#take(payload);
+      payloads = this.#frames.push(chunk);
+      for (const payload of payloads) this.#take(payload);
     } catch (error) {
       if (!(error instanceof HsmError)) throw error;
       const total = this.#services.countMalformed();
@@ -108,6 +113,8 @@ export class Connection {
       );
       this.#socket.destroy();
       return;
+    } finally {
+      for (const payload of payloads) if (payload !== this.#inUse) payload.fill(0);
     }
     this.#limitFrame(this.#frames.isPartial || this.#hello === undefined);
   }
@@ -138,6 +145,7 @@ export class Connection {
     if (name === undefined)
       throw new HsmError("ERR_INVALID_MESSAGE", `unknown operation ${request.op}`);
     const run = this.#services.calls[name](request.body);
+    this.#inUse = payload;
     void this.#answer(request, name, run, this.#application).finally(() => payload.fill(0));
   }
 
@@ -262,6 +270,7 @@ export class Connection {
 
   #closed(): void {
     this.#isClosing = true;
+    this.#frames.erase();
     this.#disconnected.abort();
     clearTimeout(this.#frameTimer);
     const { applications } = this.#services;

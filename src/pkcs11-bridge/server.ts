@@ -83,7 +83,7 @@ export class Pkcs11Server {
       const client = options.client();
       if (client?.unlocked === true) void this.#applications.extendSessionKeys(client);
     }, extendMs).unref();
-    this.#server = createServer((socket) => this.#accept(socket));
+    this.#server = createServer({ pauseOnConnect: true }, (socket) => this.#accept(socket));
   }
 
   /**

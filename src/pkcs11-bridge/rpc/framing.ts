@@ -34,13 +34,15 @@ export class FrameReader {
    * @throws HsmError `ERR_INVALID_MESSAGE` for an empty or oversized frame
    */
   push(chunk: Uint8Array): Buffer[] {
-    let rest = Buffer.concat([this.#pending, chunk]);
-    this.#pending.fill(0);
+    const all = Buffer.concat([this.#pending, chunk]);
+    let rest = all;
+    this.erase();
     chunk.fill(0);
     const payloads: Buffer[] = [];
     while (rest.length >= 4) {
       const length = rest.readUInt32BE();
       if (length < 1 || length > this.#maxBytes) {
+        all.fill(0);
         throw new HsmError("ERR_INVALID_MESSAGE", `invalid frame length of ${length} bytes`);
       }
       if (rest.length < 4 + length) break;
@@ -49,5 +51,10 @@ export class FrameReader {
     }
     this.#pending = rest;
     return payloads;
+  }
+
+  /** Erases an incomplete frame. */
+  erase(): void {
+    this.#pending.fill(0);
   }
 }
