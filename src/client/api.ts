@@ -34,6 +34,11 @@ export interface SignInput {
    * the whole block, as long as the modulus. For "eddsa", the message itself, at most 64 KiB.
    */
   readonly data: Uint8Array;
+  /**
+   * The RRSIG data (RFC 4034 section 3.1.8.1) of which `data` is the digest, at most 64 KiB. An RSA
+   * or ECDSA key with limits or a guard requires it. Other keys ignore it.
+   */
+  readonly preimage?: Uint8Array;
   /** For "pss": the salt length in bytes, at most what fits the key. Default: the length of the digest. */
   readonly saltLength?: number;
 }

@@ -1,6 +1,6 @@
 /**
  * @module Checks the data that an RRSIG signs (RFC 4034 §3.1.8.1): its RDATA without the signature, then a
- * canonical RRset. Ed25519 signs the whole message, so a node can inspect it.
+ * canonical RRset.
  */
 import { maxNameBytes, nameEnd, nameInWire } from "./names.js";
 
@@ -32,10 +32,11 @@ export function rrsetFault(
   bytes: Uint8Array,
   zone: string,
   rules: ZoneRules = "current",
+  algorithm: number = ed25519,
 ): string | undefined {
   const data = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   const signer = data.length > headLength ? nameInWire(data, headLength) : undefined;
-  if (signer === undefined || data[2] !== ed25519) return "not an RRset";
+  if (signer === undefined || data[2] !== algorithm) return "not an RRset";
   if (signer.name !== zone) return `an RRset with the signer name ${signer.name}`;
   const [type, ttl] = [data.readUInt16BE(0), data.readUInt32BE(4)];
   let owner: Buffer | undefined;
@@ -68,6 +69,12 @@ export function rrsetFault(
     return `an RRset whose owner name is longer than ${maxNameBytes} bytes`;
   const isKnownType = typeRanges.some(([min, max]) => type >= min && type <= max);
   return isKnownType ? undefined : `an RRset of the unassigned type ${type}`;
+}
+
+/** The type covered and the expiration of data that `rrsetFault` has accepted. */
+export function rrsigHead(bytes: Uint8Array): { type: number; expiration: number } {
+  const head = new DataView(bytes.buffer, bytes.byteOffset, headLength);
+  return { type: head.getUint16(0), expiration: head.getUint32(8) };
 }
 
 /** The label count as in an RRSIG, without a leading `*`. Undefined if the name is outside the zone. */

@@ -51,6 +51,10 @@ export class SignRequest {
   @MayBeAbsent() @IsMechanism() readonly hash?: string;
   /** Digests, messages, payloads, blocks or blinded ciphertexts: lower-case hex. */
   @IsList(/^(?:[0-9a-f]{2})*$/, 1, maxInputs, 2 * maxInputBytes) readonly inputs!: string[];
+  /** Only for RSA and ECDSA keys with limits or a guard: the data that each input is the digest of, lower-case hex. */
+  @MayBeAbsent()
+  @IsList(/^(?:[0-9a-f]{2})*$/, 1, maxInputs, 2 * maxInputBytes)
+  readonly preimages?: string[];
   /** Present only for "pss": one salt per input, lower-case hex. */
   @MayBeAbsent()
   @IsList(/^([0-9a-f]{2})*$/, 1, maxInputs, 2 * maxSaltBytes)

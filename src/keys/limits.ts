@@ -1,0 +1,98 @@
+/**
+ * @module Signing limits, which confine a key to the RRSIGs of one zone. The checks rely only on their arguments, so
+ * they hold whatever else the key's policy allows.
+ */
+import { createHash } from "node:crypto";
+import { curveWith } from "../dns/ecdsa-curves.js";
+import { algorithmName, typeOf } from "../dns/names.js";
+import { rrsetFault, rrsigHead } from "../dns/signed-data.js";
+import type { Encoding, Hash, KeyAlgorithm } from "../scheme/index.js";
+import type { SignRequest } from "../streams/requests.js";
+import { fromHex } from "../util/encoding.js";
+
+export interface Limits {
+  /** Lower-case and absolute. */
+  readonly zone: string;
+  /** The number of the DNSSEC algorithm. */
+  readonly algorithm: number;
+  /** The numbers of the only record types that the key signs. */
+  readonly types?: readonly number[] | undefined;
+  readonly exceptTypes?: readonly number[] | undefined;
+  /** The most seconds from the time of signing to a signature's expiration. */
+  readonly maxValidity?: number | undefined;
+}
+
+export interface LimitClock {
+  /** Milliseconds since 1970. */
+  readonly now: number;
+  readonly toleranceMs: number;
+}
+
+/** How a request asks for a signature of a DNSSEC algorithm. */
+export interface DnssecMechanism {
+  readonly keyAlgorithm: KeyAlgorithm;
+  readonly encoding: Extract<Encoding, "pkcs1v15" | "ecdsa" | "eddsa">;
+  readonly hash?: Hash;
+}
+
+/** Undefined if limits do not support the algorithm. With SHA-1, a collision would bypass them. */
+export function mechanismOf(algorithm: number): DnssecMechanism | undefined {
+  if (algorithm === 8) return { keyAlgorithm: "rsa", encoding: "pkcs1v15", hash: "sha256" };
+  if (algorithm === 10) return { keyAlgorithm: "rsa", encoding: "pkcs1v15", hash: "sha512" };
+  if (algorithm === 15) return { keyAlgorithm: "ed25519", encoding: "eddsa" };
+  const curve = curveWith("dnssec", algorithm);
+  return curve && { keyAlgorithm: curve.algorithm, encoding: "ecdsa", hash: curve.hash };
+}
+
+type SignedData = Pick<SignRequest, "encoding" | "inputs" | "preimages">;
+
+/** The data that the request claims to sign. Only `limitsViolation` proves that it matches the inputs. */
+export function preimagesOf({ encoding, inputs, preimages = [] }: SignedData): Uint8Array[] {
+  return (encoding === "eddsa" ? inputs : preimages).map((hex) => fromHex(hex, "preimage"));
+}
+
+/** Why the limits forbid the request, or undefined. A `test` is exempt, because `policyViolation` fixes its input. */
+export function limitsViolation(
+  request: SignedData & Pick<SignRequest, "kind" | "algorithm" | "hash">,
+  limits: Limits,
+  clock: LimitClock,
+): string | undefined {
+  if (request.kind === "test") return undefined;
+  const mechanism = mechanismOf(limits.algorithm);
+  const hash = mechanism?.hash;
+  const isOfAlgorithm =
+    request.algorithm === mechanism?.keyAlgorithm &&
+    request.encoding === mechanism.encoding &&
+    // An ECDSA signature does not depend on the name of the hash.
+    (request.hash === hash || (request.encoding === "ecdsa" && request.hash === undefined));
+  if (!isOfAlgorithm) return `the key signs only with ${algorithmName(limits.algorithm)}`;
+  const preimages = preimagesOf(request);
+  if (preimages.length !== request.inputs.length) {
+    return `the key signs only RRsets of ${limits.zone}, and this is a digest without its data`;
+  }
+  for (const [index, preimage] of preimages.entries()) {
+    if (hash && createHash(hash).update(preimage).digest("hex") !== request.inputs[index]) {
+      return `the digest is not the ${hash} hash of its preimage`;
+    }
+    const fault = preimageFault(preimage, limits, clock);
+    if (fault !== undefined) return fault;
+  }
+  return undefined;
+}
+
+function preimageFault(data: Uint8Array, limits: Limits, clock: LimitClock): string | undefined {
+  const { zone, algorithm, types, exceptTypes, maxValidity } = limits;
+  const fault = rrsetFault(data, zone, "current", algorithm);
+  if (fault !== undefined) return `the key signs only RRsets of ${zone}, and this is ${fault}`;
+  const { type, expiration } = rrsigHead(data);
+  if (types?.includes(type) === false || exceptTypes?.includes(type) === true) {
+    return `the key does not sign RRsets of type ${typeOf(type)}`;
+  }
+  if (maxValidity === undefined) return undefined;
+  // Serial number arithmetic (RFC 1982): a time that seems long past would become a future one.
+  const left = (expiration - Math.floor(clock.now / 1000)) | 0;
+  if (left <= 0) return "the signature's expiration is not in the future";
+  return left <= maxValidity + clock.toleranceMs / 1000
+    ? undefined
+    : `the signature would expire in ${left} s, and the key allows at most ${maxValidity} s`;
+}
