@@ -34,6 +34,16 @@ export function integerBetween(least: number, most: number): (text: string) => n
   };
 }
 
+const unitSeconds: Readonly<Record<string, number>> = { m: 60, h: 3600, d: 86_400, w: 604_800 };
+
+/** Returns seconds. A number needs its unit, because other flags count in days. */
+export function parseDuration(text: string): number {
+  if (text === "0") return 0;
+  const [, count, unit = ""] = /^(\d{1,9})([smhdw])$/.exec(text) ?? [];
+  if (count !== undefined) return Number(count) * (unitSeconds[unit] ?? 1);
+  throw new InvalidArgumentError("expected a number with the unit s, m, h, d or w, such as 21d");
+}
+
 export function parsePort(text: string): number {
   const port = Number(text);
   if (/^\d{1,5}$/.test(text) && port > 0 && port < 65536) return port;

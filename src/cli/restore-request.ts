@@ -50,7 +50,11 @@ export function describeRequest({ restores }: RestoreRequest, zone?: string): st
     .join("\n");
 }
 
-function describeBackup(backup: BackupHead, hash: string, zone = backup.zone): string[] {
+function describeBackup(
+  backup: BackupHead,
+  hash: string,
+  zone = backup.zone ?? backup.limits?.zone,
+): string[] {
   const dnskeys = dnskeysIn(backup);
   const who = custodianSetText({ custodians: custodiansOf(backup), opening: backup.opening });
   const [first] = dnskeys;

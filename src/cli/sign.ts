@@ -90,7 +90,7 @@ ${exitCodes}`,
 }
 
 async function inputOf(
-  { algorithm, label }: KeyInfo,
+  { algorithm, label, needsPreimage }: KeyInfo,
   file: string,
   { hash = curveWith("algorithm", algorithm)?.hash ?? "sha256", pss }: SignFlags,
 ): Promise<Omit<SignInput, "keyId">> {
@@ -110,8 +110,12 @@ async function inputOf(
     );
   }
   const digest = createHash(hash);
-  await read(file, () => pipeline(input, digest));
   const encoding = isEcdsa(algorithm) ? "ecdsa" : pss === true ? "pss" : "pkcs1v15";
+  if (needsPreimage === true) {
+    const preimage = await read(file, () => firstBytes(input, maxInputBytes + 1));
+    return { encoding, hash, data: digest.update(preimage).digest(), preimage };
+  }
+  await read(file, () => pipeline(input, digest));
   return { encoding, hash, data: digest.digest() };
 }
 

@@ -90,10 +90,21 @@ export interface KeyPolicy {
   /** Default: no limit. */
   readonly rate?: RateLimit;
   /**
-   * Ed25519 only: the key signs nothing but RRsets of this DNS zone, such as `example.com.`.
-   * Default: no restriction.
+   * The key signs nothing but RRsets of this DNS zone, such as `example.com.`. Default: no
+   * restriction. The following limits need a zone.
    */
   readonly zone?: string;
+  /**
+   * The only DNSSEC algorithm that the key signs with: 8, 10, 13, 14 or 15. It determines `encodings`
+   * and `hashes`. Default for RSA: 10 if `hashes` has only "sha512", and 8 otherwise.
+   */
+  readonly dnssecAlgorithm?: number;
+  /** The only record types that the key signs, such as "DNSKEY" or "TYPE65534". */
+  readonly types?: readonly string[];
+  /** Instead of `types`: the record types that the key does not sign. */
+  readonly exceptTypes?: readonly string[];
+  /** The most seconds from the time of signing to a signature's expiration. */
+  readonly maxValidity?: number;
 }
 
 /**
@@ -151,6 +162,8 @@ export interface KeyInfo {
   /** The nodes that still hold shares of earlier epochs. */
   readonly older: readonly { readonly epoch: number; readonly nodes: readonly string[] }[];
   readonly policy: KeyPolicy;
+  /** The key signs only if `SignInput.preimage` is set. */
+  readonly needsPreimage?: boolean;
   readonly state: KeyState;
   /** When the key was created, by the dealer's clock (RFC 3339). */
   readonly createdAt: string;
@@ -237,6 +250,8 @@ export interface GenerateKeyOptions extends CallOptions {
    * is ignored.
    */
   readonly isUndestroyable?: boolean | "if-possible";
+  /** The key signs nothing until it has a guard, and is undestroyable. Not for session keys. */
+  readonly locked?: boolean;
   /**
    * An idempotency key of 16 random bytes. A second call with the same bytes, even from another
    * process, returns the first call's key instead of generating another.
@@ -287,6 +302,7 @@ export interface ImportKeyOptions extends Pick<
   | "policy"
   | "publicNames"
   | "isUndestroyable"
+  | "locked"
   | "backup"
   | "onProgress"
   | keyof CallOptions

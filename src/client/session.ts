@@ -8,11 +8,12 @@ import { HsmError } from "../errors.js";
 import { toBase64url } from "../util/encoding.js";
 import { blind, hashLengths, rsaKeyOf, type ThresholdKey } from "../scheme/index.js";
 import type { KeyRecord } from "../keys/key-record.js";
-import { testOf, zoneFault } from "../keys/policy.js";
+import { needsPreimage, testOf } from "../keys/policy.js";
 import { holderNames } from "../keys/dealing.js";
 import { connectedForMs, isConnected } from "../streams/connection.js";
-import { maxInputBytes, maxSaltBytes } from "../streams/fields.js";
+import { maxSaltBytes } from "../streams/fields.js";
 import type { CallOptions, DecryptInput, SignInput, SigningSession } from "./api.js";
+import { requireAllowed } from "./signing/allowed-input.js";
 import { Call, type CallContext } from "./signing/call.js";
 import { CallItem, type Task } from "./signing/call-item.js";
 import { Lanes, type LanesContext } from "./signing/lanes.js";
@@ -27,7 +28,7 @@ const closeMs = 2000;
 const heartbeatGraceMs = 3000;
 const retryMs = 250;
 
-type TaskFor = (key: ThresholdKey) => Task;
+type TaskFor = (key: ThresholdKey, record: KeyRecord) => Task;
 
 /** What a session needs of its client. */
 export interface SessionContext extends LanesContext {
@@ -61,7 +62,12 @@ export class Session implements SigningSession {
   }
 
   sign(input: SignInput, options: CallOptions = {}): Promise<Uint8Array> {
-    return this.#call(input.keyId, options, () => ({ input, salt: saltFor(input) }));
+    return this.#call(input.keyId, options, (_, record) => ({
+      input,
+      salt: saltFor(input),
+      // Nodes of earlier releases ignore an RSA request that has preimages.
+      preimage: needsPreimage(record) ? input.preimage : undefined,
+    }));
   }
 
   decrypt(input: DecryptInput, options: CallOptions = {}): Promise<Uint8Array> {
@@ -92,8 +98,8 @@ export class Session implements SigningSession {
     const key = this.#context.bus.keys.key(record);
     if (!this.#isOutage(record)) this.#outage.over();
     const startMs = this.#outage.begin();
-    const task = taskFor(key);
-    requireAllowed(task.input, record);
+    const task = taskFor(key, record);
+    requireAllowed(task, record);
     const item = new CallItem(call, key, task, this.#outage, startMs);
     const need = needOf(task.input.data, task.salt);
     if (need !== undefined) {
@@ -172,19 +178,6 @@ export class Session implements SigningSession {
     if (this.#closing !== undefined)
       throw new HsmError("ERR_INVALID_ARGUMENT", "the session is closed");
   }
-}
-
-/** Nodes refuse a request as a whole, so an invalid input would fail the other calls in its batch. */
-function requireAllowed({ encoding, data }: Task["input"], { proposal }: KeyRecord): void {
-  if (data.length === 0 && encoding !== "eddsa") {
-    throw new HsmError("ERR_INVALID_ARGUMENT", "expected at least one byte to sign");
-  }
-  if (data.length > maxInputBytes) {
-    const text = `expected at most ${maxInputBytes} bytes to sign, got ${data.length}`;
-    throw new HsmError("ERR_INVALID_ARGUMENT", text);
-  }
-  const fault = zoneFault(data, proposal);
-  if (fault !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", fault);
 }
 
 function saltFor({ encoding, hash, saltLength }: SignInput): Uint8Array | undefined {

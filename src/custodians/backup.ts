@@ -29,6 +29,7 @@ import {
   maxInputs,
   MayBeAbsent,
 } from "../streams/fields.js";
+import { IsLimits, type Limits } from "../streams/limits.js";
 import { sealTo } from "../streams/sealing.js";
 import { parseJson, validated } from "../validation/validate.js";
 import {
@@ -69,6 +70,7 @@ export class BackupHead {
   @IsInt() @Min(1) @Max(maxInputs) readonly maxInputs!: number;
   @IsIn(["on-failure", "always"]) readonly proofs!: "on-failure" | "always";
   @MayBeAbsent() @IsText(1024) readonly zone?: string;
+  @MayBeAbsent() @IsLimits() readonly limits?: Limits;
   /** The key was imported. */
   @MayBeAbsent() @Equals(true) readonly imported?: true;
   @MayBeAbsent() @IsNameList() readonly clients?: string[];
@@ -120,7 +122,7 @@ export function subjectOf({
   dealing,
 }: KeyRecord): Omit<BackupSubject, "publicKey"> {
   const { token, algorithm, scheme, encodings, hashes, proofs, client } = proposal;
-  const { clients, rateLimit, ratePeriodSeconds, zone, imported, requires } = proposal;
+  const { clients, rateLimit, ratePeriodSeconds, zone, limits, imported, requires } = proposal;
   return {
     key: keyId,
     epoch: dealing.epoch,
@@ -135,6 +137,7 @@ export function subjectOf({
     proofs,
     client,
     ...(zone === undefined ? {} : { zone }),
+    ...(limits === undefined ? {} : { limits }),
     ...(imported === undefined ? {} : { imported }),
     ...(requires === undefined ? {} : { requires }),
     ...(clients === undefined ? {} : { clients }),

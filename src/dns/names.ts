@@ -109,6 +109,13 @@ export function typeName(text: string): string {
   return number === undefined ? text.toUpperCase() : typeOf(Number(number));
 }
 
+/** Parses a record type's mnemonic, or its generic form such as `TYPE1`. */
+export function typeNumber(text: string): number | undefined {
+  const [, digits] = /^TYPE(\d{1,5})$/i.exec(text) ?? [];
+  if (digits !== undefined) return Number(digits) <= 0xffff ? Number(digits) : undefined;
+  return [...types].find(([, name]) => name === text.toUpperCase())?.[0];
+}
+
 export function typeOf(number: number): string {
   return types.get(number) ?? `TYPE${number}`;
 }

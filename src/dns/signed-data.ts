@@ -36,7 +36,8 @@ export function rrsetFault(
 ): string | undefined {
   const data = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   const signer = data.length > headLength ? nameInWire(data, headLength) : undefined;
-  if (signer === undefined || data[2] !== algorithm) return "not an RRset";
+  if (signer === undefined) return "not an RRset";
+  if (data[2] !== algorithm) return `not an RRset with algorithm ${algorithm}`;
   if (signer.name !== zone) return `an RRset with the signer name ${signer.name}`;
   const [type, ttl] = [data.readUInt16BE(0), data.readUInt32BE(4)];
   let owner: Buffer | undefined;

@@ -18,6 +18,7 @@ import {
   type Members,
   type Outcome,
 } from "./key-record.js";
+import { limitsFault } from "./limits.js";
 import { policyFault } from "./policy.js";
 import { pruned } from "./pruning.js";
 import { conflict, isRefusal, unauthorised, unknownProposal } from "./refusal.js";
@@ -61,7 +62,7 @@ function propose(members: Members, event: KeyEvent<"proposed">, hash: string): O
   if (event.threshold > parties || event.minimum < event.threshold || event.minimum > parties) {
     return conflict("its threshold, minimum and number of parties are inconsistent");
   }
-  const fault = policyFault(event.encodings, event.zone);
+  const fault = policyFault(event.encodings, event.zone) ?? limitsFault(event);
   if (fault !== undefined) return conflict(fault);
   return {
     keyId: event.key,

@@ -4,23 +4,15 @@
  */
 import { createHash } from "node:crypto";
 import { curveWith } from "../dns/ecdsa-curves.js";
-import { algorithmName, typeOf } from "../dns/names.js";
+import { algorithmName, nameInWire, typeOf, wireOf } from "../dns/names.js";
 import { rrsetFault, rrsigHead } from "../dns/signed-data.js";
 import type { Encoding, Hash, KeyAlgorithm } from "../scheme/index.js";
+import type { Proposal } from "../streams/key-event.js";
+import type { Limits } from "../streams/limits.js";
 import type { SignRequest } from "../streams/requests.js";
 import { fromHex } from "../util/encoding.js";
 
-export interface Limits {
-  /** Lower-case and absolute. */
-  readonly zone: string;
-  /** The number of the DNSSEC algorithm. */
-  readonly algorithm: number;
-  /** The numbers of the only record types that the key signs. */
-  readonly types?: readonly number[] | undefined;
-  readonly exceptTypes?: readonly number[] | undefined;
-  /** The most seconds from the time of signing to a signature's expiration. */
-  readonly maxValidity?: number | undefined;
-}
+export type { Limits };
 
 export interface LimitClock {
   /** Milliseconds since 1970. */
@@ -42,6 +34,30 @@ export function mechanismOf(algorithm: number): DnssecMechanism | undefined {
   if (algorithm === 15) return { keyAlgorithm: "ed25519", encoding: "eddsa" };
   const curve = curveWith("dnssec", algorithm);
   return curve && { keyAlgorithm: curve.algorithm, encoding: "ecdsa", hash: curve.hash };
+}
+
+/** Why a proposal's limits are inconsistent, or undefined if they are valid or absent. */
+export function limitsFault(
+  proposal: Pick<Proposal, "limits" | "requires" | "algorithm" | "encodings" | "hashes">,
+): string | undefined {
+  const { limits, requires = [], encodings, hashes } = proposal;
+  if (requires.includes("limits") !== (limits !== undefined)) {
+    return 'a key must require "limits" if and only if it has limits';
+  }
+  if (limits === undefined) return undefined;
+  const { zone, algorithm, types, exceptTypes } = limits;
+  if (nameInWire(wireOf(zone), 0)?.name !== zone) {
+    return `expected a zone like example.com., got ${zone}`;
+  }
+  if (types && exceptTypes) return "list either the allowed record types or the excepted ones";
+  const [mechanism, name] = [mechanismOf(algorithm), algorithmName(algorithm)];
+  if (mechanism?.keyAlgorithm !== proposal.algorithm) {
+    return `${proposal.algorithm} keys with limits cannot sign with ${name}`;
+  }
+  const { encoding, hash = "sha512" } = mechanism;
+  return encodings.join() === encoding && hashes.join() === hash
+    ? undefined
+    : `a key with limits signs with one DNSSEC algorithm: for ${name}, allow only the encoding ${encoding} and the hash ${hash}`;
 }
 
 type SignedData = Pick<SignRequest, "encoding" | "inputs" | "preimages">;

@@ -14,7 +14,7 @@ import type { KeyRecord } from "./key-record.js";
  *
  * - Ciphertexts are blinded, so a key that decrypts can be made to sign anything.
  * - A checkpoint is trustworthy only if its key signs no data that a client chooses.
- * - A digest does not reveal its zone, so only Ed25519 can enforce a zone restriction.
+ * - A digest does not reveal its zone, so the field `zone` works only with Ed25519. Other keys need `limits`.
  */
 export function policyFault(encodings: readonly string[], zone?: string): string | undefined {
   if (zone !== undefined) {
@@ -99,6 +99,12 @@ export function zoneFault(
 ): string | undefined {
   const fault = zone === undefined ? undefined : rrsetFault(message, zone, rules);
   return fault && `the key signs only RRsets of ${zone}, and this is ${fault}`;
+}
+
+/** Whether the nodes sign a digest with this key only if they also get its preimage. */
+export function needsPreimage(record: KeyRecord): boolean {
+  const { algorithm, limits } = record.proposal;
+  return algorithm !== "ed25519" && limits !== undefined;
 }
 
 /** The encoding and hash with which the key's scheme signs the test digest. */

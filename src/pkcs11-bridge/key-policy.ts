@@ -43,6 +43,13 @@ export function mechanismsOf({ encodings, hashes }: Scope): number[] {
   return [...allowed].toSorted((one, other) => one - other);
 }
 
+/** The mechanisms of a key that needs preimages. The module sends those because the list has no digest mechanism. */
+export function hashingMechanismsOf(policy: Scope): number[] {
+  const encodings = policy.encodings.filter((one) => one === "pkcs1v15" || one === "ecdsa");
+  const unhashed = mechanismsOf({ encodings, hashes: [] });
+  return mechanismsOf({ ...policy, encodings }).filter((one) => !unhashed.includes(one));
+}
+
 export interface PolicyRequest {
   readonly algorithm: KeyAlgorithm;
   readonly decrypts: boolean;

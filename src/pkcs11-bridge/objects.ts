@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { namedCurves } from "../dns/ecdsa-curves.js";
 import type { KeyAlgorithm, KeyInfo, Names, TokenObject } from "../client/index.js";
 import { cka, ckk, ckm, cko } from "./ckr.js";
-import { mechanismsOf } from "./key-policy.js";
+import { hashingMechanismsOf, mechanismsOf } from "./key-policy.js";
 import { Writer } from "./rpc/codec.js";
 import { storedPublicKey, type PublicNumbers } from "./stored-public-key.js";
 
@@ -161,11 +161,13 @@ function common(
 ): AttributeWriter {
   const empty = new Uint8Array(0);
   const [, generationMechanism = ckm.RSA_PKCS_KEY_PAIR_GEN] = onCurve[key.algorithm] ?? [];
+  const needsData = key.needsPreimage === true && objectClass === cko.PRIVATE_KEY;
+  const mechanisms = needsData ? hashingMechanismsOf(key.policy) : mechanismsOf(key.policy);
   return numbersOf(key, objectClass)
     .bytes(cka.LABEL, Buffer.from(label, "utf8"))
     .bytes(cka.ID, id)
     .number(cka.KEY_GEN_MECHANISM, key.isImported === true ? unavailable : generationMechanism)
-    .numbers(cka.ALLOWED_MECHANISMS, mechanismsOf(key.policy))
+    .numbers(cka.ALLOWED_MECHANISMS, mechanisms)
     .bytes(cka.SUBJECT, empty)
     .bytes(cka.START_DATE, empty)
     .bytes(cka.END_DATE, empty)

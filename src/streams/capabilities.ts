@@ -14,6 +14,8 @@ export const capabilities = [
   "resharing",
   /** It never releases its share of such a key to a dealer. */
   "dealerless",
+  /** It enforces the `limits` of a proposal. */
+  "limits",
   /** It supports P-384. Released members reject a capability whose name has a digit. */
   "larger-curve",
 ] as const;

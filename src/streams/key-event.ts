@@ -32,6 +32,7 @@ import {
   maxInputs,
   MayBeAbsent,
 } from "./fields.js";
+import { IsLimits, type Limits } from "./limits.js";
 
 export const requiringVersion = 2;
 /** Under this key, a parsed record names the first field that this release does not know. It is never serialised. */
@@ -84,6 +85,8 @@ export class Proposal {
    * Restricts an Ed25519 key to RRsets of this zone (lower-case, absolute). Nodes confirm it with `zone-known`.
    */
   @MayBeAbsent() @IsText(1024) readonly zone?: string;
+  /** Present exactly if `requires` lists "limits". */
+  @MayBeAbsent() @IsLimits() readonly limits?: Limits;
   @IsList(/^[a-z0-9-]+$/, 1, 8, 32) readonly encodings!: string[];
   @IsList(/^[a-z0-9-]+$/, 1, 8, 32) readonly hashes!: string[];
   @IsInt() @Min(1) @Max(maxInputs) readonly maxInputs: number = maxInputs;

@@ -15,6 +15,7 @@ import {
   stepOf,
   type KeyEvent,
 } from "./keys.js";
+import { isPreimageList } from "./limits.js";
 import { objectEvents, type TokenObjectEvent } from "./objects.js";
 import { SignRequest } from "./requests.js";
 import { ShareMessage } from "./shares.js";
@@ -95,7 +96,7 @@ function readRecord(format: new () => KeyEvent, plain: Record<string, unknown>):
   const isRequiring = plain["version"] === requiringVersion;
   const empty = new format();
   const isField = (name: string): boolean =>
-    Object.hasOwn(empty, name) && (isRequiring || name !== "requires");
+    Object.hasOwn(empty, name) && (isRequiring || (name !== "requires" && name !== "limits"));
   const unknown = Object.keys(plain).find((name) => !isField(name));
   if (unknown === undefined) return validated(format, plain, code);
   const name = unknown.slice(0, 40).replaceAll(/\W/g, "_");
@@ -235,7 +236,11 @@ export function requireAgreement(
 function knownFieldsOf(type: new () => object, plain: unknown): unknown {
   if (typeof plain !== "object" || plain === null || isFirstScheme(plain)) return plain;
   const known = new type();
-  return Object.fromEntries(Object.entries(plain).filter(([name]) => Object.hasOwn(known, name)));
+  // Release 0.2.0 drops any `preimages` and answers, so malformed ones must not invalidate the request in an audit.
+  const fields = Object.entries(plain).filter(([name, value]) =>
+    name === "preimages" ? isPreimageList(value) : Object.hasOwn(known, name),
+  );
+  return Object.fromEntries(fields);
 }
 
 /** Whether this is the only scheme of release 0.1.0, which publishes no events for keys of other schemes. */

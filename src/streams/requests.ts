@@ -17,6 +17,7 @@ import {
   maxSaltBytes,
   MayBeAbsent,
 } from "./fields.js";
+import { IsPreimageList } from "./limits.js";
 
 /**
  * "sign": an application's request. "test": the dealer's check that a new key signs. "explain": repeats the
@@ -52,9 +53,7 @@ export class SignRequest {
   /** Digests, messages, payloads, blocks or blinded ciphertexts: lower-case hex. */
   @IsList(/^(?:[0-9a-f]{2})*$/, 1, maxInputs, 2 * maxInputBytes) readonly inputs!: string[];
   /** Only for RSA and ECDSA keys with limits or a guard: the data that each input is the digest of, lower-case hex. */
-  @MayBeAbsent()
-  @IsList(/^(?:[0-9a-f]{2})*$/, 1, maxInputs, 2 * maxInputBytes)
-  readonly preimages?: string[];
+  @MayBeAbsent() @IsPreimageList() readonly preimages?: string[];
   /** Present only for "pss": one salt per input, lower-case hex. */
   @MayBeAbsent()
   @IsList(/^([0-9a-f]{2})*$/, 1, maxInputs, 2 * maxSaltBytes)

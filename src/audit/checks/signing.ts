@@ -1,4 +1,5 @@
 /** @module Checks whether a signing is complete, and whether an answer matches the request that it names. */
+import { limitsViolation, type LimitClock } from "../../keys/limits.js";
 import { policyViolation, zoneViolation } from "../../keys/policy.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import type { SignRequest } from "../../streams/requests.js";
@@ -132,17 +133,27 @@ function needsProofs({ kind }: SignRequest, key: AuditedKey | undefined): boolea
   return kind === "explain" || key?.record.proposal.proofs === "always";
 }
 
+/** The highest `clockToleranceMs` of a node. The audit log does not show the actual setting. */
+const marginMs = 600_000;
+
+/** Widens the allowed expirations at both ends, because a node checks them some time before it dates its answer. */
+export function clockOfAnswer(time: string): LimitClock {
+  return { now: Date.parse(time) - marginMs, toleranceMs: 2 * marginMs };
+}
+
 function checkKeyUse(
   request: SignRequest,
   key: AuditedKey,
-  { party, n }: ShareMessage,
+  { party, n, time }: ShareMessage,
   reportFinding: (code: FindingCode, what: string) => void,
 ): void {
   const { record, acceptedAt, erasedAt, zoneKnownAt } = key;
   const { kind } = request;
+  const { limits } = record.proposal;
   const enforcesZone = n > (zoneKnownAt.get(party) ?? Infinity);
   const violation =
     policyViolation(request, record) ??
+    (limits && limitsViolation(request, limits, clockOfAnswer(time))) ??
     (enforcesZone ? zoneViolation(request, record.proposal, "0.2.0") : undefined);
   if (violation !== undefined) {
     reportFinding(

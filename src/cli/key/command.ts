@@ -13,6 +13,7 @@ import {
   type KeygenProgress,
   type RateLimit,
 } from "../../client/index.js";
+import { algorithmName } from "../../dns/names.js";
 import { readCluster } from "../../identity/cluster.js";
 import { fromHex } from "../../util/encoding.js";
 import {
@@ -38,7 +39,7 @@ import { addKeyBackup } from "./backup.js";
 import { addKeyRestore } from "./restore.js";
 import { addKeyCertificate } from "./certificate.js";
 import { addKeyShow, plain } from "./show.js";
-import { collect, integerBetween, parseZone } from "../parse.js";
+import { collect, integerBetween, parseDuration, parseZone } from "../parse.js";
 import { addKeyRedeal } from "./redeal.js";
 
 interface GenerateFlags extends NewKeyFlags, BackupFlags {
@@ -64,6 +65,10 @@ export interface NewKeyFlags {
   readonly maxInputs?: number;
   readonly rate?: RateLimit;
   readonly zone?: string;
+  readonly types?: string[];
+  readonly exceptTypes?: string[];
+  readonly maxValidity?: number;
+  readonly locked?: boolean;
   readonly undestroyable?: boolean;
 }
 
@@ -100,6 +105,10 @@ restrictions that you specify. Only the list of clients can be changed later
 default. Each node applies --rate separately, so a k-of-n cluster can make up to
 n/k times that many signatures.
 
+--zone also fixes the DNSSEC algorithm. For RSA, that is RSASHA256, or RSASHA512
+with --hash sha512. The nodes must see the signed data, which Knot passes only
+with Ed25519, PowerDNS with RSA, and BIND with ECDSA.
+
 If cluster.toml has the section [keys], the nodes generate Ed25519 and ECDSA
 keys among themselves. This machine deals all other keys, and briefly holds the
 whole private key. It also does so, with a warning, if [keys] does not allow the
@@ -111,12 +120,13 @@ threshold protocol for ECDSA is new and has had no external review. Use RSA or
 Ed25519 for a KSK.
 
 For P-256 and Ed25519 keys, all nodes and auditors need release 0.2.0 or later.
-P-384 keys need a release after 0.2.0.
+P-384 keys, signing limits and --locked need a release after 0.2.0.
 
 Examples:
   thsm key generate --label zsk --hash sha256 --encoding pkcs1v15 \\
     --rate 10000/3600
-  thsm key generate --label csk --algorithm ed25519 --zone example.com
+  thsm key generate --label csk --algorithm ed25519 --zone example.com \\
+    --except-types CDS,CDNSKEY --max-validity 15d
   thsm key generate --label ksk --custodians *.custodian.toml \\
     --backup /var/lib/thsm-pkcs11d/backup
 
@@ -135,6 +145,7 @@ ${exitCodes}`,
       print(options, plain(created), created.keyId);
       for (const warning of dealerWarnings(cluster.keys, created)) printMessage(warning);
       for (const warning of ecdsaWarnings([created])) printMessage(warning);
+      for (const note of restrictionNotes(created, flags)) printMessage(note);
     });
 
   key
@@ -208,8 +219,23 @@ export function withNewKeyFlags(command: Command): Command {
     .option("--client <name>", "allow only this client of the token (repeatable)", collect)
     .option(
       "--zone <name>",
-      "sign only RRsets of this zone; Ed25519 only, because nodes see only a digest with other algorithms",
+      "sign only RRsets of this zone; with RSA and ECDSA, the application must pass the data and not its digest",
       parseZone,
+    )
+    .option(
+      "--types <list>",
+      "with --zone: sign only these record types, such as DNSKEY,CDS,CDNSKEY",
+      parseTypes,
+    )
+    .option("--except-types <list>", "with --zone: sign all record types but these", parseTypes)
+    .option(
+      "--max-validity <duration>",
+      "with --zone: refuse signatures that expire later than this after signing, such as 15d",
+      parseDuration,
+    )
+    .option(
+      "--locked",
+      "for an offline KSK: the key is undestroyable, and signs nothing until 'thsm key guard' gives it a guard",
     )
     .option(
       "--undestroyable",
@@ -261,21 +287,38 @@ export async function showDealing<T extends { readonly key: KeyInfo }>(
   });
 }
 
+/** What the operator must know or do before a restricted key can sign. */
+export function restrictionNotes(key: KeyInfo, { locked }: NewKeyFlags): string[] {
+  const { zone = "ZONE", dnssecAlgorithm } = key.policy;
+  if (locked === true) {
+    return [
+      "The key is locked, and signs nothing until it has a guard. Next, run:",
+      `  thsm key guard ${key.keyId} --zone ${zone} --approvers FILE --quorum M --dir DIR`,
+    ];
+  }
+  if (dnssecAlgorithm === undefined || key.needsPreimage !== true) return [];
+  return [
+    `The key signs only RRsets of ${zone} with ${algorithmName(dnssecAlgorithm)}. Applications that pass digests, such as Knot and OpenDNSSEC, cannot use it.`,
+  ];
+}
+
 export function keyOptionsOf(
   client: HsmClient,
   flags: NewKeyFlags,
-): Pick<GenerateKeyOptions, "token" | "label" | "id" | "policy" | "isUndestroyable"> {
+): Pick<GenerateKeyOptions, "token" | "label" | "id" | "policy" | "isUndestroyable" | "locked"> {
   return {
     token: chooseToken(client, flags.token),
     label: flags.label,
     ...(flags.id === undefined ? {} : { id: flags.id }),
     policy: policyOf(flags),
     ...(flags.undestroyable === true ? { isUndestroyable: true } : {}),
+    ...(flags.locked === true ? { locked: true } : {}),
   };
 }
 
 function policyOf(flags: NewKeyFlags): NonNullable<GenerateKeyOptions["policy"]> {
   const { allowOpaque, allowRaw, allowSha1, maxInputs, client, rate, proofs, zone } = flags;
+  const { types, exceptTypes, maxValidity } = flags;
   const { encodings: padded, hashes: safe } = defaultPolicyOf(flags.algorithm ?? "rsa");
   const allEncodings = distinct([
     ...optional(flags.decrypt, "decrypt" as const),
@@ -297,6 +340,9 @@ function policyOf(flags: NewKeyFlags): NonNullable<GenerateKeyOptions["policy"]>
     ...(client === undefined ? {} : { clients: distinct(client) }),
     ...(rate === undefined ? {} : { rate }),
     ...(zone === undefined ? {} : { zone }),
+    ...(types === undefined ? {} : { types }),
+    ...(exceptTypes === undefined ? {} : { exceptTypes }),
+    ...(maxValidity === undefined ? {} : { maxValidity }),
   };
 }
 
@@ -313,6 +359,10 @@ function all(names: readonly string[]): string {
 }
 
 const parseCount = integerBetween(1, 999_999_999);
+
+function parseTypes(text: string, before: readonly string[] = []): string[] {
+  return [...before, ...text.split(",").map((name) => name.trim())];
+}
 
 function parseRate(text: string): RateLimit {
   const [signatures, perSeconds, more] = text.split("/");

@@ -11,7 +11,13 @@ import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { print, readPassphrases, printMessage, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { plain } from "./show.js";
-import { showDealing, keyOptionsOf, withNewKeyFlags, type NewKeyFlags } from "./command.js";
+import {
+  showDealing,
+  keyOptionsOf,
+  restrictionNotes,
+  withNewKeyFlags,
+  type NewKeyFlags,
+} from "./command.js";
 
 interface ImportFlags extends NewKeyFlags, BackupFlags {
   readonly passphraseSource?: string;
@@ -83,6 +89,7 @@ ${exitCodes}`,
         printMessage("note: the key file has no passphrase, so --passphrase-source was not used");
       }
       for (const line of notesOn(result)) printMessage(oneLine(line));
+      for (const note of restrictionNotes(imported, flags)) printMessage(note);
     });
 }
 

@@ -124,6 +124,7 @@ function attributeLines(key: KeyInfo): string[] {
 
 /** The key as `--json` prints it. */
 export function plain(key: KeyInfo): Record<string, unknown> {
+  const { dnssecAlgorithm, types, exceptTypes, maxValidity } = key.policy;
   return {
     keyId: key.keyId,
     token: key.token,
@@ -150,6 +151,10 @@ export function plain(key: KeyInfo): Record<string, unknown> {
       ? {}
       : { rate: `${key.policy.rate.signatures}/${key.policy.rate.perSeconds}` }),
     ...(key.policy.zone === undefined ? {} : { zone: key.policy.zone }),
+    ...(dnssecAlgorithm === undefined ? {} : { dnssecAlgorithm }),
+    ...(types === undefined ? {} : { types }),
+    ...(exceptTypes === undefined ? {} : { exceptTypes }),
+    ...(maxValidity === undefined ? {} : { maxValidity }),
     ...(key.ignoringZone?.length ? { ignoringZone: key.ignoringZone } : {}),
     ...(key.publicNames?.label === undefined ? {} : { publicLabel: key.publicNames.label }),
     ...(key.publicNames?.id === undefined ? {} : { publicId: toHex(key.publicNames.id) }),

@@ -5,7 +5,7 @@
 import { open } from "node:fs/promises";
 import { resolve } from "node:path";
 import { rsaHashes } from "../../dns/dnskey.js";
-import { algorithmName } from "../../dns/names.js";
+import { absolute, algorithmName } from "../../dns/names.js";
 import { HsmError } from "../../errors.js";
 import { dnskeyNameOf } from "../../keys/group-key.js";
 import { expiryOf } from "../../keys/change.js";
@@ -13,6 +13,7 @@ import { minModulusBits, type KeyAlgorithm } from "../../scheme/index.js";
 import type { DnskeyInfo, ImportedKey, ImportKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";
 import { defaultPolicyOf } from "../keygen/key-proposal.js";
+import { limitsOf } from "../keygen/policy-limits.js";
 import { dnskeysOf } from "./dnskeys.js";
 import { ImportDealer } from "./foreign-dealer.js";
 import type { ForeignKey, KeyFileOptions } from "./read-key.js";
@@ -57,6 +58,7 @@ export async function importKey(
     const dnskeys = await dnskeysOf(options.file, found, options.keyTag);
     requireNew(bus, options.token, found);
     const policy = policyFor(options, found, dnskeys);
+    requireFittingLimits(policy, found, dnskeys);
     const { modulusBits = 0 } = found;
     // Auditors of earlier releases report even an abandoned proposal of such a key.
     if (modulusBits % 8 !== 0) await requireSize(modulusBits, signal);
@@ -132,6 +134,19 @@ function requireNew(bus: Bus, token: string, { publicKey }: ForeignKey): void {
   }
 }
 
+/** @throws HsmError `ERR_INVALID_ARGUMENT` if the key could not sign for the DNSKEY that its files state */
+function requireFittingLimits(
+  policy: Policy,
+  { kind }: ForeignKey,
+  [dnskey]: readonly DnskeyInfo[],
+): void {
+  const limits = limitsOf(kind, policy);
+  if (limits === undefined || dnskey?.zone === undefined) return;
+  if (absolute(dnskey.zone, ".") === limits.zone && dnskey.algorithm === limits.algorithm) return;
+  const text = `the key belongs to ${dnskey.zone} with ${algorithmName(dnskey.algorithm)}, but its limits would allow only ${limits.zone} with ${algorithmName(limits.algorithm)}: correct or omit --zone`;
+  throw new HsmError("ERR_INVALID_ARGUMENT", text);
+}
+
 /**
  * The key's policy. The token stores no DNSSEC algorithm, so an RSA key whose files state one gets only that algorithm's
  * hash by default. Its DS record then follows from the policy.
@@ -154,5 +169,6 @@ function policyFor(
     const text = `${algorithmName(possible[0] ?? 0)} keys sign ${hash} digests, which the policy does not allow: add --hash ${hash}`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  return isStated && policy.hashes === undefined ? { ...policy, hashes: [hash] } : policy;
+  const isFixed = isStated || policy.zone !== undefined;
+  return isFixed && policy.hashes === undefined ? { ...policy, hashes: [hash] } : policy;
 }

@@ -18,6 +18,7 @@ import { publishDecision } from "../keys/decisions.js";
 import {
   defaultMinimum,
   keyIdOf,
+  requirementsOf,
   schemeFor,
   type NewKeyOptions,
   type ProposalTerms,
@@ -42,6 +43,15 @@ export interface MakerContext {
 interface KeyJob {
   readonly options: NewKeyOptions;
   readonly deadlineMs: number;
+}
+
+/** Nodes that lack one of these would stay silent, and the generation would fail late and without a cause. */
+function needsOf(options: NewKeyOptions): Need[] {
+  const requires = requirementsOf(options);
+  const needs: Need[] = [];
+  if (options.algorithm === "p384") needs.push({ capability: "larger-curve", what: "a P-384 key" });
+  if (requires.includes("limits")) needs.push({ capability: "limits", what: "a key with limits" });
+  return needs;
 }
 
 export class KeyMaker {
@@ -74,8 +84,7 @@ export class KeyMaker {
     deadlineMs: number,
     dealer?: KeygenContext["dealer"],
   ): Promise<KeyInfo> {
-    if (options.algorithm === "p384") {
-      const need = { capability: "larger-curve", what: "a P-384 key" } as const;
+    for (const need of needsOf(options)) {
       await this.#requireOfNodes(bus, need, options, this.signalOf(options, deadlineMs));
     }
     const record = await this.#activated(bus, { options, deadlineMs }, dealer);

@@ -4,6 +4,7 @@ import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { toHex } from "../../util/encoding.js";
 import { proposedNumbers } from "../../keys/group-key.js";
+import { limitsFault, mechanismOf, type Limits } from "../../keys/limits.js";
 import { policyFault } from "../../keys/policy.js";
 import {
   encodingsOf,
@@ -23,6 +24,7 @@ import { initialDecisions, requireShape } from "../keys/key-updates.js";
 import { hashes, type GenerateKeyOptions, type KeyAlgorithm, type KeyPolicy } from "../api.js";
 import { dealingMs } from "../changes/share-delivery.js";
 import { validFor } from "../keys/decisions.js";
+import { limitsOf } from "./policy-limits.js";
 
 /**
  * The default policy of RSA keys. SHA-1, opaque payloads and raw blocks must be requested
@@ -139,8 +141,9 @@ export function checkKeyOptions(
     const text = `unknown encoding or hash in policy: ${algorithm} keys support the encodings ${has}`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  const fault = policyFault(policy.encodings ?? defaultPolicyOf(algorithm).encodings, policy.zone);
-  if (fault !== undefined) throw new HsmError("ERR_INVALID_ARGUMENT", fault);
+  if (options.locked === true && options.bond !== undefined) {
+    throw new HsmError("ERR_INVALID_ARGUMENT", "a session key cannot be locked");
+  }
   const outsider = policy.clients?.find((client) => !cluster.mayUse(client, options.token));
   if (outsider !== undefined) {
     throw new HsmError(
@@ -156,10 +159,31 @@ export function checkKeyOptions(
       : { public: one };
   const record = { algorithm, scheme, threshold, parties: n, numbers };
   const sketch = proposalOf(terms, "0".repeat(32), options, record, parties);
-  validated(KeyProposed, sketch, "ERR_INVALID_ARGUMENT");
+  const proposal = validated(KeyProposed, sketch, "ERR_INVALID_ARGUMENT");
+  const fault = limitsFault(proposal) ?? policyFault(proposal.encodings, proposal.zone);
+  if (fault !== undefined) throw new HsmError("ERR_INVALID_ARGUMENT", fault);
   const decisions = initialDecisions(options.publicNames, options.bond);
   const placeholder = { keyId: "0".repeat(32), hash: "0".repeat(64) };
   requireShape(decisions, terms.client, placeholder);
+}
+
+/** The proposal's `requires`. */
+export function requirementsOf(options: NewKeyOptions): string[] {
+  const requires = new Set(options.requires);
+  if (fullPolicy(options).limits !== undefined) requires.add("limits");
+  if (options.locked === true) requires.add("guard");
+  return [...requires];
+}
+
+/** Limits narrow only the default encodings and hashes, so that a conflicting choice is refused and not ignored. */
+function fullPolicy(options: NewKeyOptions): KeyPolicy & { readonly limits: Limits | undefined } {
+  const { algorithm = "rsa", policy: given = {} } = options;
+  const usual = defaultPolicyOf(algorithm);
+  const policy = { ...usual, ...given, limits: limitsOf(algorithm, given) };
+  const { encoding, hash } = (policy.limits && mechanismOf(policy.limits.algorithm)) ?? {};
+  if (encoding && policy.encodings.join() === usual.encodings.join()) policy.encodings = [encoding];
+  if (hash && policy.hashes.join() === usual.hashes.join()) policy.hashes = [hash];
+  return policy;
 }
 
 /** The body of the `proposed` event, dated now. */
@@ -170,13 +194,11 @@ export function proposalOf(
   record: PublicRecord,
   parties: readonly string[],
 ): object {
-  const { clients, rate, zone, ...policy } = {
-    ...defaultPolicyOf(options.algorithm),
-    ...options.policy,
-  };
+  const { clients, rate, zone, limits, ...policy } = fullPolicy(options);
+  const requires = requirementsOf(options);
   return {
-    version: options.requires === undefined ? formatVersion : requiringVersion,
-    requires: options.requires,
+    version: requires.length === 0 ? formatVersion : requiringVersion,
+    requires: requires.length === 0 ? undefined : requires,
     type: "proposed",
     key: keyId,
     epoch: 0,
@@ -198,7 +220,7 @@ export function proposalOf(
     maxInputs: Math.min(policy.maxInputs, rate?.signatures ?? policy.maxInputs),
     proofs: policy.proofs,
     clients,
-    ...(zone === undefined ? {} : { zone }),
+    ...(limits === undefined ? { zone } : { limits }),
     rateLimit: rate?.signatures,
     ratePeriodSeconds: rate?.perSeconds,
     ...validFor(dealingMs(terms.enrollmentMs)),

@@ -33,6 +33,8 @@ import { isStep } from "../../streams/keys.js";
 import { SnapshotFile } from "../../streams/snapshot-file.js";
 import { Snapshots } from "../../streams/snapshots.js";
 import { encodings, hashes, type KeyInfo, type RateLimit, type RecordedBackup } from "../api.js";
+import { needsPreimage } from "../../keys/policy.js";
+import { policyOfLimits } from "../keygen/policy-limits.js";
 import type { RosterTracker } from "../../keys/roster-tracker.js";
 
 interface ClientKeyState {
@@ -335,7 +337,9 @@ export class KeyRecords {
         ...(proposal.clients === undefined ? {} : { clients: proposal.clients }),
         ...rateOf(proposal),
         ...(proposal.zone === undefined ? {} : { zone: proposal.zone }),
+        ...policyOfLimits(proposal.limits),
       },
+      ...(needsPreimage(record) ? { needsPreimage: true } : {}),
       state,
       createdAt: record.createdAt,
       epoch: dealing.epoch,

@@ -18,6 +18,7 @@ import { pause } from "../changes/waiting.js";
 import { signKeyEvent } from "../keys/decisions.js";
 import { requestBody } from "../redeal/plan.js";
 import { defaultApprovalMs } from "../redeal/run.js";
+import { policyOfLimits } from "../keygen/policy-limits.js";
 import { Exchange, exchangePollMs, type CustodianRequest, type OpenedBackup } from "./exchange.js";
 
 export interface RestoreContext extends ChangeContext {
@@ -179,6 +180,7 @@ function keyOptionsOf(
       maxInputs,
       proofs,
       ...(zone === undefined ? {} : { zone }),
+      ...policyOfLimits(file.limits),
       ...(clients === undefined ? {} : { clients }),
       ...(rateLimit === undefined || ratePeriodSeconds === undefined
         ? {}

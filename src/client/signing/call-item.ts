@@ -9,6 +9,7 @@ import type { Outage } from "./outage.js";
 export interface Task {
   readonly input: LaneInput;
   readonly salt: Uint8Array | undefined;
+  readonly preimage?: Uint8Array | undefined;
   /** Converts the nodes' result into the caller's, for example by unblinding it. */
   readonly finish?: (theirs: Uint8Array) => Uint8Array;
 }
@@ -18,6 +19,7 @@ export class CallItem implements Item {
   readonly call: Call;
   readonly data: Uint8Array;
   readonly salt: Uint8Array | undefined;
+  readonly preimage: Uint8Array | undefined;
   readonly encoded: Uint8Array;
   readonly #finish: Task["finish"];
   readonly #outage: Outage;
@@ -27,13 +29,14 @@ export class CallItem implements Item {
   constructor(
     call: Call,
     key: ThresholdKey,
-    { input, salt, finish }: Task,
+    { input, salt, preimage, finish }: Task,
     outage: Outage,
     startMs: number,
   ) {
     this.call = call;
     this.data = input.data;
     this.salt = salt;
+    this.preimage = preimage;
     this.encoded = key.encode({ ...input, ...(salt === undefined ? {} : { salt }) });
     // A raw block may well be out of range. Report that at once, instead of after the wait in the lane.
     if (input.encoding === "raw") key.requireSignable(this.encoded);

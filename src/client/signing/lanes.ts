@@ -6,6 +6,7 @@ import { setMaxListeners } from "node:events";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import { toBase64url } from "../../util/encoding.js";
 import type { KeyRecord } from "../../keys/key-record.js";
+import { needsPreimage } from "../../keys/policy.js";
 import type { SigningInput, ThresholdKey } from "../../scheme/index.js";
 import type { RequestKind } from "../../streams/requests.js";
 import { inquire, type Incident } from "../blame/inquiry.js";
@@ -22,6 +23,8 @@ import type { Outcome, RunContext, Work } from "./work.js";
 
 /** Keeps a request within the message size limit of every stream, and its evidence small enough to publish. */
 const batchBytes = 12 * 1024;
+/** The evidence for RSA and ECDSA has several requests, each of which repeats the preimages. */
+const preimageBatchBytes = 6 * 1024;
 const fewestOfRound = 32;
 /** Long enough for threads that were answered together to call again, and short compared with a signature. */
 const maxGatherMs = 10;
@@ -89,7 +92,7 @@ export class Lanes {
       backlog,
       require: (items) => key.requireSignable(...items.map(({ encoded }) => encoded)),
       ...(key.needsRound ? { inputsPerExtraRequest: fewestOfRound } : {}),
-      batchBytes,
+      batchBytes: needsPreimage(record) ? preimageBatchBytes : batchBytes,
       isDistant: () => bus.health.distance.isLong,
       gatherMs: (meanMs) => Math.min(maxGatherMs, meanMs / 10),
       sign: async (items) => {
@@ -131,7 +134,7 @@ export class Lanes {
     key: ThresholdKey,
     encoding: string,
     hash: string | undefined,
-    items: readonly Pick<Item, "data" | "encoded" | "salt">[],
+    items: readonly (Pick<Item, "data" | "encoded" | "salt"> & { preimage?: Uint8Array })[],
     deadlineMs: number,
   ): Promise<Outcome> {
     const { bus } = this.#context;
@@ -145,6 +148,7 @@ export class Lanes {
       encoding,
       hash,
       inputs: items.map(({ data }) => data),
+      preimages: items[0]?.preimage && items.flatMap(({ preimage }) => preimage ?? []),
       salts: encoding === "pss" ? salts : undefined,
       encoded: items.map(({ encoded }) => encoded),
       deadlineMs,

@@ -259,7 +259,7 @@ export class SigningRun {
 
   /** The fields that describe the inputs, which are the same in every request of the run. */
   #terms(): Readonly<Record<string, unknown>> {
-    const { record, encoding, hash, inputs, salts } = this.#work;
+    const { record, encoding, hash, inputs, preimages, salts } = this.#work;
     return {
       key: record.keyId,
       epoch: record.dealing.epoch,
@@ -269,6 +269,7 @@ export class SigningRun {
       encoding,
       hash,
       inputs: inputs.map(toHex),
+      preimages: preimages?.map(toHex),
       salts: salts?.map(toHex),
     };
   }

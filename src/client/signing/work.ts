@@ -17,6 +17,8 @@ export interface Work {
   readonly encoding: string;
   readonly hash: string | undefined;
   readonly inputs: readonly Uint8Array[];
+  /** For a key that needs them: one per input. */
+  readonly preimages?: readonly Uint8Array[] | undefined;
   /** For PSS: one per input. */
   readonly salts: readonly Uint8Array[] | undefined;
   readonly encoded: readonly Uint8Array[];

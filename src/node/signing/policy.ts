@@ -4,6 +4,7 @@
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
+import { limitsViolation, type LimitClock } from "../../keys/limits.js";
 import { policyViolation, zoneViolation } from "../../keys/policy.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { KeyEntry } from "../keys/key-directory.js";
@@ -77,6 +78,13 @@ export function requireAllowed(request: SignRequest, key: KeyEntry, cluster: Clu
       `client ${request.client} is not allowed to use this key`,
     );
   }
+}
+
+/** @throws HsmError `ERR_REFUSED_BY_POLICY` */
+export function requireWithinLimits(request: SignRequest, key: KeyEntry, clock: LimitClock): void {
+  const { limits } = key.record.proposal;
+  const violation = limits && limitsViolation(request, limits, clock);
+  if (violation !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", violation);
 }
 
 /** @throws HsmError `ERR_KEY_NOT_ACTIVE` */

@@ -25,7 +25,7 @@ import { readEntry } from "../storage/journal-segments.js";
 import type { KeyDirectory, KeyEntry } from "../keys/key-directory.js";
 import type { KeyStore } from "../keys/key-store.js";
 import type { NodeOutbox, JournaledMessage } from "../storage/outbox.js";
-import { requireAllowed, requireTimely } from "./policy.js";
+import { requireAllowed, requireTimely, requireWithinLimits } from "./policy.js";
 import type { RateLimits } from "./rate-limits.js";
 import { signWithRound, type SignedWithRound } from "./round-signing.js";
 import type { Rounds } from "./rounds.js";
@@ -275,6 +275,10 @@ export class RequestHandler {
       guard.require();
       requireTimely(request, { now: now(), storedAt, maxRequestLifetimeMs });
       requireAllowed(request, key, cluster);
+      requireWithinLimits(request, key, {
+        now: now(),
+        toleranceMs: this.#options.clockToleranceMs,
+      });
       if (request.encoding === "checkpoint") checkpoints.requireSigned(request.inputs);
       if (!store.has(key.binding)) {
         throw new HsmError("ERR_KEY_NOT_ACTIVE", "this node holds no share of the key");

@@ -27,11 +27,12 @@ export function cryptoCalls(
   }
 
   return {
-    sign: parseThenHandle(parsers.sign, async ({ token, handle, input }, context) => {
+    sign: parseThenHandle(parsers.sign, async ({ token, handle, input, preimage }, context) => {
       const { application, client, options } = context;
       const { keyId, modulus } = await privateKey(token, handle, context);
       const session = await application.session(client, token);
-      const signature = await session.sign(toSignInput(keyId, modulus.length, input), options);
+      const signed = toSignInput(keyId, modulus.length, input);
+      const signature = await session.sign(preimage ? { ...signed, preimage } : signed, options);
       return new Writer().bytes(signature).finish();
     }),
 

@@ -53,6 +53,12 @@ static bool has(const struct mechanism_list *list, CK_MECHANISM_TYPE type)
   return false;
 }
 
+/* Only a key with signing limits or a guard allows no digest mechanism: its nodes must see what they sign. */
+static bool needs_preimage(const struct mechanism_list *policy)
+{
+  return policy != NULL && !has(policy, CKM_RSA_PKCS) && !has(policy, CKM_RSA_PKCS_PSS) && !has(policy, CKM_ECDSA);
+}
+
 static bool take_rsa_key(struct operation *operation, const struct object *key)
 {
   struct attribute modulus, exponent;
@@ -153,6 +159,7 @@ static CK_RV init(struct operation *operation, const struct token *token, const 
   }
   result = check_padding_fits(&begun);
   if (result != CKR_OK) return result;
+  begun.sends_preimage = purpose == CKF_SIGN && parsed.hashes && needs_preimage(policy);
   *operation = begun;
   if (parsed.hashes) hash_start(&operation->hash, parsed.hash);
   operation->stage = STAGE_READY;
@@ -258,8 +265,9 @@ static CK_RV keep_message(struct operation *operation, const uint8_t *data, size
 {
   size_t max = hello_offers(FEATURE_TEMPLATES) ? MESSAGE_MAX : SHORT_MESSAGE_MAX;
   if (size > max || operation->message_size > max - size) {
-    return REFUSE(CKR_DATA_LEN_RANGE, "the message is too long: it has at least %zu bytes, but Ed25519 keys sign at most "
-                  "%zu. Make the RRset or document smaller, or use a P-256 or RSA key", operation->message_size + size, max);
+    return REFUSE(CKR_DATA_LEN_RANGE, "the message is too long: it has at least %zu bytes, but %s sign at most %zu. Make "
+                  "the RRset or document smaller, or use a P-256 or RSA key without limits", operation->message_size + size,
+                  operation->sends_preimage ? "keys with limits" : "Ed25519 keys", max);
   }
   if (size == 0) return CKR_OK;
   uint8_t *longer = realloc(operation->message, operation->message_size + size);
@@ -282,7 +290,7 @@ CK_RV operation_feed(struct operation *operation, const uint8_t *data, size_t si
 {
   if (operation->mechanism.hashes) {
     hash_update(&operation->hash, data, size);
-    return CKR_OK;
+    return operation->sends_preimage ? keep_message(operation, data, size) : CKR_OK;
   }
   if (operation->mechanism.type == CKM_EDDSA) return keep_message(operation, data, size);
   if (size > sizeof operation->data - operation->data_size) return data_too_long(operation, operation->data_size + size);
@@ -334,11 +342,12 @@ void operation_write(const struct operation *operation, struct writer *body)
   } else {
     write_u8(body, (uint8_t)operation->mechanism.salt);
   }
-  if (operation->message != NULL) write_bytes(body, operation->message, operation->message_size);
-  else write_bytes(body, operation->data, operation->data_size);
+  bool has_message = operation->message != NULL;
+  if (!has_message || operation->sends_preimage) write_bytes(body, operation->data, operation->data_size);
+  if (has_message) write_bytes(body, operation->message, operation->message_size);
 }
 
 size_t operation_encoded_max(const struct operation *operation)
 {
-  return 10 + operation->data_size + operation->message_size;
+  return 12 + operation->data_size + operation->message_size;
 }

@@ -37,7 +37,7 @@ CK_RV operation_update(CK_SESSION_HANDLE handle, CK_FLAGS purpose, const uint8_t
 CK_RV operation_feed(struct operation *operation, const uint8_t *data, size_t size);
 /* Finishes the input, so that operation_write() can send it. */
 CK_RV operation_end_input(struct operation *operation);
-/* Writes mechanism, hash, salt and data for SIGN and VERIFY. The second function bounds their size. */
+/* Writes mechanism, hash, salt, data and any preimage for SIGN and VERIFY. The second function bounds their size. */
 void operation_write(const struct operation *operation, struct writer *body);
 size_t operation_encoded_max(const struct operation *operation);
 

@@ -10,7 +10,7 @@
 #include "pkcs11.h"
 
 enum { MODULUS_MAX = 512, EXPONENT_MAX = 8, PUBLIC_KEY_MAX = 2 + MODULUS_MAX + 2 + EXPONENT_MAX };
-/* Bytes of an Ed25519 message. The nodes sign 64 KiB, and a length in the daemon's protocol has 16 bits. */
+/* Bytes of an Ed25519 message or a preimage. The nodes sign 64 KiB, and a length in the daemon's protocol has 16 bits. */
 enum { MESSAGE_MAX = 65535 };
 
 /* TAKEN: a thread is working on the operation outside the lock. */
@@ -29,6 +29,7 @@ struct operation {
   size_t data_size;
   uint8_t *message;             /* instead of `data` when a whole document is signed; owned */
   size_t message_size;
+  bool sends_preimage;          /* `message` is sent after its digest in `data` */
 };
 
 struct find {

@@ -67,6 +67,10 @@ export class Reader {
     }
   }
 
+  get isAtEnd(): boolean {
+    return this.#offset === this.#bytes.length;
+  }
+
   /** To be called after the last value: nothing may be left. */
   end(): void {
     const left = this.#bytes.length - this.#offset;

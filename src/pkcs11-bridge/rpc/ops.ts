@@ -55,6 +55,8 @@ export interface Requests {
     readonly token: string;
     readonly handle: bigint;
     readonly input: MechanismInput;
+    /** The data that the module has hashed, if the key allows no digest mechanism. */
+    readonly preimage?: Uint8Array;
   };
   readonly verify: {
     readonly modulus: Uint8Array;
@@ -156,6 +158,7 @@ export const parsers: Parsers = {
     token: reader.text(),
     handle: reader.u64(),
     input: readMechanism(reader),
+    ...(reader.isAtEnd ? {} : { preimage: reader.bytes() }),
   }),
   verify: (reader) => ({
     modulus: reader.bytes(),
