@@ -41,9 +41,14 @@ export function keyTagOf(dnskey: Dnskey): number {
 
 /** The key's DS record with SHA-256 (RFC 4509), in master file format. */
 export function dsOf(zone: string, dnskey: Dnskey): string {
-  const digest = createHash("sha256").update(wireOf(zone)).update(dataOf(dnskey)).digest("hex");
+  const digest = dsDigestOf(zone, dnskey);
   const owner = absolute(zone, ".");
   return `${owner} DS ${keyTagOf(dnskey)} ${dnskey.algorithm} 2 ${digest.toUpperCase()}`;
+}
+
+/** Lower-case hex. */
+export function dsDigestOf(zone: string, dnskey: Dnskey): string {
+  return createHash("sha256").update(wireOf(zone)).update(dataOf(dnskey)).digest("hex");
 }
 
 function dataOf({ flags, algorithm, key }: Dnskey): Buffer {

@@ -1,7 +1,7 @@
 /**
- * @module A node's console: the redeal requests that the node displays, and its administrator's verdicts. Both
+ * @module A node's console: the redeal requests and guards that the node displays, and its administrator's verdicts. Both
  * are files in the data directory, which only the node's user and root can write, so no message, login or
- * certificate can approve a redeal.
+ * certificate can approve one.
  */
 import { createHash } from "node:crypto";
 import { mkdir, readdir } from "node:fs/promises";
@@ -29,6 +29,7 @@ import {
 } from "./secret-file.js";
 import { IsPath, readConfig } from "./settings-file.js";
 import { RosterConsole } from "./roster-console.js";
+import { GuardListing, guardsFolder, ShownGuard } from "./guard-console.js";
 
 /** A redeal request, for which the node's administrator is asked to release the node's key share. */
 export class ShownRedeal {
@@ -82,6 +83,7 @@ export interface ConsoleState {
 
 export type ConsoleVerdict = "approve" | "reject";
 
+const redealsFolder = "console";
 const stateFile = "state.json";
 const verdictFile = /^[0-9a-f]{64}$/;
 
@@ -91,7 +93,7 @@ export function identityFingerprint(identity: string): string {
 }
 
 /** The node's side of the console. */
-export class NodeConsole {
+export class NodeConsole<State extends object = ConsoleState> {
   readonly #directory: string;
   #shown = "";
 
@@ -99,8 +101,11 @@ export class NodeConsole {
     this.#directory = directory;
   }
 
-  static async open(dataDir: string): Promise<NodeConsole> {
-    const directory = join(dataDir, "console");
+  static async open<State extends object = ConsoleState>(
+    dataDir: string,
+    folder: string = redealsFolder,
+  ): Promise<NodeConsole<State>> {
+    const directory = join(dataDir, folder);
     await mkdir(directory, { recursive: true, mode: 0o700 });
     // Only the state file's drafts: the administrator may be writing a verdict right now.
     await eraseDrafts(directory, stateFile);
@@ -108,7 +113,7 @@ export class NodeConsole {
   }
 
   /** Skips the write if the state is unchanged. */
-  async show(state: ConsoleState): Promise<void> {
+  async show(state: State): Promise<void> {
     const text = `${JSON.stringify({ version: 1, ...state }, undefined, 2)}\n`;
     if (text === this.#shown) return;
     await writeSecretFile(join(this.#directory, stateFile), text);
@@ -142,11 +147,11 @@ export class NodeDataConfig {
 /** The administrator's side of the console, located through node.toml. */
 export class AdminConsole {
   readonly roster: RosterConsole;
-  readonly #directory: string;
+  readonly #dataDir: string;
 
   private constructor(dataDir: string) {
     this.roster = new RosterConsole(dataDir);
-    this.#directory = join(dataDir, "console");
+    this.#dataDir = dataDir;
   }
 
   /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
@@ -157,7 +162,44 @@ export class AdminConsole {
 
   /** @throws HsmError `ERR_INVALID_CONFIG` if the node has not written its state, or this user cannot read it */
   async state(): Promise<ConsoleState> {
-    const path = join(this.#directory, stateFile);
+    const { redeals, ...state } = validated(
+      ConsoleStateFile,
+      await this.#read(redealsFolder),
+      "ERR_INVALID_CONFIG",
+    );
+    return {
+      ...state,
+      redeals: redeals.map((one) => validated(ShownRedeal, one, "ERR_INVALID_CONFIG")),
+    };
+  }
+
+  /** @throws as `state` */
+  async guards(): Promise<ShownGuard[]> {
+    const { guards } = validated(
+      GuardListing,
+      await this.#read(guardsFolder),
+      "ERR_INVALID_CONFIG",
+    );
+    return guards.map((one) => validated(ShownGuard, one, "ERR_INVALID_CONFIG"));
+  }
+
+  /**
+   * A verdict on a guard names its id and `guardsFolder`.
+   * @throws HsmError `ERR_UNTRUSTED_FILE` if other users could also write a verdict
+   */
+  async submit(
+    hash: string,
+    verdict: ConsoleVerdict,
+    folder: string = redealsFolder,
+  ): Promise<void> {
+    const directory = join(this.#dataDir, folder);
+    await requireSafeDirectory(directory);
+    // If root writes the verdict, the node's user must still be able to read it.
+    await writeSecretFile(join(directory, hash), `${verdict}\n`, join(directory, stateFile));
+  }
+
+  async #read(folder: string): Promise<unknown> {
+    const path = join(this.#dataDir, folder, stateFile);
     let bytes;
     try {
       bytes = await readIfPresent(path);
@@ -169,22 +211,6 @@ export class AdminConsole {
       const text = `${path} is missing: start the node once with this release`;
       throw new HsmError("ERR_INVALID_CONFIG", text);
     }
-    const { redeals, ...state } = validated(
-      ConsoleStateFile,
-      parseJson(bytes),
-      "ERR_INVALID_CONFIG",
-    );
-    return {
-      ...state,
-      redeals: redeals.map((one) => validated(ShownRedeal, one, "ERR_INVALID_CONFIG")),
-    };
-  }
-
-  /** @throws HsmError `ERR_UNTRUSTED_FILE` if other users could also write a verdict */
-  async submit(hash: string, verdict: ConsoleVerdict): Promise<void> {
-    await requireSafeDirectory(this.#directory);
-    // If root writes the verdict, the node's user must still be able to read it.
-    const like = join(this.#directory, stateFile);
-    await writeSecretFile(join(this.#directory, hash), `${verdict}\n`, like);
+    return parseJson(bytes);
   }
 }

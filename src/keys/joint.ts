@@ -139,9 +139,18 @@ export function viewOf({ hash, ready, receivers }: JointRecord): string | undefi
 /** The fields of `joint-recorded` that follow from the attempt without arithmetic. */
 export function recordedTerms(
   { proposal }: KeyRecord,
-  { purpose, transcript, parties, threshold, receivers, clients = proposal.clients }: JointRecord,
+  {
+    purpose,
+    request,
+    transcript,
+    parties,
+    threshold,
+    receivers,
+    clients = proposal.clients,
+  }: JointRecord,
 ): Partial<Record<keyof JointRecorded, unknown>> {
-  const requires = [...new Set([...(proposal.requires ?? []), "resharing"])];
+  const guard = request.guard === undefined ? [] : ["guard"];
+  const requires = [...new Set([...(proposal.requires ?? []), "resharing", ...guard])];
   const sharing = { parties, threshold, minimum: receivers.length };
   return { version: requiringVersion, requires, purpose, transcript, clients, ...sharing };
 }

@@ -22,6 +22,8 @@ import { limitsFault } from "./limits.js";
 import { policyFault } from "./policy.js";
 import { pruned } from "./pruning.js";
 import { conflict, isRefusal, unauthorised, unknownProposal } from "./refusal.js";
+import { deliverStatement, guardChange, recordReceipt } from "./guard.js";
+import { requiresGuard } from "./guard-record.js";
 
 /** The key after an event whose sender is verified. `hash` is the hash of the event's message. */
 export function advanceKey(
@@ -37,16 +39,18 @@ export function advanceKey(
   if ("party" in event) return applyPartyEvent(members, before, event);
   if (event.type === "backed-up") return recordBackup(before, event);
   if (isStep(event, "retain")) return retain(before, event);
-  if (!isStep(event, "destroy", "revive", "set-attribute")) {
+  if (isStep(event, "receipt")) return recordReceipt(members, before, event);
+  if (!isStep(event, "destroy", "revive", "set-attribute", "deliver")) {
     const after = isStep(event, "request")
       ? requestChange(members, before, event, hash)
       : advanceChange(members, before, event, hash);
-    return isRefusal(after) ? after : pruned(before, after, event);
+    return isRefusal(after) ? after : pruned(before, guardChange(before, after, hash), event);
   }
   const { token } = before.proposal;
   if (event.proposal !== before.hash) return unknownProposal();
   if (!members.mayUse(event.client, token))
     return unauthorised(`${event.client} may not use token ${token}`);
+  if (isStep(event, "deliver")) return deliverStatement(members, before, event, hash);
   if (event.type === "destroyed") return destroy(before, event, hash);
   return event.type === "revived" ? revive(before, event, hash) : setAttribute(before, event, hash);
 }
@@ -64,6 +68,7 @@ function propose(members: Members, event: KeyEvent<"proposed">, hash: string): O
   }
   const fault = policyFault(event.encodings, event.zone) ?? limitsFault(event);
   if (fault !== undefined) return conflict(fault);
+  const dealing = newDealing(event, hash);
   return {
     keyId: event.key,
     hash,
@@ -79,18 +84,22 @@ function propose(members: Members, event: KeyEvent<"proposed">, hash: string): O
     wasBound: false,
     letGo: new Set(),
     ends: undefined,
-    isUndestroyable: false,
+    isUndestroyable: requiresGuard(dealing),
     lastDecision: hash,
     keptAt: undefined,
     destructions: [],
     destroyer: undefined,
     retentions: [],
-    dealing: newDealing(event, hash),
+    dealing,
     others: [],
     claimedEpoch: 0,
     changes: [{ kind: "generation", hash, request: event, dealing: hash, end: undefined }],
     followers: new Set(),
     backups: [],
+    guardId: hash,
+    wasGuarded: false,
+    statements: [],
+    vetoes: [],
   };
 }
 

@@ -6,6 +6,7 @@ import type { Proposal } from "../streams/key-event.js";
 import type { ChangeKind, StepEvent } from "../streams/keys.js";
 import { needsResharing, wasActivated, type DealingRecord } from "./dealing.js";
 import type { KeyRefusal } from "./refusal.js";
+import type { StatementRecord, VetoRecord } from "./statement-record.js";
 
 export const keyStates = ["proposed", "active", "abandoned", "destroyed"] as const;
 
@@ -64,6 +65,12 @@ export interface KeyRecord {
   readonly followers: ReadonlySet<string>;
   /** The backups, newest last. Each opens the key, regardless of the state of its dealing. */
   readonly backups: readonly BackupRecord[];
+  /** What a statement must name: the id of the guard in force, or else the hash of the restore that locked the key, or `hash`. */
+  readonly guardId: string;
+  readonly wasGuarded: boolean;
+  /** In order of submission, including ended ones. */
+  readonly statements: readonly StatementRecord[];
+  readonly vetoes: readonly VetoRecord[];
 }
 
 /** What an event leads to. An event that is legal but changes nothing gives the same record. */

@@ -4,9 +4,12 @@ import { jointSchemeOf } from "../scheme/schemes.js";
 import { needsResharing } from "./dealing.js";
 import type { KeyRecord } from "./key-record.js";
 
-/** Whether the key is refreshed and redealt by joint dealings. After the first one, it no longer depends on `[keys]`. */
-export function usesResharing({ keys }: Pick<Cluster, "keys">, { dealing }: KeyRecord): boolean {
-  const isWanted = keys !== undefined || needsResharing(dealing);
+/** Whether the key is refreshed and redealt by joint dealings. After the first one, or with a guard, it no longer depends on `[keys]`. */
+export function usesResharing(
+  { keys }: Pick<Cluster, "keys">,
+  { dealing, wasGuarded }: KeyRecord,
+): boolean {
+  const isWanted = keys !== undefined || needsResharing(dealing) || wasGuarded;
   return isWanted && jointSchemeOf(dealing.proposal) !== undefined;
 }
 

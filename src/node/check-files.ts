@@ -13,6 +13,7 @@ import { checkpointFiles, readCheckpointState } from "./storage/checkpoint-state
 import { ErasureState } from "./keys/erasure-state.js";
 import { HistoryGuard } from "./storage/history-guard.js";
 import { KeyStore } from "./keys/key-store.js";
+import { GuardState } from "./keys/guard-state.js";
 
 export interface UnusableShare {
   readonly keyId: string;
@@ -94,6 +95,7 @@ export async function checkStateFiles(dataDir: string): Promise<void> {
   await HistoryGuard.open({ dataDir, log: silentLogger });
   await readCheckpointState(checkpointFiles(dataDir).state);
   await ErasureState.check(dataDir);
+  await GuardState.read(dataDir);
 }
 
 /**

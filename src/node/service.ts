@@ -354,6 +354,7 @@ async function makeSigner(
   );
   const handler = new RequestHandler({
     ...shared,
+    guardChecks: custody.guardChecks,
     keys,
     pool,
     rounds,

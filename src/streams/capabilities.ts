@@ -18,6 +18,10 @@ export const capabilities = [
   "limits",
   /** It supports P-384. Released members reject a capability whose name has a digit. */
   "larger-curve",
+  /** It signs with such a key only what the approvers of its guard have approved. */
+  "guard",
+  /** Marks a locked key that was restored as a new key, so that its guard does not say that it was born locked. */
+  "restored",
 ] as const;
 
 export type NodeCapability = (typeof capabilities)[number];

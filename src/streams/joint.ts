@@ -37,6 +37,8 @@ export class JointProposed extends ClientEvent {
   @IsPartyList() readonly dealers!: number[];
   /** Hash of the `reshare-proposed` event that the attempt fulfils. */
   @MayBeAbsent() @IsMessageHash() readonly redeal?: string;
+  /** Id of the key's guard. The dealers check it, so a new holder can trust it. */
+  @MayBeAbsent() @IsMessageHash() readonly guard?: string;
   @IsAbsentUnless("custodianKeys") @IsCustodianNames() readonly custodians?: string[];
   @IsAbsentUnless("opening") @IsCustodianKeys() readonly custodianKeys?: string[];
   @IsAbsentUnless("custodians") @IsOpening() readonly opening?: number;

@@ -5,6 +5,7 @@
 import { Equals } from "../validation/validators.js";
 import * as backups from "./backups.js";
 import * as erasures from "./erasures.js";
+import * as guards from "./guards.js";
 import * as joint from "./joint.js";
 import * as attributes from "./key-attributes.js";
 import * as common from "./key-event.js";
@@ -88,6 +89,12 @@ export const keyEventTypes = {
   "erasure-scheduled": ["key", "retain", "ErasureScheduled"],
   closed: ["key", "retain", "ErasureClosed"],
   "node-settings": ["key", "announce", "NodeSettings"],
+
+  "statement-submitted": ["key", "deliver", "StatementSubmitted"],
+  "statement-vetoed": ["key", "deliver", "StatementVetoed"],
+  "statement-closed": ["key", "receipt", "StatementReceipt"],
+  "guard-confirmed": ["key", "receipt", "StatementReceipt"],
+  "guard-bound": ["key", "receipt", "StatementReceipt"],
 } as const;
 
 type Table = typeof keyEventTypes;
@@ -97,6 +104,7 @@ type Formats = typeof common &
   typeof refreshes &
   typeof joint &
   typeof backups &
+  typeof guards &
   typeof erasures;
 
 export type KeyEventType = keyof Table;
@@ -156,6 +164,7 @@ const formats: Formats = {
   ...refreshes,
   ...joint,
   ...backups,
+  ...guards,
   ...erasures,
 };
 const classes = new Map<KeyEventType, new () => object>();

@@ -39,6 +39,7 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
       signed: 0,
       activeKeys: 1,
       epochs: new Map([[0, 1]]),
+      pendingGuards: new Map([["administrators", 1]]),
       keptShares: new Map([["destroyed", 1]]),
       answers: new Map([["shares", 1]]),
       ignored: new Map([["ERR_EXPIRED", 1]]),

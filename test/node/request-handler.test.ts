@@ -29,6 +29,8 @@ import { digest } from "./fake-client.js";
 import { signRequest } from "../support/requests.js";
 import { memoryCluster, storedMessage } from "./memory-cluster.js";
 import { eventually } from "../support/eventually.js";
+import { GuardChecks } from "../../src/node/keys/guard-checks.js";
+import { GuardState } from "../../src/node/keys/guard-state.js";
 
 const { cluster, keys } = memoryCluster();
 const dealt = testKey(1024);
@@ -140,6 +142,11 @@ describe("the request handler", () => {
       cluster,
       directory,
       store,
+      guardChecks: new GuardChecks(await GuardState.read(dataDir), {
+        store,
+        clockToleranceMs: 0,
+        now: () => now,
+      }),
       keys: signingKeys,
       pool,
       rounds,

@@ -9,6 +9,7 @@ import { namedText } from "../../evidence/named.js";
 import type { KeptStream } from "../../streams/subjects.js";
 import { optionsOf } from "../../keys/redeal.js";
 import { senderOf } from "../../streams/cluster-events.js";
+import { statementId } from "../../ceremony/statement-text.js";
 
 /** One stored message. */
 export interface TailLine {
@@ -210,6 +211,16 @@ function describe(admitted: Admitted, names: TailContext): Description {
     }
     case "closed":
       return { type, text: "has cancelled the erasure of its shares" };
+    case "statement-submitted":
+      return { type, text: `submits statement ${statementId(body.text)}` };
+    case "statement-vetoed":
+      return { type, text: `delivers a veto of statement ${statementId(body.text)}` };
+    case "statement-closed":
+      return { type, text: `has stored the veto of statement ${body.statement}` };
+    case "guard-confirmed":
+      return { type, text: `agrees to guard ${body.statement}` };
+    case "guard-bound":
+      return { type, text: `has stored guard ${body.statement}` };
     case "node-settings":
       return {
         type,

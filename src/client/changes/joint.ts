@@ -24,6 +24,7 @@ import {
 import { EnvelopeCollector } from "./envelopes.js";
 import { namesOf } from "./progress.js";
 import { dealingMs } from "./share-delivery.js";
+import { guardInForce } from "../../keys/guard-record.js";
 
 export interface JointOrder extends Pick<ShareSource, "prepare" | "onStep"> {
   /** The key, with the dealing that the attempt starts from. */
@@ -75,6 +76,7 @@ export async function dealJointly(
     proposal: dealing.hash,
     dealers: ascending(dealers.map((node) => dealing.parties.indexOf(node) + 1)),
     redeal,
+    guard: guardInForce(base)?.id,
     ...(backup !== undefined && isBlank(proposal)
       ? custodianSetFields(custodianSetOf(backup))
       : {}),

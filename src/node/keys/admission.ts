@@ -16,6 +16,7 @@ import { schemeOf } from "../../scheme/index.js";
 import type { KeyEntry } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";
 import { takenKeyId } from "./share-intake.js";
+import type { GuardChecks } from "./guard-checks.js";
 
 /** How far ahead an attempt may expire. */
 const longestMs = 600_000;
@@ -30,6 +31,7 @@ export interface Admission {
   readonly node: string;
   readonly cluster: Cluster;
   readonly store: Pick<KeyStore, "has" | "hasShareOf">;
+  readonly guardChecks: Pick<GuardChecks, "whyForbidden">;
   readonly now: () => number;
 }
 
@@ -44,7 +46,8 @@ export function whyNotAdmitted(
   const { client, expires } = change.request;
   const { token, algorithm } = record.proposal;
   if (!cluster.mayUse(client, token)) return `client ${client} may not use token ${token}`;
-  if (base.unsupported !== undefined) return base.unsupported;
+  const forbidden = base.unsupported ?? own.guardChecks.whyForbidden(record, change);
+  if (forbidden !== undefined) return forbidden;
   if (Date.parse(expires) > now() + longestMs) {
     return `the attempt expires too far in the future (${expires})`;
   }

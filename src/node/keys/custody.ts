@@ -17,6 +17,9 @@ import { BackupEnvelopes } from "./backup-envelopes.js";
 import { Dealings } from "./dealings.js";
 import { ErasureState } from "./erasure-state.js";
 import { Erasures, type ErasuresOptions } from "./erasures.js";
+import { GuardChecks } from "./guard-checks.js";
+import { GuardState } from "./guard-state.js";
+import { Guards } from "./guards.js";
 import { JointDealings } from "./joint-dealings.js";
 import type { KeyEntry } from "./key-directory.js";
 import type { KeyLog } from "./key-log.js";
@@ -28,9 +31,9 @@ import { ShareIntake } from "./share-intake.js";
 import { Rosters } from "./rosters.js";
 import type { Token } from "../../identity/cluster.js";
 
-export type CustodyOptions = Omit<ErasuresOptions, "active" | "state"> &
-  Omit<RefreshesOptions, "onProgress"> &
-  Omit<RedealsOptions, "rosters"> & {
+export type CustodyOptions = Omit<ErasuresOptions, "active" | "state" | "guardChecks"> &
+  Omit<RefreshesOptions, "onProgress" | "guardChecks"> &
+  Omit<RedealsOptions, "rosters" | "guardChecks"> & {
     readonly keyLog: Pick<KeyLog, "sync" | "resume">;
     readonly clockToleranceMs: number;
     /** Fetches the newest message on a subject of THSM_DEAL. */
@@ -45,6 +48,7 @@ interface DueWork {
 }
 
 export class Custody {
+  readonly guardChecks: GuardChecks;
   readonly #options: CustodyOptions;
   readonly #queues = new KeyQueues();
   readonly #intake: ShareIntake;
@@ -55,6 +59,7 @@ export class Custody {
   readonly #envelopes: BackupEnvelopes;
   readonly #redeals: Redeals;
   readonly #rosters: Rosters;
+  readonly #guards: Guards;
   /** By key. At most one such step waits in a queue, however slow the key is. */
   readonly #due = new Map<string, DueWork>();
   /** This node's dealings that are not activated yet. */
@@ -68,7 +73,10 @@ export class Custody {
     options: CustodyOptions & ErasuresOptions,
     redeals: Redeals,
     rosters: Rosters,
+    guards: Guards,
   ) {
+    this.guardChecks = options.guardChecks;
+    this.#guards = guards;
     this.#rosters = rosters;
     this.#options = options;
     this.#redeals = redeals;
@@ -121,13 +129,23 @@ export class Custody {
     const { dataDir, directory } = options;
     const [active, state] = [await ActiveDealings.open(dataDir), await ErasureState.open(dataDir)];
     const rosters = new Rosters(options);
-    const redeals = await Redeals.open({ ...options, rosters });
-    const custody = new Custody({ ...options, active, state }, redeals, rosters);
+    const guardState = await GuardState.read(dataDir);
+    const guards = await Guards.open(guardState, options);
+    const guardChecks = new GuardChecks(guardState, options);
+    const redeals = await Redeals.open({ ...options, rosters, guardChecks });
+    const custody = new Custody(
+      { ...options, active, state, guardChecks },
+      redeals,
+      rosters,
+      guards,
+    );
     await rosters.tick();
     await custody.#announce();
     await custody.#erasures.start();
     listeners.custody = custody;
     for (const entry of directory.entries) custody.consider(entry);
+    // A key that the history lacks has no entry, and its waits must be discarded.
+    for (const key of guardState.keys) custody.#schedule(key);
     await custody.idle();
     await custody.#erasures.tick();
     return custody;
@@ -142,11 +160,15 @@ export class Custody {
     return this.#erasures.counts;
   }
 
+  get pendingGuards(): ReadonlyMap<string, number> {
+    return this.#guards.counts;
+  }
+
   /** Call this whenever a dealing has changed, or a request that starts from it. */
   consider(entry: KeyEntry): void {
     const { record } = entry.life;
     if (this.#isChanging(record)) this.#changing.add(record.keyId);
-    else if (entry.party === 0) return;
+    else if (entry.party === 0 && !this.#guards.concerns(record)) return;
     const { entries } = this.#schedule(record.keyId);
     if (entry.party === 0) return;
     entries.add(entry);
@@ -172,6 +194,7 @@ export class Custody {
       this.#erasures.tick(),
       this.#rosters.tick(),
       this.#advanceChanges(),
+      this.#advanceGuards(),
       this.#pollForShares(),
       this.#announce(),
       this.#resumeKeyLog(),
@@ -233,6 +256,7 @@ export class Custody {
       this.#due.delete(key);
       // Dealings come first, so that a request cannot hold up a suspension or an erasure.
       for (const entry of due.entries) await this.#logged(key, this.#dealings.advance(entry));
+      await this.#logged(key, this.#advanceGuard(key));
       await this.#refreshes.advance(key, due.resends);
       await this.#redeals.advance(key, due.resends);
       await this.#joints.advance(key, due.resends);
@@ -252,6 +276,18 @@ export class Custody {
         "cannot process a change to a key",
       );
     });
+  }
+
+  async #advanceGuard(key: string): Promise<void> {
+    if (!(await this.#guards.advance(key))) return;
+    // Erasures have waited for the node's guard to match that of THSM_KEY.
+    for (const entry of this.#options.directory.entries)
+      if (entry.life.record.keyId === key) this.consider(entry);
+  }
+
+  async #advanceGuards(): Promise<void> {
+    await this.#guards.updateConsole();
+    for (const key of this.#guards.dueKeys) this.#schedule(key);
   }
 
   async #advanceChanges(): Promise<void> {

@@ -157,6 +157,7 @@ export class Dealings {
       share = await (entry.dealing.protocol === "joint" ? joints : refreshes).renew(entry);
       if (share === undefined) return false;
       this.#intake.requireAcceptable(entry);
+      await this.#options.guardChecks.admitShare(entry);
       await store.save(entry.binding, share);
     } catch (error) {
       await this.#events.reject(entry, error);
@@ -187,6 +188,7 @@ export class Dealings {
     const oneTime = this.#intake.takeSealingKey(sealed);
     let plain: Uint8Array;
     try {
+      await this.#options.guardChecks.admitShare(entry);
       plain = await openShare(entry, oneTime, sealed);
     } catch (error) {
       await this.#events.reject(entry, error);

@@ -17,6 +17,8 @@ export interface ShareFacts {
   readonly wasActive: boolean;
   /** The key is undestroyable, or the administrator has ordered the node to keep it. */
   readonly isUndestroyable: boolean;
+  /** The guard that the node has stored is not the one in THSM_KEY. */
+  readonly hasOtherGuard?: boolean;
   /** Whether the node's own cluster.toml lists that client in the key's token. */
   readonly isClient: (client: string) => boolean;
   readonly isClosed: (id: string) => boolean;
@@ -59,7 +61,8 @@ function erasureByKnownRules(facts: ShareFacts): Erasure {
   if (!wasActive && !isShownActive(dealing, party)) {
     return { when: isWithdrawn || dealing.state === "abandoned" ? "now" : "never" };
   }
-  const successor = settledSuccessor(record, dealing, facts);
+  const successor =
+    facts.hasOtherGuard === true ? undefined : settledSuccessor(record, dealing, facts);
   if (successor === "handover") return { when: "now" };
   const delayed = (cause: ErasureCause, id: string): PendingErasure => ({
     when: isUndestroyable || isClosed(id) ? "by-administrator" : "after-delay",

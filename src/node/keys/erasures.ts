@@ -3,7 +3,7 @@
  * administrator. No other code removes a share.
  */
 import { hash as digestOf } from "node:crypto";
-import { describeError, HsmError } from "../../errors.js";
+import { describeError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import {
   ErasureConsole,
@@ -21,19 +21,16 @@ import { maxListedDealings } from "../../streams/joint.js";
 import type { ActiveDealings } from "./active-dealings.js";
 import { erasureOf, isShownActive, type Erasure, type PendingErasure } from "./erasure-rule.js";
 import type { ErasureState } from "./erasure-state.js";
-import type { HistoryGuard } from "../storage/history-guard.js";
+import type { GuardChecks } from "./guard-checks.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { KeyStore, StoredShare } from "./key-store.js";
 import { KeyEventPublisher, type KeyEventPublisherOptions } from "./event-publisher.js";
+import { countEveryMs, isCurrent, longestCountMs, saveEveryMs, type WaitOptions } from "./waits.js";
 
 /** A replaced share is erased only after it has not been requested for this long. */
 const quietMs = 3000;
-const countEveryMs = 5000;
-/** A longer gap means that the process was frozen, and its administrator could not have stopped the delay. */
-const longestCountMs = 60_000;
-const saveEveryMs = 300_000;
 
-export interface ErasuresOptions extends KeyEventPublisherOptions {
+export interface ErasuresOptions extends KeyEventPublisherOptions, WaitOptions {
   readonly cluster: Cluster;
   readonly directory: KeyDirectory;
   readonly store: KeyStore;
@@ -44,17 +41,11 @@ export interface ErasuresOptions extends KeyEventPublisherOptions {
   readonly destroyDelaySeconds: number;
   /** The maximum lifetime of a request. */
   readonly dealLifetimeMs: number;
-  readonly guard: Pick<HistoryGuard, "isIntact">;
-  /** Reads THSM_KEY to its end. */
-  readonly catchUp: () => Promise<void>;
-  /** Has the guard compare the streams with what this node has seen of them. */
-  readonly requireHistory: () => Promise<void>;
+  readonly guardChecks: GuardChecks;
   /** This share must not sign for now: remove it from memory. */
   readonly onSuspended: (entry: KeyEntry) => Promise<void>;
   /** This share is about to be erased. */
   readonly onDead: (entry: KeyEntry) => Promise<void>;
-  /** Default: `performance.now`. Delays never read the wall clock. */
-  readonly monotonic?: () => number;
 }
 
 /** Runs a step after the key's earlier steps. */
@@ -195,14 +186,18 @@ export class Erasures {
     await this.#events.report(entry, { type: "closed", id: last });
   }
 
-  #erasureOf({ life: { record }, dealing, party, binding }: KeyEntry): Erasure {
-    const { node, cluster, active, state, store } = this.#options;
+  #erasureOf(entry: KeyEntry): Erasure {
+    const { node, cluster, active, state, store, guardChecks } = this.#options;
+    const { life, dealing, party, binding } = entry;
+    const { record } = life;
     const key = record.keyId;
     return erasureOf({
       hash: dealing.hash,
       shown: { record, dealing, party },
       wasActive: active.has(dealing.hash),
-      isUndestroyable: state.isUndestroyable(key) || record.isUndestroyable,
+      isUndestroyable:
+        state.isUndestroyable(key) || record.isUndestroyable || guardChecks.appliesTo(entry),
+      hasOtherGuard: guardChecks.disagreement(record) !== undefined,
       isClient: (client) => cluster.mayUse(client, record.proposal.token),
       isClosed: (id) => state.isClosed(key, id),
       lacksShareOf: ({ parties, epoch, hash }) =>
@@ -265,7 +260,8 @@ export class Erasures {
     const { guard, active } = this.#options;
     const hasSigned = active.has(entry.dealing.hash);
     const isSafe =
-      !this.#isStillRequested(entry) && (hasSigned ? await this.#isCurrent() : guard.isIntact);
+      !this.#isStillRequested(entry) &&
+      (hasSigned ? await isCurrent(this.#options) : guard.isIntact);
     // Reading THSM_KEY to its end may have revealed a revival.
     if (isSafe && this.#isDue(entry, this.#erasureOf(entry))) await this.#erase(entry);
     else this.#postponed.add(entry);
@@ -337,19 +333,6 @@ export class Erasures {
     return now - entry.lastRequestMs < quietMs && now - since < this.#options.dealLifetimeMs;
   }
 
-  /** Whether the node has just read THSM_KEY to its end and found the history intact. */
-  async #isCurrent(): Promise<boolean> {
-    const { catchUp, requireHistory, guard } = this.#options;
-    try {
-      await catchUp();
-      await requireHistory();
-    } catch (error) {
-      if (error instanceof HsmError) return false;
-      throw error;
-    }
-    return guard.isIntact;
-  }
-
   get #hasDelays(): boolean {
     for (const { when } of this.#pending.values()) if (when === "after-delay") return true;
     return false;
@@ -361,9 +344,9 @@ export class Erasures {
     const now = this.#monotonic();
     const passed = now - this.#countedAtMs;
     if (passed < countEveryMs || !this.#hasDelays) return;
-    const isCurrent = await this.#isCurrent();
+    const counts = await isCurrent(this.#options);
     this.#countedAtMs = now;
-    if (!isCurrent) return;
+    if (!counts) return;
     state.countedMs += Math.min(passed, longestCountMs);
     if (state.countedMs - this.#savedMs >= saveEveryMs) {
       await state.saveCounted();

@@ -147,7 +147,7 @@ export class KeyDirectory {
   readonly #entries = new Map<string, KeyEntry>();
   /** By key id. */
   readonly #shared = new Map<string, SharedKeyRecord>();
-  /** The redeal and erasure steps that this node has published, as `hash type`. */
+  /** The redeal steps and receipts that this node has published, as `hash type`. */
   readonly #steps = new Set<string>();
   /**
    * The stored events behind `#steps` and `KeyEntry.published`, by the hash that they name. A snapshot must not hold
@@ -226,7 +226,7 @@ export class KeyDirectory {
     return this.#lives.all();
   }
 
-  /** Whether this node has published this step for the redeal request, or the cause of erasure, with this hash. */
+  /** Whether this node has published this step for the redeal request, statement event or cause of erasure with this hash. */
   hasPublished(step: KeyEvent["type"], hash: string): boolean {
     return this.#steps.has(`${hash} ${step}`);
   }
@@ -280,7 +280,7 @@ export class KeyDirectory {
 
   #remember(event: KeyEvent): void {
     if ("party" in event) this.#entries.get(event.proposal)?.published.add(stepOf(event));
-    else if (kindOf(event) === "redeal" && "node" in event) {
+    else if ((kindOf(event) === "redeal" && "node" in event) || isStep(event, "receipt")) {
       this.#steps.add(`${event.proposal} ${event.type}`);
     } else if (isStep(event, "retain")) {
       this.#steps.add(`${event.id} ${event.type}`);
@@ -326,7 +326,8 @@ export class KeyDirectory {
       this.#ignore("ERR_UNKNOWN_SENDER", `${event.client} has no token ${event.token}`);
     }
     // Another party's event requires no action, unless it may settle a dealing, or decide a request.
-    const isForAll = isOwn || isStep(event, "confirm", "authorise", "veto") || !("node" in event);
+    const isForAll =
+      isOwn || isStep(event, "confirm", "authorise", "veto", "receipt") || !("node" in event);
     for (const entry of isForAll ? this.#entriesOf(record) : changed) onChange(entry);
   }
 

@@ -40,6 +40,7 @@ import type { KeyStore } from "./key-store.js";
 import { KeyEventPublisher } from "./event-publisher.js";
 import type { NodeOutbox } from "../storage/outbox.js";
 import type { Rosters } from "./rosters.js";
+import type { GuardChecks } from "./guard-checks.js";
 
 export interface RedealsOptions {
   readonly node: string;
@@ -48,6 +49,7 @@ export interface RedealsOptions {
   readonly connection: Pick<NatsConnection, "publish">;
   readonly directory: KeyDirectory;
   readonly store: KeyStore;
+  readonly guardChecks: GuardChecks;
   readonly outbox: NodeOutbox;
   readonly guard: Pick<HistoryGuard, "isIntact" | "require">;
   readonly rosters: Pick<Rosters, "covers">;
@@ -214,11 +216,14 @@ export class Redeals {
   }
 
   /** Why this node refuses the request, if it does. Identities are checked against its own cluster.toml. */
-  #refusalReason(record: KeyRecord, { request, backup }: RedealRecord): string | undefined {
+  #refusalReason(record: KeyRecord, redeal: RedealRecord): string | undefined {
+    const { cluster, guardChecks, now } = this.#options;
+    const { request, backup } = redeal;
     const { proposal } = record;
-    const unsupported = unmetRequirement(baseOf(record, request).requires);
-    if (unsupported !== undefined) return unsupported;
-    const { cluster, now } = this.#options;
+    const obstacle =
+      unmetRequirement(baseOf(record, request).requires) ??
+      guardChecks.whyForbidden(record, redeal);
+    if (obstacle !== undefined) return obstacle;
     if (!cluster.mayUse(request.client, proposal.token)) {
       return `client ${request.client} may not use token ${proposal.token}`;
     }

@@ -25,6 +25,7 @@ import type { KeyStore } from "./key-store.js";
 import { KeyEventPublisher } from "./event-publisher.js";
 import { addSubShares, commitmentsOf, dealSubShares } from "./sub-shares.js";
 import type { NodeOutbox } from "../storage/outbox.js";
+import type { GuardChecks } from "./guard-checks.js";
 
 export interface RefreshesOptions {
   readonly node: string;
@@ -33,6 +34,7 @@ export interface RefreshesOptions {
   readonly connection: Pick<NatsConnection, "publish" | "subscribe">;
   readonly directory: KeyDirectory;
   readonly store: KeyStore;
+  readonly guardChecks: GuardChecks;
   readonly outbox: NodeOutbox;
   readonly guard: Pick<HistoryGuard, "isIntact" | "require" | "breach">;
   readonly ignored: IgnoredMessages;

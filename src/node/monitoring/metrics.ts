@@ -115,6 +115,12 @@ function metricsOf(snapshot: NodeSnapshot): Metric[] {
       samples: labelled("cause", snapshot.keptShares),
     },
     {
+      name: "thsm_node_pending_guards",
+      type: "gauge",
+      help: "New guards that the node has seen but not stored yet, by authority, as listed by 'thsm node approve'.",
+      samples: labelled("authority", snapshot.pendingGuards),
+    },
+    {
       name: "thsm_stream_size_bytes",
       type: "gauge",
       help: "Size of the stream, in bytes.",

@@ -36,6 +36,8 @@ export interface NodeSnapshot {
   readonly epochs: ReadonlyMap<number, number>;
   /** Shares that are kept but do not sign, by cause. */
   readonly keptShares: ReadonlyMap<string, number>;
+  /** New guards that the node has not stored yet, by authority. */
+  readonly pendingGuards: ReadonlyMap<string, number>;
   /** Counts since the start: answers by kind (refusals by error code), and ignored messages by error code. */
   readonly answers: ReadonlyMap<string, number>;
   readonly ignored: ReadonlyMap<HsmErrorCode, number>;
@@ -66,7 +68,7 @@ export interface NodeParts {
   readonly connection: NatsConnection;
   readonly directory: Pick<KeyDirectory, "active">;
   readonly guard: Pick<HistoryGuard, "breach" | "usage" | "isWriteOnce">;
-  readonly custody: Pick<Custody, "keptCounts">;
+  readonly custody: Pick<Custody, "keptCounts" | "pendingGuards">;
   readonly pool: Pick<SigningPool, "waiting" | "signed" | "signing">;
   readonly journal: Pick<Journal, "last">;
   readonly outbox: Pick<NodeOutbox, "published" | "isStuck" | "writing" | "publishing">;
@@ -89,6 +91,7 @@ export function snapshotOf(parts: NodeParts): NodeSnapshot {
     activeKeys: active.length,
     epochs: epochsOf(active),
     keptShares: parts.custody.keptCounts,
+    pendingGuards: parts.custody.pendingGuards,
     answers: handler.answers.all,
     ignored: ignored.total.all,
     unpublished: (journal.last?.n ?? 0) - outbox.published,

@@ -31,6 +31,7 @@ import { signWithRound, type SignedWithRound } from "./round-signing.js";
 import type { Rounds } from "./rounds.js";
 import type { SigningKeys } from "./signing-keys.js";
 import type { PoolKey, ShareJob, SigningPool } from "./signing-pool.js";
+import type { GuardChecks } from "../keys/guard-checks.js";
 
 const retryMs = 1000;
 /**
@@ -44,6 +45,7 @@ export interface RequestHandlerOptions {
   readonly cluster: Cluster;
   readonly directory: KeyDirectory;
   readonly store: KeyStore;
+  readonly guardChecks: Pick<GuardChecks, "appliesTo" | "requireApproved">;
   readonly keys: SigningKeys;
   readonly pool: SigningPool;
   readonly rounds: Rounds;
@@ -221,7 +223,8 @@ export class RequestHandler {
     }
     let key = directory.find(request.key, request.epoch);
     // Catching up is pointless if the audit log was altered.
-    const needsCatchUp = key === undefined || key.state === "proposed";
+    const needsCatchUp =
+      key === undefined || key.state === "proposed" || this.#options.guardChecks.appliesTo(key);
     if (needsCatchUp && guard.breach === undefined) {
       // The key's events may be stored but not yet applied here.
       await catchUp();
@@ -279,6 +282,7 @@ export class RequestHandler {
         now: now(),
         toleranceMs: this.#options.clockToleranceMs,
       });
+      this.#options.guardChecks.requireApproved(request, key);
       if (request.encoding === "checkpoint") checkpoints.requireSigned(request.inputs);
       if (!store.has(key.binding)) {
         throw new HsmError("ERR_KEY_NOT_ACTIVE", "this node holds no share of the key");

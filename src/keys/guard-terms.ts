@@ -1,0 +1,185 @@
+/** @module Compares what a guard says about a key with the key's record, and with requests to change its shares. */
+import { backupLine, holderLines } from "../ceremony/statement-text.js";
+import {
+  isSameKey,
+  statementKeyOf,
+  type GuardHolders,
+  type GuardStatement,
+  type StatementKey,
+} from "../ceremony/statement.js";
+import { possibleDnskeys } from "../dns/dnskey.js";
+import { unlessRefused } from "../errors.js";
+import { identityFingerprint } from "../identity/console.js";
+import { custodianFingerprint } from "../identity/custodian.js";
+import { jointSchemeOf } from "../scheme/schemes.js";
+import type { Proposal } from "../streams/key-event.js";
+import { exposuresOf } from "./exposure.js";
+import {
+  isImportedProposal,
+  publicNumbersOf,
+  thresholdKeyOf,
+  toleratedCompromises,
+} from "./group-key.js";
+import { requiresGuard } from "./guard-record.js";
+import {
+  dealingsOf,
+  type Change,
+  type CustodianSet,
+  type KeyRecord,
+  type Members,
+  type Sharing,
+} from "./key-record.js";
+import { mechanismOf } from "./limits.js";
+import { dnskeyOf, publicKeyObject } from "./public-key.js";
+import { optionsOf } from "./redeal.js";
+
+/** The key as the KSK of a zone, by default with its usual DNSSEC algorithm. Undefined if it cannot have that algorithm. */
+export function kskOf(
+  proposal: Proposal,
+  zone: string,
+  algorithm?: number,
+): StatementKey | undefined {
+  return unlessRefused(() => {
+    const usual = dnskeyOf(
+      publicKeyObject(publicNumbersOf(thresholdKeyOf(proposal))),
+      proposal.hashes,
+    );
+    const dnskey = possibleDnskeys(usual, proposal).find(
+      (one) => one.algorithm === (algorithm ?? usual.algorithm),
+    );
+    return dnskey && statementKeyOf(zone, dnskey);
+  });
+}
+
+function isGuardOf({ keyId, zone, key }: GuardStatement, proposal: Proposal): boolean {
+  return keyId === proposal.key && isSameKey(key, kskOf(proposal, zone, key.algorithm));
+}
+
+/** The `born` line of a guard for this key. */
+export function originOf(record: KeyRecord): Pick<GuardStatement, "born" | "dealers"> {
+  const [first = record.dealing] = dealingsOf(record);
+  const isLocked =
+    requiresGuard(first) &&
+    !isImportedProposal(first.proposal) &&
+    !first.requires.includes("restored");
+  const dealers = new Set(exposuresOf(record).map(({ client }) => client));
+  return { born: isLocked ? "locked" : "open", dealers: [...dealers].toSorted() };
+}
+
+/** The holder lines of a guard for the key's present nodes, or for those after a move. An unknown node has no fingerprint. */
+export function holdersOf(
+  members: Pick<Members, "find">,
+  record: KeyRecord,
+  {
+    parties,
+    threshold,
+    custodians,
+  }: Sharing & { readonly custodians?: CustodianSet | undefined } = record.dealing,
+): GuardHolders {
+  const { algorithm, scheme } = record.proposal;
+  return {
+    threshold,
+    tolerates: toleratedCompromises({ algorithm, scheme, threshold }),
+    nodes: parties.map((name) => ({
+      name,
+      fingerprint: fingerprintOf(members.find("node", name)?.identity.text),
+    })),
+    backups: [...record.backups, ...(custodians === undefined ? [] : [custodians])].map(backupOf),
+  };
+}
+
+/** Why the guard would tell its approvers something untrue about the key, or could not work. Undefined if it fits. */
+export function guardMismatch(
+  members: Pick<Members, "find">,
+  record: KeyRecord,
+  guard: GuardStatement,
+): string | undefined {
+  const { proposal, dealing, owner } = record;
+  const { move, nodes, threshold } = guard;
+  if (!isGuardOf(guard, proposal)) return "its key line does not match the public key";
+  if (owner !== undefined) return "a session key cannot have a guard";
+  if (jointSchemeOf(proposal) === undefined)
+    return "the key's shares cannot be refreshed without a dealer";
+  const { born, dealers } = originOf(record);
+  if (guard.born !== born || guard.dealers.join() !== dealers.join()) {
+    return `the key was born ${born}, and its dealers are: ${dealers.join(", ") || "none"}`;
+  }
+  const stranger = move?.lost.find(
+    (node) => !dealingsOf(record).some(({ parties }) => parties.includes(node)),
+  );
+  if (stranger !== undefined) return `${stranger} cannot be declared lost, because it has no share`;
+  const holders = holdersOf(
+    members,
+    record,
+    move === undefined ? dealing : { parties: nodes.map(({ name }) => name), threshold },
+  );
+  // A move may add custodians, but an earlier backup still opens the key.
+  const expected = holderLines({
+    ...holders,
+    backups: [...holders.backups, ...(move === undefined ? [] : guard.backups)],
+  });
+  if (expected.join() !== holderLines(guard).join())
+    return "its threshold, nodes or backups are not those on record";
+  return policyMismatch(proposal, guard);
+}
+
+/** A guard can never be removed, so one that the key's policy contradicts would disable the key. */
+function policyMismatch(proposal: Proposal, { zone, key }: GuardStatement): string | undefined {
+  const { encoding = "", hash } = mechanismOf(key.algorithm) ?? {};
+  if (
+    !proposal.encodings.includes(encoding) ||
+    (hash !== undefined && !proposal.hashes.includes(hash))
+  ) {
+    return `the key's policy does not allow DNSSEC algorithm ${key.algorithm}`;
+  }
+  return (proposal.zone ?? zone) === zone ? undefined : `the key signs only for ${proposal.zone}`;
+}
+
+/** Why the guard forbids this change of the key's shares. Undefined if it allows it. */
+export function changeViolation(
+  guard: { readonly id: string; readonly statement: GuardStatement } | undefined,
+  change: Change,
+): string | undefined {
+  if (change.kind === "joint") {
+    // Without a guard, this stops a client from locking a key by a refresh.
+    return change.request.guard === guard?.id
+      ? undefined
+      : "the attempt does not name the key's present guard";
+  }
+  if (guard === undefined) return undefined;
+  const { threshold, nodes, move, backups } = guard.statement;
+  const isListed = (set: CustodianSet): boolean =>
+    backups.map(backupLine).includes(backupLine(backupOf(set)));
+  if (change.kind === "redeal" && change.backup !== undefined) {
+    return isListed(change.backup) ? undefined : "the key's guard does not list these custodians";
+  }
+  if (change.kind !== "redeal" || change.request.type !== "reshare-proposed") {
+    return "a guarded key changes its shares only by resharing, without a dealer";
+  }
+  const { request } = change;
+  const { parties, identities, lost = [] } = request;
+  const { custodians } = optionsOf(request);
+  const isDescribed =
+    request.threshold === threshold &&
+    parties.length === nodes.length &&
+    nodes.every(
+      ({ name, fingerprint }) => fingerprintOf(identities[parties.indexOf(name)]) === fingerprint,
+    ) &&
+    lost.every((node) => move?.lost.includes(node)) &&
+    (custodians === undefined || isListed(custodians));
+  return isDescribed
+    ? undefined
+    : "the key's guard describes other nodes, custodians or another threshold: its approvers must approve the move first";
+}
+
+function fingerprintOf(identity: string | undefined): string {
+  if (identity === undefined) return "";
+  return unlessRefused(() => identityFingerprint(identity).replaceAll(" ", "")) ?? "";
+}
+
+function backupOf({ custodians, opening }: CustodianSet): GuardHolders["backups"][number] {
+  return {
+    opening,
+    fingerprints: custodians.map((one) => custodianFingerprint(one).replaceAll(" ", "")),
+  };
+}

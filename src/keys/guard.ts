@@ -1,0 +1,238 @@
+/**
+ * @module The rules for statements, vetoes and guards. They use no clock. They say what THSM_KEY shows; each node also
+ * keeps its own guard on disk, because the broker can hide events.
+ */
+import { approvalNamespace, sshSigner, vetoNamespace } from "../ceremony/ssh-signature.js";
+import { parseStatement, statementId } from "../ceremony/statement-text.js";
+import {
+  isSameKey,
+  type Approver,
+  type GuardStatement,
+  type Statement,
+} from "../ceremony/statement.js";
+import { HsmError } from "../errors.js";
+import type { KeyEvent, StepEvent } from "../streams/keys.js";
+import { holderNames, wasActivated } from "./dealing.js";
+import { endChanges } from "./epochs.js";
+import {
+  guardedNodes,
+  guardInForce,
+  guardsOf,
+  needsGuard,
+  statementWith,
+  vetoOf,
+} from "./guard-record.js";
+import { changeViolation, guardMismatch } from "./guard-terms.js";
+import type { KeyRecord, Members, Outcome } from "./key-record.js";
+import { conflict, unauthorised } from "./refusal.js";
+import type { StatementRecord, StatementState, VetoRecord } from "./statement-record.js";
+
+/** Any client can ask the administrators for a guard. It displaces only its own earlier requests. */
+const maxRequestsPerClient = 4;
+
+/** A statement or veto that has lost a race, such as with a new guard, changes nothing and is not misbehaviour. */
+export function deliverStatement(
+  members: Members,
+  before: KeyRecord,
+  event: StepEvent<"deliver">,
+  hash: string,
+): Outcome {
+  try {
+    const [statement, id] = [parseStatement(event.text), statementId(event.text)];
+    if (statement.keyId !== before.keyId) return conflict("the statement is for another key");
+    if (!wasActivated(before.dealing.state)) return conflict(`the key is ${before.state}`);
+    if (statement.guard !== before.guardId || vetoOf(before, id)?.hash !== undefined) return before;
+    return event.type === "statement-submitted"
+      ? submit(members, before, event, { id, statement, hash })
+      : veto(before, event, { id, statement, hash });
+  } catch (error) {
+    if (error instanceof HsmError) return conflict(error.message);
+    throw error;
+  }
+}
+
+type Delivered = Pick<StatementRecord, "id" | "statement" | "hash">;
+
+function submit(
+  members: Members,
+  before: KeyRecord,
+  { text, approvals, client, time }: KeyEvent<"statement-submitted">,
+  delivered: Delivered,
+): Outcome {
+  const { id, statement } = delivered;
+  if (statementWith(before, id) !== undefined) return before;
+  const present = guardInForce(before)?.statement;
+  const signers = new Set(approvals.map((one) => sshSigner(text, one, approvalNamespace)));
+  const isGuard = statement.action === "guard";
+  const fault =
+    headFault(present, statement) ??
+    approvalFault(present, statement, signers) ??
+    (isGuard ? guardMismatch(members, before, statement) : undefined);
+  if (fault !== undefined) return conflict(fault);
+  const approvedBy = namesOf(
+    [...(present?.approvers ?? []), ...(isGuard ? statement.approvers : [])],
+    signers,
+  );
+  const state = isGuard ? "pending" : "in-force";
+  const added: StatementRecord = {
+    ...delivered,
+    state,
+    client,
+    time,
+    approvedBy,
+    confirmed: [],
+    bound: [],
+  };
+  const statements = [...before.statements, added];
+  const displaced = statements
+    .filter(
+      (one) =>
+        one.client === client &&
+        isForAdministrators(one.statement) &&
+        ["pending", "outdated"].includes(one.state),
+    )
+    .slice(0, -maxRequestsPerClient);
+  return { ...before, statements: statements.filter((one) => !displaced.includes(one)) };
+}
+
+function isForAdministrators(statement: Statement): boolean {
+  return statement.action === "guard" && statement.authority === "administrators";
+}
+
+function headFault(present: GuardStatement | undefined, statement: Statement): string | undefined {
+  if (present === undefined)
+    return isForAdministrators(statement) ? undefined : "the key has no guard: run thsm key guard";
+  if (statement.action === "guard") return undefined;
+  const { cluster, zone, key, maxValidity } = present;
+  if (statement.cluster !== cluster || statement.zone !== zone || !isSameKey(key, statement.key)) {
+    return "its cluster, zone or key line differs from the guard's";
+  }
+  return statement.bundles.some(({ inception, expiration }) => expiration - inception > maxValidity)
+    ? `a bundle is valid for longer than the guard's max-validity of ${maxValidity} seconds`
+    : undefined;
+}
+
+function approvalFault(
+  present: GuardStatement | undefined,
+  statement: Statement,
+  signers: ReadonlySet<string>,
+): string | undefined {
+  const { approvers = [], quorum = Infinity } = present ?? {};
+  const approved = namesOf(approvers, signers);
+  if (!isForAdministrators(statement) && approved.length < quorum) {
+    const others = approvers.filter(({ key }) => !signers.has(key)).map(({ name }) => name);
+    return `it has ${approved.length} of ${quorum} required approvals: ask ${others.join(" or ")}`;
+  }
+  // This proves that each new approver can use their key, before the KSK depends on it.
+  const missing = (statement.action === "guard" ? statement.approvers : [])
+    .filter(({ key }) => !signers.has(key) && !approvers.some((one) => one.key === key))
+    .map(({ name }) => name);
+  return missing.length === 0
+    ? undefined
+    : `every new approver must approve it: ask ${missing.join(" and ")}`;
+}
+
+function namesOf(approvers: readonly Approver[], signers: ReadonlySet<string>): string[] {
+  return [...new Set(approvers.filter(({ key }) => signers.has(key)).map(({ name }) => name))];
+}
+
+function veto(
+  before: KeyRecord,
+  event: KeyEvent<"statement-vetoed">,
+  { id, statement, hash }: Delivered,
+): Outcome {
+  const { approvers = [], quorum = Infinity } = guardInForce(before)?.statement ?? {};
+  const [name] = namesOf(approvers, new Set([sshSigner(event.text, event.veto, vetoNamespace)]));
+  if (name === undefined)
+    return conflict("the veto is not signed by a present approver of the key");
+  const { vetoedBy: earlier = [] } = vetoOf(before, id) ?? {};
+  if (earlier.includes(name)) return before;
+  const vetoedBy = [...earlier, name];
+  // Recovery is the way past one approver who vetoes everything.
+  const isFinal = !isForAdministrators(statement) || vetoedBy.length >= quorum;
+  const after = withVeto(before, {
+    id,
+    guard: before.guardId,
+    vetoedBy,
+    hash: isFinal ? hash : undefined,
+    closed: [],
+  });
+  return isFinal ? withStatement(after, id, { state: "vetoed" }) : after;
+}
+
+/** A receipt for a statement that has ended, or was displaced, was in flight. */
+export function recordReceipt(
+  members: Members,
+  before: KeyRecord,
+  event: StepEvent<"receipt">,
+): Outcome {
+  const { type, node, statement: id, proposal } = event;
+  if (type === "statement-closed") {
+    const known = vetoOf(before, id);
+    if (known?.hash !== proposal) return conflict("the statement is not vetoed");
+    return known.closed.includes(node)
+      ? before
+      : withVeto(before, { ...known, closed: [...known.closed, node] });
+  }
+  const guard = guardsOf(before).find((one) => one.id === id && one.hash === proposal);
+  if (type === "guard-bound") {
+    if (guard?.state !== "in-force" && guard?.state !== "replaced")
+      return conflict("the guard has not come into force");
+    return guard.bound.includes(node)
+      ? before
+      : withStatement(before, id, { bound: [...guard.bound, node] });
+  }
+  if (guard?.state !== "pending" || guard.confirmed.includes(node)) return before;
+  const holders = holderNames(before.dealing);
+  if (!holders.includes(node))
+    return guardedNodes(before).includes(node)
+      ? before
+      : unauthorised(`${node} has no share of this key`);
+  // The key may have moved, or got a backup, since the approvers read the statement.
+  if (guardMismatch(members, before, guard.statement) !== undefined)
+    return withStatement(before, id, { state: "outdated" });
+  const confirmed = [...guard.confirmed, node];
+  if (holders.filter((one) => confirmed.includes(one)).length < before.dealing.threshold) {
+    return withStatement(before, id, { confirmed });
+  }
+  const guarded = { ...withGuardId(before, id), wasGuarded: true, isUndestroyable: true };
+  return endChanges(
+    withStatement(guarded, id, { confirmed, state: "in-force" }),
+    () => "the key got a new guard",
+  );
+}
+
+/** Applies the guard to a step of a change, whose hash is `hash`. */
+export function guardChange(before: KeyRecord, after: KeyRecord, hash: string): KeyRecord {
+  const { dealing } = after;
+  // The new holders have neither the guard nor its vetoes, and cannot trust the restoring client for them.
+  if (dealing.isRestored && dealing.hash !== before.dealing.hash && needsGuard(after))
+    return withGuardId(after, dealing.hash);
+  return endChanges(after, (one) =>
+    one.hash === hash ? changeViolation(guardInForce(after), one) : undefined,
+  );
+}
+
+const ends: Partial<Record<StatementState, StatementState>> = {
+  pending: "outdated",
+  "in-force": "replaced",
+};
+
+function withGuardId(record: KeyRecord, guardId: string): KeyRecord {
+  const statements = record.statements.map((one) => ({
+    ...one,
+    state: ends[one.state] ?? one.state,
+  }));
+  return { ...record, guardId, statements };
+}
+
+function withStatement(record: KeyRecord, id: string, fields: Partial<StatementRecord>): KeyRecord {
+  return {
+    ...record,
+    statements: record.statements.map((one) => (one.id === id ? { ...one, ...fields } : one)),
+  };
+}
+
+function withVeto(record: KeyRecord, next: VetoRecord): KeyRecord {
+  return { ...record, vetoes: [...record.vetoes.filter(({ id }) => id !== next.id), next] };
+}

@@ -1,0 +1,40 @@
+/** @module What a key's record holds about its statements and vetoes. */
+import type { GuardStatement, SignStatement, Statement } from "../ceremony/statement.js";
+
+/**
+ * - `pending`: a guard that fewer than k holders have confirmed.
+ * - `replaced`: it was in force until a new guard or a restore.
+ * - `outdated`: a guard that never came into force, because the key or its guard changed first.
+ */
+export type StatementState = "pending" | "in-force" | "vetoed" | "replaced" | "outdated";
+
+/** A submitted statement that had all the approvals that it needs. */
+export interface StatementRecord<Kind extends Statement = Statement> {
+  readonly id: string;
+  readonly statement: Kind;
+  readonly state: StatementState;
+  /** Hash, sender and time of the `statement-submitted` event. */
+  readonly hash: string;
+  readonly client: string;
+  readonly time: string;
+  /** The names of those who approved it. */
+  readonly approvedBy: readonly string[];
+  /** For a guard: the holders that have agreed to it, and the nodes that have stored it. */
+  readonly confirmed: readonly string[];
+  readonly bound: readonly string[];
+}
+
+export type GuardRecord = StatementRecord<GuardStatement>;
+export type SignRecord = StatementRecord<SignStatement>;
+
+/** The vetoes against one statement, which need not have been submitted. */
+export interface VetoRecord {
+  readonly id: string;
+  /** The guard whose approvers signed them. */
+  readonly guard: string;
+  readonly vetoedBy: readonly string[];
+  /** Hash of the event that ended the statement. Undefined while a recovery has fewer than m vetoes. */
+  readonly hash: string | undefined;
+  /** The nodes that have stored that they never act on the statement. */
+  readonly closed: readonly string[];
+}

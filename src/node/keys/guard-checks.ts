@@ -1,0 +1,123 @@
+/** @module Applies a node's stored guard to requests for signatures, to changes of shares, and to new shares. */
+import { formatStatement } from "../../ceremony/statement-text.js";
+import { HsmError } from "../../errors.js";
+import { guardViolation, lockedReason } from "../../keys/guard-policy.js";
+import {
+  guardInForce,
+  needsGuard,
+  requiresGuard,
+  signStatementsOf,
+} from "../../keys/guard-record.js";
+import { changeViolation } from "../../keys/guard-terms.js";
+import { jointBehind, type Change, type KeyRecord } from "../../keys/key-record.js";
+import { isExpired } from "../../keys/redeal.js";
+import type { SignRequest } from "../../streams/requests.js";
+import type { GuardState } from "./guard-state.js";
+import type { KeyEntry } from "./key-directory.js";
+import type { KeyStore } from "./key-store.js";
+
+export interface GuardChecksOptions {
+  readonly store: Pick<KeyStore, "hasShareOf">;
+  readonly clockToleranceMs: number;
+  readonly now: () => number;
+}
+
+export class GuardChecks {
+  readonly #state: GuardState;
+  readonly #options: GuardChecksOptions;
+
+  constructor(state: GuardState, options: GuardChecksOptions) {
+    this.#state = state;
+    this.#options = options;
+  }
+
+  /** Whether the share is locked or guarded according to its own record, the disk or THSM_KEY. */
+  appliesTo({ life: { record }, dealing }: KeyEntry): boolean {
+    return requiresGuard(dealing) || this.#state.of(record.keyId).needsGuard || needsGuard(record);
+  }
+
+  /** Why the node's guard is not the one in THSM_KEY, if so. The node then signs, deals and erases nothing. */
+  disagreement(record: KeyRecord): string | undefined {
+    const stored = this.#state.of(record.keyId);
+    const shown = guardInForce(record)?.id;
+    if (stored.guard?.id === shown && (!stored.needsGuard || needsGuard(record))) return undefined;
+    return shown === undefined || stored.bound.includes(shown)
+      ? "THSM_KEY does not show the guard that this node has stored: submit that guard again, or run thsm key guard --recover"
+      : "this node has not accepted the key's guard yet: its administrator must run thsm node approve";
+  }
+
+  /** @throws HsmError `ERR_REFUSED_BY_POLICY` */
+  requireApproved(request: SignRequest, entry: KeyEntry): void {
+    if (request.kind === "test" || !this.appliesTo(entry)) return;
+    const { now, clockToleranceMs: toleranceMs } = this.#options;
+    const { record } = entry.life;
+    const { guard, closed, restored } = this.#state.of(record.keyId);
+    // The rules have verified the approvals against a guard with the same id, and so with the same text.
+    const approved = signStatementsOf(record)
+      .filter(({ id, state }) => state === "in-force" && !closed.includes(id))
+      .map(({ statement }) => statement);
+    refuseFor(
+      restored.includes(entry.dealing.hash)
+        ? lockedReason
+        : (this.disagreement(record) ??
+            guardViolation(request, guard?.statement, approved, { now: now(), toleranceMs })),
+    );
+  }
+
+  /** Why this node takes no part in the change. A node without a share of the key has nothing to protect. */
+  whyForbidden(record: KeyRecord, change: Change): string | undefined {
+    const { guard, restored } = this.#state.of(record.keyId);
+    const isRestore = change.kind === "redeal" && change.backup !== undefined;
+    // The custodians' signatures on an old request, such as a rehearsal, can be replayed.
+    const isReplay = isRestore && guard !== undefined && isExpired(change, this.#options.now());
+    const isFromRestored =
+      change.kind !== "generation" && restored.includes(change.request.proposal);
+    const reason =
+      (isReplay ? "the request has expired" : undefined) ??
+      (isRestore ? undefined : isFromRestored ? lockedReason : this.disagreement(record)) ??
+      changeViolation(guard, change);
+    return reason !== undefined && this.#options.store.hasShareOf(record.keyId)
+      ? reason
+      : undefined;
+  }
+
+  /**
+   * Stores what protects a new share. Call this within the key's queue, just before the share is saved.
+   * @throws HsmError `ERR_REFUSED_BY_POLICY`
+   */
+  async admitShare(entry: KeyEntry): Promise<void> {
+    if (!this.appliesTo(entry)) return;
+    const {
+      life: { record },
+      dealing,
+    } = entry;
+    const key = record.keyId;
+    const change =
+      jointBehind(record, dealing) ?? record.changes.find((one) => one.dealing === dealing.hash);
+    if (change === undefined) return refuseFor("the request for this dealing is not recorded");
+    const { guard, bound, closed, restored } = this.#state.of(key);
+    if (this.#options.store.hasShareOf(key)) {
+      refuseFor(this.whyForbidden(record, change));
+      const more = dealing.isRestored && guard !== undefined ? [dealing.hash] : [];
+      return await this.#state.update(key, { needsGuard: true, restored: [...restored, ...more] });
+    }
+    // An honest dealer has checked the guard that the attempt names. Any guard from before may be the broker's invention.
+    const named = dealing.isRestored ? undefined : guardInForce(record);
+    refuseFor(
+      closed.includes(named?.id ?? "")
+        ? "the key's guard was vetoed"
+        : changeViolation(named, change),
+    );
+    await this.#state.update(key, {
+      needsGuard: needsGuard(record) || requiresGuard(dealing),
+      text: named === undefined ? "" : formatStatement(named.statement),
+      bound: named === undefined ? bound : [...new Set([...bound, named.id])],
+      restored: [],
+      waited: [],
+    });
+  }
+}
+
+function refuseFor(reason: string | undefined): void {
+  if (reason !== undefined) throw new HsmError("ERR_REFUSED_BY_POLICY", reason);
+}

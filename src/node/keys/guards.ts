@@ -1,0 +1,324 @@
+/**
+ * @module Decides when this node accepts a new guard, stores vetoes, and publishes the receipts for both. What other nodes
+ * say replaces neither this node's wait nor its administrator's approval.
+ */
+import { join } from "node:path";
+import { formatStatement } from "../../ceremony/statement-text.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { NodeConsole, type ConsoleVerdict } from "../../identity/console.js";
+import { guardsFolder, type GuardListing, type ShownGuard } from "../../identity/guard-console.js";
+import { eraseDrafts, syncDirectory } from "../../identity/secret-file.js";
+import { holderNames } from "../../keys/dealing.js";
+import { guardedNodes, guardsOf } from "../../keys/guard-record.js";
+import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
+import { unconfirmedNodes } from "../../keys/settlement.js";
+import type { GuardRecord } from "../../keys/statement-record.js";
+import type { StepEvent } from "../../streams/keys.js";
+import { KeyEventPublisher, type KeyEventPublisherOptions } from "./event-publisher.js";
+import type { GuardState } from "./guard-state.js";
+import type { KeyDirectory } from "./key-directory.js";
+import type { KeyLog } from "./key-log.js";
+import type { KeyStore } from "./key-store.js";
+import { countEveryMs, isCurrent, longestCountMs, saveEveryMs, type WaitOptions } from "./waits.js";
+
+export interface GuardsOptions extends KeyEventPublisherOptions, WaitOptions {
+  readonly cluster: Pick<Cluster, "name">;
+  readonly directory: KeyDirectory;
+  readonly store: Pick<KeyStore, "has" | "hasShareOf">;
+  readonly keyLog: Pick<KeyLog, "sync">;
+  readonly dataDir: string;
+}
+
+/** A guard that this node may come to store. */
+interface Wait {
+  guard: GuardRecord;
+  countedMs: number;
+  savedMs: number;
+  /** When time was last counted, by the monotonic clock. */
+  atMs: number;
+}
+
+export class Guards {
+  readonly #options: GuardsOptions;
+  readonly #state: GuardState;
+  readonly #console: NodeConsole<GuardListing>;
+  readonly #events: KeyEventPublisher;
+  /** By key id. A key without a wait has no entry. */
+  readonly #waits = new Map<string, Wait[]>();
+  /** Keys whose last step failed. */
+  readonly #unfinished = new Set<string>();
+  #verdicts: ReadonlyMap<string, ConsoleVerdict> = new Map();
+  #isUpdating = false;
+  #isConsoleEmpty = false;
+
+  private constructor(
+    state: GuardState,
+    console: NodeConsole<GuardListing>,
+    options: GuardsOptions,
+  ) {
+    this.#state = state;
+    this.#console = console;
+    this.#options = options;
+    this.#events = new KeyEventPublisher(options);
+  }
+
+  static async open(state: GuardState, options: GuardsOptions): Promise<Guards> {
+    const { dataDir } = options;
+    const console = await NodeConsole.open<GuardListing>(dataDir, guardsFolder);
+    const directory = join(dataDir, guardsFolder);
+    for (const key of state.keys) await eraseDrafts(directory, `${key}.state`);
+    // A killed process may have renamed a state file without syncing, and this one would publish its receipt.
+    await syncDirectory(directory);
+    await syncDirectory(dataDir);
+    return new Guards(state, console, options);
+  }
+
+  /** The keys that need a step at the next tick. */
+  get dueKeys(): string[] {
+    return [...this.#waits.keys(), ...this.#unfinished];
+  }
+
+  /** Authority → how many guards this node has seen and not stored. */
+  get counts(): ReadonlyMap<string, number> {
+    const all = [...this.#waits.values()].flat();
+    const count = (authority: string): number =>
+      all.filter(({ guard }) => guard.statement.authority === authority).length;
+    return new Map(["approvers", "administrators"].map((one) => [one, count(one)]));
+  }
+
+  concerns({ keyId, statements }: KeyRecord): boolean {
+    return statements.length > 0 || this.#state.has(keyId);
+  }
+
+  /** Does what is due, within the key's queue. Returns whether the stored guard has changed. */
+  async advance(key: string): Promise<boolean> {
+    const record = this.#recordOf(key);
+    if (record === undefined ? !this.#state.has(key) : !this.concerns(record)) return false;
+    const before = this.#state.of(key).text;
+    this.#unfinished.add(key);
+    if (record !== undefined) {
+      await this.#closeVetoed(record);
+      await this.#dropIfRestored(record);
+    }
+    await this.#accept(key);
+    await this.#reportStored(key);
+    this.#unfinished.delete(key);
+    return this.#state.of(key).text !== before;
+  }
+
+  /** Reads the verdicts, and shows the waits. All keys share the console, so this runs in no key's queue. */
+  async updateConsole(): Promise<void> {
+    if (this.#isUpdating || (this.#isConsoleEmpty && this.#waits.size === 0)) return;
+    this.#isUpdating = true;
+    try {
+      const verdicts = await this.#console.verdicts();
+      const waits = [...this.#waits.values()].flat();
+      const isShown = (id: string): boolean => waits.some(({ guard }) => guard.id === id);
+      this.#verdicts = new Map([...verdicts].filter(([id]) => isShown(id)));
+      // A rejection stays, or the broker could clear it by hiding the guard for a moment.
+      for (const [id, verdict] of verdicts)
+        if (verdict === "approve" && !isShown(id)) await this.#console.forget(id);
+      await this.#console.show({ guards: waits.map((wait) => this.#shownOf(wait)) });
+      this.#isConsoleEmpty = waits.length === 0;
+    } finally {
+      this.#isUpdating = false;
+    }
+  }
+
+  /** A veto needs no trust in the history, because the statement names the guard whose approver signed it. */
+  async #closeVetoed(record: KeyRecord): Promise<void> {
+    const { node, store } = this.#options;
+    const key = record.keyId;
+    const { bound, closed } = this.#state.of(key);
+    // If the broker has shown this node a history in which the vetoed guard came into force, a receipt would be untrue.
+    const vetoed = record.vetoes.filter(
+      ({ id, hash }) => hash !== undefined && !bound.includes(id),
+    );
+    if (vetoed.length === 0 || !(store.hasShareOf(key) || guardedNodes(record).includes(node)))
+      return;
+    await this.#state.update(key, {
+      closed: [...new Set([...closed, ...vetoed.map(({ id }) => id)])],
+    });
+    for (const { id, hash = "" } of vetoed)
+      await this.#publishOnce("statement-closed", key, { id, hash });
+  }
+
+  /** After its custodians' restore, the key is locked, and its next guard has no wait. */
+  async #dropIfRestored(record: KeyRecord): Promise<void> {
+    const key = record.keyId;
+    const dealing = dealingWith(record, record.guardId);
+    if (dealing === undefined || !this.#state.of(key).restored.includes(dealing.hash)) return;
+    const hasShare = this.#options.store.has({ key, epoch: dealing.epoch, proposal: dealing.hash });
+    if (!hasShare || unconfirmedNodes(dealing).length > 0) return;
+    await this.#state.update(key, { text: "", restored: [], waited: [] });
+    this.#options.log.warn(
+      { event: "restored-key-locked", key },
+      "the restored key is locked until it has a new guard",
+    );
+  }
+
+  async #accept(key: string): Promise<void> {
+    const isCountDue = (wait: Wait): boolean => {
+      const leftMs = this.#leftMs(wait);
+      return leftMs > 0 && this.#monotonic() - wait.atMs >= Math.min(countEveryMs, leftMs);
+    };
+    if (!(await this.#followWaits(key)).some((wait) => isCountDue(wait) || this.#isDue(wait)))
+      return;
+    const now = this.#monotonic();
+    const counts = await isCurrent(this.#options);
+    for (const wait of this.#waits.get(key) ?? []) {
+      if (counts) wait.countedMs += Math.min(now - wait.atMs, longestCountMs);
+      wait.atMs = now;
+    }
+    if (!counts) return;
+    // The administrator may just have rejected the guard, and the stream's end may hold a veto.
+    this.#verdicts = await this.#console.verdicts();
+    const due = (await this.#followWaits(key)).filter((wait) => this.#isDue(wait));
+    const decided = due.findLast(({ guard }) => guard.state !== "pending");
+    if (decided !== undefined) await this.#store(decided.guard);
+    else for (const { guard } of due) await this.#publishOnce("guard-confirmed", key, guard);
+  }
+
+  async #store(guard: GuardRecord): Promise<void> {
+    const { id, statement } = guard;
+    const key = statement.keyId;
+    const { bound, restored } = this.#state.of(key);
+    // The events that justify the guard must outlive the NATS store.
+    await this.#options.keyLog.sync();
+    await this.#state.update(key, {
+      needsGuard: true,
+      text: formatStatement(statement),
+      bound: [...new Set([...bound, id])],
+      restored: this.#needsApproval(guard) ? [] : restored,
+      waited: [],
+    });
+    this.#waits.delete(key);
+    this.#options.log.info(
+      { event: "guard-stored", key, guard: id },
+      "stored a new guard of the key",
+    );
+    // An approval counts once. After a rollback it would otherwise bring this guard back.
+    await this.#console.forget(id);
+    await this.#followWaits(key);
+  }
+
+  /** After a rollback of THSM_KEY, the stored guard may be submitted again. */
+  async #reportStored(key: string): Promise<void> {
+    const record = this.#recordOf(key);
+    const stored =
+      record && guardsOf(record).find(({ id }) => id === this.#state.of(key).guard?.id);
+    if (stored?.state === "in-force") await this.#publishOnce("guard-bound", key, stored);
+    if (stored?.state === "pending" && this.#mayConfirm(stored))
+      await this.#publishOnce("guard-confirmed", key, stored);
+  }
+
+  /** Starts a wait for each new guard, discards those whose guard has ended or left the history, and saves the others. */
+  async #followWaits(key: string): Promise<Wait[]> {
+    const { waited } = this.#state.of(key);
+    const waits = this.#candidates(key).map((guard) => {
+      const known = this.#waits.get(key)?.find((one) => one.guard.id === guard.id);
+      if (known !== undefined) return Object.assign(known, { guard });
+      const savedMs = Number(waited.find((one) => one.startsWith(guard.id))?.split(" ")[1] ?? 0);
+      const wait = { guard, countedMs: savedMs, savedMs, atMs: this.#monotonic() };
+      const { client, needsApproval, secondsLeft } = this.#shownOf(wait);
+      this.#options.log.warn(
+        { event: "guard-pending", key, client, needsApproval, secondsLeft },
+        "a new guard of the key is pending: review it with thsm node approve",
+      );
+      return wait;
+    });
+    if (waits.length === 0) this.#waits.delete(key);
+    else this.#waits.set(key, waits);
+    for (const wait of waits) {
+      const isOver = wait.savedMs < this.#delayMs(wait) && this.#leftMs(wait) <= 0;
+      if (isOver || wait.countedMs - wait.savedMs >= saveEveryMs)
+        wait.savedMs = Math.floor(wait.countedMs);
+    }
+    const saved = waits.filter(({ savedMs }) => savedMs > 0);
+    await this.#state.update(key, {
+      waited: saved.map(({ guard, savedMs }) => `${guard.id} ${savedMs}`),
+    });
+    return waits;
+  }
+
+  /** A node that was offline takes the guards that it has missed one at a time. */
+  #candidates(key: string): GuardRecord[] {
+    const { cluster, store } = this.#options;
+    const record = this.#recordOf(key);
+    if (record === undefined || !store.hasShareOf(key)) return [];
+    const { guard: stored, closed } = this.#state.of(key);
+    return guardsOf(record).filter(({ id, state, statement }) => {
+      const isMissed =
+        state === "replaced" &&
+        statement.guard === stored?.id &&
+        statement.authority === "approvers";
+      const isOffered = state === "pending" || state === "in-force" || isMissed;
+      return (
+        isOffered && id !== stored?.id && !closed.includes(id) && statement.cluster === cluster.name
+      );
+    });
+  }
+
+  /** Only the approvers of the stored guard can replace it without this node's administrator. */
+  #needsApproval({ statement }: GuardRecord): boolean {
+    const stored = this.#state.of(statement.keyId).guard;
+    return statement.authority === "administrators" || statement.guard !== stored?.id;
+  }
+
+  #delayMs({ guard }: Wait): number {
+    return 1000 * (this.#state.of(guard.statement.keyId).guard?.statement.delay ?? 0);
+  }
+
+  #leftMs(wait: Wait): number {
+    return this.#delayMs(wait) - wait.countedMs;
+  }
+
+  /** Whether the node should now confirm or store the guard. */
+  #isDue(wait: Wait): boolean {
+    const { guard } = wait;
+    const verdict = this.#verdicts.get(guard.id);
+    if (verdict === "reject" || (guard.state === "pending" && !this.#mayConfirm(guard)))
+      return false;
+    const [isApproved, isOver] = [verdict === "approve", this.#leftMs(wait) <= 0];
+    return this.#needsApproval(guard) ? isApproved && isOver : isApproved || isOver;
+  }
+
+  #mayConfirm({ hash, statement }: GuardRecord): boolean {
+    const { directory, node } = this.#options;
+    const record = this.#recordOf(statement.keyId);
+    const isHolder = record !== undefined && holderNames(record.dealing).includes(node);
+    return isHolder && !directory.hasPublished("guard-confirmed", hash);
+  }
+
+  async #publishOnce(
+    type: StepEvent<"receipt">["type"],
+    key: string,
+    { id, hash }: Pick<GuardRecord, "id" | "hash">,
+  ): Promise<void> {
+    if (!this.#options.directory.hasPublished(type, hash))
+      await this.#events.publishStep(type, key, hash, { statement: id });
+  }
+
+  #shownOf(wait: Wait): ShownGuard {
+    const { id, statement, client } = wait.guard;
+    const seconds = Math.max(0, Math.ceil(this.#leftMs(wait) / 1000));
+    return {
+      text: formatStatement(statement),
+      present: this.#state.of(statement.keyId).text,
+      label: this.#recordOf(statement.keyId)?.label ?? "",
+      client,
+      needsApproval: this.#needsApproval(wait.guard),
+      // Rounded, so that the file is not rewritten every few seconds for days.
+      secondsLeft: seconds > 60 ? 60 * Math.ceil(seconds / 60) : seconds,
+      verdict: this.#verdicts.get(id) ?? "",
+    };
+  }
+
+  #recordOf(key: string): KeyRecord | undefined {
+    return this.#options.directory.find(key)?.life.record;
+  }
+
+  #monotonic(): number {
+    return this.#options.monotonic?.() ?? performance.now();
+  }
+}

@@ -1,0 +1,23 @@
+/** @module THSM_KEY: the events that deliver approvers' statements, and the nodes' receipts for them. */
+import { maxSshSignatureLength } from "../ceremony/ssh-signature.js";
+import { maxApprovers, maxStatementBytes } from "../ceremony/statement.js";
+import { IsList, IsMessageHash, IsText } from "./fields.js";
+import { ClientEvent, NodeEvent } from "./key-event.js";
+
+/** `proposal` is the hash of the key's `proposed` event. */
+export class StatementSubmitted extends ClientEvent {
+  @IsText(maxStatementBytes) readonly text!: string;
+  /** As `ssh-keygen -Y sign` writes them. A new guard has those of the present approvers and of the new ones. */
+  @IsList(/^[ -~\n]+$/, 1, 2 * maxApprovers, maxSshSignatureLength) readonly approvals!: string[];
+}
+
+export class StatementVetoed extends ClientEvent {
+  @IsText(maxStatementBytes) readonly text!: string;
+  @IsText(maxSshSignatureLength) readonly veto!: string;
+}
+
+/** `proposal` is the hash of the `statement-submitted` event, or of the veto that ended the statement. */
+export class StatementReceipt extends NodeEvent {
+  /** The statement's id. */
+  @IsMessageHash() readonly statement!: string;
+}
