@@ -119,9 +119,9 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
   ERR_REFUSED_BY_POLICY: {
     meaning: "The key's policy, or a node's limits, do not allow the operation.",
     causes:
-      "The key does not allow this hash, encoding, client or zone, or a node holds too many keys of the token.",
+      "The key does not allow this hash, encoding, client, zone, record type or validity, or a node holds too many keys of the token.",
     advice:
-      "Compare the request with `thsm key show`. If the key's hashes, encodings or zone are too narrow, generate another key: see docs/keys.md.",
+      "Compare the request with `thsm key show`. If the key's hashes, encodings or limits are too narrow, generate another key: see docs/keys.md.",
   },
   ERR_RATE_LIMITED: {
     meaning: "The key has reached its rate limit.",

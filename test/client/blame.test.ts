@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { generateKeyPairSync } from "node:crypto";
+import { createHash, generateKeyPairSync } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js";
@@ -15,6 +15,7 @@ import { readAuditEvent } from "../../src/streams/open.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
 import { formatSubject, storedSubject, streamNames } from "../../src/streams/subjects.js";
+import { limitedProposal, rrset } from "../keys/limited-requests.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { activeKey, clearNodes, ScriptedNode, spoil, type Behaviour } from "./scripted-node.js";
@@ -82,9 +83,9 @@ describe("a lying node among five", function () {
     const session = await client.openSession("zones", "test");
     const [info] = (await client.keys("zones")).filter((one: KeyInfo) => one.keyId === key);
     for (let i = 0; i < times; i++) {
-      const data = Buffer.alloc(32);
-      data.writeUInt32BE(++count);
-      const input = { keyId: key, encoding: "pkcs1v15", hash: "sha256", data } as const;
+      const preimage = rrset(8, { records: [Buffer.alloc(6000, `${++count} `)] });
+      const data = createHash("sha256").update(preimage).digest();
+      const input = { keyId: key, encoding: "pkcs1v15", hash: "sha256", data, preimage } as const;
       const signature = await session.sign(input, { timeoutMs: 30_000 });
       expect(info !== undefined && verifySignature(info, input, signature)).to.equal(true);
     }
@@ -158,6 +159,18 @@ describe("a lying node among five", function () {
     const standing = await charged(lie);
     expect(standing.verdict).to.equal("culprit");
     expect(standing.body.code).to.equal("wrong-proof");
+  });
+
+  it("is proven guilty with a key that has limits, whose every request has the preimages", async () => {
+    const limited = await activeKey(cluster, undefined, undefined, limitedProposal);
+    const seen = new Set<string>();
+    const observe: Behaviour["lie"] = (shares, { kind, attempt, preimages }) => {
+      seen.add(`${kind}${attempt > 1 ? " again" : ""} ${preimages?.length}`);
+      return shares;
+    };
+    for (const node of nodes) node.behaviour = { lie: observe };
+    expect((await charged(lie, limited)).verdict).to.equal("culprit");
+    expect([...seen]).to.have.members(["sign 1", "sign again 1", "explain 1"]);
   });
 
   describe("with a key that was made elsewhere, whose primes somebody may know", () => {

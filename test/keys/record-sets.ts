@@ -6,6 +6,7 @@ export interface RecordSet {
   readonly type?: number;
   readonly algorithm?: number;
   readonly labels?: number;
+  readonly expiration?: number;
   /** Data of the records. */
   readonly records: readonly Uint8Array[];
 }
@@ -36,11 +37,11 @@ export function signedData({
   ...more
 }: RecordSet): Buffer {
   const count = owner.split(".").filter((label) => label !== "" && label !== "*").length;
-  const { labels = count } = more;
+  const { labels = count, expiration = 1.9e9 } = more;
   const head = [
     fields(2, type),
     Buffer.of(algorithm, labels),
-    fields(4, ttl, 1.9e9, 1.8e9),
+    fields(4, ttl, expiration, 1.8e9),
     fields(2, 4711),
   ];
   const set = records.map((data) =>

@@ -7,6 +7,7 @@ import { findProgram } from "../../src/cli/programs.js";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
 import { TestCluster } from "../e2e/cluster.js";
 import { Knot, zone } from "../e2e/knot.js";
+import { rrset } from "../keys/limited-requests.js";
 import { approveAll } from "./new-nodes.js";
 import { buildApplication } from "./sign-loop.js";
 import { signText } from "./sign-text.js";
@@ -86,6 +87,90 @@ describe("elliptic keys on a cluster", function () {
       const refused = await cluster.thsm("sign", "--key", "kept", cluster.path("data"));
       const why = `the key signs only RRsets of ${zone}., and this is not an RRset`;
       expect([refused.code, refused.text.includes(why)], refused.text).to.deep.equal([2, true]);
+    });
+
+    it("Knot signs with an Ed25519 key that has limits", async () => {
+      const limits = ["--zone", zone, "--except-types", "cds,TYPE60", "--max-validity", "15d"];
+      const made = await cluster.thsmJson<Listed>(
+        "key",
+        "generate",
+        "--label",
+        "limited",
+        "--algorithm",
+        "15",
+        ...limits,
+      );
+      expect(made).to.deep.include({
+        dnssecAlgorithm: 15,
+        exceptTypes: ["CDS", "CDNSKEY"],
+        maxValidity: 15 * 86_400,
+      });
+      const client = await cluster.client();
+      const key = (await client.keys("dns")).find(({ keyId }) => keyId === made.keyId);
+      await client.close();
+      if (key === undefined) throw new Error("no key");
+      const policy = "algorithm: ed25519\n    cds-cdnskey-publish: none";
+      const knot = await Knot.create(cluster, { ...smallZone(4), policy, key });
+      knot.start();
+      expect(await knot.finishSigning()).to.be.above(4);
+      await knot.stop();
+    });
+
+    it("imports a key with limits, for which the module passes on the data and refuses digests", async () => {
+      const made = await cluster.run(
+        "dnssec-keygen",
+        "-q",
+        "-K",
+        cluster.root,
+        "-a",
+        "14",
+        "example.com",
+      );
+      const importing = [
+        "key",
+        "import",
+        cluster.path(`${made.text.trim()}.private`),
+        "--label",
+        "data",
+        "--id",
+        "da7a",
+        "--zone",
+      ];
+      expect((await cluster.thsm(...importing, "example.net")).text).to.contain(
+        "the key belongs to example.com",
+      );
+      expect((await cluster.thsm(...importing, "example.com")).text).to.contain(
+        "with ECDSAP384SHA384",
+      );
+      const [data, signature] = [cluster.path("rrset"), cluster.path("rrsig")];
+      const sign = async (mechanism: string, bytes: Buffer): Promise<string> => {
+        writeFileSync(data, bytes);
+        return (
+          await cluster.pkcs11Tool(
+            "--sign",
+            "--id",
+            "da7a",
+            "-m",
+            mechanism,
+            "-i",
+            data,
+            "-o",
+            signature,
+          )
+        ).text;
+      };
+      const room = 65_535 - rrset(14, { records: [Buffer.of()] }).length;
+      const longest = rrset(14, { records: [randomBytes(room)] });
+      expect(await sign("ECDSA", randomBytes(48))).to.contain("CKR_MECHANISM_INVALID");
+      expect(await sign("ECDSA-SHA384", randomBytes(48))).to.contain("CKR_DATA_INVALID");
+      expect(await sign("ECDSA-SHA384", randomBytes(65_536))).to.contain("CKR_DATA_LEN_RANGE");
+      expect(await sign("ECDSA-SHA384", longest)).to.not.contain("CKR_");
+      const { text: key } = await cluster.thsm("key", "show", "data", "--pem");
+      expect(
+        verify("sha384", longest, { key, dsaEncoding: "ieee-p1363" }, readFileSync(signature)),
+      ).to.equal(true);
+      await cluster.thsmJson("sign", "--key", "data", data, "--output", signature);
+      expect(verify("sha384", longest, key, readFileSync(signature))).to.equal(true);
     });
   });
 

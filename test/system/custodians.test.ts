@@ -254,6 +254,23 @@ describe("keys that custodians can open", function () {
     await signs();
   });
 
+  step("keep their signing limits when they are restored as new keys", async () => {
+    const limits = ["--zone", "example.com", "--types", "DNSKEY,TYPE65534", "--max-validity", "2w"];
+    const kind = ["--label", "limited", "--bits", "1024", "--hash", "sha512"];
+    const { keyId } = await cluster.thsmJson<Listed>("key", "generate", ...kind, ...limits);
+    await run("key", "destroy", "limited");
+    const exchange = exchangeIn("limited");
+    const file = join(backups, `${keyId}-0.backup`);
+    await answer(["key", "restore", "--exchange", exchange, "--as-new", file], exchange);
+    expect(await cluster.thsmJson("key", "show", "limited")).to.deep.include({
+      zone: "example.com.",
+      dnssecAlgorithm: 10,
+      types: ["DNSKEY", "TYPE65534"],
+      maxValidity: 14 * 86_400,
+    });
+    await run("key", "destroy", "limited");
+  });
+
   step("get other custodians when all holders approve them", async () => {
     await run("key", "refresh", "--all");
     const client = await cluster.client();

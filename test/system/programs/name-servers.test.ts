@@ -237,13 +237,15 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
         (await machine.run("sh", ["-c", "cat /var/cache/bind/K*.private"])).text;
 
       before(async () => {
-        const copy = 'cp -R "$1/usr/sbin/named" /usr/sbin/; cp -R "$1/usr/lib" /usr/';
+        const copy =
+          'cp -R "$1/usr/sbin/named" /usr/sbin/; cp "$1/usr/bin/dnssec-keyfromlabel" /usr/bin/; cp -R "$1/usr/lib" /usr/';
         await machine.succeed("sh", ["-euc", copy, "sh", bindFiles]);
       });
 
       async function serve(
         algorithm: string,
         test: (bind: Guide, server: Running) => Promise<void>,
+        sections: readonly string[] = [],
       ) {
         const port = await reservePort();
         const own = guide("bind", {
@@ -251,10 +253,12 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
           "-p 53": `-p ${port}`,
           "rsasha256 2048": algorithm,
           "chgrp bind": "chgrp root",
+          "chown bind": "chown root",
         });
         await machine.succeed("sh", ["-euc", "rm -rf /var/cache/bind; mkdir /var/cache/bind"]);
         await machine.succeed("tee", ["/var/cache/bind/example.com.zone"], { input: zone });
         await own.follow("Configure");
+        for (const title of sections) await own.follow(title);
         const server = await own.start("Start");
         try {
           await test(own, server);
@@ -278,6 +282,20 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
         );
       }
 
+      row("BIND", bind, "a zone signed by P-256 keys with signing limits", () =>
+        serve(
+          "ecdsap256sha256",
+          async (own) => {
+            const isSigned = async (): Promise<boolean> =>
+              (await own.attempt("Verify the signed zone")).text.includes("Zone fully signed");
+            await until("BIND has signed the zone", isSigned, 120_000);
+            // BIND has generated no keys of its own.
+            expect((await privateFiles()).match(/^Label:/gm)).to.have.length(2);
+          },
+          ["Use keys with signing limits"],
+        ),
+      );
+
       it("writes Ed25519 keys to disk, as its guide warns", () =>
         serve("ed25519", () =>
           until("a private key is on disk", async () => /^PrivateKey:/m.test(await privateFiles())),
@@ -290,10 +308,15 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
     for (const [what, title, algorithm] of [
       ["a zone signed by the server", "Generate and assign a key", "RSASHA256"],
       ["the same with ECDSAP256SHA256", "Sign with ECDSA P-256", "ECDSAP256SHA256"],
+      ["the same with signing limits", "Use a key with signing limits", "RSASHA256"],
     ] as const) {
       step("PowerDNS", packaged("pdns-server"), what, async () => {
         const port = String(await reservePort());
-        const powerdns = guide("powerdns", { "5353": port });
+        const powerdns = guide("powerdns", {
+          "5353": port,
+          // The key of the previous step.
+          "old=1": "old=2",
+        });
         await powerdns.follow("Configure a zone");
         expect(await powerdns.follow(title)).to.contain(algorithm);
         const server = await powerdns.start("Run the server");
