@@ -23,13 +23,14 @@ const commands: Record<string, (parent: Command) => Promise<unknown>> = {
   agent: async (parent) => (await import("./agent.js")).addAgentCommands(parent),
   node: async (parent) => (await import("./node.js")).addNodeCommands(parent),
   custodian: async (parent) => (await import("./custodian.js")).addCustodianCommands(parent),
+  approver: async (parent) => (await import("./ceremony/approver.js")).addApproverCommands(parent),
   status: async (parent) => (await import("./status/command.js")).addStatusCommand(parent),
   doctor: async (parent) => (await import("./doctor/command.js")).addDoctorCommand(parent),
   pin: async (parent) => (await import("./pin.js")).addPinCommands(parent),
 };
 
 /** These commands read no client.toml, or take their configuration from a flag of their own. */
-const withoutConfig = /^(audit|cluster|custodian|dev|identity|init|join|node clear)\b/;
+const withoutConfig = /^(approver|audit|cluster|custodian|dev|identity|init|join|node clear)\b/;
 
 /** A warning and not an error, because scripts put the same --config in front of every command. */
 function warnOfUnusedConfig(program: Command, action: Command): void {
