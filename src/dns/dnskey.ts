@@ -51,7 +51,13 @@ export function dsDigestOf(zone: string, dnskey: Dnskey): string {
   return createHash("sha256").update(wireOf(zone)).update(dataOf(dnskey)).digest("hex");
 }
 
-function dataOf({ flags, algorithm, key }: Dnskey): Buffer {
+/** The inverse of `dataOf`. */
+export function dnskeyIn(data: Buffer): Dnskey {
+  return { flags: data.readUInt16BE(), algorithm: data.readUInt8(3), key: data.subarray(4) };
+}
+
+/** The record's RDATA. */
+export function dataOf({ flags, algorithm, key }: Dnskey): Buffer {
   return Buffer.concat([Uint8Array.of(flags >> 8, flags & 0xff, 3, algorithm), key]);
 }
 

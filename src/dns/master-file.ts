@@ -12,6 +12,8 @@ export interface ZoneRecord {
   /** Line on which it begins, from 1. */
   readonly line: number;
   readonly owner: string;
+  /** As written, if the record has its own. */
+  readonly ttl?: string | undefined;
   /** In its usual spelling. */
   readonly type: string;
   readonly data: readonly string[];
@@ -284,7 +286,8 @@ function recordOf(
   const type = tokens[at] ?? "";
   if (!typeForm.test(type)) throw malformed(line, "the record has no type");
   const { owner, origin } = state;
-  return { line, owner, type: typeName(type), data: tokens.slice(at + 1), origin };
+  const ttl = tokens.slice(hasOwner ? 1 : 0, at).find((token) => ttlForm.test(token));
+  return { line, owner, ttl, type: typeName(type), data: tokens.slice(at + 1), origin };
 }
 
 /** Without a limit, each relative $ORIGIN would make all later names longer. */
@@ -326,11 +329,13 @@ function timeOf(text: string, line: number): string {
   throw malformed(line, "expected a time such as 20260301120000");
 }
 
-function secondsOf(time: string): number {
+/** The Unix time of YYYYMMDDHHmmSS. */
+export function secondsOf(time: string): number {
   return Date.parse(time.replace(/(....)(..)(..)(..)(..)(..)/, "$1-$2-$3T$4:$5:$6Z")) / 1000;
 }
 
-function dateOf(seconds: number): string {
+/** A Unix time as YYYYMMDDHHmmSS. */
+export function dateOf(seconds: number): string {
   return new Date(1000 * seconds).toISOString().replaceAll(/\D/g, "").slice(0, 14);
 }
 

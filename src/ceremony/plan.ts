@@ -1,0 +1,268 @@
+/** @module Turns a KSR and the roles of the KSKs into bundles, and refuses a schedule that would break the zone. */
+import { isDeepStrictEqual } from "node:util";
+import { dataOf, type Dnskey } from "../dns/dnskey.js";
+import { algorithmName } from "../dns/names.js";
+import { HsmError } from "../errors.js";
+import { bundleTypes, cdsDataOf, deletionData, signedDataOf } from "./bundle.js";
+import {
+  blockRrsigOf,
+  expiryOf,
+  keysOf,
+  signersOf,
+  type Block,
+  type BlockRrsig,
+  type KeyFile,
+} from "./key-file.js";
+import { statementTime } from "./statement-text.js";
+import {
+  isSameKey,
+  maxBundles,
+  statementKeyOf,
+  type SignStatement,
+  type StatementKey,
+} from "./statement.js";
+
+/** A role that lasts from `from` up to, but not including, `until`. */
+export interface Role<Key = Dnskey> {
+  readonly key: Key;
+  readonly from: number;
+  readonly until: number;
+}
+
+/** Times are Unix seconds, and durations are seconds. */
+export interface Schedule {
+  readonly publish: readonly Role[];
+  /** A key that signs is also published. */
+  readonly sign: readonly Role[];
+  readonly cds: readonly Role<Dnskey | "delete">[];
+  readonly every: number;
+  readonly validity: number;
+  /** When the last bundle begins. */
+  readonly until?: number | undefined;
+  /** The SKR in use. */
+  readonly previous?: KeyFile | undefined;
+}
+
+/** Allows for resolvers whose clocks are behind. */
+export const inceptionOffset = 3600;
+const placeholder = Buffer.alloc(1);
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` */
+export function planCeremony(request: KeyFile, schedule: Schedule): KeyFile {
+  const { zone } = request;
+  const foreign = allKeysOf(request).find(({ flags }) => flags !== 256);
+  if (foreign !== undefined)
+    throw refusal(
+      `key ${foreign.tag} in the KSR has the flags ${foreign.flags}, but a KSR may have only ZSKs (256)`,
+    );
+  const blocks = startTimes(request, schedule).flatMap((time) => {
+    const zsks = blockAt(request, time);
+    return zsks === undefined ? [] : [withKsks(zone, { ...zsks, time }, schedule)];
+  });
+  const plan = { ...request, blocks };
+  requireSoundPlan(plan, schedule.previous);
+  return plan;
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` */
+export function requireSoundPlan(plan: KeyFile, previous?: KeyFile): void {
+  const { zone, blocks } = plan;
+  for (const keys of [allKeysOf(plan), ...blocks.map((block) => keysOf(zone, block))]) {
+    const twice = keys.find(({ tag }, i) => keys.findIndex((one) => one.tag === tag) < i);
+    if (twice !== undefined)
+      throw refusal(
+        `two DNSKEY records have the tag ${twice.tag}: replace one of the keys, and create a new KSR`,
+      );
+  }
+  for (const [i, block] of blocks.entries()) {
+    const fault =
+      bundleFault(zone, block, blocks[i + 1]) ??
+      (i === 0 ? continuityFault(zone, block, previous) : undefined);
+    if (fault !== undefined) throw refusal(`the bundle of ${statementTime(block.time)} ${fault}`);
+  }
+}
+
+/** Each key of the file once. */
+export function allKeysOf({ zone, blocks }: Pick<KeyFile, "zone" | "blocks">): StatementKey[] {
+  const keys = blocks.flatMap((block) => [
+    ...keysOf(zone, block),
+    ...keysOf(zone, block, bundleTypes.CDNSKEY),
+  ]);
+  return distinct(keys.filter((key) => !isDeletion(key)));
+}
+
+export function allSignersOf({ zone, blocks }: KeyFile): StatementKey[] {
+  return distinct(blocks.flatMap((block) => signersOf(zone, block)));
+}
+
+/** What a statement must allow, so that `key` can sign its part of the plan. */
+export function contentFor(
+  plan: KeyFile,
+  key: StatementKey,
+): Pick<SignStatement, "zone" | "key" | "dnskeys" | "bundles"> {
+  const { zone } = plan;
+  const blocks = plan.blocks.filter(({ rrsigs }) => rrsigs.some(({ tag }) => tag === key.tag));
+  const bundles = blocks.map((block) => {
+    const cds = keysOf(zone, block, bundleTypes.CDNSKEY);
+    return {
+      inception: block.time - inceptionOffset,
+      expiration: expiryOf(block),
+      ttl: block.ttl,
+      keys: keysOf(zone, block).map(({ tag }) => tag),
+      cds: cds.some(isDeletion) ? ("delete" as const) : cds.map(({ tag }) => tag),
+    };
+  });
+  return { zone, key, dnskeys: allKeysOf({ zone, blocks }), bundles };
+}
+
+function isDeletion({ flags, algorithm }: StatementKey): boolean {
+  return flags === 0 && algorithm === 0;
+}
+
+function distinct(keys: readonly StatementKey[]): StatementKey[] {
+  return [...new Map(keys.map((key) => [key.digest, key])).values()];
+}
+
+function blockAt({ blocks }: KeyFile, time: number): Block | undefined {
+  return blocks.findLast((block) => block.time <= time);
+}
+
+function startTimes(
+  { format, blocks }: KeyFile,
+  { publish, sign, cds, every, validity, until }: Schedule,
+): number[] {
+  const [start, last] = [blocks[0]?.time ?? 0, blocks.at(-1)?.time ?? 0];
+  if (format === "bind" && until === undefined) {
+    throw refusal(
+      "a KSR from BIND does not record its end: add --until with the value of dnssec-ksr -e, such as +120d",
+    );
+  }
+  const end = until ?? last;
+  if (end < start) throw refusal(`--until is before the start of the KSR, ${statementTime(start)}`);
+  if (format === "knot" && end > last)
+    throw refusal(`--until is after the end of the KSR, ${statementTime(last)}`);
+  if (start < inceptionOffset || end + validity >= 2 ** 32)
+    throw refusal("signatures must lie between the years 1970 and 2106");
+  const changes = [
+    ...blocks.map(({ time }) => time),
+    ...[...publish, ...sign, ...cds].flatMap((role) => [role.from, role.until]),
+  ];
+  const times = [start];
+  for (let time = start; time < end; times.push(time)) {
+    if (times.length === maxBundles)
+      throw refusal(
+        `the plan has more than ${maxBundles} bundles: increase --every, or shorten the period with --until`,
+      );
+    time = Math.min(end, time + every, ...changes.filter((change) => change > time));
+  }
+  return times;
+}
+
+function withKsks(
+  zone: string,
+  { time, ttl, records: zsks }: Block,
+  { publish, sign, cds, validity }: Schedule,
+): Block {
+  const active = <Key extends Dnskey | "delete">(roles: readonly Role<Key>[]): Key[] => {
+    const keys = roles
+      .filter(({ from, until }) => from <= time && time < until)
+      .map(({ key }) => key);
+    return [
+      ...new Map(
+        keys.map((key) => [typeof key === "string" ? key : dataOf(key).toString("hex"), key]),
+      ).values(),
+    ];
+  };
+  const records = [
+    ...zsks,
+    ...active([...publish, ...sign]).map((key) => ({
+      type: bundleTypes.DNSKEY,
+      data: dataOf(key),
+    })),
+    ...active(cds).flatMap((key) =>
+      key === "delete"
+        ? [...deletionData].map(([type, data]) => ({ type, data }))
+        : [
+            { type: bundleTypes.CDS, data: cdsDataOf(statementKeyOf(zone, key)) },
+            { type: bundleTypes.CDNSKEY, data: dataOf(key) },
+          ],
+    ),
+  ].toSorted((one, other) => one.type - other.type || one.data.compare(other.data));
+  const signers = active(sign).map((key) => statementKeyOf(zone, key));
+  return {
+    time,
+    ttl,
+    records,
+    rrsigs: blankRrsigs(zone, { time, ttl, records }, signers, time + validity),
+  };
+}
+
+/** Every signer signs every RRset. */
+function blankRrsigs(
+  zone: string,
+  { time, ttl, records }: Omit<Block, "rrsigs">,
+  signers: readonly StatementKey[],
+  expiration: number,
+): BlockRrsig[] {
+  const period = { inception: time - inceptionOffset, expiration, ttl };
+  return [...new Set(records.map(({ type }) => type))]
+    .flatMap((type) => signers.map((key) => signedDataOf({ zone, key }, period, type, [])))
+    .toSorted((one, other) => one.compare(other))
+    .map((head) => blockRrsigOf(head, placeholder));
+}
+
+function bundleFault(zone: string, block: Block, next: Block | undefined): string | undefined {
+  const signers = signersOf(zone, block);
+  const unsigned = keysOf(zone, block).find(({ algorithm }) =>
+    signers.every((one) => one.algorithm !== algorithm),
+  );
+  if (unsigned !== undefined)
+    return `has no signing KSK of the algorithm ${algorithmName(unsigned.algorithm)}, which key ${unsigned.tag} has: add one with --sign`;
+  if (!isDeepStrictEqual(block.rrsigs, blankRrsigs(zone, block, signers, expiryOf(block))))
+    return "has missing or altered RRSIG lines: plan the ceremony again";
+  const cds = keysOf(zone, block, bundleTypes.CDNSKEY);
+  if (cds.some(isDeletion) && cds.length > 1)
+    return "has both --cds delete and --cds for a key: give them separate periods";
+  // RFC 7344 §4.1: the DS records that result must not break the delegation.
+  const signing = cds.filter(
+    (key) => isDeletion(key) || signers.some((one) => isSameKey(one, key)),
+  );
+  const idle = cds.find(({ algorithm }) => signing.every((one) => one.algorithm !== algorithm));
+  if (idle !== undefined)
+    return `has a CDS record for key ${idle.tag}, but none for a signing KSK of that algorithm: change --cds or --sign`;
+  return expiryOf(block) < (next ?? block).time + block.ttl
+    ? "expires less than a TTL after the next bundle begins: increase --validity, or decrease --every"
+    : undefined;
+}
+
+function continuityFault(
+  zone: string,
+  first: Block,
+  previous: KeyFile | undefined,
+): string | undefined {
+  if (previous === undefined) return undefined;
+  if (previous.zone !== zone) return `is for ${zone}, but --previous is for ${previous.zone}`;
+  const before = blockAt(previous, first.time);
+  if (before === undefined)
+    return "begins before --previous does: specify the SKR that is in use at that time";
+  const overlap = (these: StatementKey[], those: StatementKey[]): boolean =>
+    these.some((one) => those.some((other) => isSameKey(one, other)));
+  if (
+    !overlap(
+      keysOf(zone, first).filter(({ flags }) => flags === 256),
+      keysOf(zone, before),
+    )
+  ) {
+    return "shares no ZSK with --previous, so cached signatures would fail validation: check where the KSR comes from";
+  }
+  if (!overlap(signersOf(zone, first), signersOf(zone, before))) {
+    return "shares no signing KSK with --previous: keep --sign for the present KSK until the parent has the new DS record";
+  }
+  return expiryOf(before) < first.time
+    ? `begins after the signatures of --previous expire, at ${statementTime(expiryOf(before))}: start the KSR earlier, or omit --previous if that time has passed`
+    : undefined;
+}
+
+function refusal(reason: string): HsmError {
+  return new HsmError("ERR_INVALID_ARGUMENT", reason);
+}
