@@ -1,4 +1,5 @@
 /** @module Compares what a guard says about a key with the key's record, and with requests to change its shares. */
+import { bundleTypes } from "../ceremony/bundle.js";
 import { backupLine, holderLines } from "../ceremony/statement-text.js";
 import {
   isSameKey,
@@ -29,7 +30,7 @@ import {
   type Members,
   type Sharing,
 } from "./key-record.js";
-import { mechanismOf } from "./limits.js";
+import { allowsType, mechanismOf } from "./limits.js";
 import { dnskeyOf, publicKeyObject } from "./public-key.js";
 import { optionsOf } from "./redeal.js";
 
@@ -124,7 +125,10 @@ export function guardMismatch(
 }
 
 /** A guard can never be removed, so one that the key's policy contradicts would disable the key. */
-function policyMismatch(proposal: Proposal, { zone, key }: GuardStatement): string | undefined {
+export function policyMismatch(
+  proposal: Proposal,
+  { zone, key, lookAhead }: Pick<GuardStatement, "zone" | "key" | "lookAhead">,
+): string | undefined {
   const { encoding = "", hash } = mechanismOf(key.algorithm) ?? {};
   if (
     !proposal.encodings.includes(encoding) ||
@@ -132,7 +136,14 @@ function policyMismatch(proposal: Proposal, { zone, key }: GuardStatement): stri
   ) {
     return `the key's policy does not allow DNSSEC algorithm ${key.algorithm}`;
   }
-  return (proposal.zone ?? zone) === zone ? undefined : `the key signs only for ${proposal.zone}`;
+  const { limits } = proposal;
+  const ownZone = limits?.zone ?? proposal.zone ?? zone;
+  if (ownZone !== zone) return `the key signs only for ${ownZone}`;
+  if (limits === undefined) return undefined;
+  if (!allowsType(limits, bundleTypes.DNSKEY)) return "the key's limits do not allow DNSKEY RRsets";
+  return (limits.maxValidity ?? lookAhead) >= lookAhead
+    ? undefined
+    : `the key's limits allow a look-ahead of at most ${limits.maxValidity} s`;
 }
 
 /** Why the guard forbids this change of the key's shares. Undefined if it allows it. */

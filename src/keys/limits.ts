@@ -96,12 +96,16 @@ export function limitsViolation(
   return undefined;
 }
 
+export function allowsType({ types, exceptTypes }: Limits, type: number): boolean {
+  return types?.includes(type) !== false && exceptTypes?.includes(type) !== true;
+}
+
 function preimageFault(data: Uint8Array, limits: Limits, clock: LimitClock): string | undefined {
-  const { zone, algorithm, types, exceptTypes, maxValidity } = limits;
+  const { zone, algorithm, maxValidity } = limits;
   const fault = rrsetFault(data, zone, "current", algorithm);
   if (fault !== undefined) return `the key signs only RRsets of ${zone}, and this is ${fault}`;
   const { type, expiration } = rrsigHead(data);
-  if (types?.includes(type) === false || exceptTypes?.includes(type) === true) {
+  if (!allowsType(limits, type)) {
     return `the key does not sign RRsets of type ${typeOf(type)}`;
   }
   if (maxValidity === undefined) return undefined;

@@ -7,6 +7,7 @@ import { schemeOf, type Scheme } from "../scheme/index.js";
 import type { Proposal } from "../streams/key-event.js";
 import type { SignRequest } from "../streams/requests.js";
 import { requestedDealing } from "./dealing.js";
+import { needsGuard } from "./guard-record.js";
 import type { KeyRecord } from "./key-record.js";
 
 /**
@@ -104,7 +105,7 @@ export function zoneFault(
 /** Whether the nodes sign a digest with this key only if they also get its preimage. */
 export function needsPreimage(record: KeyRecord): boolean {
   const { algorithm, limits } = record.proposal;
-  return algorithm !== "ed25519" && limits !== undefined;
+  return algorithm !== "ed25519" && (limits !== undefined || needsGuard(record));
 }
 
 /** The encoding and hash with which the key's scheme signs the test digest. */

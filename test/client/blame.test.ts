@@ -164,11 +164,13 @@ describe("a lying node among five", function () {
   it("is proven guilty with a key that has limits, whose every request has the preimages", async () => {
     const limited = await activeKey(cluster, undefined, undefined, limitedProposal);
     const seen = new Set<string>();
-    const observe: Behaviour["lie"] = (shares, { kind, attempt, preimages }) => {
-      seen.add(`${kind}${attempt > 1 ? " again" : ""} ${preimages?.length}`);
-      return shares;
+    const observe: Behaviour = {
+      lie: (shares, { kind, attempt, preimages }) => {
+        seen.add(`${kind}${attempt > 1 ? " again" : ""} ${preimages?.length}`);
+        return shares;
+      },
     };
-    for (const node of nodes) node.behaviour = { lie: observe };
+    for (const node of nodes) node.behaviour = observe;
     expect((await charged(lie, limited)).verdict).to.equal("culprit");
     expect([...seen]).to.have.members(["sign 1", "sign again 1", "explain 1"]);
   });

@@ -2,6 +2,7 @@
 import { expect } from "chai";
 import type { GenerateKeyOptions } from "../../src/client/api.js";
 import { checkKeyOptions } from "../../src/client/keygen/key-proposal.js";
+import { policyMismatch } from "../../src/keys/guard-terms.js";
 import { limitsViolation } from "../../src/keys/limits.js";
 import { silentLogger } from "../../src/log.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
@@ -101,6 +102,20 @@ describe("signing limits", () => {
       const proposal = event("alice", "proposed", { ...limitedProposal, limits });
       expect(() => readKeyEvent(proposal)).to.throw("must have a zone");
     }
+  });
+
+  it("admit only a guard under which the key can still sign", () => {
+    const key = { tag: 1, flags: 257, algorithm: 8, digest: "" };
+    const mismatch = (guard: object, limits: object = {}): string | undefined => {
+      const fields = { ...limitedProposal, limits: { ...limitsFor(8), ...limits } };
+      const { record } = afterRefresh(fields).find(keyId) ?? expect.fail("no key");
+      return policyMismatch(record.proposal, { zone, key, lookAhead: day, ...guard });
+    };
+    expect(mismatch({})).to.equal(undefined);
+    expect(mismatch({ zone: "example.net." })).to.contain("only for example.com.");
+    expect(mismatch({ key: { ...key, algorithm: 10 } })).to.contain("algorithm 10");
+    expect(mismatch({ lookAhead: day + 1 })).to.contain("look-ahead");
+    expect(mismatch({}, { exceptTypes: [48] })).to.contain("DNSKEY");
   });
 
   it("treat malformed preimages as release 0.2.0 does", () => {

@@ -51,6 +51,7 @@ function needsOf(options: NewKeyOptions): Need[] {
   const needs: Need[] = [];
   if (options.algorithm === "p384") needs.push({ capability: "larger-curve", what: "a P-384 key" });
   if (requires.includes("limits")) needs.push({ capability: "limits", what: "a key with limits" });
+  if (requires.includes("guard")) needs.push({ capability: "guard", what: "a locked key" });
   return needs;
 }
 

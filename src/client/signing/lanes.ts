@@ -5,6 +5,7 @@
 import { setMaxListeners } from "node:events";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import { toBase64url } from "../../util/encoding.js";
+import { needsGuard } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { needsPreimage } from "../../keys/policy.js";
 import type { SigningInput, ThresholdKey } from "../../scheme/index.js";
@@ -76,13 +77,14 @@ export class Lanes {
     need: Need | undefined,
   ): Batcher {
     // An input that only some nodes can sign must not restrict the choice of nodes for other inputs.
-    const lane = `${record.dealing.hash} ${input.encoding} ${input.hash ?? ""} ${need?.capability ?? ""}`;
+    const lane = `${record.dealing.hash} ${input.encoding} ${input.hash ?? ""} ${need?.capability ?? ""} ${needsGuard(record)}`;
     const known = this.#batchers.get(lane);
     if (known !== undefined) return known;
     // Drop idle lanes, because keys come and go. A lane is recreated on demand.
     for (const [name, one] of this.#batchers) if (one.isIdle) this.#batchers.delete(name);
     const { bus, window, batch } = this.#context;
-    const most = batchFactor(key) * batch;
+    // Only the nodes check a guard, and they refuse a request as a whole.
+    const most = needsGuard(record) ? 1 : batchFactor(key) * batch;
     const backlog = bus.backlogs.get(key) ?? new Backlog(window * most);
     bus.backlogs.set(key, backlog);
     const batcher = new Batcher({
