@@ -1,6 +1,6 @@
 /** @module What approvers sign, and what makes it consistent. `statement-text.ts` has the text form. */
 import { dsDigestOf, keyTagOf, type Dnskey } from "../dns/dnskey.js";
-import { absolute } from "../dns/names.js";
+import { maxNameBytes, nameInWire, wireOf } from "../dns/names.js";
 import { isValidThreshold } from "../util/threshold.js";
 import { sshKeyMaterial } from "./ssh-signature.js";
 
@@ -109,7 +109,9 @@ export function isSameKey(one: StatementKey, other: StatementKey | undefined): b
 /** Why the lines of a statement contradict each other, or exceed a limit. Undefined if they do not. */
 export function statementFault(statement: Statement): string | undefined {
   const { zone, key } = statement;
-  if (absolute(zone, ".") !== zone) return `expected a zone like example.com., got ${zone}`;
+  const apex = wireOf(zone);
+  if (apex.length > maxNameBytes || nameInWire(apex, 0)?.name !== zone)
+    return `expected a zone like example.com., got ${zone}`;
   return (
     keyFault(key) ?? (statement.action === "sign" ? signFault(statement) : guardFault(statement))
   );

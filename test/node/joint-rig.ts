@@ -24,6 +24,7 @@ import type { StoredMessage } from "../../src/streams/envelope.js";
 import { keySubject } from "../../src/streams/subjects.js";
 import { randomId } from "../support/ids.js";
 import { memoryCluster, storedMessage, type MemberName } from "./memory-cluster.js";
+import { unlessRefused } from "../../src/errors.js";
 
 export const nodes = ["n1", "n2", "n3"] as const;
 export const keyId: string = "a".repeat(32);
@@ -47,12 +48,14 @@ export class JointRig {
   tamper: (body: Body) => Body | undefined | Promise<Body | undefined> = (body) => body;
   /** Withholds these messages outside the stream. */
   drops: (packet: Packet) => boolean = () => false;
+  /** The nodes' monotonic clock, if the test sets it. */
+  monotonicMs: number | undefined;
   readonly packets: Packet[] = [];
   readonly bodies: Body[] = [];
   readonly running: Map<string, RigNode> = new Map();
   readonly #listeners = new Map<string, (failure: null, packet: Packet) => void>();
-  readonly #stream: StoredMessage[] = [];
-  readonly #tracker = new KeyTracker(memoryCluster().cluster);
+  #stream: StoredMessage[] = [];
+  #tracker = new KeyTracker(memoryCluster().cluster);
   #dir = "";
   #count = 0;
 
@@ -92,7 +95,7 @@ export class JointRig {
   /** `section`: the node's own `[keys]`. */
   async restart(node: MemberName, section: object | undefined): Promise<void> {
     const { cluster } = memoryCluster(section);
-    const dataDir = join(this.#dir, node);
+    const dataDir = this.dataDir(node);
     const ignored = new IgnoredMessages(log);
     const listeners: { custody?: Custody } = {};
     const directory = new KeyDirectory({
@@ -124,6 +127,7 @@ export class JointRig {
       clockToleranceMs: 1000,
       dealLifetimeMs: 120_000,
       now: Date.now,
+      monotonic: () => this.monotonicMs ?? performance.now(),
     };
     const idle = { catchUp: done, requireHistory: done, onSuspended: done, onDead: done };
     const parts = { node, key: keys[node], cluster, directory, store, dataDir, ignored, log };
@@ -140,6 +144,22 @@ export class JointRig {
       },
       listeners,
     );
+  }
+
+  dataDir(node: string): string {
+    return join(this.#dir, node);
+  }
+
+  /** Restarts all nodes on a history that has only these events. */
+  async rewrite(keeps: (body: Body) => boolean): Promise<void> {
+    this.running.clear();
+    this.#stream = this.#stream.filter(({ payload }) =>
+      keeps(JSON.parse(Buffer.from(payload).toString())),
+    );
+    this.#tracker = new KeyTracker(memoryCluster().cluster);
+    for (const message of this.#stream) unlessRefused(() => this.#tracker.apply(message));
+    for (const node of nodes) await this.restart(node, {});
+    await this.settle();
   }
 
   deliver(packet: Packet): void {
@@ -170,10 +190,19 @@ export class JointRig {
     return message.hash;
   }
 
-  async propose(algorithm: "ed25519" | "p256", threshold: number): Promise<void> {
+  async propose(
+    algorithm: "ed25519" | "p256",
+    threshold: number,
+    more: string[] = [],
+  ): Promise<void> {
     const { scheme } = schemeFor({ algorithm });
     const terms = { client: "alice", threshold, minimum: threshold, enrollmentMs: 60_000 };
-    const options = { token: "zones", label: "", algorithm, requires: ["dealerless", "resharing"] };
+    const options = {
+      token: "zones",
+      label: "",
+      algorithm,
+      requires: ["dealerless", "resharing", ...more],
+    };
     const blank = { algorithm, scheme, threshold, parties: 3, numbers: {} };
     await this.publish("alice", proposalOf(terms, keyId, options, blank, nodes) as Body);
   }

@@ -1,0 +1,263 @@
+import { expect } from "chai";
+import { rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { statementId } from "../../src/ceremony/statement-text.js";
+import { validFor } from "../../src/client/keys/decisions.js";
+import { guardGaps } from "../../src/keys/guard-record.js";
+import { failure } from "../support/errors.js";
+import { sshSignerOf } from "../support/ssh-signer.js";
+import { approvers, delaySeconds, GuardRig } from "./guard-rig.js";
+import { JointRig, keyId, nodes } from "./joint-rig.js";
+
+const [a1, a2, a3] = approvers;
+const stranger = sshSignerOf("a4");
+const complete = { unbound: [], withOpenShare: [], unclosed: [] };
+
+describe("guards on nodes", function () {
+  this.timeout(60_000);
+  let rig: JointRig;
+  let people: GuardRig;
+  beforeEach(async () => {
+    rig = await JointRig.start();
+    people = new GuardRig(rig);
+  });
+  afterEach(() => rig.close());
+
+  const refused = async (work: Promise<unknown>, reason: string): Promise<void> => {
+    expect((await failure(work, "ERR_CONFLICT")).message).to.include(reason);
+  };
+  const signersOfNew = async (): Promise<string[]> =>
+    people.signers(await people.submit(people.signText()));
+  const guarded = (): object => ({ guard: rig.record.guardId });
+
+  it("let a locked key sign nothing until its administrators have approved a guard", async () => {
+    await rig.propose("ed25519", 2, ["guard"]);
+    await rig.complete([1, 2, 3]);
+    await rig.complete([1, 2]);
+    expect(people.signers(people.signText())).to.deep.equal([]);
+    await refused(people.submit(people.signText()), "no guard");
+    const text = await people.submit(people.guardText());
+    expect(text).to.include("born locked dealers none");
+    await people.decide(text, ["n1", "n2"]);
+    await people.wait(2 * delaySeconds);
+    expect(await signersOfNew()).to.deep.equal(["n1", "n2"]);
+    expect(guardGaps(rig.record)).to.deep.equal({ ...complete, unbound: ["n3"] });
+  });
+
+  describe("with a key that has none", () => {
+    beforeEach(() => rig.deal(nodes));
+
+    it("let no client lock it", async () => {
+      const text = await people.submit(people.guardText());
+      await people.decide(text, ["n1"]);
+      await rig.attempt([1, 2], { guard: statementId(text) });
+      expect(rig.joint.end).to.include("present guard");
+      await rig.attempt([1, 2]);
+      await refused(rig.recordDealing({ requires: ["resharing", "guard"] }), "requires");
+      expect(people.signers(people.signText())).to.deep.equal(nodes);
+    });
+
+    it("refuse a first guard that is untrue, or that an approver has not signed", async () => {
+      await refused(people.submit(people.guardText(), [a1, a2]), "ask a3");
+      await refused(people.submit(people.guardText({ authority: "approvers" })), "no guard");
+      await refused(people.submit(people.guardText({ born: "locked" })), "born open");
+      await refused(people.submit(people.guardText({ dealers: [] })), "alice");
+      await refused(people.submit(people.guardText({ zone: "example.org." })), "key line");
+      await refused(people.submit(people.guardText({ tolerates: 2 })), "on record");
+      await refused(people.submit(people.guardText({}, ["n1", "n2"])), "on record");
+      await people.decide(await people.submit(people.guardText({ cluster: "other" })));
+      expect(rig.record.wasGuarded).to.equal(false);
+    });
+
+    it("keep four requests of a client", async () => {
+      for (let count = 0; count < 6; count++) await people.submit(people.guardText());
+      expect(rig.running.get("n1")!.custody.pendingGuards.get("administrators")).to.equal(4);
+    });
+  });
+
+  describe("with a guarded key", () => {
+    let first: string;
+    beforeEach(async () => {
+      await rig.deal(nodes);
+      first = await people.submit(people.guardText());
+      await people.decide(first);
+    });
+
+    it("are complete after a refresh, also without [keys]", async () => {
+      expect(guardGaps(rig.record)).to.deep.equal({ ...complete, withOpenShare: nodes });
+      for (const node of nodes) await rig.restart(node, undefined);
+      await rig.complete([1, 2], guarded());
+      expect(guardGaps(rig.record)).to.deep.equal(complete);
+      expect(await signersOfNew()).to.deep.equal(nodes);
+    });
+
+    it("count an approval once, for one text, key and guard, and never as a veto", async () => {
+      const text = people.signText();
+      for (const by of [[a1], [a2, a2], [a1, stranger]])
+        await refused(people.submit(text, by), "1 of 2");
+      await refused(people.submit(text, [a1, a2.sign(text, "thsm-veto")]), "namespace");
+      await refused(people.submit(text, [a1, a2.sign(people.signText())]), "does not match");
+      await refused(people.submit(text, [a1, a3.sign(text, "thsm-approve", 0)]), "not touched");
+      await refused(people.submit(text.replaceAll("\n", "\r\n")), "printable ASCII");
+      await refused(people.submit(people.signText({ keyId: "b".repeat(32) })), "another key");
+      await refused(people.submit(people.signText({ cluster: "other" })), "differs");
+      expect(
+        people.signers(await people.submit(people.signText({ guard: "0".repeat(64) }))),
+      ).to.deep.equal([]);
+      expect(people.signers(text)).to.deep.equal([]);
+      await people.submit(text, [a2, a3]);
+      await refused(people.veto(text, a1, "thsm-approve"), "namespace");
+      await refused(people.veto(text, stranger), "present approver");
+      expect(people.signers(text)).to.deep.equal(nodes);
+    });
+
+    it("limit the validity and the look-ahead", async () => {
+      await refused(people.submit(people.signText({}, 0, 32)), "max-validity");
+      const signers = async (fromDays: number) =>
+        people.signers(await people.submit(people.signText({}, fromDays)));
+      expect([await signers(178), await signers(180), await signers(-22)]).to.deep.equal([
+        nodes,
+        [],
+        [],
+      ]);
+    });
+
+    it("keep a veto, before or after the submission, when the broker hides it", async () => {
+      const [early, late] = [people.signText(), await people.submit(people.signText())];
+      for (const text of [early, late]) await people.veto(text);
+      await people.submit(early);
+      expect(people.receipts("statement-closed", early)).to.deep.equal(nodes);
+      await rig.rewrite(({ type }) => type !== "statement-vetoed");
+      expect(rig.record.statements.map(({ state }) => state)).to.deep.equal(
+        Array(3).fill("in-force"),
+      );
+      expect([early, late].flatMap((one) => people.signers(one))).to.deep.equal([]);
+      expect(await signersOfNew()).to.deep.equal(nodes);
+    });
+
+    it("neither sign, deal nor erase when the broker hides the guard, until it is submitted again", async () => {
+      await rig.rewrite(({ type }) => !/^(statement|guard)-/.test(type));
+      expect(people.signers(people.signText())).to.deep.equal([]);
+      await rig.attempt([1, 2]);
+      expect(rig.joint.end).to.include("does not show the guard");
+      await rig.request(nodes, { type: "redeal-proposed", sealingKey: "A".repeat(43) });
+      await rig.publish("alice", { type: "destroyed", proposal: rig.record.hash });
+      expect([rig.packets, rig.shareCounts]).to.deep.equal([[], [1, 1, 1]]);
+      await people.submit(first);
+      await rig.publish("alice", {
+        type: "revived",
+        proposal: rig.record.hash,
+        after: rig.record.lastDecision,
+      });
+      expect(await signersOfNew()).to.deep.equal(nodes);
+    });
+
+    it("let the approvers replace the guard after the delay, or sooner with an administrator", async () => {
+      const old = await people.submit(people.signText());
+      const text = people.guardText({ approvers: [a1, a2, stranger] });
+      await refused(people.submit(text, [a1, a2]), "ask a4");
+      await refused(people.submit(text, [a1, stranger]), "1 of 2");
+      await people.decide(await people.submit(text, [a1, a2, stranger]), ["n1", "n2"]);
+      await people.wait(delaySeconds / 2);
+      expect(people.receipts("guard-bound", text)).to.deep.equal(["n1", "n2"]);
+      await people.wait(delaySeconds / 2);
+      expect(people.receipts("guard-bound", text)).to.deep.equal(nodes);
+      await rig.rewrite((body) => body["text"] !== text);
+      expect(people.signers(old)).to.deep.equal([]);
+      // The earlier guard's approvers must not regain the key through the altered history.
+      const rival = await people.submit(people.guardText());
+      await people.wait(2 * delaySeconds);
+      expect(people.receipts("guard-confirmed", rival)).to.deep.equal([]);
+    });
+
+    it("need an administrator's approval and the whole delay for a recovery, which one veto does not stop", async () => {
+      const text = people.guardText({
+        authority: "administrators",
+        quorum: 1,
+        approvers: [stranger],
+      });
+      await people.decide(await people.submit(text, [stranger]), ["n1", "n2"]);
+      for (const by of [a2, a2]) await people.veto(text, by);
+      await people.wait(delaySeconds / 2);
+      expect(people.receipts("guard-confirmed", text)).to.deep.equal([]);
+      await people.wait(delaySeconds);
+      expect(people.receipts("guard-bound", text)).to.deep.equal(["n1", "n2"]);
+    });
+
+    it("let m vetoes stop a recovery, and one a replacement, even if the broker later hides them", async () => {
+      const recovery = await people.submit(people.guardText({ authority: "administrators" }));
+      const replacement = await people.submit(people.guardText());
+      for (const by of [a1, a2]) await people.veto(recovery, by);
+      await people.veto(replacement);
+      await rig.rewrite(({ type }) => type !== "statement-vetoed");
+      await people.decide(recovery);
+      await people.wait(2 * delaySeconds);
+      expect(
+        [recovery, replacement].flatMap((one) => people.receipts("guard-confirmed", one)),
+      ).to.deep.equal([]);
+    });
+
+    it("obey an administrator's rejection, and count no time while the process is frozen", async () => {
+      const text = await people.submit(people.guardText());
+      await people.decide(text, ["n3"], "reject");
+      rig.monotonicMs! += 86_400_000;
+      await rig.settle();
+      expect(people.receipts("guard-confirmed", text)).to.deep.equal([]);
+      await people.wait(delaySeconds);
+      expect(people.receipts("guard-bound", text)).to.deep.equal(["n1", "n2"]);
+    });
+
+    it("catch up on missed guards one at a time", async () => {
+      for (let count = 0; count < 2; count++)
+        await people.decide(await people.submit(people.guardText()), ["n1", "n2"]);
+      await people.wait(delaySeconds);
+      expect(await signersOfNew()).to.deep.equal(["n1", "n2"]);
+      await people.wait(delaySeconds);
+      expect(await signersOfNew()).to.deep.equal(nodes);
+    });
+
+    it("refuse a dealer, an old refresh and an undescribed move, whatever the administrators approve", async () => {
+      await rig.request(nodes, { type: "redeal-proposed", sealingKey: "A".repeat(43) });
+      await rig.request(nodes, {}, ["n1", "n2"]);
+      await rig.request(nodes, { threshold: 3 });
+      await rig.publish("alice", {
+        type: "refresh-proposed",
+        proposal: rig.record.hash,
+        dealers: [1, 2],
+        ...validFor(60_000),
+      });
+      for (const { end } of rig.record.changes.slice(-4)) expect(end).to.include("guard");
+      expect(rig.packets).to.deep.equal([]);
+    });
+
+    it("move the key as a guard describes, and give a new holder the guard and its vetoes", async () => {
+      const allow = async (parties: readonly string[]) =>
+        people.decide(await people.submit(people.guardText({ move: { lost: [] } }, parties)));
+      await allow(["n1", "n2"]);
+      await rig.complete([1, 2], {
+        ...guarded(),
+        redeal: await rig.request(nodes, {}, ["n1", "n2"]),
+      });
+      expect(rig.shareCounts).to.deep.equal([1, 1, 0]);
+      await allow(nodes);
+      const vetoed = await people.submit(people.signText());
+      await people.veto(vetoed);
+      await rig.rewrite(({ type }) => type !== "statement-vetoed");
+      await rig.complete([1, 2], { ...guarded(), redeal: await rig.request(nodes) });
+      expect(guardGaps(rig.record)).to.deep.equal(complete);
+      expect([people.signers(vetoed), await signersOfNew()]).to.deep.equal([[], nodes]);
+    });
+
+    it("lock a share whose guard file is lost, until the administrator approves the guard again", async () => {
+      await rig.complete([1, 2], guarded());
+      const file = join(rig.dataDir("n1"), "guards", `${keyId}.state`);
+      await writeFile(file, "{}");
+      await failure(rig.restart("n1", {}), "ERR_JOURNAL");
+      await rm(file);
+      await rig.restart("n1", {});
+      expect(await signersOfNew()).to.deep.equal(["n2", "n3"]);
+      await people.decide(first, ["n1"]);
+      expect(await signersOfNew()).to.deep.equal(nodes);
+    });
+  });
+});
