@@ -2,10 +2,19 @@
  * @module The types of the client's public API, which applications, the command line and the PKCS#11
  * daemon use. docs/api.md is generated from these declarations and their comments.
  */
+import type {
+  Approver,
+  Bundle,
+  GuardStatement,
+  SignStatement,
+  Statement,
+  StatementKey,
+} from "../ceremony/statement.js";
 import type { Custodian } from "../identity/custodian.js";
 import type { PinState } from "../identity/pin-attempts.js";
 import type { KeyExposure } from "../keys/exposure.js";
 import { keyStates, type KeyState } from "../keys/key-record.js";
+import type { StatementState } from "../keys/statement-record.js";
 import {
   encodings,
   hashes,
@@ -117,6 +126,15 @@ export interface RateLimit {
 }
 
 export type { KeyExposure };
+export type {
+  Approver,
+  Bundle,
+  GuardStatement,
+  SignStatement,
+  Statement,
+  StatementKey,
+  StatementState,
+};
 
 /** The public record of a key. */
 export interface KeyInfo {
@@ -182,6 +200,10 @@ export interface KeyInfo {
   readonly usesResharing?: boolean;
   /** Applications cannot destroy the key, and only node administrators can erase its shares. */
   readonly isUndestroyable?: boolean;
+  /** The guard in force. The key signs only what its approvers have approved. */
+  readonly guard?: { readonly id: string; readonly statement: GuardStatement };
+  /** The key needs a guard and has none, so it signs nothing. */
+  readonly isLocked?: boolean;
   /** For a session key: the application session that it belongs to. */
   readonly owner?: string;
   /** The clients whose applications have destroyed the key and no longer see it. */
@@ -517,6 +539,91 @@ export interface RefreshResult extends OpenReceipts {
   readonly epoch: number;
 }
 
+/** The terms of a guard. An omitted one stays as in the key's last guard. Durations are seconds. */
+export interface GuardTerms {
+  readonly keyId: string;
+  /** A first guard needs the zone, the approvers and the quorum. */
+  readonly zone?: string;
+  readonly approvers?: readonly Approver[];
+  /** How many approvers must sign a statement. */
+  readonly quorum?: number;
+  /** The DNSSEC algorithm. Only an RSA key has a choice: 8 or 10. */
+  readonly algorithm?: number;
+  /** The longest validity period of a signature. At first 31 days. */
+  readonly maxValidity?: number;
+  /** The longest time from signing to a signature's expiration. At first 200 days. */
+  readonly lookAhead?: number;
+  /** How long nodes wait before they replace this guard. At first 3 days. */
+  readonly delay?: number;
+  /** The node administrators authorise the guard, instead of the present approvers. */
+  readonly isRecovery?: boolean;
+}
+
+/** A redeal of one key, as it will be passed to `redealKeys`. */
+export interface MoveTerms
+  extends RedealWish, Pick<RedealOptions, "lost" | "backup" | "usesDealer"> {}
+
+/** A statement, with its approvals as `ssh-keygen -Y sign -n thsm-approve` writes them. */
+export interface ApprovedStatement {
+  readonly text: string;
+  readonly approvals: readonly string[];
+}
+
+/** A statement, with a veto as `ssh-keygen -Y sign -n thsm-veto` writes it. */
+export interface VetoedStatement {
+  readonly text: string;
+  readonly veto: string;
+}
+
+/** Options of `submitStatement` and `vetoStatement`. */
+export interface StatementOptions extends Pick<
+  RedealOptions,
+  "signal" | "without" | "onFingerprint"
+> {
+  /** How long to wait for the nodes, and again for the approval of a move. Default: one minute. */
+  readonly waitMs?: number;
+  readonly onProgress?: (progress: StatementProgress) => void;
+}
+
+/** What a statement, or the veto against it, still needs. */
+export interface StatementProgress {
+  /** The SHA-256 hash of the statement's text. */
+  readonly id: string;
+  readonly keyId: string;
+  /**
+   * Absent if it is complete. `confirmations`: fewer than k holders have accepted the guard.
+   * `receipts`: nodes have not stored the guard or veto. `refresh`, `move`: the key needs new shares.
+   * `backup`: the guard names new custodians, so call `redealKeys` with them. `erasure`: nodes have
+   * shares from before the first guard. `vetoes`: stopping a recovery takes a quorum of approvers.
+   */
+  readonly awaits?:
+    | "confirmations"
+    | "receipts"
+    | "refresh"
+    | "move"
+    | "backup"
+    | "erasure"
+    | "vetoes";
+  /** The nodes that have to take that step. */
+  readonly nodes: readonly string[];
+  readonly vetoedBy: readonly string[];
+  /** Why the refresh or move failed. */
+  readonly failure?: string;
+}
+
+/** A submitted statement. */
+export interface StatementInfo extends StatementProgress {
+  /** The key's label. */
+  readonly label: string;
+  readonly text: string;
+  readonly statement: Statement;
+  readonly state: StatementState;
+  /** The client that submitted it, and when by its clock (RFC 3339). */
+  readonly client: string;
+  readonly time: string;
+  readonly approvedBy: readonly string[];
+}
+
 /** Options of `destroyKey`. */
 export interface DestroyOptions extends CallOptions {
   /** How long to wait for the nodes' receipts. Default: 5 s. */
@@ -744,6 +851,37 @@ export interface HsmClient {
    * @throws HsmError as `redealKeys`; `ERR_INVALID_ARGUMENT` if a file is not a backup
    */
   restoreKeys(options: RestoreOptions): Promise<readonly RedealResult[]>;
+  /**
+   * Returns the statement that sets or replaces a key's guard. Nothing changes until it is submitted.
+   * @throws HsmError `ERR_INVALID_ARGUMENT`; `ERR_REFUSED_BY_POLICY` for an imported RSA key without a backup
+   */
+  draftGuard(terms: GuardTerms, options?: CallOptions): Promise<string>;
+  /**
+   * Returns the guard that must be in force before this redeal, or undefined if it needs no new one.
+   * @throws HsmError `ERR_INVALID_ARGUMENT`
+   */
+  draftMove(terms: MoveTerms, options?: CallOptions): Promise<string | undefined>;
+  /**
+   * Submits a statement. One that approves signatures is in force at once. For a guard, the call waits
+   * for the nodes, and then refreshes or moves the key if necessary. If the result has `awaits`, call
+   * again later.
+   * @throws HsmError `ERR_REFUSED_BY_POLICY` if approvals are missing, or after a veto; `ERR_CONFLICT` if
+   *   the statement is outdated; `ERR_INVALID_SIGNATURE`; `ERR_UNSUPPORTED_MECHANISM` if a holder does
+   *   not support guards; for a move, as `redealKeys`
+   */
+  submitStatement(
+    approved: ApprovedStatement,
+    options?: StatementOptions,
+  ): Promise<StatementProgress>;
+  /**
+   * Delivers a veto, also against a statement that was not submitted, and waits until all of the key's
+   * nodes have stored it. If the result has `awaits`, call again later.
+   * @throws HsmError `ERR_REFUSED_BY_POLICY` if the signer is no approver; `ERR_CONFLICT` if the
+   *   statement is outdated, or is the guard in force; `ERR_INVALID_SIGNATURE`
+   */
+  vetoStatement(vetoed: VetoedStatement, options?: StatementOptions): Promise<StatementProgress>;
+  /** Returns the submitted statements of a token's keys, including those of destroyed keys. */
+  statements(token: string, options?: CallOptions): Promise<readonly StatementInfo[]>;
   /**
    * Destroys a key, which stops it from signing. Resolves when every node has erased its share or
    * started its deletion delay, or after `waitMs`. Nodes that are down do so when they return. A

@@ -1,13 +1,21 @@
 /** @module The implementation of `HsmClient`. It connects in the background and gives every call a deadline. */
 import { setMaxListeners } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
+import { parseStatement } from "../ceremony/statement-text.js";
 import { readCustodian } from "../custodians/key-file.js";
 import { describeError, HsmError, reasonOf } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Logger } from "../log.js";
 import { modulusSizes } from "../scheme/index.js";
 import type {
+  ApprovedStatement,
   CallOptions,
+  GuardTerms,
+  MoveTerms,
+  StatementInfo,
+  StatementOptions,
+  StatementProgress,
+  VetoedStatement,
   KeyBond,
   DestroyedKey,
   DestroyResult,
@@ -43,6 +51,9 @@ import type { ClientFigures } from "./metrics-types.js";
 import { ExpiringKeys } from "./keys/expiring-keys.js";
 import type { ChangeContext } from "./changes/driver.js";
 import { ChangeWatcher } from "./changes/watcher.js";
+import { draftGuard, draftMove } from "./guard/draft.js";
+import { statementsOf } from "./guard/progress.js";
+import { submitStatement, vetoStatement } from "./guard/submit.js";
 import type { IdentityLock } from "./identity-lock.js";
 import { importKey, type ImportContext } from "./import/import-key.js";
 import { boundBy, decideAll, relabelling } from "./keys/key-updates.js";
@@ -308,15 +319,51 @@ export class Client implements HsmClient {
     });
   }
 
-  /** Runs an operation that gives existing keys new shares. It is cancelled when the client closes. */
+  async draftGuard(terms: GuardTerms, options: CallOptions = {}): Promise<string> {
+    return draftGuard(this.#cluster, this.#record(await this.#ready(options), terms.keyId), terms);
+  }
+
+  async draftMove(terms: MoveTerms, options: CallOptions = {}): Promise<string | undefined> {
+    return draftMove(this.#cluster, this.#record(await this.#ready(options), terms.keyId), terms);
+  }
+
+  submitStatement(
+    approved: ApprovedStatement,
+    options: StatementOptions = {},
+  ): Promise<StatementProgress> {
+    const { enrollmentMs } = this.#config;
+    return this.#change("submission", options, (context, signal) => {
+      const record = this.#record(context.bus, parseStatement(approved.text).keyId);
+      return submitStatement(context, record, approved, { ...options, enrollmentMs }, signal);
+    });
+  }
+
+  vetoStatement(
+    vetoed: VetoedStatement,
+    options: StatementOptions = {},
+  ): Promise<StatementProgress> {
+    return this.#change("submission", options, (context, signal) => {
+      const record = this.#record(context.bus, parseStatement(vetoed.text).keyId);
+      return vetoStatement(context, record, vetoed, options, signal);
+    });
+  }
+
+  async statements(token: string, options: CallOptions = {}): Promise<readonly StatementInfo[]> {
+    this.#requireToken(token);
+    return [...(await this.#ready(options)).keys.all()]
+      .filter(({ proposal }) => proposal.token === token)
+      .flatMap((record) => statementsOf(this.#cluster, record));
+  }
+
+  /** Runs an operation that may give existing keys new shares. It is cancelled when the client closes. */
   async #change<T>(
-    operation: "redeal" | "restore" | "refresh",
+    operation: "redeal" | "restore" | "refresh" | "submission",
     { signal }: Pick<CallOptions, "signal">,
     run: (context: ChangeContext, signal: AbortSignal) => Promise<T>,
   ): Promise<T> {
     const bus = await this.#current(signal === undefined ? {} : { signal });
     // The audit log shows this name for the session of the test signature.
-    const application = operation === "refresh" ? "refresh" : "re-deal";
+    const application = operation === "redeal" || operation === "restore" ? "re-deal" : operation;
     const openSession = (token: string): Session => this.#session(bus, token, application);
     const combined = AbortSignal.any([
       this.#closing.signal,

@@ -158,18 +158,28 @@ export function changeViolation(
       : "the attempt does not name the key's present guard";
   }
   if (guard === undefined) return undefined;
-  const { threshold, nodes, move, backups } = guard.statement;
-  const isListed = (set: CustodianSet): boolean =>
-    backups.map(backupLine).includes(backupLine(backupOf(set)));
   if (change.kind === "redeal" && change.backup !== undefined) {
-    return isListed(change.backup) ? undefined : "the key's guard does not list these custodians";
+    return isListed(guard.statement, change.backup)
+      ? undefined
+      : "the key's guard does not list these custodians";
   }
   if (change.kind !== "redeal" || change.request.type !== "reshare-proposed") {
     return "a guarded key changes its shares only by resharing, without a dealer";
   }
-  const { request } = change;
+  return moveViolation(guard.statement, change.request, optionsOf(change.request).custodians);
+}
+
+/** Why the guard forbids a resharing with this result. Undefined if it allows it. */
+export function moveViolation(
+  guard: GuardStatement,
+  request: Sharing & {
+    readonly identities: readonly (string | undefined)[];
+    readonly lost?: readonly string[];
+  },
+  custodians: CustodianSet | undefined,
+): string | undefined {
+  const { threshold, nodes, move } = guard;
   const { parties, identities, lost = [] } = request;
-  const { custodians } = optionsOf(request);
   const isDescribed =
     request.threshold === threshold &&
     parties.length === nodes.length &&
@@ -177,10 +187,14 @@ export function changeViolation(
       ({ name, fingerprint }) => fingerprintOf(identities[parties.indexOf(name)]) === fingerprint,
     ) &&
     lost.every((node) => move?.lost.includes(node)) &&
-    (custodians === undefined || isListed(custodians));
+    (custodians === undefined || isListed(guard, custodians));
   return isDescribed
     ? undefined
     : "the key's guard describes other nodes, custodians or another threshold: its approvers must approve the move first";
+}
+
+function isListed({ backups }: GuardStatement, set: CustodianSet): boolean {
+  return backups.map(backupLine).includes(backupLine(backupOf(set)));
 }
 
 function fingerprintOf(identity: string | undefined): string {

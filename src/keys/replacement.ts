@@ -2,9 +2,8 @@
 import type { Cluster } from "../identity/cluster.js";
 import type { Roster } from "../identity/roster.js";
 import type { KeyRecord, RedealRequest } from "./key-record.js";
-import { presentBackup } from "./backups.js";
-import { isImportedProposal } from "./group-key.js";
-import { usesResharing } from "./resharing.js";
+import { guardInForce } from "./guard-record.js";
+import { isAtRiskInResharing, usesResharing } from "./resharing.js";
 
 /** Where a key's shares belong, and the rosters whose replacements lead there. */
 export interface Succession {
@@ -51,12 +50,7 @@ export function isApprovedReplacement(
 
 /** Why a daemon leaves this key to a person. Undefined if it reshares the key by itself. */
 export function whyNotAutomatic(cluster: Cluster, record: KeyRecord): string | undefined {
-  const { proposal } = record;
   if (!usesResharing(cluster, record)) return "it needs a dealer";
-  // A compromised node that knows the primes could spoil the resharing and lose the key.
-  const isAtRisk =
-    proposal.algorithm === "rsa" &&
-    isImportedProposal(proposal) &&
-    presentBackup(record) === undefined;
-  return isAtRisk ? "it is an imported RSA key without a backup" : undefined;
+  if (guardInForce(record) !== undefined) return "its approvers must approve the move";
+  return isAtRiskInResharing(record) ? "it is an imported RSA key without a backup" : undefined;
 }

@@ -1,7 +1,9 @@
 /** @module Which keys change their shares without a dealer. Each member decides this by its own cluster.toml. */
 import type { Cluster } from "../identity/cluster.js";
 import { jointSchemeOf } from "../scheme/schemes.js";
+import { presentBackup } from "./backups.js";
 import { needsResharing } from "./dealing.js";
+import { isImportedProposal } from "./group-key.js";
 import type { KeyRecord } from "./key-record.js";
 
 /** Whether the key is refreshed and redealt by joint dealings. After the first one, or with a guard, it no longer depends on `[keys]`. */
@@ -18,4 +20,14 @@ export function whyNoDealer({ dealing }: KeyRecord): string | undefined {
   return dealing.requires.includes("dealerless")
     ? "the nodes generated this key, and never release its shares to a dealer"
     : undefined;
+}
+
+/** A compromised node that knows the primes could spoil a resharing and lose the key. */
+export function isAtRiskInResharing(record: KeyRecord): boolean {
+  const { proposal } = record;
+  return (
+    proposal.algorithm === "rsa" &&
+    isImportedProposal(proposal) &&
+    presentBackup(record) === undefined
+  );
 }

@@ -294,6 +294,26 @@ export class FakeClient implements HsmClient {
     return this.redealKeys();
   }
 
+  draftGuard(): Promise<never> {
+    return this.redealKeys();
+  }
+
+  draftMove(): Promise<never> {
+    return this.redealKeys();
+  }
+
+  submitStatement(): Promise<never> {
+    return this.redealKeys();
+  }
+
+  vetoStatement(): Promise<never> {
+    return this.redealKeys();
+  }
+
+  statements(): Promise<never> {
+    return this.redealKeys();
+  }
+
   backups(): Promise<never[]> {
     return Promise.resolve([]);
   }

@@ -18,6 +18,7 @@ import { isDealing, nodesWithShare, type DealingRecord } from "../../keys/dealin
 import { isFinished, presentBackup } from "../../keys/backups.js";
 import { dealingWith, recordIn, type KeyRecord } from "../../keys/key-record.js";
 import { exposuresOf } from "../../keys/exposure.js";
+import { guardInForce, needsGuard } from "../../keys/guard-record.js";
 import { usesResharing } from "../../keys/resharing.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
 import type { Logger } from "../../log.js";
@@ -352,6 +353,7 @@ export class KeyRecords {
       exposures: exposuresOf(record),
       ...(usesResharing(this.#cluster, record) ? { usesResharing: true } : {}),
       ...backupOf(record),
+      ...guardOf(record),
       ...metadataOf(record),
     };
     this.#infos.set(record, info);
@@ -404,6 +406,12 @@ function backupOf(record: KeyRecord): Pick<KeyInfo, "backup"> {
   if (present === undefined) return {};
   const { hash, opening, custodians, time } = present;
   return { backup: { hash, opening, custodians, time } };
+}
+
+function guardOf(record: KeyRecord): Pick<KeyInfo, "guard" | "isLocked"> {
+  const guard = guardInForce(record);
+  if (guard !== undefined) return { guard: { id: guard.id, statement: guard.statement } };
+  return needsGuard(record) ? { isLocked: true } : {};
 }
 
 function metadataOf({

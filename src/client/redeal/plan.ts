@@ -9,6 +9,8 @@ import {
   type RedealRequest,
 } from "../../keys/key-record.js";
 import { thresholdKeyOf } from "../../keys/group-key.js";
+import { guardInForce } from "../../keys/guard-record.js";
+import { moveViolation } from "../../keys/guard-terms.js";
 import { approvalsFor, canRedealFromEarlier } from "../../keys/redeal.js";
 import { holderNames, neverHolders } from "../../keys/dealing.js";
 import { usesResharing, whyNoDealer } from "../../keys/resharing.js";
@@ -157,6 +159,8 @@ export function planRedeal(
       `all ${dealing.holders.length} holders must approve ${what}, but ${lost.join(", ")} cannot. First replace the lost nodes in a redeal ${first}`,
     );
   }
+  if (usesDealer && guardInForce(present) !== undefined)
+    refuse(record, "no machine may reconstruct a guarded key: leave out --dealer");
   const isResharing = !usesDealer && usesResharing(cluster, present);
   const fault = isResharing ? resharingFault(sharing) : whyNoDealer(present);
   if (fault !== undefined) refuse(record, fault);
@@ -168,6 +172,16 @@ export function planRedeal(
     isResharing,
     absent: neverHolders(dealing),
   };
+}
+
+/** Why the key's guard forbids the planned resharing. Undefined if it allows it, or if there is no guard. */
+export function guardViolationOf(cluster: Cluster, plan: RedealPlan): string | undefined {
+  const { record, nodes: parties, threshold, lost, custodians } = plan;
+  const guard = guardInForce(record);
+  const identities = parties.map((node) => cluster.find("node", node)?.identity.text);
+  return (
+    guard && moveViolation(guard.statement, { parties, identities, threshold, lost }, custodians)
+  );
 }
 
 /** Finds before anybody approves what the nodes would refuse afterwards. */
@@ -194,7 +208,7 @@ function lostNodes(cluster: Cluster, declaredLost: readonly string[]): string[] 
     .map(({ name }) => name);
 }
 
-function refuse({ label, keyId }: KeyRecord, text: string): never {
+export function refuse({ label, keyId }: KeyRecord, text: string): never {
   throw new HsmError("ERR_INVALID_ARGUMENT", `key ${label} (${keyId.slice(0, 8)}): ${text}`);
 }
 

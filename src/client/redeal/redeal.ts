@@ -1,4 +1,5 @@
 /** @module Redeals keys: the holders' administrators approve, and the holders reshare or release their shares to a dealer. */
+import { HsmError } from "../../errors.js";
 import { fingerprintsOf } from "../../identity/approvals.js";
 import type { SealedShare } from "../../streams/deals.js";
 import { listenForShares } from "../../streams/share-channel.js";
@@ -6,7 +7,7 @@ import type { RedealOptions, RedealResult } from "../api.js";
 import { custodianSetOf, requireBackup } from "../changes/backup.js";
 import { activeRecord, type ChangeContext } from "../changes/driver.js";
 import { awaitReceipts } from "../changes/receipts.js";
-import { planRedeal } from "./plan.js";
+import { guardViolationOf, planRedeal } from "./plan.js";
 import { ReleasedShares } from "./released-shares.js";
 import { reshare } from "./reshare.js";
 import { RedealRun, type KeySource, type OpenRedeal } from "./run.js";
@@ -31,6 +32,11 @@ export async function redealKeys(
       usesDealer,
     }),
   );
+  for (const plan of plans) {
+    const violation = guardViolationOf(cluster, plan);
+    if (violation !== undefined)
+      throw new HsmError("ERR_REFUSED_BY_POLICY", `key ${plan.record.label}: ${violation}`);
+  }
   const run = new RedealRun(context, options, signal);
   const results = await run.execute(plans, () => new Holders(run, options));
   return await awaitReceipts(bus, results, signal);

@@ -1,0 +1,135 @@
+/** @module Publishes approvals and vetoes. It applies the rules first, because an audit reports every event that they refuse. */
+import { approvalNamespace, sshSigner, vetoNamespace } from "../../ceremony/ssh-signature.js";
+import { parseStatement, statementId } from "../../ceremony/statement-text.js";
+import { HsmError } from "../../errors.js";
+import { holderNames } from "../../keys/dealing.js";
+import { guardInForce, requiresGuard, statementWith, vetoOf } from "../../keys/guard-record.js";
+import { deliverStatement } from "../../keys/guard.js";
+import type { KeyRecord } from "../../keys/key-record.js";
+import { isRefusal } from "../../keys/refusal.js";
+import { formatVersion } from "../../streams/fields.js";
+import type { ApprovedStatement, VetoedStatement } from "../api.js";
+import { requireCapability } from "../capabilities.js";
+import type { ChangeContext } from "../changes/driver.js";
+import { publishDecision, type Decision } from "../keys/decisions.js";
+import { requireBackupIfAtRisk } from "./draft.js";
+
+type Delivery = Extract<Decision, { text: string }>;
+
+/** @throws HsmError as `HsmClient.submitStatement` */
+export async function deliverApprovals(
+  context: ChangeContext,
+  record: KeyRecord,
+  { text, approvals: given }: ApprovedStatement,
+  signal: AbortSignal,
+): Promise<void> {
+  const [statement, id] = [parseStatement(text), statementId(text)];
+  requireNotEnded(record, id);
+  if (statementWith(record, id) !== undefined) return;
+  const present = guardInForce(record)?.statement;
+  const approvers = [
+    ...(present?.approvers ?? []),
+    ...(statement.action === "guard" ? statement.approvers : []),
+  ];
+  // An event has space for one approval per approver.
+  const approvals = [...new Map(given.map((one) => [sshSigner(text, one, approvalNamespace), one]))]
+    .filter(([signer]) => approvers.some(({ key }) => key === signer))
+    .map(([, approval]) => approval);
+  const delivery = { type: "statement-submitted", text, approvals } as const;
+  if (!hasEffect(context, record, delivery)) return;
+  if (approvals.length === 0) throw refused(id, "at least one of its approvers must approve it");
+  if (present === undefined) requireBackupIfAtRisk(record);
+  if (present === undefined && !requiresGuard(record.dealing)) {
+    const nodes = holderNames(record.dealing);
+    const need = { capability: "guard", what: "a first guard" } as const;
+    await requireCapability(context.bus.health, need, { nodes, count: nodes.length }, { signal });
+  }
+  await publish(context, record, delivery, signal);
+}
+
+/** @throws HsmError as `HsmClient.vetoStatement` */
+export async function deliverVeto(
+  context: ChangeContext,
+  record: KeyRecord,
+  { text, veto }: VetoedStatement,
+  signal: AbortSignal,
+): Promise<void> {
+  sshSigner(text, veto, vetoNamespace);
+  const delivery = { type: "statement-vetoed", text, veto } as const;
+  if (hasEffect(context, record, delivery)) await publish(context, record, delivery, signal);
+}
+
+/** @throws HsmError `ERR_REFUSED_BY_POLICY` if the statement is vetoed; `ERR_CONFLICT` if it has ended otherwise */
+export function requireNotEnded(record: KeyRecord, id: string): void {
+  const veto = vetoOf(record, id);
+  if (veto?.hash !== undefined)
+    throw refused(id, `it was vetoed by ${veto.vetoedBy.join(", ")}: write a new statement`);
+  const { state } = statementWith(record, id) ?? {};
+  if (state === "replaced" || state === "outdated") throw outdated(id);
+}
+
+/** False if the delivery is a repetition. The rules skip an outdated one too, but the caller must learn of that. */
+function hasEffect(
+  { cluster, client }: ChangeContext,
+  record: KeyRecord,
+  delivery: Delivery,
+): boolean {
+  const [statement, id] = [parseStatement(delivery.text), statementId(delivery.text)];
+  if (statement.cluster !== cluster.name)
+    throw refused(id, `it is for cluster ${statement.cluster}, not ${cluster.name}`);
+  if (vetoOf(record, id)?.hash !== undefined) return false;
+  if (id === record.guardId) {
+    if (delivery.type === "statement-submitted") return false;
+    throw new HsmError(
+      "ERR_CONFLICT",
+      `${nameOf(id)} is the guard in force, which no veto ends: replace it with thsm key guard`,
+    );
+  }
+  if (statement.guard !== record.guardId) throw outdated(id);
+  const head = {
+    version: formatVersion,
+    key: record.keyId,
+    client,
+    proposal: record.hash,
+    time: new Date().toISOString(),
+  };
+  const outcome = deliverStatement(cluster, record, { ...head, ...delivery }, id);
+  if (isRefusal(outcome)) throw refused(id, outcome.reason);
+  return outcome !== record;
+}
+
+async function publish(
+  context: ChangeContext,
+  record: KeyRecord,
+  delivery: Delivery,
+  signal: AbortSignal,
+): Promise<void> {
+  const { bus, client } = context;
+  bus.keys.requireMayDecide(client, record);
+  await publishDecision(bus, client, record, delivery, { signal });
+  await bus.keys.catchUp();
+  if (hasEffect(context, bus.keys.record(record.keyId) ?? record, delivery))
+    throw notRecorded(statementId(delivery.text));
+}
+
+export function notRecorded(id: string): HsmError {
+  return new HsmError(
+    "ERR_CONFLICT",
+    `THSM_KEY does not show what was submitted for ${nameOf(id)}: submit it again`,
+  );
+}
+
+function outdated(id: string): HsmError {
+  return new HsmError(
+    "ERR_CONFLICT",
+    `${nameOf(id)} is outdated, because the key's guard, nodes or backups have changed since it was written. It has no effect: write a new one if you need it`,
+  );
+}
+
+function refused(id: string, reason: string): HsmError {
+  return new HsmError("ERR_REFUSED_BY_POLICY", `${nameOf(id)}: ${reason}`);
+}
+
+function nameOf(id: string): string {
+  return `statement ${id.slice(0, 12)}`;
+}
