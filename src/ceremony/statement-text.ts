@@ -6,6 +6,7 @@ import { hash as digestOf } from "node:crypto";
 import { HsmError } from "../errors.js";
 import { ascending } from "../util/threshold.js";
 import {
+  approverName,
   maxStatementBytes,
   statementFault,
   type GuardHolders,
@@ -214,7 +215,7 @@ const placeholders: Readonly<Record<string, RegExp>> = {
   HEX64: /[0-9a-f]{64}/,
   NAME: /[\w-]{1,64}/,
   NAMES: /[\w-]{1,64}(?:,[\w-]{1,64})*/,
-  PERSON: /\w[\w.@+-]{0,63}/,
+  PERSON: approverName,
   ZONE: /\S{1,1024}/,
   TIME: /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/,
   TAGS: /\d{1,5}(?:,\d{1,5})*/,

@@ -6,6 +6,7 @@ import { sshKeyMaterial } from "./ssh-signature.js";
 
 export const maxStatementBytes: number = 32 * 1024;
 export const maxApprovers = 16;
+export const approverName: RegExp = /\w[\w.@+-]{0,63}/;
 export const maxStatementKeys = 32;
 export const maxBundles = 128;
 export const maxGuardDelay: number = 14 * 86_400;

@@ -1,5 +1,5 @@
 /**
- * `thsm node approve` and `thsm node reject`: a node administrator's decisions on redeals and rosters, made on the node's
+ * `thsm node approve` and `thsm node reject`: a node administrator's decisions on redeals, rosters and guards, made on the node's
  * own machine. The commands write a file to the node's data directory, and the node publishes the decision on
  * NATS.
  *
@@ -28,6 +28,7 @@ import {
   rosterHead,
   withoutCodes,
 } from "./node-roster.js";
+import { askForId, decideGuards, describeGuard } from "./node-guards.js";
 import { waitForNode } from "./node-wait.js";
 
 export const defaultNodeConfig = "/etc/thsm/node.toml";
@@ -47,7 +48,7 @@ export function addConsoleCommands(node: Command, program: Command): void {
     AdminConsole.open(program.opts<GlobalOptions>().config ?? defaultNodeConfig);
   node
     .command("approve")
-    .description("on a node: review and approve changes of the roster and redeal requests")
+    .description("on a node: review and approve changes of the roster, redeal requests and guards")
     .option(
       "--code <code>",
       "show the change of the roster that has this code, and ask for confirmation",
@@ -59,7 +60,7 @@ export function addConsoleCommands(node: Command, program: Command): void {
     )
     .option(
       "--yes <hashes...>",
-      "approve without a prompt, using full request hashes from the requester's screen",
+      "approve without a prompt, using full request hashes from the requester's screen, or guards' ids from an approver",
     )
     .option(
       "--allow-dealer",
@@ -70,8 +71,11 @@ export function addConsoleCommands(node: Command, program: Command): void {
       `
 Run this on the node's own machine, as root or the node's user. --config
 defaults to ${defaultNodeConfig}. On a terminal, the command prompts for the
-code of a roster change, and for the fingerprint of each redeal. Otherwise it
-only lists them, unless you specify --code, --fingerprint or --yes.
+code of a roster change, the fingerprint of each redeal and the id of each guard.
+Otherwise it only lists them, unless you specify --code, --fingerprint or --yes.
+
+A guard decides who controls a KSK. Call one of its approvers whom you know, and
+type at least the first 32 digits of the id that they read out.
 
 If a change adds a host, 'thsm join' shows the code on that host. Get the code
 from that host's administrator, never from the admin workstation. If you approve
@@ -98,6 +102,7 @@ ${exitCodes}`,
       const console = await openConsole();
       const state = await console.state();
       const roster = await console.roster.state();
+      const guards = await console.guards();
       const approval = { ...options, console: console.roster, node: state.node, confirm };
       const head = [await headOf(state, options), ...(roster ? [rosterHead(roster)] : [])].join(
         "\n",
@@ -121,11 +126,16 @@ ${exitCodes}`,
       } else if (options.json === true || !process.stdin.isTTY) {
         print(
           options,
-          { ...state, ...(roster && { roster: withoutCodes(roster) }) },
+          {
+            ...state,
+            ...(roster && { roster: withoutCodes(roster) }),
+            ...(guards.length > 0 && { guards }),
+          },
           [
             head,
             ...(roster?.proposals ?? []).map(describeProposal),
             ...changesOf(state.redeals).map(describe),
+            ...guards.map(describeGuard),
           ].join("\n\n"),
         );
       } else {
@@ -134,17 +144,23 @@ ${exitCodes}`,
         // The approval of a replacement may have settled requests.
         const now = await console.state();
         for (const run of runsOf(now.redeals)) await ask(options, console, now, run);
+        for (const guard of await console.guards())
+          await askForId({ ...options, console, node: state.node }, guard);
       }
     });
   node
     .command("reject")
-    .description("on a node: cancel redeal requests for all nodes")
-    .argument("<hashes...>", "the full request hashes, as 'thsm node approve' shows them")
+    .description("on a node: cancel redeal requests for all nodes, or refuse guards")
+    .argument(
+      "<hashes...>",
+      "the full request hashes or the guards' codes, as 'thsm node approve' shows them",
+    )
     .addHelpText(
       "after",
       `
 Run this on the node's own machine, as the node's user, with node.toml as
---config. A single rejection cancels the request.
+--config. A single rejection cancels a redeal request. The rejection of a guard
+counts only on this node: to stop the guard, ask its key's approvers for a veto.
 
 Example:
   runuser -u thsm-node -- thsm node reject HASH --config ${defaultNodeConfig}
@@ -333,9 +349,10 @@ async function decide(
 ): Promise<void> {
   const unknown = hashes.find((hash) => redeals.every((one) => one.hash !== hash));
   if (unknown !== undefined) {
+    if (await decideGuards({ ...options, console, node }, hashes, verdict)) return;
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `node ${node} has no pending request ${unknown}: specify the full hash, as thsm node approve shows it`,
+      `node ${node} has no pending request ${unknown}: specify the full hash, as thsm node approve shows it. For a guard that the node has not stored yet, specify 32 or more digits of its id as one argument`,
     );
   }
   const chosen = redeals.filter(({ hash }) => hashes.includes(hash));

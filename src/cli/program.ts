@@ -24,6 +24,7 @@ const commands: Record<string, (parent: Command) => Promise<unknown>> = {
   node: async (parent) => (await import("./node.js")).addNodeCommands(parent),
   custodian: async (parent) => (await import("./custodian.js")).addCustodianCommands(parent),
   approver: async (parent) => (await import("./ceremony/approver.js")).addApproverCommands(parent),
+  statement: async (parent) => (await import("./guard/statement.js")).addStatementCommands(parent),
   status: async (parent) => (await import("./status/command.js")).addStatusCommand(parent),
   doctor: async (parent) => (await import("./doctor/command.js")).addDoctorCommand(parent),
   pin: async (parent) => (await import("./pin.js")).addPinCommands(parent),

@@ -6,6 +6,7 @@
 import { createHash } from "node:crypto";
 import { oneLine, quoted } from "../client/index.js";
 import { custodiansOf, dnskeysIn, type BackupHead } from "../custodians/backup.js";
+import { willBeLocked } from "../custodians/lock-notice.js";
 import type { RestoreRequest } from "../custodians/restore-request.js";
 import { dsOf, keyTagOf } from "../dns/dnskey.js";
 import { algorithmName } from "../dns/names.js";
@@ -43,11 +44,24 @@ export function describeRequest({ restores }: RestoreRequest, zone?: string): st
             "  warning  this key was generated without a dealer; a restore or rehearsal reveals it to the client",
           ]
         : []),
+      ...describeLock(willBeLocked(reason, backup), proposal === noProposal),
       ...describeBackup(backup, hash, zone),
     ]),
   ]
     .map(oneLine)
     .join("\n");
+}
+
+function describeLock(isLocked: boolean, isNew: boolean): string[] {
+  if (isLocked)
+    return [
+      "  LOCKED   after a restore, until it has a new guard; the client obtains the key without its approvers",
+    ];
+  return isNew
+    ? [
+        "  open     it will sign without approvers; if it had a guard, ask for a request with --locked",
+      ]
+    : [];
 }
 
 function describeBackup(

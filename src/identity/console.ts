@@ -173,11 +173,11 @@ export class AdminConsole {
     };
   }
 
-  /** @throws as `state` */
+  /** Empty while the node runs an earlier release. @throws as `state` */
   async guards(): Promise<ShownGuard[]> {
     const { guards } = validated(
       GuardListing,
-      await this.#read(guardsFolder),
+      await this.#read(guardsFolder, { version: 1, guards: [] }),
       "ERR_INVALID_CONFIG",
     );
     return guards.map((one) => validated(ShownGuard, one, "ERR_INVALID_CONFIG"));
@@ -198,7 +198,7 @@ export class AdminConsole {
     await writeSecretFile(join(directory, hash), `${verdict}\n`, join(directory, stateFile));
   }
 
-  async #read(folder: string): Promise<unknown> {
+  async #read(folder: string, ifMissing?: object): Promise<unknown> {
     const path = join(this.#dataDir, folder, stateFile);
     let bytes;
     try {
@@ -208,6 +208,7 @@ export class AdminConsole {
       throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
     }
     if (bytes === undefined) {
+      if (ifMissing !== undefined) return ifMissing;
       const text = `${path} is missing: start the node once with this release`;
       throw new HsmError("ERR_INVALID_CONFIG", text);
     }

@@ -40,6 +40,7 @@ import { addKeyRestore } from "./restore.js";
 import { addKeyCertificate } from "./certificate.js";
 import { addKeyShow, plain } from "./show.js";
 import { collect, integerBetween, parseDuration, parseZone } from "../parse.js";
+import { addKeyGuard } from "./guard.js";
 import { addKeyRedeal } from "./redeal.js";
 
 interface GenerateFlags extends NewKeyFlags, BackupFlags {
@@ -78,6 +79,7 @@ export function addKeyCommands(program: Command): Command {
     .command("key")
     .description("generate, import, list, refresh, redeal, restore and destroy keys");
   addKeyKeep(key, program);
+  addKeyGuard(key, program);
   addKeyRedeal(key, program);
   addKeyRefresh(key, program);
   addKeyBackup(key, program);

@@ -56,12 +56,20 @@ function zoneKeyOf(key: KeyInfo): Dnskey | undefined {
     encodings.includes("raw") ||
     (encodings.includes("pkcs1v15") &&
       hashes.includes(dnskey.algorithm === 10 ? "sha512" : "sha256"));
-  return canSign ? dnskey : undefined;
+  return canSign
+    ? { ...dnskey, algorithm: key.guard?.statement.key.algorithm ?? dnskey.algorithm }
+    : undefined;
 }
 
 function labelOf(key: KeyInfo): string {
   const imported = key.isImported === true ? " (imported)" : "";
-  return `${key.label}${imported}${backupText(key)}${withoutShare(key)}${deletionText(key)}`;
+  return `${key.label}${imported}${guardText(key)}${backupText(key)}${withoutShare(key)}${deletionText(key)}`;
+}
+
+function guardText({ guard, isLocked }: KeyInfo): string {
+  if (guard === undefined) return isLocked === true ? " (locked: run thsm key guard)" : "";
+  const { zone, quorum, approvers } = guard.statement;
+  return ` (guarded for ${zone} by ${quorum} of ${approvers.length} approvers)`;
 }
 
 function backupText({ backup }: KeyInfo): string {

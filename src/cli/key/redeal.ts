@@ -6,6 +6,7 @@
 import { InvalidArgumentError, type Command } from "commander";
 import {
   oneLine,
+  type ApprovalFingerprint,
   type HsmClient,
   type KeyInfo,
   type OpenReceipts,
@@ -29,6 +30,7 @@ import {
   withClient,
   type GlobalOptions,
 } from "../context.js";
+import { prepareMove } from "../guard/drafts.js";
 import { collect, integerBetween } from "../parse.js";
 
 export interface RedealFlags {
@@ -42,6 +44,7 @@ export interface RedealFlags {
 interface KeyRedealFlags extends RedealFlags, BackupFlags {
   readonly all?: boolean;
   readonly dealer?: boolean;
+  readonly dir?: string;
   readonly client: readonly string[];
   readonly nodes?: readonly string[];
   readonly lost: readonly string[];
@@ -56,6 +59,10 @@ If cluster.toml has the section [keys], the nodes then reshare the key among
 themselves, and no machine reconstructs it. Without that section, or with
 --dealer, a short-lived process on this machine reconstructs the key and deals
 new shares. --dealer is refused for a key that the nodes generated.
+
+A guarded key never has a dealer, and its approvers must agree to other nodes,
+custodians or another threshold. The command writes a statement for them, prints
+the next steps, and continues with the other keys.
 
 Signing continues, and the public key does not change. The old shares stay in
 use until every new share is stored, so you can repeat the command after a
@@ -173,6 +180,10 @@ function withTokenFlags(command: Command): Command {
   command
     .option("--token <name>", "select only keys of this token")
     .option(
+      "--dir <dir>",
+      "directory for the statements that guarded keys need (default: move-ID for each)",
+    )
+    .option(
       "--dealer",
       "reconstruct the keys on this machine instead of resharing them; node administrators must approve with --allow-dealer",
     );
@@ -194,7 +205,7 @@ export function withRedealFlags(command: Command, wait: number): Command {
 
 async function redeal(
   program: Command,
-  flags: Pick<KeyRedealFlags, "reason" | "without" | "wait" | "lost" | "dealer">,
+  flags: Pick<KeyRedealFlags, "reason" | "without" | "wait" | "lost" | "dealer" | "dir">,
   requestsOf: (client: HsmClient) => Promise<RedealWish[]>,
   backup: Pick<RedealOptions, "backup"> = {},
 ): Promise<void> {
@@ -209,8 +220,18 @@ async function redeal(
     if (!usesDealer) for (const { keyId } of resharable) reshared.add(keyId);
     for (const warning of resharingWarnings(resharable, usesDealer)) printMessage(oneLine(warning));
     const timeoutMs = wait * 60_000;
+    const deferred: RedealResult[] = [];
+    for (const request of requests) {
+      const key = keys.find(({ keyId }) => keyId === request.keyId);
+      const failure =
+        key &&
+        (await prepareMove(client, key, { ...request, lost, usesDealer, ...backup }, flags.dir));
+      if (key === undefined || failure === undefined) continue;
+      const { keyId, epoch, threshold, parties: nodes } = key;
+      deferred.push({ keyId, epoch, threshold, nodes, pending: [], unconfirmed: [], failure });
+    }
     const results = await client.redealKeys({
-      wishes: requests,
+      wishes: requests.filter(({ keyId }) => deferred.every((one) => one.keyId !== keyId)),
       reason,
       without,
       lost,
@@ -223,7 +244,7 @@ async function redeal(
       const done = results.filter((one) => one.failure === undefined).map(({ keyId }) => keyId);
       for (const warning of await newBackupWarnings(client, done)) printMessage(warning);
     }
-    return results;
+    return [...results, ...deferred];
   });
 }
 
@@ -272,8 +293,7 @@ export async function showRedeal(
         printMessage(
           lines(describeProgress(progress, nameOf(progress.keyId), reshared.has(progress.keyId))),
         ),
-      onFingerprint: ({ nodes, fingerprint }) =>
-        printMessage(`fingerprint for the administrators of ${nodes.join(", ")}: ${fingerprint}`),
+      onFingerprint: printFingerprint,
     };
     const results = await deal(client, run, reshared);
     // A restore may have created new keys.
@@ -283,8 +303,20 @@ export async function showRedeal(
       results,
       results.map((one) => oneLine(describeResult(one, nameOf(one.keyId)))).join("\n"),
     );
+    for (const { keyId, isLocked } of await keysOf(client, undefined)) {
+      if (isLocked === true && results.some((one) => one.keyId === keyId))
+        printMessage(
+          oneLine(
+            `key ${nameOf(keyId)} is locked, and signs nothing until it has a guard: run thsm key guard`,
+          ),
+        );
+    }
     if (results.some(({ failure }) => failure !== undefined)) process.exitCode = 2;
   });
+}
+
+export function printFingerprint({ nodes, fingerprint }: ApprovalFingerprint): void {
+  printMessage(`fingerprint for the administrators of ${nodes.join(", ")}: ${fingerprint}`);
 }
 
 export async function keysOf(client: HsmClient, token: string | undefined): Promise<KeyInfo[]> {

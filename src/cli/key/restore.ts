@@ -18,6 +18,7 @@ const threeDays = 3 * 24 * 60;
 
 interface RestoreFlags extends RedealFlags {
   readonly asNew?: boolean;
+  readonly locked?: boolean;
   readonly rehearse?: boolean;
   readonly client?: readonly string[];
   readonly exchange: string;
@@ -48,6 +49,7 @@ export function addKeyRestore(key: Command, program: Command): void {
         [],
       )
       .option("--as-new", "restore unrecorded or destroyed keys under new ids")
+      .option("--locked", "with --as-new: the new keys sign nothing until they have a guard")
       .option(
         "--token <name>",
         "with --as-new: the token of the new keys (default: as in the backup)",
@@ -83,6 +85,9 @@ out the fingerprint, check that the parent zone has one of the DS records shown.
 A destroyed key is restored only if you specify its backup file itself, not a
 directory. See docs/backup.md.
 
+A guarded key is locked afterwards, until it has a new guard. If the cluster has
+no record of it and the backup is older than its guard, you must add --locked.
+
 Examples:
   thsm key restore --rehearse --exchange /media/stick \\
     /var/lib/thsm-pkcs11d/backup
@@ -104,7 +109,7 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
 
 function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> {
   const { exchange, nodes, threshold, lost, without, wait, token, client: clients, zone } = flags;
-  const { rehearse: isRehearsal = false, asNew = false } = flags;
+  const { rehearse: isRehearsal = false, asNew = false, locked = false } = flags;
   const { reason = isRehearsal ? "a rehearsal" : "too many nodes are lost" } = flags;
   let requestText: string | undefined;
   return {
@@ -114,6 +119,7 @@ function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> 
     without,
     isRehearsal,
     asNew,
+    locked,
     timeoutMs: wait * 60_000,
     ...(nodes === undefined ? {} : { nodes }),
     ...(threshold === undefined ? {} : { threshold }),

@@ -7,6 +7,7 @@ import { HsmError } from "../../errors.js";
 import { custodianText } from "../../identity/custodian.js";
 import { toHex } from "../../util/encoding.js";
 import { oneLine } from "../../util/one-line.js";
+import { lengthOf, sshFingerprint } from "../ceremony/format.js";
 import { chooseKey, print, printMessage, withClient, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { parseZone } from "../parse.js";
@@ -65,7 +66,11 @@ ${exitCodes}`,
           const text = publicKeyObject(found).export({ type: "spki", format: "pem" }).toString();
           print(options, { keyId: found.keyId, pem: text }, text.trimEnd());
         } else if (zone !== undefined) {
-          const ds = dsRecord(found, zone, algorithm ?? scriptDefault(found));
+          const ds = dsRecord(
+            found,
+            zone,
+            algorithm ?? found.guard?.statement.key.algorithm ?? scriptDefault(found),
+          );
           print(options, { keyId: found.keyId, ds }, ds);
         } else print(options, plain(found), attributeLines(found).join("\n"));
       });
@@ -115,11 +120,28 @@ export function dsRecord(key: KeyInfo, zone: string, algorithm?: number): string
 }
 
 function attributeLines(key: KeyInfo): string[] {
-  const { exposures: _, ...attributes } = plain(key);
+  const { exposures: _, guard: _guard, ...attributes } = plain(key);
   const exposures = exposureLines(key).map((line) => ["exposure", line] as const);
-  return [...Object.entries(attributes), ...exposures].map(([name, value]) =>
+  return [...Object.entries(attributes), ...exposures, ...guardLines(key)].map(([name, value]) =>
     oneLine(`${name.padEnd(15)} ${Array.isArray(value) ? value.join(" ") : String(value)}`),
   );
+}
+
+function guardLines({ guard }: KeyInfo): (readonly [string, string])[] {
+  if (guard === undefined) return [];
+  const { zone, key, quorum, approvers, maxValidity, lookAhead, delay } = guard.statement;
+  return [
+    [
+      "guard",
+      `${guard.id.slice(0, 12)}: KSK ${key.tag} of ${zone}, ${algorithmName(key.algorithm)}`,
+    ],
+    [
+      "guard times",
+      `max-validity ${lengthOf(maxValidity)}, look-ahead ${lengthOf(lookAhead)}, delay ${lengthOf(delay)}`,
+    ],
+    ["quorum", `${quorum} of ${approvers.length} approvers`],
+    ...approvers.map((one) => ["approver", `${one.name} ${sshFingerprint(one.key)}`] as const),
+  ];
 }
 
 /** The key as `--json` prints it. */
@@ -163,6 +185,8 @@ export function plain(key: KeyInfo): Record<string, unknown> {
     ...(key.owner === undefined ? {} : { isSessionKey: true }),
     ...(key.isUndestroyable === true ? { isUndestroyable: true } : {}),
     ...(key.isImported === true ? { isImported: true } : {}),
+    ...(key.isLocked === true ? { isLocked: true } : {}),
+    ...(key.guard === undefined ? {} : { guard: key.guard }),
     exposures: key.exposures,
     ...(key.usesResharing === true ? { usesResharing: true } : {}),
     ...(key.backup === undefined
@@ -178,7 +202,7 @@ export function plain(key: KeyInfo): Record<string, unknown> {
   };
 }
 
-function parseDnssecAlgorithm(text: string): number {
+export function parseDnssecAlgorithm(text: string): number {
   // Knot's name for algorithm 7.
   const number = /^rsasha1-?nsec3-?sha1$/i.test(text) ? 7 : algorithmNumber(text);
   if (number !== undefined) return number;

@@ -125,7 +125,8 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
     const silent = (): string[] =>
       [...this.open.values()].flatMap(({ driver, nodes, holders, record }) =>
         [...holders, ...nodes, ...otherClients(this.context, record, this.#options.without)].filter(
-          (name) => driver.change?.seen.has(name) !== true,
+          // Nobody acknowledges a request that has ended, and its own reason is more useful.
+          (name) => driver.change?.end === undefined && driver.change?.seen.has(name) !== true,
         ),
       );
     const late = AbortSignal.timeout(acknowledgeMs);

@@ -45,7 +45,7 @@ interface NewKey extends Pick<ProposalTerms, "threshold" | "minimum"> {
  */
 export async function restoreAsNew(
   context: RestoreContext,
-  backups: readonly OpenedBackup[],
+  backups: readonly { readonly backup: OpenedBackup; readonly isLocked: boolean }[],
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RedealResult[]> {
@@ -54,9 +54,9 @@ export async function restoreAsNew(
   const nodes = cluster.parties.map(({ name }) => name);
   // Validate everything before the custodians are asked.
   const keys: NewKey[] = [];
-  for (const backup of backups) {
+  for (const { backup, isLocked } of backups) {
     requireNew(bus, backup);
-    const keyOptions = keyOptionsOf(context, backup, options);
+    const keyOptions = keyOptionsOf(context, backup, options, isLocked);
     const { threshold, minimum } = context.check(keyOptions);
     requireDefaultSharing(nodes, threshold, options);
     if (keyOptions.backup !== undefined) await requireBackup(keyOptions.backup);
@@ -163,6 +163,7 @@ function keyOptionsOf(
   { backupDirectory }: Pick<RestoreContext, "backupDirectory">,
   { path, file }: OpenedBackup,
   { token = file.token, clients = file.clients }: Pick<RestoreOptions, "token" | "clients">,
+  isLocked: boolean,
 ): NewKeyOptions {
   const { label, id, algorithm, maxInputs, proofs, opening, zone, imported = false } = file;
   const { rateLimit, ratePeriodSeconds } = file;
@@ -173,7 +174,7 @@ function keyOptionsOf(
     id: fromHex(id, "id"),
     ...(kind === undefined ? {} : { algorithm: kind }),
     isImported: imported,
-    requires: file.requires,
+    requires: isLocked ? [...(file.requires ?? []), "guard", "restored"] : file.requires,
     policy: {
       encodings: encodings.filter((name) => file.encodings.includes(name)),
       hashes: hashes.filter((name) => file.hashes.includes(name)),

@@ -1,11 +1,13 @@
 /** @module Chooses the backup files to restore, and whether their keys are restored in place or as new keys. */
 import { backupHash } from "../../custodians/backup.js";
 import { envelopeMismatch, readBackupFile } from "../../custodians/joint-backup.js";
+import { withLockNotice } from "../../custodians/lock-notice.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
 import { namedCustodianSet, isFinished, recordOfBackup } from "../../keys/backups.js";
-import type { DealingRecord } from "../../keys/dealing.js";
+import { wasActivated, type DealingRecord } from "../../keys/dealing.js";
+import { needsGuard } from "../../keys/guard-record.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { restoreAsNew, type RestoreContext } from "./restore-as-new.js";
@@ -40,9 +42,26 @@ export async function restoreKeys(
       `warning: key ${file.label} was generated without a dealer, and a rehearsal reveals it to this machine. To avoid that, stop now and rehearse with a test key`,
     );
   }
+  const locked = chosen
+    .filter(({ backup, record }) =>
+      isAsNew
+        ? options.locked === true || wasLocked(context, backup)
+        : record && needsGuard(record),
+    )
+    .map(({ backup }) => backup.file);
+  const request = { ...options, reason: withLockNotice(options.reason, locked) };
   if (isAsNew) {
-    const backups = chosen.map(({ backup }) => backup);
-    return await restoreAsNew(context, backups, options, signal);
+    const backups = chosen.map(({ backup }) => ({
+      backup,
+      isLocked: locked.includes(backup.file),
+    }));
+    return await restoreAsNew(context, backups, request, signal);
+  }
+  if (options.locked === true && locked.length < chosen.length) {
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      "--locked needs --as-new: to protect a recorded key, restore it and run thsm key guard",
+    );
   }
   const isMoved = chosen.some(
     ({ record }) => (options.token ?? record?.proposal.token) !== record?.proposal.token,
@@ -55,7 +74,20 @@ export async function restoreKeys(
     keyId: record?.keyId ?? backup.file.key,
     backup,
   }));
-  return await restoreActive(context, keys, options, signal);
+  return await restoreActive(context, keys, request, signal);
+}
+
+/** The backup may be older than the guard, and the key may have had several ids. */
+function wasLocked({ bus: { keys } }: RestoreContext, { file }: OpenedBackup): boolean {
+  return (
+    file.requires?.includes("guard") === true ||
+    [...keys.all()].some(
+      (one) =>
+        needsGuard(one) &&
+        wasActivated(one.dealing.state) &&
+        keys.publicKey(one) === file.publicKey,
+    )
+  );
 }
 
 interface BackupWithRecord {

@@ -1,0 +1,183 @@
+/** @module `thsm statement submit`: delivers the approvals and vetoes in a directory, and waits for the nodes. */
+import type { Command } from "commander";
+import type { HsmClient, StatementOptions, StatementProgress } from "../../client/index.js";
+import { describeError, HsmError } from "../../errors.js";
+import { oneLine } from "../../util/one-line.js";
+import { readStatements, type SignedStatement } from "../ceremony/directory.js";
+import {
+  login,
+  print,
+  printMessage,
+  untilInterrupted,
+  withClient,
+  type GlobalOptions,
+} from "../context.js";
+import { printFingerprint } from "../key/redeal.js";
+import { collect, integerBetween } from "../parse.js";
+
+/** The approvals of one statement, or one veto. */
+interface Delivery {
+  readonly signed: SignedStatement;
+  readonly send: (options: StatementOptions) => Promise<StatementProgress>;
+}
+
+export function addSubmit(parent: Command, program: Command): void {
+  parent
+    .command("submit")
+    .description("deliver the approvals and vetoes in a directory to the nodes")
+    .argument("<dir>", "the statements, and the files that the approvers sent back")
+    .option(
+      "--wait <minutes>",
+      "how long to wait for the nodes and their administrators",
+      integerBetween(0, 43_200),
+      60,
+    )
+    .option(
+      "--without <client>",
+      "do not wait for this client in a refresh or move (repeatable)",
+      collect,
+      [],
+    )
+    .addHelpText(
+      "after",
+      `
+A statement that approves signatures is in force at once. For a guard or veto,
+the command waits until every node of the key has stored it. After a guard, it
+also refreshes or moves the key if necessary. If the directory has a veto
+against a statement, the approvals of that statement are not delivered.
+
+The nodes' wait goes on without this command. Stop it with Ctrl-C or use
+--wait 0, and repeat it until it succeeds. See docs/guards.md.
+
+Example:
+  thsm statement submit g1
+
+Exit codes: 0 complete, 1 usage error, 2 failure, 3 delivered but not complete.`,
+    )
+    .action(async (dir: string, { wait, without }: { wait: number; without: string[] }) => {
+      const options = program.opts<GlobalOptions>();
+      const statements = await readStatements(dir);
+      if (statements.length === 0) {
+        throw new HsmError(
+          "ERR_INVALID_ARGUMENT",
+          `${dir} has no file statement-ID.txt: specify the directory that the approvers have signed`,
+        );
+      }
+      await withClient(options, async (client) => {
+        await login(options, client);
+        const run = { signal: untilInterrupted(), without, onFingerprint: printFingerprint };
+        const results = await deliverAll(deliveriesOf(client, statements), run, wait * 60_000);
+        if ([...results.values()].some(({ awaits }) => awaits !== undefined))
+          process.exitCode ??= 3;
+        if (results.size > 0)
+          print(
+            options,
+            [...results.values()],
+            [...results].map(([signed, one]) => describeResult(signed, one)).join("\n"),
+          );
+      });
+    });
+}
+
+/** Vetoes come first, because they are urgent. */
+function deliveriesOf(client: HsmClient, statements: readonly SignedStatement[]): Delivery[] {
+  return statements
+    .toSorted((one, other) => other.vetoes.length - one.vetoes.length)
+    .flatMap((signed): Delivery[] =>
+      signed.vetoes.length === 0
+        ? [{ signed, send: (options) => client.submitStatement(signed, options) }]
+        : signed.vetoes.map((veto) => ({
+            signed,
+            send: (options) => client.vetoStatement({ text: signed.text, veto }, options),
+          })),
+    );
+}
+
+/** Delivers everything before it waits, so that neither a failure nor a wait holds back another statement. */
+async function deliverAll(
+  deliveries: readonly Delivery[],
+  run: StatementOptions,
+  waitMs: number,
+): Promise<Map<SignedStatement, StatementProgress>> {
+  const results = new Map<SignedStatement, StatementProgress>();
+  const attempt = async (
+    { signed, send }: Delivery,
+    options: StatementOptions,
+  ): Promise<boolean> => {
+    try {
+      const result = await send({ ...run, ...options });
+      results.set(signed, result);
+      if (result.failure === undefined) return true;
+    } catch (error) {
+      if (!(error instanceof HsmError)) throw error;
+      if (error.code === "ERR_ABORTED") {
+        throw new HsmError(
+          "ERR_ABORTED",
+          "interrupted. Whatever was delivered stays valid: repeat this command to finish",
+          { cause: error },
+        );
+      }
+      printMessage(`thsm: ${oneLine(describeError(error))}`);
+    }
+    process.exitCode = 2;
+    return false;
+  };
+  const delivered = new Map<SignedStatement, Delivery>();
+  for (const one of deliveries)
+    if (await attempt(one, { waitMs: 0 })) delivered.set(one.signed, one);
+  for (const [signed, one] of waitMs === 0 ? [] : delivered) {
+    if (results.get(signed)?.awaits === undefined) continue;
+    results.delete(signed);
+    const onProgress = (progress: StatementProgress): void => {
+      if (progress.awaits !== undefined)
+        printMessage(`${nameOf(signed)}: ${stepOf(signed, progress)}`);
+    };
+    await attempt(one, { waitMs, onProgress });
+  }
+  return results;
+}
+
+function nameOf({ id, statement, vetoes }: SignedStatement): string {
+  return `${vetoes.length > 0 ? "veto against " : ""}${statement.action === "guard" ? "guard" : "statement"} ${id.slice(0, 12)}`;
+}
+
+function describeResult(signed: SignedStatement, progress: StatementProgress): string {
+  const { awaits, failure } = progress;
+  if (awaits === undefined) return `${nameOf(signed)} ${stepOf(signed, progress)}`;
+  const reason =
+    failure === undefined ? stepOf(signed, progress) : `the ${awaits} failed: ${failure}`;
+  return oneLine(`${nameOf(signed)} is NOT complete: ${reason}. Repeat this command to finish`);
+}
+
+function stepOf(
+  { statement, vetoes }: SignedStatement,
+  { awaits, nodes, vetoedBy }: StatementProgress,
+): string {
+  if (awaits === undefined)
+    return vetoes.length === 0 && statement.action === "sign"
+      ? "is in force"
+      : "is complete: all nodes of the key have stored it";
+  const names = nodes.join(", ");
+  const condition =
+    vetoes.length > 0 || statement.action === "sign"
+      ? "must be running"
+      : statement.authority === "approvers"
+        ? "waits for the present guard's delay, or for thsm node approve"
+        : "needs thsm node approve, and waits for the delay of any present guard";
+  switch (awaits) {
+    case "confirmations":
+      return `not in force yet; each of ${names} ${condition}`;
+    case "receipts":
+      return `in force, but not stored by ${names}; each ${condition}`;
+    case "refresh":
+      return "refreshing the shares, so that no earlier release can use them";
+    case "move":
+      return `the key has to move to ${names}, which needs a --wait above 0 and thsm node approve`;
+    case "backup":
+      return "it names new custodians, so run thsm key redeal with the same flags as before";
+    case "erasure":
+      return `shares from before the first guard are left on ${names}`;
+    case "vetoes":
+      return `a quorum of approvers must veto a recovery; so far: ${vetoedBy.join(", ")}`;
+  }
+}
