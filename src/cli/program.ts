@@ -23,6 +23,7 @@ const commands: Record<string, (parent: Command) => Promise<unknown>> = {
   agent: async (parent) => (await import("./agent.js")).addAgentCommands(parent),
   node: async (parent) => (await import("./node.js")).addNodeCommands(parent),
   custodian: async (parent) => (await import("./custodian.js")).addCustodianCommands(parent),
+  ceremony: async (parent) => (await import("./ceremony/command.js")).addCeremonyCommands(parent),
   approver: async (parent) => (await import("./ceremony/approver.js")).addApproverCommands(parent),
   statement: async (parent) => (await import("./guard/statement.js")).addStatementCommands(parent),
   status: async (parent) => (await import("./status/command.js")).addStatusCommand(parent),
@@ -31,7 +32,8 @@ const commands: Record<string, (parent: Command) => Promise<unknown>> = {
 };
 
 /** These commands read no client.toml, or take their configuration from a flag of their own. */
-const withoutConfig = /^(approver|audit|cluster|custodian|dev|identity|init|join|node clear)\b/;
+const withoutConfig =
+  /^(approver|audit|ceremony digests|cluster|custodian|dev|identity|init|join|node clear)\b/;
 
 /** A warning and not an error, because scripts put the same --config in front of every command. */
 function warnOfUnusedConfig(program: Command, action: Command): void {

@@ -1,0 +1,251 @@
+/** @module `thsm ceremony plan`: writes the bundles for a KSR, and the statements that approvers sign. */
+import { randomBytes } from "node:crypto";
+import { existsSync } from "node:fs";
+import { isDeepStrictEqual } from "node:util";
+import { Option, type Command } from "commander";
+import { formatKeyFile, type KeyFile } from "../../ceremony/key-file.js";
+import {
+  allKeysOf,
+  contentFor,
+  inceptionOffset,
+  planCeremony,
+  type Role,
+} from "../../ceremony/plan.js";
+import { statementId, statementTime } from "../../ceremony/statement-text.js";
+import type { HsmClient, KeyInfo } from "../../client/index.js";
+import type { Dnskey } from "../../dns/dnskey.js";
+import { HsmError } from "../../errors.js";
+import { readCluster } from "../../identity/cluster.js";
+import { oneLine } from "../../util/one-line.js";
+import { chooseKey, clusterFileOf, print, withClient, type GlobalOptions } from "../context.js";
+import { exitCodes } from "../exit-codes.js";
+import { collect, parseDuration } from "../parse.js";
+import { timeOf } from "../time.js";
+import { readStatementFiles, writePublicFile, writeStatement } from "./directory.js";
+import { planPath, readKeyFile, readPlan } from "./files.js";
+import { day, lengthOf } from "./format.js";
+import { isStatementFor, ksksOf, signersAmong, statementFor, type Signer } from "./signers.js";
+import { summaryOf } from "./summary.js";
+
+interface Flags {
+  readonly dir: string;
+  readonly sign: readonly string[];
+  readonly publish?: readonly string[];
+  readonly cds?: readonly string[];
+  readonly previous?: string;
+  readonly until?: string;
+  readonly every: number;
+  readonly validity: number;
+  readonly token?: string;
+}
+
+export function addCeremonyPlan(ceremony: Command, program: Command): void {
+  ceremony
+    .command("plan")
+    .description("turn a KSR into bundles, and write the statements for the approvers")
+    .argument("<ksr>", "the key signing request of Knot or BIND")
+    .requiredOption("--dir <dir>", "a new directory for this ceremony (required)")
+    .requiredOption(
+      "--sign <role>",
+      "publish this KSK, and sign with it (required, repeatable)",
+      collect,
+    )
+    .option("--publish <role>", "publish this KSK without signing (repeatable)", collect)
+    .option(
+      "--cds <role>",
+      'publish CDS and CDNSKEY for this KSK; the key "delete" asks the parent to remove all DS records (repeatable)',
+      collect,
+    )
+    .option("--previous <skr>", "check that the plan continues this SKR")
+    .option("--until <time>", "when the last bundle begins; required for BIND")
+    .addOption(
+      new Option("--every <duration>", "the longest time between two bundles")
+        .argParser(parseDuration)
+        .default(10 * day, "10d"),
+    )
+    .addOption(
+      new Option("--validity <duration>", "how long a bundle's signatures last after it begins")
+        .argParser(parseDuration)
+        .default(21 * day, "21d"),
+    )
+    .option("--token <name>", "search only this token")
+    .addHelpText(
+      "after",
+      `
+A bundle has the DNSKEY, CDS and CDNSKEY records that the zone publishes from a
+certain time on. Its signatures are valid from one hour before that time.
+
+A role is KEY or KEY@FROM..UNTIL, where KEY is a label or id, and FROM or UNTIL
+may be empty. A time is in UTC, such as 2027-03-01 or 2027-03-01T12:00, or counts
+from the start of the KSR, such as +30d.
+
+Examples:
+  thsm ceremony plan q1.ksr --sign ksk --cds ksk --previous q0.skr --dir q1
+  # Add a second KSK, and ask the parent to trust it ten days later
+  thsm ceremony plan q2.ksr --sign ksk --sign ksk2 --cds ksk@..+10d \\
+    --cds ksk2@+10d.. --previous q1.skr --dir q2
+
+${exitCodes}`,
+    )
+    .action(async (file: string, flags: Flags) => {
+      const options = program.opts<GlobalOptions>();
+      const request = await readKeyFile(file, "KeySigningRequest");
+      const { plan, signers } = await withClient(options, (client) =>
+        planWith(client, request, flags),
+      );
+      const { name: cluster } = await readCluster(await clusterFileOf(options));
+      const statements = await writePlan(flags.dir, plan, signers);
+      const summaries = signers.map(({ key: { keyId }, dnskey }) =>
+        summaryOf({
+          action: "sign",
+          cluster,
+          keyId,
+          guard: "",
+          nonce: "",
+          ...contentFor(plan, dnskey),
+        }),
+      );
+      const { zone, format, blocks } = plan;
+      const result = {
+        dir: flags.dir,
+        zone,
+        format,
+        bundles: blocks.map(({ time }) => statementTime(time)),
+        statements,
+      };
+      print(options, result, [...summaries, nextSteps(flags.dir, signers)].join("\n\n"));
+    });
+}
+
+async function planWith(
+  client: HsmClient,
+  request: KeyFile,
+  flags: Flags,
+): Promise<{ plan: KeyFile; signers: Signer[] }> {
+  const start = request.blocks[0]?.time ?? 0;
+  const keys: KeyInfo[] = [];
+  const resolve = async (role: Role<string>): Promise<Role> => {
+    const key = await chooseKey(client, flags.token, role.key);
+    keys.push(key);
+    return { ...role, key: kskFor(key, request) };
+  };
+  const roles = (texts: readonly string[] = []): Role<string>[] =>
+    texts.map((text) => parseRole(text, start));
+  const plan = planCeremony(request, {
+    sign: await Promise.all(roles(flags.sign).map(resolve)),
+    publish: await Promise.all(roles(flags.publish).map(resolve)),
+    cds: await Promise.all(
+      roles(flags.cds).map(async (role) =>
+        role.key === "delete" ? { ...role, key: "delete" as const } : await resolve(role),
+      ),
+    ),
+    every: flags.every,
+    validity: flags.validity,
+    until: flags.until === undefined ? undefined : parseTime(flags.until, start),
+    previous:
+      flags.previous === undefined
+        ? undefined
+        : await readKeyFile(flags.previous, "SignedKeyResponse"),
+  });
+  const signers = signersAmong(keys, plan);
+  for (const { key } of signers) {
+    const limit = key.guard?.statement.maxValidity ?? Infinity;
+    if (flags.validity + inceptionOffset <= limit) continue;
+    throw new HsmError(
+      "ERR_REFUSED_BY_POLICY",
+      `the guard of ${key.label} allows signatures of at most ${lengthOf(limit)}, including the hour before a bundle begins: decrease --validity`,
+    );
+  }
+  return { plan, signers };
+}
+
+/** An RSA key takes the algorithm of the ZSKs, unless its guard or policy fixes one. */
+function kskFor(key: KeyInfo, request: KeyFile): Dnskey {
+  const possible = ksksOf(key);
+  const used = new Set(allKeysOf(request).map(({ algorithm }) => algorithm));
+  const [ksk, another] = possible.filter(({ algorithm }) => used.has(algorithm));
+  if (ksk !== undefined && another === undefined) return ksk;
+  const reason =
+    ksk === undefined
+      ? "none of them: choose another KSK"
+      : "several of them: give it a guard, which fixes its algorithm";
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `the KSR has the DNSSEC algorithms ${[...used].join(", ")}, and ${key.label} can sign with ${reason}`,
+  );
+}
+
+export function parseRole(text: string, start: number): Role<string> {
+  const [, key = text, first = "", last = ""] = /^(.+)@(.*)\.\.(.*)$/.exec(text) ?? [];
+  const from = first === "" ? -Infinity : parseTime(first, start);
+  const until = last === "" ? Infinity : parseTime(last, start);
+  if (from < until) return { key, from, until };
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `the period of ${text} is empty: write KEY@FROM..UNTIL`,
+  );
+}
+
+/** Counts from the KSR and not from the clock, so that a repeated command gives the same plan. */
+function parseTime(text: string, start: number): number {
+  if (/^\+\d{1,9}[smhdw]$/.test(text)) return start + parseDuration(text.slice(1));
+  const date = text.replace(/^(\d{4})(\d\d)(\d\d)(\d\d)(\d\d)(\d\d)$/, "$1-$2-$3T$4:$5:$6");
+  // JavaScript would guess at other forms, and read 30 February as a day in March.
+  const [dayText = ""] = /^\d{4}-\d\d-\d\d/.exec(date) ?? [];
+  if (new Date(dayText).toJSON()?.startsWith(dayText)) return Math.floor(timeOf(date) / 1000);
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `${JSON.stringify(text)} is not a time: use the form 2027-03-01, 2027-03-01T12:00 or +30d`,
+  );
+}
+
+/** A repeated command keeps the statements that exist, because approvers may already have them. */
+async function writePlan(
+  dir: string,
+  plan: KeyFile,
+  signers: readonly Signer[],
+): Promise<{ id: string; file: string }[]> {
+  const existing = existsSync(dir) ? await readStatementFiles(dir) : [];
+  const isOtherPlan = existsSync(planPath(dir)) && !isDeepStrictEqual(await readPlan(dir), plan);
+  if (
+    isOtherPlan ||
+    existing.some((one) => !signers.some((signer) => isStatementFor(plan, signer, one)))
+  ) {
+    throw new HsmError(
+      "ERR_CONFLICT",
+      `${dir} has the files of another ceremony: choose a new --dir`,
+    );
+  }
+  const texts = signers.flatMap(
+    (signer) =>
+      existing.find((one) => isStatementFor(plan, signer, one))?.text ??
+      statementFor(plan, signer, randomBytes(16).toString("hex")) ??
+      [],
+  );
+  await writePublicFile(planPath(dir), formatKeyFile(plan, "CeremonyPlan", Date.now() / 1000));
+  return await Promise.all(
+    texts.map(async (text) => ({ id: statementId(text), file: await writeStatement(dir, text) })),
+  );
+}
+
+function nextSteps(dir: string, signers: readonly Signer[]): string {
+  const needs = signers.map(({ key: { label, guard } }) =>
+    guard === undefined
+      ? `${label} has no guard, so it signs without approvals.`
+      : `${label} needs the approval of ${guard.statement.quorum} of: ${guard.statement.approvers.map(({ name }) => name).join(", ")}.`,
+  );
+  const approval = [
+    `Send each approver a copy of ${dir}. They run:`,
+    `  thsm approver approve ${dir} --key KEYFILE`,
+    `Put the files that they send back into ${dir}.`,
+  ];
+  const isGuarded = signers.some(({ key }) => key.guard !== undefined);
+  return [
+    ...needs,
+    ...(isGuarded ? approval : []),
+    "To write the SKR, run:",
+    `  thsm ceremony sign ${dir} -o FILE.skr`,
+  ]
+    .map(oneLine)
+    .join("\n");
+}
