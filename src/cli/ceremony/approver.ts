@@ -3,13 +3,14 @@ import { existsSync } from "node:fs";
 import { access, constants, rm, stat } from "node:fs/promises";
 import { homedir } from "node:os";
 import { dirname, join } from "node:path";
+import { createInterface } from "node:readline";
 import type { Command } from "commander";
 import { approvalNamespace, vetoNamespace } from "../../ceremony/ssh-signature.js";
 import type { Statement } from "../../ceremony/statement.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { readText } from "../../identity/settings-file.js";
 import { oneLine } from "../../util/one-line.js";
-import { print, printMessage, prompted, type GlobalOptions } from "../context.js";
+import { print, printMessage, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { bareFingerprint, collect } from "../parse.js";
 import { counted } from "../report/format.js";
@@ -215,7 +216,13 @@ async function confirm(decision: Decision, warnings: number): Promise<void> {
     decision === "approve" && warnings > 0
       ? `approve despite ${counted(warnings, "warning")}`
       : decision;
-  const answer = await prompted(`Type "${phrase}" to sign, or press Enter to stop: `);
+  const terminal = createInterface({ input: process.stdin, output: process.stderr });
+  const answer = await new Promise<string>((resolve) => {
+    // Ctrl-C and Ctrl-D close it without an answer.
+    terminal.once("close", () => resolve(""));
+    terminal.question(`Type "${phrase}" to sign, or press Enter to stop: `, resolve);
+  });
+  terminal.close();
   if (answer.trim().toLowerCase() !== phrase)
     throw new HsmError("ERR_ABORTED", `nothing was signed, because the answer was not "${phrase}"`);
 }

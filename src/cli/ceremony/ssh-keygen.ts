@@ -1,6 +1,6 @@
 /** @module Signs a text with `ssh-keygen`, which handles passphrases, agents and FIDO2 tokens. The private key never enters this process. */
 import { spawnSync } from "node:child_process";
-import { sshSigner } from "../../ceremony/ssh-signature.js";
+import { maxSshSignatureLength, sshSigner } from "../../ceremony/ssh-signature.js";
 import { codeOf, HsmError } from "../../errors.js";
 
 /** Enough to find a token and type a passphrase. */
@@ -28,6 +28,13 @@ export function signWithSsh(
       timeout: timeoutMinutes * 60_000,
     },
   );
+  // An RSA signature would otherwise be reported as damaged.
+  if (status === 0 && stdout.length > maxSshSignatureLength) {
+    throw new HsmError(
+      "ERR_INVALID_SIGNATURE",
+      `${keyFile} is not of type ed25519, ecdsa (256 bits), ed25519-sk or ecdsa-sk: check --key`,
+    );
+  }
   if (status === 0) return { signature: stdout, signer: sshSigner(text, stdout, namespace) };
   if (codeOf(error) === "ETIMEDOUT") {
     throw new HsmError(

@@ -1,0 +1,199 @@
+/** @module `thsm approver` with the real ssh-keygen, and the statement directory. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { cp, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { formatStatement, statementId } from "../../src/ceremony/statement-text.js";
+import type { SignStatement } from "../../src/ceremony/statement.js";
+import { readStatements, writeStatement } from "../../src/cli/ceremony/directory.js";
+import { grouped } from "../../src/cli/ceremony/format.js";
+import { keyTagOf } from "../../src/dns/dnskey.js";
+import { thsmProgram } from "../e2e/cluster.js";
+import { compile } from "../support/compile.js";
+import { run, succeed, type Outcome } from "../support/run.js";
+import { savedVariants } from "../support/saved-variants.js";
+import { until } from "../support/until.js";
+import { exampleGuard, exampleKey, examplePlan, planted, statementOf } from "./examples.js";
+
+describe("thsm approver", function () {
+  this.timeout(180_000);
+  let cwd: string;
+  let env: NodeJS.ProcessEnv;
+  let quarter: SignStatement;
+  let file: string;
+  const thsm = (line: string): Promise<Outcome> =>
+    run(process.execPath, [thsmProgram, "approver", ...line.split(" ")], { cwd, env });
+  const counts = async (dir = "q"): Promise<string[]> =>
+    (await readStatements(join(cwd, dir)))
+      .map(({ approvals, vetoes }) => `${approvals.length} for, ${vetoes.length} against`)
+      .toSorted();
+
+  async function keygen(name: string, type = "ed25519", ...more: string[]): Promise<string> {
+    await succeed("ssh-keygen", ["-t", type, "-N", "", "-C", "", "-f", name, ...more], {
+      cwd,
+      env,
+    });
+    return (await readFile(join(cwd, `${name}.pub`), "utf8")).trim();
+  }
+
+  /** Types each answer when its prompt is on the screen. */
+  async function onTerminal(line: string, dialogue: [RegExp, string][]): Promise<string> {
+    const child = spawn(
+      "script",
+      ["-qec", `${process.execPath} ${thsmProgram} approver ${line}`, "/dev/null"],
+      { cwd, env, timeout: 150_000 },
+    );
+    const closed = once(child, "close");
+    let screen = "";
+    child.stdout.on("data", (chunk: Buffer) => (screen += chunk.toString("utf8")));
+    for (const [prompt, answer] of dialogue) {
+      await until(`the prompt ${prompt}`, () => prompt.test(screen));
+      child.stdin.write(prompt.exec(screen)?.[0].replace(prompt, answer));
+    }
+    return `exit code ${(await closed)[0]}\n${screen}`;
+  }
+
+  beforeEach(async () => {
+    cwd = await mkdtemp(join(tmpdir(), "thsm-approver-"));
+    env = { PATH: process.env["PATH"], HOME: cwd };
+    quarter = statementOf(await examplePlan());
+    file = await writeStatement(join(cwd, "q"), formatStatement(quarter));
+  });
+  afterEach(() => rm(cwd, { recursive: true }));
+
+  it("writes one file for all statements of a copy, which counts however it is mailed", async () => {
+    await keygen("alice", "ecdsa");
+    await writeStatement(join(cwd, "q"), formatStatement({ ...quarter, nonce: "4".repeat(32) }));
+    await cp(join(cwd, "q"), join(cwd, "copy"), { recursive: true });
+    await writeFile(
+      file.replace("/q/", "/copy/"),
+      savedVariants(formatStatement(quarter))["UTF-16LE"] ?? "",
+    );
+    const result = JSON.parse(
+      (await thsm("approve copy --key alice --yes --json")).stdout.toString(),
+    ) as { file: string };
+    const text = await readFile(join(cwd, result.file), "utf8");
+    for (const mail of [
+      ...Object.values(savedVariants(text)),
+      `Alice wrote:\n${text.replaceAll(/^/gm, "> ")}`,
+      text + text,
+    ]) {
+      await writeFile(join(cwd, "q", "from alice (1).SIG.txt"), mail);
+      expect(await counts()).to.deep.equal(["1 for, 0 against", "1 for, 0 against"]);
+    }
+  });
+
+  it("prints a guard's id, remembers its KSK, and notices the wrong SSH key", async () => {
+    const approvers = await Promise.all(
+      ["alice", "bob"].map(async (name) => ({ name, key: await keygen(name) })),
+    );
+    const guard = formatStatement(exampleGuard(approvers));
+    await writeStatement(join(cwd, "g"), guard);
+    const [, fingerprint = "?"] = (await succeed("ssh-keygen", ["-lf", "bob"], { cwd })).text.split(
+      " ",
+    );
+    expect((await thsm("approve g --key alice --yes")).text)
+      .to.include(guard)
+      .and.include(grouped(statementId(guard)))
+      .and.include(fingerprint)
+      .and.include("g/approval-alice-");
+    await writeFile(file, formatStatement({ ...quarter, guard: statementId(guard) }));
+    await keygen("other");
+    expect((await thsm("approve q --key other --yes")).text)
+      .to.include("CHECK 2 keys NEW to you")
+      .and.include("is not that of alice, bob");
+  });
+
+  it("vetoes one statement, and forgets that it was approved", async () => {
+    await keygen("alice");
+    await writeStatement(join(cwd, "q"), formatStatement({ ...quarter, nonce: "4".repeat(32) }));
+    await thsm("approve q --key alice --yes");
+    await thsm(
+      `veto q --key alice --yes --statement ${statementId(formatStatement(quarter)).slice(0, 8)}`,
+    );
+    expect(await counts()).to.deep.equal(["1 for, 0 against", "1 for, 1 against"]);
+    expect(await readdir(join(cwd, ".local/state/thsm/approved"))).to.have.length(1);
+  });
+
+  it("signs nothing without a confirmation, or with a key that nobody announced", async () => {
+    await keygen("alice");
+    const extra = exampleKey("extra");
+    await writeFile(file, formatStatement(planted(quarter, extra, (i) => i === 4)));
+    await writeFile(
+      join(cwd, "digests"),
+      quarter.dnskeys.map(({ digest }) => `${grouped(digest).toUpperCase()}\r\n`),
+    );
+    expect((await thsm("approve q --key alice")).text)
+      .to.include("EXTRA")
+      .and.include("ERR_ABORTED");
+    expect((await thsm("approve q --key alice --yes --expect digests")).text).to.include(
+      `lacks the digest of ZSK ${keyTagOf(extra)}.`,
+    );
+    for (const answer of ["approve\n", "\u0004", "\u0003"]) {
+      expect(await onTerminal("approve q --key alice", [[/Type "approve despite/, answer]]))
+        .to.include("exit code 2\n")
+        .and.include("ERR_ABORTED");
+    }
+    expect(await counts()).to.deep.equal(["0 for, 0 against"]);
+  });
+
+  it("shows no text with control characters", async () => {
+    await keygen("alice");
+    await writeFile(file, formatStatement(quarter).replace("dnskey", "\u001b[8mdnskey"));
+    expect((await thsm("approve q --key alice --yes")).text)
+      .to.include("ERR_INVALID_ARGUMENT")
+      .and.not.include("dnskey");
+  });
+
+  it("asks for a passphrase on the terminal, also on a desktop", async () => {
+    await keygen("alice", "ed25519", "-N", "open sesame");
+    Object.assign(env, { DISPLAY: "none", SSH_ASKPASS: "/nonexistent" });
+    const screen = await onTerminal("approve q --key alice", [
+      [/Type "(.*)" to/, "$1\n"],
+      [/passphrase/, "open sesame\n"],
+    ]);
+    expect(screen).to.include("exit code 0").and.not.include("sesame");
+    expect(await counts()).to.deep.equal(["1 for, 0 against"]);
+  });
+
+  it("signs with a key in ssh-agent, and ssh-keygen verifies the file", async () => {
+    await writeFile(join(cwd, "signers"), `alice ${await keygen("alice")}\n`);
+    env["SSH_AUTH_SOCK"] = join(cwd, "agent");
+    const agent = spawn("ssh-agent", ["-D", "-a", join(cwd, "agent")], { stdio: "ignore" });
+    try {
+      await until(
+        "the agent has the key",
+        async () => (await run("ssh-add", ["alice"], { cwd, env })).code === 0,
+      );
+      await rm(join(cwd, "alice"));
+      await thsm(`approve ${file} --key alice.pub --yes`);
+    } finally {
+      agent.kill("SIGKILL");
+    }
+    await succeed(
+      "sh",
+      ["-c", "cat q/*.txt | ssh-keygen -Y verify -f signers -I alice -n thsm-approve -s q/*.sig"],
+      { cwd },
+    );
+  });
+
+  it("signs with a FIDO2 token, but not with keys that nodes refuse", async () => {
+    env["SSH_SK_PROVIDER"] = join(cwd, "token.so");
+    await compile("test/ceremony/fido2-token.c", join(cwd, "token.so"), [
+      "-shared",
+      "-fPIC",
+      "-Wno-unused-parameter",
+      "-lcrypto",
+    ]);
+    await keygen("untouched", "ed25519-sk", "-O", "no-touch-required");
+    expect((await thsm("approve q --key untouched --yes")).text).to.include("was not touched");
+    await keygen("rsa", "rsa");
+    expect((await thsm("approve q --key rsa --yes")).text).to.include("is not of type");
+    expect(await readdir(join(cwd, "q"))).to.have.length(1);
+    await keygen("alice", "ed25519-sk");
+    await thsm("approve q --key alice --yes");
+    expect(await counts()).to.deep.equal(["1 for, 0 against"]);
+  });
+});

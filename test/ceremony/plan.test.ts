@@ -1,0 +1,124 @@
+import { expect } from "chai";
+import { coveringBundle, signedDataOf } from "../../src/ceremony/bundle.js";
+import { rrsetOf, type KeyFile } from "../../src/ceremony/key-file.js";
+import { allSignersOf, contentFor, requireSoundPlan } from "../../src/ceremony/plan.js";
+import { day } from "../../src/cli/ceremony/format.js";
+import { parseRole } from "../../src/cli/ceremony/plan.js";
+import { failure } from "../support/errors.js";
+import { exampleKey, examplePlan, ksk, ksrs, role, start, statementOf, zone } from "./examples.js";
+
+const next = exampleKey("next", 257);
+const rollover = {
+  publish: [role(next, 5)],
+  sign: [role(ksk, 0, 40), role(next, 12)],
+  cds: [role(ksk, 0, 12), role(next, 12, 40), role("delete" as const, 50)],
+};
+
+describe("the plan of a ceremony", () => {
+  it("begins a bundle at each change, and ten days after the last", async () => {
+    const { blocks } = await examplePlan(rollover);
+    const days = blocks.map(({ time }) => Number(((time - start) / day).toFixed(2)));
+    expect(days).to.deep.equal([
+      0, 5, 12, 22, 32, 40, 50, 60, 70, 80, 90, 90.04, 90.08, 100.08, 110.08, 120,
+    ]);
+    expect(blocks.slice(0, 7).map(({ rrsigs }) => rrsigs.length)).to.deep.equal([
+      3, 3, 6, 6, 6, 1, 3,
+    ]);
+    expect(blocks[0]?.rrsigs[0]).to.include({
+      inception: start - 3600,
+      expiration: start + 21 * day,
+      ttl: 3600,
+    });
+  });
+
+  it("gives each KSK a statement that covers exactly its signatures", async () => {
+    const plan = await examplePlan(rollover);
+    expect(allSignersOf(plan)).to.have.length(2);
+    for (const key of allSignersOf(plan)) {
+      const statement = { ...statementOf(plan), ...contentFor(plan, key) };
+      const covering = plan.blocks.flatMap((block) =>
+        block.rrsigs
+          .filter(({ tag }) => tag === key.tag)
+          .map((rrsig) =>
+            coveringBundle(
+              statement,
+              signedDataOf({ zone, key }, rrsig, rrsig.type, rrsetOf(block, rrsig.type)),
+            ),
+          ),
+      );
+      expect([...new Set(covering)]).to.deep.equal(statement.bundles);
+    }
+  });
+
+  // A tag is a sum of 16-bit words, so their order does not matter.
+  const twin = { ...ksk, key: Buffer.concat([ksk.key.subarray(2), ksk.key.subarray(0, 2)]) };
+  const after = async (previous: Promise<KeyFile>, ksr?: string): Promise<KeyFile> =>
+    await examplePlan({ previous: await previous }, ksr);
+  const fromDay90 = ksrs.knot.slice(ksrs.knot.indexOf(";;", 1));
+  const refusals: Record<string, [() => Promise<unknown>, string]> = {
+    "BIND's KSR without an end": [() => examplePlan({}, ksrs.bind), "add --until"],
+    "an end after Knot's": [() => examplePlan({ until: start + 121 * day }), "after the end"],
+    "a KSK in the KSR": [() => examplePlan({}, ksrs.knot.replace("256 3", "257 3")), "only ZSKs"],
+    "equal tags": [() => examplePlan({ publish: [role(twin)] }), "have the tag"],
+    "a time without a signer": [
+      () => examplePlan({ sign: [role(ksk, 0, 50)] }),
+      "2027-02-16T01:54:37Z has no signing KSK",
+    ],
+    "an algorithm without a signer": [
+      () => examplePlan({ publish: [role({ ...next, algorithm: 15 })] }),
+      "algorithm ED25519",
+    ],
+    "CDS only for a key that does not sign": [
+      () => examplePlan({ publish: [role(next)], cds: [role(next)] }),
+      "none for a signing KSK",
+    ],
+    "CDS delete beside a key": [
+      () => examplePlan({ cds: [role(ksk), role("delete", 9)] }),
+      "both --cds delete",
+    ],
+    "signatures that expire in caches": [
+      () => examplePlan({ validity: 10 * day + 3599 }),
+      "less than a TTL",
+    ],
+    "endless bundles": [() => examplePlan({ every: 0 }), "more than 128"],
+    "other ZSKs than before": [
+      () => after(examplePlan({ until: start }, ksrs.bind)),
+      "shares no ZSK",
+    ],
+    "another KSK than before": [
+      () => after(examplePlan({ sign: [role(next)], publish: [role(ksk)], cds: [] })),
+      "shares no signing KSK",
+    ],
+    "a gap after the previous SKR": [
+      () => after(examplePlan({ until: start }), fromDay90),
+      "--previous expire",
+    ],
+    "a plan that has lost an RRSIG line": [
+      async () => {
+        const plan = await examplePlan();
+        requireSoundPlan({
+          ...plan,
+          blocks: plan.blocks.map((one) => ({ ...one, rrsigs: one.rrsigs.slice(1) })),
+        });
+      },
+      "missing or altered",
+    ],
+  };
+  for (const [what, [plan, reason]] of Object.entries(refusals)) {
+    it(`refuses ${what}`, async () => {
+      expect((await failure(plan, "ERR_INVALID_ARGUMENT")).message).to.include(reason);
+    });
+  }
+
+  it("reads roles, and guesses at no date", async () => {
+    expect(parseRole("ksk@home", start)).to.deep.equal(role("ksk@home"));
+    expect(parseRole("a@b@+1d..", start)).to.deep.equal(role("a@b", 1));
+    expect(parseRole("a@2026-12-29T01:54:37..20261230015437", start)).to.deep.equal(
+      role("a", 1, 2),
+    );
+    expect(parseRole("a@..2027-03-01", start).until).to.equal(Date.UTC(2027, 2) / 1000);
+    for (const period of ["01/02/2027..", "2027-02-30..", "+30..", "+2d..+1d"]) {
+      await failure(() => parseRole(`a@${period}`, start), "ERR_INVALID_ARGUMENT");
+    }
+  });
+});
