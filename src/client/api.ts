@@ -490,6 +490,8 @@ export interface RedealProgress {
 export interface OpenReceipts {
   /** The nodes that have not yet erased their old shares. */
   readonly pending: readonly string[];
+  /** Those of `pending` that keep an old share until their administrators erase it. Absent if there are none. */
+  readonly retaining?: readonly string[];
   /** The nodes that have not confirmed their new shares. The erasure waits for them. */
   readonly unconfirmed: readonly string[];
   /** The nodes that were declared lost and never erased their old shares. Absent if there are none. */

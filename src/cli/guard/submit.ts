@@ -100,12 +100,13 @@ async function deliverAll(
   waitMs: number,
 ): Promise<Map<SignedStatement, StatementProgress>> {
   const results = new Map<SignedStatement, StatementProgress>();
-  const attempt = async (
-    { signed, send }: Delivery,
-    options: StatementOptions,
-  ): Promise<boolean> => {
+  const attempt = async ({ signed, send }: Delivery, limitMs: number): Promise<boolean> => {
+    const onProgress = (progress: StatementProgress): void => {
+      const isBusy = limitMs === 0 ? progress.awaits === "refresh" : progress.awaits !== undefined;
+      if (isBusy) printMessage(`${nameOf(signed)}: ${stepOf(signed, progress)}`);
+    };
     try {
-      const result = await send({ ...run, ...options });
+      const result = await send({ ...run, waitMs: limitMs, onProgress });
       results.set(signed, result);
       if (result.failure === undefined) return true;
     } catch (error) {
@@ -123,16 +124,11 @@ async function deliverAll(
     return false;
   };
   const delivered = new Map<SignedStatement, Delivery>();
-  for (const one of deliveries)
-    if (await attempt(one, { waitMs: 0 })) delivered.set(one.signed, one);
+  for (const one of deliveries) if (await attempt(one, 0)) delivered.set(one.signed, one);
   for (const [signed, one] of waitMs === 0 ? [] : delivered) {
     if (results.get(signed)?.awaits === undefined) continue;
     results.delete(signed);
-    const onProgress = (progress: StatementProgress): void => {
-      if (progress.awaits !== undefined)
-        printMessage(`${nameOf(signed)}: ${stepOf(signed, progress)}`);
-    };
-    await attempt(one, { waitMs, onProgress });
+    await attempt(one, waitMs);
   }
   return results;
 }
@@ -176,7 +172,7 @@ function stepOf(
     case "backup":
       return "it names new custodians, so run thsm key redeal with the same flags as before";
     case "erasure":
-      return `shares from before the first guard are left on ${names}`;
+      return `shares from before the first guard are left on ${names}; thsm status shows why`;
     case "vetoes":
       return `a quorum of approvers must veto a recovery; so far: ${vetoedBy.join(", ")}`;
   }

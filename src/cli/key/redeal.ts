@@ -416,7 +416,9 @@ export function describeReceipts(receipts: OpenReceipts): string {
   return `${others}; lost nodes never erased theirs (${lost.join(", ")}); ${advice}`;
 }
 
-function describePending({ pending, unconfirmed }: OpenReceipts): string {
+function describePending({ pending, unconfirmed, retaining }: OpenReceipts): string {
+  if (unconfirmed.length === 0 && retaining !== undefined)
+    return `older shares are left on ${pending.join(", ")}: the administrators of ${retaining.join(", ")} must run thsm node erase`;
   return unconfirmed.length === 0
     ? `these nodes will erase their older shares when they are running: ${pending.join(", ")}`
     : `older shares are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;

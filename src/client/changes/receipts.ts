@@ -1,6 +1,8 @@
 /** @module Finds the old shares that remain after a redeal or refresh, and waits for their erasure. */
 import { nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
+import { retentionOf } from "../../keys/destruction.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { unconfirmedNodes } from "../../keys/settlement.js";
 import type { OpenReceipts } from "../api.js";
 import type { Bus } from "../bus.js";
@@ -17,11 +19,21 @@ export function openReceipts(bus: Pick<Bus, "keys">, keyId: string): OpenReceipt
   const pending = [...new Set(record.others.flatMap((dealing) => nodesWithShare(dealing)))];
   const lost = [...new Set(record.others.flatMap(lostWithShare))];
   const unconfirmed = pending.length + lost.length === 0 ? [] : unconfirmedNodes(record.dealing);
-  if (lost.length === 0) return { pending, unconfirmed };
+  const retaining = [...new Set(record.others.flatMap((one) => retainingNodes(record, one)))];
+  const open = { pending, unconfirmed, ...(retaining.length === 0 ? {} : { retaining }) };
+  if (lost.length === 0) return open;
   const canLostReconstruct = record.others.some(
     (dealing) => lostWithShare(dealing).length > toleratedCompromises(dealing.proposal),
   );
-  return { pending, unconfirmed, lost, canLostReconstruct };
+  return { ...open, lost, canLostReconstruct };
+}
+
+/** After a restore of an undestroyable key, only administrators erase the replaced shares. */
+function retainingNodes(record: KeyRecord, dealing: DealingRecord): string[] {
+  return nodesWithShare(dealing).filter((node) => {
+    const retention = retentionOf(record, node, dealing.hash);
+    return retention !== undefined && retention.seconds === undefined;
+  });
 }
 
 /** Nobody waits for a lost node to erase its share, but its disk may still exist. */
@@ -42,7 +54,10 @@ export async function awaitReceipts<
     const record = bus.keys.record(keyId);
     if (failure !== undefined || record?.state !== "active") return false;
     // An earlier dealing stays active until all new shares are confirmed, even if all its holders are lost.
-    return record.others.some((one) => one.state === "active" || nodesWithShare(one).length > 0);
+    return record.others.some(
+      (one) =>
+        one.state === "active" || nodesWithShare(one).length > retainingNodes(record, one).length,
+    );
   };
   try {
     await waitFor(bus, () => !results.some(isOpen), signal, AbortSignal.timeout(longestMs));

@@ -63,7 +63,10 @@ export async function deliverVeto(
 export function requireNotEnded(record: KeyRecord, id: string): void {
   const veto = vetoOf(record, id);
   if (veto?.hash !== undefined)
-    throw refused(id, `it was vetoed by ${veto.vetoedBy.join(", ")}: write a new statement`);
+    throw refused(
+      id,
+      `it was vetoed by ${veto.vetoedBy.join(", ")}: write a new statement to another directory`,
+    );
   const { state } = statementWith(record, id) ?? {};
   if (state === "replaced" || state === "outdated") throw outdated(id);
 }
