@@ -1,0 +1,252 @@
+/** @module The commands of docs/guards.md, with keys and signatures from ssh-keygen, in a cluster without `[keys]`. */
+import { generateKeyPairSync } from "node:crypto";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { expect } from "chai";
+import {
+  readStatementFiles,
+  writeStatement,
+  type StatementFile,
+} from "../../../src/cli/ceremony/directory.js";
+import { grouped } from "../../../src/cli/ceremony/format.js";
+import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
+import { TestCluster, thsmProgram } from "../../e2e/cluster.js";
+import { rrset } from "../../keys/limited-requests.js";
+import { failure } from "../../support/errors.js";
+import { eventually } from "../../support/eventually.js";
+import { run, succeed } from "../../support/run.js";
+import { procedure } from "../../support/steps.js";
+import { auditAndClose } from "../final-audit.js";
+import { approveAll, configOf } from "../new-nodes.js";
+import { ceremonyFor, currentKey, decideGuard, shownGuard, signRrset } from "./guarded-key.js";
+
+const nodes = ["n1", "n2", "n3"];
+const custodians = "--custodians eve.custodian.toml fay.custodian.toml";
+
+describe("the commands for guards", function () {
+  this.timeout(600_000);
+  const step = procedure();
+  const approving = new AbortController();
+  let cluster: TestCluster;
+  let client: HsmClient;
+  let key: KeyInfo;
+
+  before(async () => {
+    cluster = await TestCluster.start({
+      parties: 3,
+      threshold: 2,
+      daemon: false,
+      dealerless: false,
+    });
+    client = await cluster.client();
+    for (const [name, type] of Object.entries({ ann: "ed25519", ben: "ecdsa", cleo: "ed25519" }))
+      await succeed("ssh-keygen", ["-t", type, "-N", "", "-C", name, "-f", cluster.path(name)]);
+    await Promise.all(
+      ["eve", "fay", "gus"].map((name) =>
+        thsm(0, `custodian create --name ${name} --out . --code-out ${name}.code`),
+      ),
+    );
+    // A script that approves every redeal must not approve a guard.
+    void approveAll(cluster, nodes, approving.signal);
+  });
+  after(async () => {
+    approving.abort();
+    await client.close();
+    await auditAndClose(cluster);
+  });
+
+  async function thsm(
+    code: number,
+    words: string,
+    onScreen: (text: string) => void = () => {},
+  ): Promise<string> {
+    const env = { ...cluster.env, XDG_STATE_HOME: cluster.root };
+    const outcome = await run(process.execPath, [thsmProgram, ...words.split(" ")], {
+      env,
+      cwd: cluster.root,
+      onScreen,
+    });
+    expect(outcome.code, outcome.text).to.equal(code);
+    return outcome.text;
+  }
+  const onNode = (node: string, words: string): string =>
+    `--config ${configOf(cluster, node)} node ${words}`;
+  const list = (...names: string[]): void =>
+    writeFileSync(
+      cluster.path("approvers.txt"),
+      names.map((name) => readFileSync(cluster.path(`${name}.pub`), "utf8")).join(""),
+    );
+
+  async function approve(dir: string, ...names: string[]): Promise<StatementFile> {
+    const [one = expect.fail("no statement"), ...more] = await readStatementFiles(
+      cluster.path(dir),
+    );
+    expect(more).to.deep.equal([]);
+    for (const name of names) {
+      const { stdout } = await succeed(
+        "ssh-keygen",
+        ["-Y", "sign", "-n", "thsm-approve", "-f", cluster.path(name)],
+        { input: one.text },
+      );
+      writeFileSync(cluster.path(dir, `${name}.sig`), stdout);
+    }
+    return one;
+  }
+
+  async function signs(dir: string): Promise<void> {
+    const { text, data } = ceremonyFor(await currentKey(client, key));
+    await writeStatement(cluster.path(dir), text);
+    await approve(dir, "ann", "ben");
+    expect(await thsm(0, `statement submit ${dir}`)).to.include("is in force");
+    await signRrset(client, key, data);
+  }
+
+  /** Returns the requester's screen. */
+  async function restore(exchange: string, words: string): Promise<string> {
+    let screen = "";
+    const running = thsm(
+      0,
+      `key restore --exchange ${exchange} ${words}`,
+      (text) => (screen += text),
+    );
+    const answer = async (name: string): Promise<void> => {
+      const [, file, fingerprint = ""] = await eventually(
+        "the request",
+        () => /custodians: (\S+)\n +fingerprint (.*)\n/.exec(screen) ?? undefined,
+        120_000,
+      );
+      const flags = `--key ${name}.custodian.key --code-source ${name}.code --fingerprint ${fingerprint.replaceAll(" ", "")}`;
+      expect(await thsm(0, `custodian approve ${flags} ${file}`)).to.include("LOCKED");
+    };
+    return (await Promise.all([running, answer("eve"), answer("fay")]))[0];
+  }
+
+  async function expectLocked(): Promise<void> {
+    await eventually("the lock", async () => (await currentKey(client, key)).isLocked);
+    expect(
+      (await failure(signRrset(client, key, rrset(8)), "ERR_REFUSED_BY_POLICY")).message,
+    ).to.include("locked");
+  }
+
+  const first = "key guard ksk --zone Example.com --approvers approvers.txt --quorum 2";
+
+  step(
+    "demand a backup of an imported RSA key, and keep their statement when repeated",
+    async () => {
+      const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 1024 });
+      const content = Buffer.from(privateKey.export({ type: "pkcs8", format: "pem" }));
+      ({ key } = await client.importKey({
+        token: "dns",
+        label: "ksk",
+        file: "ksk.pem",
+        content,
+        allowShort: true,
+      }));
+      list("ann", "ben", "cleo");
+      expect(await thsm(2, `${first} --dir g1`)).to.include("--dealer --custodians");
+      await thsm(0, `key redeal ksk --dealer ${custodians} --backup old`);
+      expect(await thsm(0, `${first} --max-validity 2d --dir g1`))
+        .to.match(/CSK/)
+        .and.include("each of ann, ben, cleo");
+      await thsm(0, `${first} --max-validity 2d --dir g1`);
+      expect(await thsm(2, `${first} --dir g1`)).to.include("ERR_CONFLICT");
+    },
+  );
+
+  step("set a first guard, whose id each administrator types", async () => {
+    const { id, text } = await approve("g1", "ann", "ben");
+    expect(await thsm(2, "statement submit g1")).to.include("ask cleo");
+    await thsm(0, "approver approve g1 --key cleo --yes");
+    expect(await thsm(3, "statement submit g1 --wait 0")).to.include("not in force yet");
+    await shownGuard(cluster, "n1", text);
+    const shown = await thsm(0, onNode("n1", "approve"));
+    expect(shown).to.include("a first guard").and.not.include(id.slice(0, 8));
+    await thsm(0, onNode("n1", /node (reject \w+)/.exec(shown)?.[1] ?? ""));
+    const command = `${process.execPath} ${thsmProgram} ${onNode("n1", "approve")}`;
+    const type = async (answer: string): Promise<string> =>
+      (await run("script", ["-qec", command, "/dev/null"], { input: `${answer}\n` })).text;
+    expect(await type(id.slice(0, 31))).to.include("nothing was approved");
+    await Promise.all([
+      type(grouped(id.slice(0, 32)).toUpperCase()).then((screen) =>
+        expect(screen).to.not.include("nothing was approved"),
+      ),
+      thsm(0, onNode("n2", `approve --yes ${id}`)),
+    ]);
+    await eventually("the guard", async () => (await currentKey(client, key)).guard);
+    expect(await thsm(3, "statement submit g1 --wait 0")).to.match(/not stored by .*n3/);
+    await Promise.all([thsm(0, "statement submit g1"), decideGuard(cluster, ["n3"], text)]);
+    expect(await currentKey(client, key)).to.include({ epoch: 2, isUndestroyable: true });
+    expect(await thsm(0, "key list")).to.include("guarded for example.com. by 2 of 3");
+    expect(await thsm(0, "key show ksk")).to.match(/approver +ben SHA256:/);
+    await signs("q1");
+  });
+
+  step("fetch and veto a pending guard", async () => {
+    await thsm(0, "key guard ksk --quorum 1 --dir weak");
+    await approve("weak", "ann", "ben");
+    await thsm(3, "statement submit weak --wait 0");
+    const [, id] = /^(\w+) .* pending/m.exec(await thsm(0, "statement list")) ?? [];
+    await thsm(0, `statement fetch ${id} --dir v`);
+    await thsm(0, "approver veto v --key cleo --yes");
+    expect(await thsm(0, "statement submit v")).to.match(/veto against guard \w+ is complete/);
+    expect(await thsm(2, "statement submit weak")).to.include("vetoed by cleo");
+  });
+
+  step("replace the guard, and keep what is not named", async () => {
+    list("ann", "ben");
+    await thsm(0, "key guard ksk --approvers approvers.txt --delay 0 --dir g2");
+    const { text, statement } = await approve("g2", "ann", "ben");
+    expect(statement).to.include({
+      quorum: 2,
+      maxValidity: 172_800,
+      delay: 0,
+      authority: "approvers",
+    });
+    await Promise.all([thsm(0, "statement submit g2"), decideGuard(cluster, nodes, text)]);
+    expect(await thsm(2, "statement submit q1")).to.include("outdated");
+  });
+
+  step("move the key and add custodians, but never through a dealer", async () => {
+    expect(await thsm(2, "key redeal ksk --dealer")).to.include("leave out --dealer");
+    expect(await thsm(2, "key redeal ksk --nodes n1,n2 --dir m1")).to.include(
+      "thsm statement submit m1",
+    );
+    await approve("m1", "ann", "ben");
+    expect(await thsm(0, "statement submit m1")).to.include("fingerprint for the administrators");
+    expect((await currentKey(client, key)).parties).to.deep.equal(["n1", "n2"]);
+    const backUp = `key redeal ksk ${custodians} gus.custodian.toml --backup new --dir m2`;
+    await thsm(2, backUp);
+    await approve("m2", "ann", "ben");
+    expect(await thsm(3, "statement submit m2")).to.include("new custodians");
+    await thsm(0, backUp);
+    await thsm(0, "statement submit m2");
+    await signs("q2");
+  });
+
+  step("leave a restored key locked, movable, and ready for a first guard", async () => {
+    expect(await restore("x1", "old"))
+      .to.include("is locked")
+      .and.include("thsm node erase");
+    await expectLocked();
+    await thsm(0, "key redeal ksk --threshold 3");
+    await expectLocked();
+    await thsm(0, "key guard ksk --dir g3");
+    const { text } = await approve("g3", "ann", "ben");
+    await Promise.all([thsm(0, "statement submit g3"), decideGuard(cluster, nodes, text)]);
+    await signs("q3");
+  });
+
+  step("lock a new key from a backup that is older than the guard", async () => {
+    await client.destroyKey(key.keyId);
+    await restore("x2", `--as-new old/${readdirSync(cluster.path("old")).join()}`);
+    key = await eventually("the new key", async () => (await client.keys("dns"))[0]);
+    await expectLocked();
+  });
+
+  step("lock a new key on request, whose guard says that it was born open", async () => {
+    await thsm(0, `key generate --label plain --algorithm ed25519 ${custodians} --backup plain`);
+    await thsm(0, "key destroy plain");
+    await restore("x3", `--as-new --locked plain/${readdirSync(cluster.path("plain")).join()}`);
+    await thsm(0, `${first.replace("ksk", "plain")} --dir g4`);
+    expect((await approve("g4")).statement).to.include({ born: "open" });
+  });
+});

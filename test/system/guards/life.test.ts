@@ -1,0 +1,230 @@
+/** @module A guard through refused statements, vetoes, recoveries and a move. */
+import { expect } from "chai";
+import { formatStatement } from "../../../src/ceremony/statement-text.js";
+import { openBus } from "../../../src/client/bus.js";
+import { Disputes } from "../../../src/client/changes/disputes.js";
+import { dealJointly } from "../../../src/client/changes/joint.js";
+import {
+  IdentityLock,
+  readClientConfig,
+  type ApprovedStatement,
+  type HsmClient,
+  type KeyInfo,
+} from "../../../src/client/index.js";
+import { readCluster } from "../../../src/identity/cluster.js";
+import { whyNotAutomatic } from "../../../src/keys/replacement.js";
+import { silentLogger } from "../../../src/log.js";
+import { TestCluster } from "../../e2e/cluster.js";
+import { requestFor } from "../../keys/limited-requests.js";
+import { failure } from "../../support/errors.js";
+import { isSlow } from "../../support/slow.js";
+import { sshSignerOf, type SshSigner } from "../../support/ssh-signer.js";
+import { procedure } from "../../support/steps.js";
+import { auditOf } from "../history.js";
+import { addNodes, approveAll, destroyNode, startServing } from "../new-nodes.js";
+import {
+  ann,
+  approved,
+  ben,
+  ceremonyFor,
+  currentKey,
+  decideGuard,
+  guardKey,
+  holdCeremony,
+  signRrset,
+  type Ceremony,
+} from "./guarded-key.js";
+import { Intruder } from "./intruder.js";
+
+const nodes = ["n1", "n2", "n3"];
+const dora = sshSignerOf("dora");
+
+describe("the life of a guard", function () {
+  this.timeout(600_000);
+  const step = procedure();
+  const approving = new AbortController();
+  let cluster: TestCluster;
+  let client: HsmClient;
+  let intruder: Intruder;
+  let key: KeyInfo;
+  let vetoed: Ceremony;
+
+  before(async () => {
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false });
+    intruder = new Intruder(cluster);
+    client = await cluster.client();
+    key = await guardKey(
+      cluster,
+      client,
+      await client.generateKey({ token: "dns", label: "ksk", algorithm: "ed25519" }),
+      { delay: 3 },
+    );
+  });
+  after(async () => {
+    approving.abort();
+    await client.close();
+    await intruder.close();
+    await cluster.close();
+  });
+
+  const veto = ({ text }: { text: string }, by: SshSigner, waitMs = 60_000) =>
+    client.vetoStatement({ text, veto: by.sign(text, "thsm-veto") }, { waitMs });
+  const recovery = async (): Promise<ApprovedStatement> =>
+    approved(
+      await client.draftGuard({
+        keyId: key.keyId,
+        approvers: [dora],
+        quorum: 1,
+        delay: 0,
+        isRecovery: true,
+      }),
+      [dora],
+    );
+
+  step(
+    "the library names the fault of a statement, and publishes neither that nor a repetition",
+    async () => {
+      const { text, statement } = ceremonyFor(key);
+      const other = (fields: object): ApprovedStatement =>
+        approved(formatStatement({ ...statement, ...fields }));
+      for (const [one, code, reason] of [
+        [
+          approved(text, [ann, ann, dora]),
+          "ERR_REFUSED_BY_POLICY",
+          "1 of 2 required approvals: ask ben or cleo",
+        ],
+        [{ text, approvals: [ann.sign(text, "thsm-veto")] }, "ERR_INVALID_SIGNATURE", "namespace"],
+        [other({ cluster: "other" }), "ERR_REFUSED_BY_POLICY", "cluster other"],
+        [other({ guard: "0".repeat(64) }), "ERR_CONFLICT", "outdated"],
+        [other({ keyId: "1".repeat(32) }), "ERR_UNKNOWN_KEY", "no key"],
+        [
+          approved(await client.draftGuard({ keyId: key.keyId, isRecovery: true }), []),
+          "ERR_REFUSED_BY_POLICY",
+          "at least one",
+        ],
+      ] as const) {
+        expect((await failure(client.submitStatement(one), code)).message).to.include(reason);
+      }
+      await failure(veto({ text }, dora), "ERR_REFUSED_BY_POLICY");
+      await failure(veto({ text: formatStatement(key.guard!.statement) }, ann), "ERR_CONFLICT");
+      for (const _ of [1, 2])
+        await client.submitStatement(
+          approved(text, [...Array.from({ length: 40 }, () => ben), ann]),
+        );
+      for (const by of [ann, ann, ben]) await veto({ text }, by);
+      const types = (await (await intruder.as("c1")).sender.events(key.keyId)).map(
+        ({ type }) => type,
+      );
+      expect(types.filter((type) => /^statement-(submitted|vetoed)/.test(type))).to.deep.equal([
+        "statement-submitted",
+        "statement-submitted",
+        "statement-vetoed",
+      ]);
+    },
+  );
+
+  step(
+    "a client that has not seen the guard learns why its refresh ends, and no daemon moves the key",
+    async () => {
+      const config = await readClientConfig(cluster.env["THSM_CONFIG"] ?? "");
+      const [members, identity] = [
+        await readCluster(config.cluster),
+        await IdentityLock.of(config),
+      ];
+      await identity.open(cluster.pin);
+      const { signal } = approving;
+      const bus = await openBus(config, members, identity, silentLogger, signal, () => {});
+      const record = await intruder.recordOf(key);
+      const context = {
+        bus,
+        cluster: members,
+        client: "c1",
+        openSession: () => expect.fail("nothing is dealt"),
+      };
+      const order = {
+        base: { ...record, statements: [] },
+        dealers: ["n1", "n2"],
+        stepMs: 60_000,
+        disputes: new Disputes(),
+        onStep: () => {},
+      };
+      const ended = await dealJointly(context, order, signal).finally(() => bus.close());
+      expect(ended?.reason).to.equal("the attempt does not name the key's present guard");
+      expect(whyNotAutomatic(members, record)).to.include("approvers");
+    },
+  );
+
+  step("a quorum of vetoes stops a recovery", async () => {
+    const guard = await recovery();
+    await client.submitStatement(guard, { waitMs: 0 });
+    const waiting = failure(
+      client.submitStatement(guard, { waitMs: 3_600_000 }),
+      "ERR_REFUSED_BY_POLICY",
+    );
+    expect(await veto(guard, ann)).to.include({ awaits: "vetoes" });
+    expect(await veto(guard, ben)).to.not.have.property("awaits");
+    expect((await waiting).message).to.include("vetoed by ann, ben");
+  });
+
+  step("a recovery passes one veto, and takes the whole delay", async () => {
+    const [guard, startMs] = [await recovery(), performance.now()];
+    await client.submitStatement(guard, { waitMs: 0 });
+    await veto(guard, ann);
+    await decideGuard(cluster, nodes, guard.text);
+    expect(await client.submitStatement(guard)).to.not.have.property("awaits");
+    expect(performance.now() - startMs).to.be.above(3000);
+    await failure(holdCeremony(client, key), "ERR_REFUSED_BY_POLICY");
+    vetoed = await holdCeremony(client, key, [dora]);
+  });
+
+  step("a veto is incomplete while a node is down", async () => {
+    await cluster.kill("n3");
+    expect((await veto(vetoed, dora, 0)).nodes).to.include("n3");
+    await startServing(cluster, "n3");
+    expect(await veto(vetoed, dora)).to.not.have.property("awaits");
+    expect((await auditOf(cluster)).codes).to.deep.equal([]);
+  });
+
+  if (!isSlow) return;
+
+  step(
+    "an interrupted move from a lost node is repeated under the same guard, and the veto holds on the new node",
+    async () => {
+      await Promise.all([client.close(), intruder.close(), destroyNode(cluster, "n3")]);
+      await addNodes(cluster, ["n4"], ["n3"]);
+      client = await cluster.client();
+      const next = ["n1", "n2", "n4"];
+      const move = approved(
+        (await client.draftMove({ keyId: key.keyId, nodes: next, lost: ["n3"] })) ?? "",
+        [dora],
+      );
+      const interrupted = client.submitStatement(move, {
+        waitMs: 300_000,
+        onFingerprint: () =>
+          void cluster.kill("n4").then(() => approveAll(cluster, ["n1", "n2"], approving.signal)),
+      });
+      expect(await interrupted)
+        .to.include({ awaits: "move" })
+        .and.have.property("failure");
+      const meanwhile = await holdCeremony(client, key, [dora]);
+      await startServing(cluster, "n4");
+      expect(await client.submitStatement(move)).to.not.have.property("awaits");
+      key = await currentKey(client, key);
+      expect(key.parties).to.deep.equal(next);
+      await cluster.kill("n1");
+      await signRrset(client, key, meanwhile.data);
+      const record = await intruder.recordOf(key);
+      await intruder.publish("c1", key, {
+        type: "statement-submitted",
+        proposal: record.hash,
+        ...approved(vetoed.text, [dora]),
+      });
+      await intruder.expectRefusal(
+        record,
+        ["n2", "n4"],
+        requestFor(15, vetoed.data),
+        "no statement in force",
+      );
+    },
+  );
+});
