@@ -52,6 +52,28 @@ const ofObject = { version: 1, object: key, client: "alice", token: "zones", tim
 const clientAudit = `thsm.v1.audit.client.alice.${id}`;
 
 export const examples: Readonly<Record<string, Example>> = {
+  "request-preimages": {
+    subject: `thsm.v1.req.alice.${id}.${id}`,
+    body: {
+      version: 1,
+      kind: "sign",
+      client: "alice",
+      session: id,
+      seq: 1,
+      rid: id,
+      key,
+      epoch: 0,
+      algorithm: "rsa",
+      scheme: "shoup",
+      parties: [1, 3],
+      encoding: "pkcs1v15",
+      hash: "sha256",
+      inputs: [hash],
+      preimages: ["00ff"],
+      expires: time,
+      attempt: 1,
+    },
+  },
   request: {
     subject: `thsm.v1.req.alice.${id}.${id}`,
     body: {
@@ -113,6 +135,16 @@ export const examples: Readonly<Record<string, Example>> = {
       reqSeq: 3,
       time,
       ...chain,
+    },
+  },
+  "proposed-limits": {
+    subject: keySubject,
+    body: {
+      ...dealing,
+      type: "proposed",
+      version: 2,
+      requires: ["limits"],
+      limits: { zone: "example.com.", algorithm: 8, exceptTypes: [59, 60], maxValidity: 86_400 },
     },
   },
   proposed: { subject: keySubject, body: { ...dealing, type: "proposed" } },

@@ -109,6 +109,8 @@ const free = new Set(["label", "reason", "application", "text", "note"]);
 const attributes = ["subject", "issuer", "serialNumber", "application", "objectId"];
 const absent: Readonly<Record<string, readonly string[]>> = {
   "share-gaps": ["grants", "lag"],
+  "proposed-limits": ["limits"],
+  "request-preimages": ["preimages"],
   beat: ["software", "signed"],
   misbehaviour: ["party", "key", "rid", "messages"],
   relabelled: ["label", "id"],
@@ -183,6 +185,8 @@ describe("messages", () => {
             await refused({ ...example.body, [field]: value });
           }
         }
+        // In such a record, an added field becomes an unmet requirement (test/node/requirements.test.ts).
+        if (name === "proposed-limits") return;
         for (const field of ["extra", "hasOwnProperty", "constructor"]) {
           await refused({ ...example.body, [field]: 1 });
         }
