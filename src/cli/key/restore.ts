@@ -102,6 +102,12 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
         throw new HsmError("ERR_INVALID_ARGUMENT", "no backup files (*.backup) were found");
       // Restore a destroyed key only if its file is named, because a directory may hold unwanted backups.
       const revived = flags.asNew === true ? backups.filter((file) => paths.includes(file)) : [];
+      // A lock is permanent, and a directory may also hold the backups of ZSKs.
+      if (flags.locked === true && backups.some((file) => !paths.includes(file)))
+        throw new HsmError(
+          "ERR_INVALID_ARGUMENT",
+          "with --locked, specify the backup files of the KSKs, not a directory",
+        );
       const request = { ...restoreOptionsOf(flags), backups, revived };
       await showRedeal(program, (client, run) => client.restoreKeys({ ...request, ...run }));
     });

@@ -245,6 +245,9 @@ describe("the commands for guards", function () {
   step("lock a new key on request, whose guard says that it was born open", async () => {
     await thsm(0, `key generate --label plain --algorithm ed25519 ${custodians} --backup plain`);
     await thsm(0, "key destroy plain");
+    expect(await thsm(2, "key restore --exchange x3 --as-new --locked plain")).to.include(
+      "not a directory",
+    );
     await restore("x3", `--as-new --locked plain/${readdirSync(cluster.path("plain")).join()}`);
     await thsm(0, `${first.replace("ksk", "plain")} --dir g4`);
     expect((await approve("g4")).statement).to.include({ born: "open" });

@@ -249,9 +249,8 @@ if (isSlow) {
       const key = await generate();
       const submitter = await connect({ configFile: join(dir, "c2/client.toml") });
       await submitter.unlock(cluster.pin);
-      const { data } = await guardKey(cluster, submitter, key)
-        .then((one) => holdCeremony(submitter, one))
-        .finally(() => submitter.close());
+      const { data } = await holdCeremony(submitter, await guardKey(cluster, submitter, key));
+      await submitter.close();
       await change([], ["c1"], ["c2"]);
       await signRrset(client, key, data);
       await expectGuarded(key);

@@ -148,7 +148,8 @@ describe("the life of a guard", function () {
         disputes: new Disputes(),
         onStep: () => {},
       };
-      const ended = await dealJointly(context, order, signal).finally(() => bus.close());
+      const ended = await dealJointly(context, order, signal);
+      await bus.close();
       expect(ended?.reason).to.equal("the attempt does not name the key's present guard");
       expect(whyNotAutomatic(members, record)).to.include("approvers");
     },
