@@ -10,6 +10,7 @@ import {
   type SigningSession,
 } from "../../src/client/index.js";
 import { readRequest } from "../../src/streams/open.js";
+import { StreamReader } from "../../src/streams/read.js";
 import type { SignRequest } from "../../src/streams/requests.js";
 import { allRequests, streamNames } from "../../src/streams/subjects.js";
 import {
@@ -42,6 +43,7 @@ describe("signing limits on a cluster", function () {
   let session: SigningSession;
   /** Skips the checks of the library. */
   let direct: FakeClient;
+  let auditor: StreamReader;
 
   before(async () => {
     harness = await startHarness();
@@ -49,6 +51,7 @@ describe("signing limits on a cluster", function () {
     client = await connect({ configFile: await harness.clientConfig("alice") });
     session = await client.openSession("zones", "test");
     direct = await harness.client("alice");
+    auditor = new StreamReader(await harness.connect("aud"));
   });
   after(async () => {
     await client.close();
@@ -62,8 +65,10 @@ describe("signing limits on a cluster", function () {
   }
 
   async function lastRequest(): Promise<SignRequest> {
-    const message = await direct.reader.last(streamNames.requests, allRequests);
-    return readRequest(message ?? expect.fail("no request is stored"));
+    const seq = await auditor.lastSeq(streamNames.requests, allRequests);
+    const entry = await auditor.at(streamNames.requests, seq);
+    if (entry === undefined || !("message" in entry)) throw new Error("no request is stored");
+    return readRequest(entry.message);
   }
 
   async function expectRefusals(key: KeyInfo, number: Algorithm): Promise<void> {
@@ -103,8 +108,8 @@ describe("signing limits on a cluster", function () {
         expect(key.policy).to.deep.include({ ...policy, dnssecAlgorithm: number });
         await expectRefusals(key, number);
         if (number !== 8 && number !== 15) return;
-        const [refreshed] = await client.refreshKeys({ keyIds: [key.keyId] });
-        expect(refreshed).to.include({ epoch: 1 });
+        const [refreshed] = await client.refreshKeys({ keyIds: [key.keyId], without: ["bob"] });
+        expect(refreshed, refreshed?.failure).to.include({ epoch: 1 });
         await expectRefusals(key, number);
       });
 
