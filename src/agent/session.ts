@@ -1,9 +1,14 @@
-/** @module The agent's work on NATS: heartbeats, rosters, renewals, streams and trimming. It connects only to its own server. */
+/** @module The agent's work on NATS: heartbeats, rosters, renewals, streams, their leader and trimming. It connects only to its own server. */
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
-import { hostAndPort, retentionMsOf, type AgentConfig } from "../deployment/agent-config.js";
+import {
+  hostAndPort,
+  isUnlocked,
+  retentionMsOf,
+  type AgentConfig,
+} from "../deployment/agent-config.js";
 import type { AgentInput } from "../deployment/agent-permissions.js";
 import { agentNames } from "../deployment/server-conf.js";
 import { syncRosters } from "../keys/roster-tracker.js";
@@ -20,6 +25,7 @@ import { formatVersion } from "../streams/fields.js";
 import { StreamReader } from "../streams/read.js";
 import { Renewals } from "../streams/renewals.js";
 import { formatBytes } from "../util/byte-sizes.js";
+import { LeaderPlacer } from "./leader-placer.js";
 import type { LocalFiles } from "./local-files.js";
 import { StreamKeeper, type StreamGoal } from "./stream-keeper.js";
 import { Trimmer } from "./trimmer.js";
@@ -134,6 +140,11 @@ async function tasksOf(
     if ((hosts[beat.index] ?? host) !== host)
       heard.set(beat.index, { beat, at: performance.now() });
   });
+  const livePeers = (): AgentBeat[] =>
+    [...heard.values()].flatMap(({ beat, at }) =>
+      performance.now() - at < silenceMs ? [beat] : [],
+    );
+  const placer = new LeaderPlacer(connection, log);
   let rosters: { readonly topic: TopicReader; readonly since: number } | undefined;
   return {
     "read the rosters": async () => {
@@ -144,14 +155,28 @@ async function tasksOf(
     },
     ...(config.tls && { "renew the certificates": () => renewals.install() }),
     "maintain the streams": async () => {
-      const peers = [...heard.values()].flatMap(({ beat, at }) =>
-        performance.now() - at < silenceMs ? [beat] : [],
-      );
+      const peers = livePeers();
       if (context.loaded === undefined) return;
       context.warnings.set("storage", storageWarning(context.loaded, peers));
       await keeper.maintain(goalOf(context.loaded, peers));
     },
+    "place the leader": () =>
+      placer.pass(mayLead(context, livePeers()), files.config.leaderDistanceMs),
   };
+}
+
+/** NATS relays no message through a third server, so each heartbeat proves a route. An unlocked server is under repair. */
+function mayLead(
+  { files: { config }, loaded }: AgentContext,
+  peers: readonly AgentBeat[],
+): boolean {
+  return (
+    config.placeLeader &&
+    loaded !== undefined &&
+    !isUnlocked(config, Date.now()) &&
+    peers.length > 0 &&
+    peers.length === config.hosts.length - 1
+  );
 }
 
 function goalOf({ agent, config, roster }: Loaded, peers: readonly AgentBeat[]): StreamGoal {

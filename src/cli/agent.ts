@@ -23,6 +23,7 @@ import { print, printIfTerminal, type GlobalOptions } from "./context.js";
 interface Flags {
   readonly storage?: number;
   readonly retention?: string;
+  readonly placeLeader?: "on" | "off";
   readonly block?: readonly string[];
   readonly unblock?: readonly string[];
   readonly unlock?: boolean;
@@ -70,6 +71,12 @@ ${exitCodes}`,
       "how long archived entries stay in the streams, such as 12h (initially 30d)",
       parseRetention,
     )
+    .addOption(
+      new Option(
+        "--place-leader <mode>",
+        "take over a distant leader's role for THSM_REQ if the signing clients use this server (initially on)",
+      ).choices(["on", "off"]),
+    )
     .option("--block <name>", "disconnect a member, and refuse its login (repeatable)", collect)
     .option("--unblock <name>", "admit a blocked member again (repeatable)", collect)
     .option(
@@ -115,6 +122,7 @@ async function change(file: string, flags: Flags): Promise<AgentConfig> {
     storage,
     retention,
     blocked: [...new Set([...old.blocked, ...block])].filter((name) => !unblock.includes(name)),
+    ...(flags.placeLeader && { placeLeader: flags.placeLeader === "on" }),
     ...(flags.unlock && { unlockedUntil: new Date(Date.now() + dayMs).toISOString() }),
     ...(flags.lock && { unlockedUntil: undefined }),
   });
@@ -163,7 +171,7 @@ async function whenApplied(dir: string, config: AgentConfig): Promise<AgentState
 }
 
 function show(options: GlobalOptions, config: AgentConfig, state: AgentState | undefined): void {
-  const { name, storage, retention, blocked } = config;
+  const { name, storage, retention, placeLeader, blocked } = config;
   const [isRunning, isApplied] = [state !== undefined, state?.settings === settingsDigest(config)];
   const unlockedUntil = isUnlocked(config, Date.now()) ? config.unlockedUntil : undefined;
   const roster = parseInt(state?.roster ?? "", 10) || undefined;
@@ -176,6 +184,7 @@ function show(options: GlobalOptions, config: AgentConfig, state: AgentState | u
     `roster     ${roster ?? "unknown"}`,
     `storage    ${formatBytes(storage)}`,
     `retention  ${retention}`,
+    `placement  ${placeLeader ? "on" : "off"}`,
     `blocked    ${blocked.join(", ") || "nobody"}`,
     `unlocked   ${unlockedUntil === undefined ? "no" : `until ${unlockedUntil}`}`,
     ...warnings.map((text) => `WARNING ${text}`),
@@ -191,6 +200,7 @@ function show(options: GlobalOptions, config: AgentConfig, state: AgentState | u
       roster,
       storage,
       retention,
+      placeLeader,
       blocked,
       unlockedUntil,
       warnings,

@@ -111,6 +111,17 @@ export class AgentConfig {
   @Matches(retentionForm)
   readonly retention: string = "30d";
 
+  @Setting(
+    "whether to move the leader of `THSM_REQ` to local clients; `thsm agent set --place-leader`",
+  )
+  @IsBoolean()
+  readonly placeLeader: boolean = true;
+
+  @Setting("a leader with a shorter round trip than this, in milliseconds, is not moved")
+  @IsInt()
+  @Min(0)
+  readonly leaderDistanceMs: number = 10;
+
   @Setting("members that this server does not admit; `thsm agent set --block`")
   @IsArray()
   @Matches(memberName, { each: true })

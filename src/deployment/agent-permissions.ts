@@ -23,6 +23,12 @@ export interface AgentInput {
   readonly isUnlocked: boolean;
 }
 
+/** For the placement of the leader. The first needs no system user, and lists only the connections of the caller's account. */
+export const placementCalls = {
+  connections: "$SYS.REQ.ACCOUNT.PING.CONNZ",
+  stepDown: "$JS.API.STREAM.LEADER.STEPDOWN.THSM_REQ",
+} as const;
+
 const updates = keptStreams.map((stream) => `$JS.API.STREAM.UPDATE.${stream}`);
 
 function deletions(nodes: readonly string[]): string[] {
@@ -45,6 +51,7 @@ export function agentPermissions(agent: AgentInput): NatsPermissions {
         "$JS.API.DIRECT.GET.THSM_KEY.>",
         "$JS.API.DIRECT.GET.THSM_AUDIT.>",
         ...updates,
+        ...Object.values(placementCalls),
         ...created.map((stream) => `$JS.API.STREAM.CREATE.${stream}`),
         ...agent.nodes.flatMap((node) => [
           `$JS.API.CONSUMER.CREATE.THSM_REQ.node-${node}.thsm.v1.req.>`,

@@ -1,4 +1,4 @@
-/** @module Which releases of nats-server have known vulnerabilities. */
+/** @module Which releases of nats-server have known vulnerabilities, or lack a feature. */
 
 /**
  * The first safe release of each maintained series. Earlier ones execute a JetStream API call that a member names as its reply
@@ -29,4 +29,10 @@ export function knownVulnerabilities(version: string): string | undefined {
   const isFarBehind = major === 2 && (minor < 14 || (minor === 14 && patch < 7));
   const upgradePath = isFarBehind ? "; upgrade all servers to 2.14.10 before any goes to 2.15" : "";
   return `nats-server ${version} has known vulnerabilities: upgrade to ${recommendedServer}${upgradePath}`;
+}
+
+/** Before 2.11, a leader that steps down pauses for 250 ms, and cannot be told its successor. */
+export function canChooseLeader(version: string): boolean {
+  const [major = 0, minor = 0] = version.split(".").map(Number);
+  return major > 2 || (major === 2 && minor >= 11);
 }

@@ -113,6 +113,7 @@ const nobodyOfTheHsmMay = [
   `${api}.CONSUMER.DURABLE.CREATE.THSM_REQ.mine`,
   `${api}.CONSUMER.DELETE.THSM_REQ.node-n1`,
   "$SYS.REQ.SERVER.PING",
+  "$SYS.REQ.ACCOUNT.PING.CONNZ",
 ];
 
 export const mayNot: Record<Member, string[]> = {

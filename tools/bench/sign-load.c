@@ -130,6 +130,7 @@ int main(int count, char **arguments)
          ms_of(CLOCK_PROCESS_CPUTIME_ID) - processor_ms);
   size_t timed = calls < MAX_TIMED ? calls : MAX_TIMED;
   qsort(latencies, timed, sizeof *latencies, ascending);
+  printf(",\"maxMs\":%f", latencies[timed > 0 ? timed - 1 : 0]);
   printf(",\"medianMs\":%f,\"p99Ms\":%f}\n", latencies[timed / 2], latencies[timed * 99 / 100]);
   CALL(C_Finalize, NULL);
   return 0;

@@ -90,6 +90,7 @@ export interface LoadResult {
   readonly processorMs: number;
   readonly medianMs: number;
   readonly p99Ms: number;
+  readonly maxMs: number;
   readonly publicValue: string;
   readonly samples: readonly (readonly [input: number, signature: string])[];
 }

@@ -1,14 +1,18 @@
 /** @module The measurements of `sites.ts`, which starts this program in its own namespaces. */
+import { spawn } from "node:child_process";
 import { availableParallelism, cpus } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 import { findNatsServer } from "../../src/cli/programs.js";
+import { placementCalls } from "../../src/deployment/agent-permissions.js";
 import { openMember } from "../../src/members/member.js";
 import { StreamReader } from "../../src/streams/read.js";
+import { canChooseLeader } from "../../src/streams/server-versions.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { compile } from "../../test/support/compile.js";
 import { FaultCluster, pkcs11Module } from "../faults/cluster.js";
-import { sites } from "../faults/hosts.js";
+import { serverNames, sites } from "../faults/hosts.js";
 import { ownNetwork } from "../faults/network.js";
 import { note, tableOf } from "./command-line.js";
 import { keyTypeOf, signLoad, type LoadPlan, type LoadResult } from "./sign-load.js";
@@ -31,8 +35,22 @@ note("starting the cluster");
 const program = join(dir, "sign-load");
 await compile("tools/bench/sign-load.c", program);
 const network = await ownNetwork(dir);
-const cluster = await FaultCluster.start({ dir, network, natsServer: findNatsServer() });
+// `sites-placer.ts` logs in as the operator, who lacks two of an agent's permissions.
+const stepDown = '"$JS.API.STREAM.LEADER.STEPDOWN.*"';
+const serverEdits = {
+  [stepDown]: `${stepDown}, "${placementCalls.connections}", "$JS.API.DIRECT.GET.THSM_REQ"`,
+};
+const cluster = await FaultCluster.start({
+  dir,
+  network,
+  natsServer: findNatsServer(),
+  serverEdits,
+});
 const { connection } = await openMember(cluster.operatorConfig);
+if (leaders.includes("auto") && !canChooseLeader(connection.info?.version ?? "")) {
+  note("--leaders auto needs nats-server 2.11 or later: set THSM_NATS_SERVER");
+  process.exit(1);
+}
 const reader = new StreamReader(connection);
 const env = { ...process.env, ...cluster.moduleEnv, THSM_PIN: await cluster.pin() };
 // Every member has the same list of servers, and must find the nearest one by itself.
@@ -53,12 +71,13 @@ for (const type of keys.map(keyTypeOf)) {
 const rows = [];
 for (const site of leaders) {
   await network.delay(0);
-  await placeLeaders(site);
+  await placeLeaders(site === "auto" ? "c" : site);
   await network.delay(roundTripMs);
   // The members must forget the time without delay, which a real cluster never has.
   const [first] = undelayed.keys();
-  if (first !== undefined)
-    await sign({ ...first, threads: 8, seconds: Math.ceil(roundTripMs / 15) });
+  if (first === undefined) break;
+  if (site === "auto") await signUntilPlaced(first);
+  await sign({ ...first, threads: 8, seconds: Math.ceil(roundTripMs / 15) });
   for (const [plan, local] of undelayed) rows.push(await measure(plan, local));
 }
 const machine = `${availableParallelism()} cores of ${cpus()[0]?.model}`;
@@ -82,13 +101,35 @@ async function measure(plan: LoadPlan, local: LoadResult): Promise<Record<string
   return {
     Key: plan.type.name,
     Callers: plan.threads,
-    Leader: siteOf((await cluster.leaders()).get(streamNames.requests) ?? ""),
+    Leader: await leadingSite(),
     "Median / p99, ms": both(1, 0),
     "In round trips": both(roundTripMs, 2),
     "Median without delay, ms": local.medianMs.toFixed(0),
     "Signatures/s": ((1000 * signatures) / elapsedMs).toFixed(0),
     "Inputs per request": (signatures / ((await count()) - earlier)).toFixed(1),
   };
+}
+
+async function leadingSite(): Promise<string | undefined> {
+  return siteOf((await cluster.leaders()).get(streamNames.requests) ?? "");
+}
+
+async function signUntilPlaced(plan: LoadPlan): Promise<void> {
+  note("signing until the leader of THSM_REQ has moved to the client's site");
+  const placer = [
+    fileURLToPath(new URL("sites-placer.js", import.meta.url)),
+    cluster.operatorConfig,
+  ];
+  const children = serverNames.map((server) => {
+    const [command, ...parameters] = network.on(server, process.execPath, ...placer);
+    return spawn(command, parameters, { stdio: ["ignore", "ignore", "inherit"] });
+  });
+  for (const deadline = Date.now() + placementMs; (await leadingSite()) !== "a";) {
+    if (Date.now() > deadline) throw new Error("the leader did not move to site a in time");
+    const { maxMs } = await sign({ ...plan, threads: 8, seconds: 40 });
+    note(`the slowest of these calls took ${maxMs.toFixed(0)} ms`);
+  }
+  for (const child of children) child.kill();
 }
 
 function siteOf(server: string): string | undefined {

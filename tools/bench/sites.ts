@@ -14,7 +14,8 @@ const usage = `npm run bench:sites -- [--keys ${usualKeys}] [--round-trip 50] [-
 
   --keys LIST      some of ${Object.keys(keyTypes).join(", ")}
   --round-trip MS  between any two sites
-  --leaders LIST   the sites that lead the streams, in turn; the consumers' leaders are at another distant site
+  --leaders LIST   the sites that lead the streams, in turn; the consumers' leaders are at another distant site.
+                   "auto" starts at site c, and waits for the agents' placement (nats-server 2.11 or later)
   --threads N      the number of concurrent callers, after the measurement with one
   --seconds N      the length of each measurement
 
@@ -30,7 +31,7 @@ const flags = readFlags(
   (typed) => ({
     keys: typed.list("keys", usualKeys, Object.keys(keyTypes)),
     roundTripMs: typed.number("round-trip", 50, 400),
-    leaders: typed.list("leaders", "c", Object.keys(sites)),
+    leaders: typed.list("leaders", "c", [...Object.keys(sites), "auto"]),
     threads: typed.number("threads", 64, 256),
     seconds: typed.number("seconds", 10, 60),
   }),

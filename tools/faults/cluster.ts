@@ -34,6 +34,8 @@ export interface ClusterOptions {
   readonly dir: string;
   readonly network: Network;
   readonly natsServer: string;
+  /** Replacements in each server.conf. */
+  readonly serverEdits?: Readonly<Record<string, string>>;
 }
 
 /** Of one replicated thing, a stream or a consumer, as NATS' monitoring tells it. */
@@ -111,6 +113,7 @@ export class FaultCluster {
         '"127.0.0.1:8222"': `"0.0.0.0:${monitor}"`,
         ":6222": `:${routes}`,
         "0.0.0.0": network.address(name),
+        ...this.#options.serverEdits,
       });
       this.#add(name, name, [natsServer, "-c", config], 1000, serverEnv);
     }

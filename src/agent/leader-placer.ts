@@ -1,0 +1,94 @@
+/** @module Observes `THSM_REQ` for `leader-plan.ts`, and asks the stream's leader to hand over to the connection's server. */
+import type { StreamInfo } from "@nats-io/jetstream";
+import type { NatsConnection } from "nats";
+import { placementCalls } from "../deployment/agent-permissions.js";
+import { HsmError, reasonOf, unlessRefused } from "../errors.js";
+import type { Logger } from "../log.js";
+import { StreamReader } from "../streams/read.js";
+import { canChooseLeader } from "../streams/server-versions.js";
+import { parseSubject, sharesTo, streamNames } from "../streams/subjects.js";
+import { initialPlacement, planLeader, type Observation } from "./leader-plan.js";
+
+const stream = streamNames.requests;
+const timeout = 5000;
+
+export class LeaderPlacer {
+  readonly #connection: NatsConnection;
+  readonly #reader: StreamReader;
+  readonly #log: Logger;
+  #placement = initialPlacement;
+  #lastSeq = Infinity;
+
+  constructor(connection: NatsConnection, log: Logger) {
+    this.#connection = connection;
+    this.#reader = new StreamReader(connection);
+    this.#log = log;
+  }
+
+  /** Call this about once a second. A failure raises no warning, because signing does not depend on the placement. */
+  async pass(isAllowed: boolean, distanceMs: number): Promise<void> {
+    const { server_name: server = "", version = "" } = this.#connection.info ?? {};
+    const seen =
+      isAllowed && canChooseLeader(version)
+        ? await this.#observe(server).catch(() => undefined)
+        : undefined;
+    const plan = planLeader(this.#placement, seen, { server, distanceMs }, performance.now());
+    this.#placement = plan.placement;
+    if (!plan.shouldMove) return;
+    const { leader, pauseMs } = plan.placement;
+    try {
+      await this.#call(placementCalls.stepDown, { placement: { preferred: server } });
+      this.#log.info(
+        { event: "leader-handover", stream, leader },
+        "a stream's leader hands over to this server, which is nearer to the signing clients",
+      );
+    } catch (error) {
+      this.#log.info(
+        { event: "leader-handover-failed", stream, leader, reason: reasonOf(error), pauseMs },
+        "cannot move a stream's leader to this server",
+      );
+    }
+  }
+
+  async #observe(server: string): Promise<Observation> {
+    const startedMs = performance.now();
+    const info = await this.#call<StreamInfo>(`$JS.API.STREAM.INFO.${stream}`, {});
+    const roundTripMs = performance.now() - startedMs;
+    const { cluster, config, state } = info;
+    const hasGrown = state.last_seq > this.#lastSeq;
+    this.#lastSeq = state.last_seq;
+    return {
+      leader: cluster?.leader ?? "",
+      followers: cluster?.replicas ?? [],
+      roundTripMs,
+      mayHaveDiverged: config.deny_purge && state.first_seq > 1,
+      isRequestLocal: hasGrown ? await this.#isSenderAt(server, state.last_seq) : undefined,
+    };
+  }
+
+  /** The sender's connection is the one that subscribes to the answers. The server reports that, so clients announce nothing. */
+  async #isSenderAt(server: string, seq: number): Promise<boolean | undefined> {
+    const entry = await this.#reader.at(stream, seq);
+    if (entry === undefined || !("message" in entry)) return undefined;
+    const subject = unlessRefused(() => parseSubject(entry.message.subject));
+    if (subject?.kind !== "request") return undefined;
+    const reply = await this.#call<{ server: { name: string }; data: { num_connections: number } }>(
+      placementCalls.connections,
+      {
+        server_name: server,
+        exact_match: true,
+        filter_subject: sharesTo(subject.client, subject.session),
+      },
+    );
+    // nats-server 2.11.0 ignores `exact_match`, so a server with a longer name may reply first.
+    return reply.server.name === server ? reply.data.num_connections > 0 : undefined;
+  }
+
+  /** Never retries, because a repeated step-down would cause a second election. */
+  async #call<T>(subject: string, body: object): Promise<T> {
+    const message = await this.#connection.request(subject, JSON.stringify(body), { timeout });
+    const reply = message.json<T & { error?: { description?: string } }>();
+    if (reply.error === undefined) return reply;
+    throw new HsmError("ERR_BROKER", `NATS refused ${subject}: ${reply.error.description}`);
+  }
+}
