@@ -167,6 +167,13 @@ describe("the batcher", () => {
     expect(sent).to.deep.equal([[1], [3]]);
   });
 
+  it("counts preimages towards the size of a request", async () => {
+    const batcher = batcherOf(1, 8);
+    for (const n of [1, 2, 3]) batcher.add({ ...item(n), preimage: new Uint8Array(400) });
+    await soon("a request", () => sent.length === 1);
+    expect(sent).to.deep.equal([[1, 2]]);
+  });
+
   it("sends no more bytes together than a request has room for, and what is larger alone", async () => {
     const batcher = batcherOf(4, 8);
     const lengths = [600, 300, 200, 5000, 1];

@@ -14,6 +14,7 @@ export interface Item {
   readonly data: Uint8Array;
   readonly encoded: Uint8Array;
   readonly salt: Uint8Array | undefined;
+  readonly preimage?: Uint8Array | undefined;
   readonly deadlineMs: number;
   readonly resolve: (signature: Uint8Array) => void;
   readonly reject: (error: Error) => void;
@@ -222,8 +223,8 @@ export class Batcher {
   #fitting(from: number, wanted: number): number {
     const next = this.#waiting.slice(from, from + wanted);
     let bytes = 0;
-    const tooMuch = next.findIndex(({ data, salt }) => {
-      bytes += data.length + (salt?.length ?? 0);
+    const tooMuch = next.findIndex(({ data, salt, preimage }) => {
+      bytes += data.length + (salt?.length ?? 0) + (preimage?.length ?? 0);
       return bytes > this.#options.batchBytes;
     });
     return tooMuch < 0 ? wanted : Math.max(1, tooMuch);

@@ -136,7 +136,7 @@ export class Lanes {
     key: ThresholdKey,
     encoding: string,
     hash: string | undefined,
-    items: readonly (Pick<Item, "data" | "encoded" | "salt"> & { preimage?: Uint8Array })[],
+    items: readonly Pick<Item, "data" | "encoded" | "salt" | "preimage">[],
     deadlineMs: number,
   ): Promise<Outcome> {
     const { bus } = this.#context;
