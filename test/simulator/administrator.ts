@@ -11,6 +11,7 @@ import { acceptHistory } from "../../src/node/storage/history-guard.js";
 import type { SimulatedNode } from "./node.js";
 import type { World } from "./world.js";
 import type { RosterFacts } from "./roster-ledger.js";
+import type { Written } from "./guard-ledger.js";
 
 /**
  * Runs the real `thsm node approve`, to approve exactly this request. The administrator types the requester's
@@ -31,6 +32,14 @@ export function approve(world: World, name: string, request: string): void {
 export function approveRoster(world: World, name: string, { hash, approvers }: RosterFacts): void {
   approvers.add(name);
   runApprove(world.node(name), ["--code", hash.slice(0, 40), "--confirm"]).catch((error: unknown) =>
+    noteFailure(world, name, error),
+  );
+}
+
+/** The administrator types the id of exactly this guard. */
+export function approveGuard(world: World, name: string, { id, administrators }: Written): void {
+  administrators.add(name);
+  runApprove(world.node(name), ["--yes", id]).catch((error: unknown) =>
     noteFailure(world, name, error),
   );
 }

@@ -36,6 +36,8 @@ export interface NewKey extends Sharing {
   readonly isImported: boolean;
   readonly isUndestroyable: boolean;
   readonly hasCustodians: boolean;
+  /** Applies only to a joint generation. */
+  readonly isLocked?: boolean;
   /** Parties that a joint generation leaves out. */
   readonly absent?: readonly string[];
   /** Makes it a session key. */
@@ -173,7 +175,9 @@ export class Dealer {
 
   async #generateJointly(wanted: NewKey): Promise<void> {
     const { parties, absent = [], threshold } = wanted;
-    const proposal = await this.#say(blankProposal(wanted));
+    const proposal = await this.#say(
+      blankProposal(wanted, wanted.isLocked === true ? ["guard"] : []),
+    );
     const dealers = parties.flatMap((node, index) => (absent.includes(node) ? [] : index + 1));
     const backup = wanted.hasCustodians ? custodianSetFields(custodians) : {};
     const dealing = await this.#dealJointly(

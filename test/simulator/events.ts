@@ -20,7 +20,7 @@ export function firstProposal(sharing: Sharing): object {
     id: "01",
     ...schemeName,
     public: dealNumbers(),
-    encodings: ["digest"],
+    encodings: ["eddsa"],
     hashes: ["sha256"],
     proofs: "on-failure",
     ...termsOf(sharing),

@@ -31,7 +31,7 @@
  * agrees with the honest disks, unless the broker has lied to that client.
  *
  * The fourth invariant, **recovery**, is in `recovery.ts`. `joint-invariants.ts` adds the rules of joint dealings,
- * and `roster-ledger.ts` those of rosters.
+ * `roster-ledger.ts` those of rosters, and `guard-ledger.ts` those of guards.
  */
 import type { DestroyResult } from "../../src/client/api.js";
 import { authorisedDestructions, type Destruction } from "./authority.js";
@@ -232,6 +232,7 @@ export class Invariants {
     const order = orders.get(dealing.body.key);
     const ordered = order?.action === "erase" ? order.share.dealing : undefined;
     if (ordered === dealing.hash || (ordered === "" && dealing === key.first)) return "by order";
+    if (this.#world.guards?.storedOn(node, dealing.body.key) !== undefined) return undefined;
     const isContinued =
       known === undefined || broker.storeOf(node.name).messages[known.seq - 1]?.hash === known.hash;
     if (!isContinued || (key.isUndestroyable && key.isEstablished)) return undefined;

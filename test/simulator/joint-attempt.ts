@@ -15,6 +15,7 @@ import {
 import type { SimulatedClient } from "./client.js";
 import { nextProposal } from "./events.js";
 import { dealLifetimeMs } from "./surroundings.js";
+import { guardInForce } from "../../src/keys/guard-record.js";
 
 /** Publishes an event, and gives its hash. */
 export type Publish = (fields: object) => string | Promise<string>;
@@ -41,7 +42,9 @@ export class JointAttempt {
 
   async propose(terms: AttemptTerms): Promise<string> {
     const expires = new Date(Date.now() + dealLifetimeMs).toISOString();
-    this.#hash = await this.#publish({ type: "joint-proposed", ...terms, expires });
+    const record = this.#reader.keys.record(this.#key);
+    const guard = record && guardInForce(record)?.id;
+    this.#hash = await this.#publish({ type: "joint-proposed", ...terms, guard, expires });
     return this.#hash;
   }
 

@@ -111,6 +111,8 @@ export interface Body {
   readonly dealers: readonly number[];
   readonly holds: readonly string[];
   readonly requires?: readonly string[];
+  readonly statement?: string;
+  readonly guard?: string;
   readonly roster?: string;
   readonly approval?: string;
   readonly approvals?: readonly string[];

@@ -3,7 +3,7 @@
  * Only the journal and the outbox are simulated, and nothing is signed.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { describeError, HsmError } from "../../src/errors.js";
+import { describeError, HsmError, unlessRefused } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import type { KeptShare } from "../../src/identity/erasure-console.js";
 import { eraseDrafts } from "../../src/identity/secret-file.js";
@@ -32,6 +32,7 @@ import { dataDirOf } from "./file-system.js";
 import { Link } from "./link.js";
 import { bodyOf, identityOf } from "./members.js";
 import { dealLifetimeMs, type Surroundings } from "./surroundings.js";
+import type { SignRequest } from "../../src/streams/requests.js";
 
 const clockToleranceMs = 5000;
 /** As in `src/node/storage/reconcile.ts`. */
@@ -114,6 +115,18 @@ export class SimulatedNode {
     if (entry?.state !== state || entry.isWithdrawn || !entry.isAuthorised) return false;
     const hasShare = this.#serving?.store.has(entry.binding) === true;
     return hasShare && this.isResponsive && this.trustsHistory;
+  }
+
+  /** The dealings for whose shares the key's guard would let this request pass. */
+  sharesApproving(request: SignRequest): string[] {
+    if (this.#serving === undefined) return [];
+    const { directory, store, custody } = this.#serving;
+    return [...directory.entries]
+      .filter(({ binding }) => binding.key === request.key && store.has(binding))
+      .filter((entry) =>
+        unlessRefused(() => (custody.guardChecks.requireApproved(request, entry), true)),
+      )
+      .map(({ dealing }) => dealing.hash);
   }
 
   start(): void {

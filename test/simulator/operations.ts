@@ -230,6 +230,7 @@ export function generate(
     isImported: dice.oneIn(4),
     isUndestroyable: world.destroyDelaySeconds > 0 && dice.oneIn(8),
     hasCustodians: dice.oneIn(2),
+    isLocked: world.guards !== undefined && dice.oneIn(2),
     bond,
   };
   const spare = world.honest

@@ -8,6 +8,7 @@ import { jointOperations, longActions, operations } from "./operations.js";
 import { sessionActions } from "./sessions.js";
 import type { Setup } from "./world.js";
 import { rosterActions } from "./roster-actions.js";
+import { guardActions } from "./guard-actions.js";
 
 const general: Actions = { ...operations, ...machineFaults, ...brokerFaults, ...attacks };
 const withJoint: Actions = { ...general, ...jointOperations, ...jointAttacks };
@@ -16,6 +17,7 @@ export const actions: Actions = {
   ...sessionActions,
   ...longActions,
   ...rosterActions,
+  ...guardActions,
 };
 
 /** Actions that bear on each other, each list in its natural order. */
@@ -47,6 +49,19 @@ const jointTopics: typeof topics = [
 /** Lower seeds have no `[keys]`, so those that have found defects keep their plans. */
 const firstJointSeed = 1_000_000;
 const firstRosterSeed = 2_000_000;
+const firstGuardSeed = 3_000_000;
+
+const guardTopics: typeof topics = [
+  ["ceremony", "veto", "roll back", "submit again"],
+  ["ceremony", "crash at a write", "veto", "repair", "overwrite an event"],
+  ["ceremony", "guard", "wait", "roll back", "guard", "wait"],
+  ["recover the guard", "veto", "roll back", "wait", "submit again"],
+  ["hostile statement", "destroy", "wait for a deadline", "keep"],
+  ["move under a guard", "ceremony", "move under a guard", "hostile resharing"],
+  ["refresh", "restore", "guard", "ceremony", "forged restore"],
+  ["roll back", "hostile statement", "redeal", "destroy"],
+  ["two histories", "guard", "veto", "move under a guard"],
+];
 
 const rosterTopics: typeof topics = [
   ["replace a node", "resharing beyond a replacement", "follow a replacement"],
@@ -75,6 +90,7 @@ export interface Plan {
 }
 
 export function planOf(seed: number): Plan {
+  if (seed >= firstGuardSeed) return withGuards(planWithoutRoster(seed), new Dice(-seed));
   return seed < firstRosterSeed
     ? planWithoutRoster(seed)
     : withRoster(planWithoutRoster(seed), new Dice(-seed));
@@ -85,8 +101,31 @@ function withRoster({ setup, steps }: Plan, dice: Dice): Plan {
   const all = steps.map((step) =>
     byFile.has(step.action) ? Object.assign(step, { action: "change the token by roster" }) : step,
   );
-  let at = 1;
-  for (const action of dice.some(rosterTopics, 1 + dice.below(2)).flat()) {
+  insertTopics(all, 1, rosterTopics, dice);
+  // A quorum is a majority, and copies of q identity keys are a quorum.
+  const nodes = 2 * setup.threshold - 1;
+  return {
+    setup: { ...setup, nodes, hasKeys: true, hasRoster: true, areIdentitiesCopied: false },
+    steps: all,
+  };
+}
+
+function withGuards({ setup, steps }: Plan, dice: Dice): Plan {
+  const opening = ["generate", "guard"].map((action) => ({
+    action,
+    salt: dice.below(2 ** 32),
+    hops: Infinity,
+  }));
+  const rest = steps.filter(({ action }) => action !== "generate" && !(action in sessionActions));
+  const all = [...opening, ...rest.slice(0, 6)];
+  insertTopics(all, 2, guardTopics, dice);
+  // A guard's threshold is a majority of its nodes.
+  return { setup: { ...setup, nodes: 2 * setup.threshold - 1, hasGuards: true }, steps: all };
+}
+
+function insertTopics(all: Step[], from: number, choice: typeof topics, dice: Dice): void {
+  let at = from;
+  for (const action of dice.some(choice, 1 + dice.below(2)).flat()) {
     at += dice.pick([0, 0, 1, 2]);
     all.splice(at++, 0, {
       action,
@@ -94,12 +133,6 @@ function withRoster({ setup, steps }: Plan, dice: Dice): Plan {
       hops: dice.oneIn(4) ? dice.below(12) : Infinity,
     });
   }
-  // A quorum is a majority, and copies of q identity keys are a quorum.
-  const nodes = 2 * setup.threshold - 1;
-  return {
-    setup: { ...setup, nodes, hasKeys: true, hasRoster: true, areIdentitiesCopied: false },
-    steps: all,
-  };
 }
 
 function planWithoutRoster(seed: number): Plan {

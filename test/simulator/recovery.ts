@@ -15,6 +15,7 @@ import { nameOf, type Key } from "./ledger.js";
 import { keep, wait } from "./operations.js";
 import { recoverStore } from "./store-recovery.js";
 import type { World } from "./world.js";
+import { checkGuardRecovery } from "./guard-actions.js";
 
 export async function checkRecovery(world: World): Promise<void> {
   const { broker, ledger, invariants } = world;
@@ -93,8 +94,10 @@ async function checkSigning(world: World, client: SimulatedClient, key: Key): Pr
   const signers = world.honest.filter(
     (node) => holders.includes(node.name) && node.signsWith(record?.dealing.hash ?? "", "active"),
   );
-  if (signers.length >= world.setup.threshold) world.reach("signs after the faults");
-  else {
+  if (signers.length >= world.setup.threshold) {
+    world.reach("signs after the faults");
+    if (world.guards !== undefined) await checkGuardRecovery(world, client, record!);
+  } else {
     const state = `${record?.state ?? "unknown"} with ${signers.length} honest signers`;
     world.violate("recovery", `${nameOf(key.first)} is ${state} after the faults`);
   }

@@ -35,6 +35,7 @@ export async function simulate(plan: Plan, trace?: (line: string) => void): Prom
     story.push(hops === Infinity ? done : `${done} (then ${hops} rounds of messages)`);
     await world.run(hops);
     world.invariants.checkStatus();
+    world.guards?.checkSigning();
   }
   if (world.violation === undefined) {
     story.push("the faults end");

@@ -132,6 +132,27 @@ describe("the simulator of the key life cycle", () => {
     );
   }).timeout(jointSeeds * 4000);
 
+  it("finds no violation with guards", async () => {
+    const summary = await simulate("3000000", `${jointSeeds}`);
+    const causes = [
+      "with a first share",
+      "by a restore",
+      "by administrator",
+      "by approvers and administrator",
+      "by approvers and delay",
+      "by administrator and delay",
+    ];
+    expect(summary.reached).to.include.keys(
+      ...causes.map((cause) => `guard changed ${cause}`),
+      "approved RRset signed",
+      "statement-closed",
+      "guarded key refreshed",
+      "guarded key reshared",
+      "history accepted",
+      "guard recovered",
+    );
+  }).timeout(jointSeeds * 4000);
+
   it("finds none with a fault at a joint dealing's writes and messages, or with two histories", async () => {
     const points = isSlow ? ["1", "999"] : ["2", "22", "--sample"];
     const summary = await simulate(...points, "--directed", "");
@@ -141,7 +162,7 @@ describe("the simulator of the key life cycle", () => {
   }).timeout(isSlow ? 3_600_000 : 200_000);
 
   it("makes the same run of the same seed", async () => {
-    const words = ["1", "5", "--also", "1000001,1000003"];
+    const words = ["1", "5", "--also", "1000001,1000003,3000001"];
     const [one, again] = await Promise.all([simulate(...words), simulate(...words)]);
     expect(one.reached).to.include.keys("generated");
     expect(again).to.deep.equal(one);

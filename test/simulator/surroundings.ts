@@ -14,6 +14,7 @@ export type Invariant =
   | "secrecy"
   | "honest reports"
   | "membership"
+  | "guard"
   | "recovery"
   | "defect";
 

@@ -15,6 +15,7 @@ import { bodyOf, clusterOf, type Body } from "./members.js";
 import { SimulatedNode } from "./node.js";
 import type { Invariant, Surroundings } from "./surroundings.js";
 import { RosterLedger } from "./roster-ledger.js";
+import { GuardLedger } from "./guard-ledger.js";
 
 export interface Setup {
   readonly nodes: number;
@@ -29,6 +30,8 @@ export interface Setup {
   readonly hasKeys?: boolean;
   /** It also has `[roster]`, with the threshold as its quorum. */
   readonly hasRoster?: boolean;
+  /** Its keys may get guards, and some are born locked. */
+  readonly hasGuards?: boolean;
   /** The attacker has copies of the honest nodes' identity keys. `joint-invariants.ts` lists what it signs with them. */
   readonly areIdentitiesCopied?: boolean;
 }
@@ -48,6 +51,7 @@ export class World implements Surroundings {
   readonly ledger: Ledger = new Ledger();
   readonly invariants: Invariants = new Invariants(this);
   readonly rosters: RosterLedger | undefined;
+  readonly guards: GuardLedger | undefined;
   readonly nodes: SimulatedNode[];
   readonly honest: SimulatedNode[];
   readonly hostile: readonly SimulatedNode[];
@@ -73,6 +77,7 @@ export class World implements Surroundings {
     this.hasKeys = setup.hasKeys ?? false;
     const names = Array.from({ length: setup.nodes }, (_, index) => `n${index + 1}`);
     this.rosters = setup.hasRoster === true ? new RosterLedger(this, names) : undefined;
+    this.guards = setup.hasGuards === true ? new GuardLedger(this) : undefined;
     this.nodes = names.map((name) => new SimulatedNode(this, name, clusterOf(names, this.members)));
     this.honest = this.nodes.slice(0, setup.nodes - setup.hostileNodes);
     this.hostile = this.nodes.slice(this.honest.length);
@@ -190,7 +195,9 @@ export class World implements Surroundings {
     if (isForged) return;
     if (body.type === "joint-confirmed") this.ledger.proved(body.node ?? "", body.proposal);
     const node = this.honest.find(({ name }) => name === body.node);
-    if (node !== undefined) this.invariants.onReport(node, body);
+    if (node === undefined) return;
+    this.invariants.onReport(node, body);
+    this.guards?.onReport(node, body);
   }
 
   onRead(node: string, message: StoredMessage): void {
@@ -201,7 +208,9 @@ export class World implements Surroundings {
     const node = this.honest.find(({ name }) => name === sender);
     if (node === undefined) return;
     const body = bodyOf({ payload });
-    if (!subject.startsWith("thsm.v1.beat.")) checkSubShare(this, node, body);
+    const isSubShare = !subject.startsWith("thsm.v1.beat.");
+    this.guards?.onSent(node, body, isSubShare);
+    if (isSubShare) checkSubShare(this, node, body);
     else if (body.joint === undefined) this.invariants.onRelease(node, body);
     else checkEnvelope(this, node, body);
   }
@@ -236,5 +245,6 @@ export class World implements Surroundings {
   async #drain(): Promise<void> {
     await new Promise((resolve) => setImmediate(resolve));
     this.invariants.check();
+    this.guards?.check();
   }
 }

@@ -1,5 +1,5 @@
 /** @module An approver's OpenSSH key in memory. It can also act as a FIDO2 token. */
-import { generateKeyPairSync, hash, sign } from "node:crypto";
+import { createPrivateKey, createPublicKey, generateKeyPairSync, hash, sign } from "node:crypto";
 
 export const sshKeyTypes = [
   "ssh-ed25519",
@@ -31,10 +31,12 @@ export function armoured(bytes: Buffer): string {
 
 export function sshSignerOf(name: string, type: string = sshKeyTypes[0]): SshSigner {
   const [isEcdsa, isToken] = [type.includes("ecdsa"), type.startsWith("sk-")];
-  const { publicKey, privateKey } = isEcdsa
-    ? generateKeyPairSync("ec", { namedCurve: "P-256" })
-    : generateKeyPairSync("ed25519");
-  const der = publicKey.export({ type: "spki", format: "der" });
+  // The simulator's runs must be repeatable, so an Ed25519 key follows from its name.
+  const pkcs8 = Buffer.from(`302e020100300506032b657004220420${hash("sha256", name)}`, "hex");
+  const privateKey = isEcdsa
+    ? generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey
+    : createPrivateKey({ key: pkcs8, format: "der", type: "pkcs8" });
+  const der = createPublicKey(privateKey).export({ type: "spki", format: "der" });
   const point = isEcdsa ? ["nistp256", der.subarray(-65)] : [der.subarray(-32)];
   const blob = sshStrings(type, ...point, ...(isToken ? ["ssh:"] : []));
   const mpint = (bytes: Buffer): Buffer => {

@@ -1,0 +1,166 @@
+/**
+ * @module The invariant **guard**, judged by what people have signed and by the nodes' disks. The attacker also has one of
+ * the two approvals that a statement needs.
+ *
+ * - An honest node with a guard or a locked share signs only what was approved under that guard, and nothing that it has closed.
+ * - It replaces its guard only with two of: that guard's approvers, its administrator, and the whole delay.
+ * - It deals only to the nodes of its guard, and never releases its share.
+ * - Its receipts survive a power cut.
+ */
+import { hash as digestOf } from "node:crypto";
+import { cdsDataOf, signedDataOf } from "../../src/ceremony/bundle.js";
+import type { Statement } from "../../src/ceremony/statement.js";
+import type { SignRequest } from "../../src/streams/requests.js";
+import type { Body } from "./members.js";
+import type { SimulatedNode } from "./node.js";
+import type { World } from "./world.js";
+
+export const guardDelaySeconds = 50;
+
+export interface Written {
+  readonly id: string;
+  readonly text: string;
+  readonly statement: Statement;
+  readonly approvals: readonly string[];
+  readonly isApproved: boolean;
+  readonly atMs: number;
+  /** The nodes whose administrators have approved it, and those that have reported its veto as stored. */
+  readonly administrators: Set<string>;
+  readonly closedBy: Set<string>;
+}
+
+export class GuardLedger {
+  /** By id. */
+  readonly statements: Map<string, Written> = new Map();
+  readonly #world: World;
+  /** `node key` → what the last check found. */
+  readonly #found = new Map<string, { guard: Written | undefined; hasShare: boolean }>();
+  readonly #everStored = new Set<Written | undefined>();
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  /** The guard that would survive a power cut. */
+  storedOn(node: SimulatedNode, key: string): Written | undefined {
+    return this.statements.get(digestOf("sha256", stateOn(node, key).text, "hex"));
+  }
+
+  /** Call this whenever no process has work left. */
+  check(): void {
+    const { honest, keyIds, ledger } = this.#world;
+    for (const node of honest) {
+      for (const key of keyIds) {
+        const shares = [...ledger.of(node.name).shares].filter(({ body }) => body.key === key);
+        const [before, guard] = [this.#found.get(`${node.name} ${key}`), this.storedOn(node, key)];
+        this.#found.set(`${node.name} ${key}`, { guard, hasShare: shares.length > 0 });
+        if (guard === before?.guard) continue;
+        let cause: string | undefined;
+        if (before?.hasShare !== true)
+          cause =
+            guard === undefined || this.#everStored.has(guard) ? "with a first share" : undefined;
+        else if (guard === undefined)
+          cause = shares.some(({ isRestored }) => isRestored) ? "by a restore" : undefined;
+        else cause = this.#authority(node, before.guard, guard);
+        this.#everStored.add(guard);
+        if (cause === undefined) this.#violate(node, "changes its guard without authority");
+        else this.#world.reach(`guard changed ${cause}`);
+      }
+    }
+  }
+
+  /** Call this after each step. */
+  checkSigning(): void {
+    for (const node of this.#world.honest) {
+      for (const written of this.statements.values()) {
+        const { statement, isApproved, closedBy } = written;
+        const isLocked = (hash: string): boolean =>
+          stateOn(node, statement.keyId).needsGuard ||
+          this.#world.ledger.dealings.get(hash)?.body.requires?.includes("guard") === true;
+        if (!sharesSigning(node, written).some(isLocked)) continue;
+        const isOfGuard = statement.guard === this.storedOn(node, statement.keyId)?.id;
+        if (isApproved && isOfGuard && !closedBy.has(node.name))
+          this.#world.reach("approved RRset signed");
+        else if (!node.disk.isStalled)
+          this.#violate(node, `signs under statement ${written.id.slice(0, 6)}`);
+      }
+    }
+  }
+
+  onReport(node: SimulatedNode, { type, key, statement = "" }: Body): void {
+    const [written, stored] = [this.statements.get(statement), this.storedOn(node, key)];
+    if (written === undefined) return;
+    this.#world.reach(type);
+    if (type === "statement-closed") written.closedBy.add(node.name);
+    const isTrue =
+      type === "statement-closed"
+        ? stateOn(node, key).closed.includes(statement) && stored !== written
+        : stored === written ||
+          (type === "guard-confirmed" && this.#authority(node, stored, written) !== undefined);
+    if (!isTrue) this.#violate(node, `wrongly reports ${type}`);
+  }
+
+  /** A node has sent a sub-share, a backup envelope or its whole share. */
+  onSent(node: SimulatedNode, { key, sealingKey, joint }: Body, isSubShare: boolean): void {
+    const { ledger } = this.#world;
+    const guard = this.storedOn(node, key);
+    if (guard?.statement.action !== "guard" || (!isSubShare && joint !== undefined)) return;
+    const attempt = isSubShare ? ledger.attempts.get(sealingKey) : undefined;
+    const { parties } = ledger.events.get(attempt?.redeal ?? "") ?? {};
+    const names = guard.statement.nodes.map(({ name }) => name).toSorted();
+    if (
+      attempt?.guard !== guard.id ||
+      (parties !== undefined && parties.toSorted().join() !== names.join())
+    ) {
+      this.#violate(node, "deals in a way that its guard does not describe");
+    } else
+      this.#world.reach(parties === undefined ? "guarded key refreshed" : "guarded key reshared");
+  }
+
+  #authority(
+    { name }: SimulatedNode,
+    before: Written | undefined,
+    next: Written,
+  ): string | undefined {
+    const { statement, isApproved, administrators, closedBy, atMs } = next;
+    if (statement.action !== "guard" || closedBy.has(name)) return undefined;
+    if (before === undefined) return administrators.has(name) ? "by administrator" : undefined;
+    const grounds = [
+      isApproved &&
+        statement.authority === "approvers" &&
+        statement.guard === before.id &&
+        "approvers",
+      administrators.has(name) && "administrator",
+      this.#world.clock.nowMs - atMs >= 1000 * guardDelaySeconds && "delay",
+    ].filter(Boolean);
+    return grounds.length < 2 ? undefined : `by ${grounds.join(" and ")}`;
+  }
+
+  #violate({ name }: SimulatedNode, text: string): void {
+    this.#world.violate("guard", `${name} ${text}`);
+  }
+}
+
+/** The dealings with which the node would sign the CDS RRset of a `sign` statement. */
+export function sharesSigning(node: SimulatedNode, { statement }: Written): string[] {
+  if (statement.action !== "sign") return [];
+  const data = signedDataOf(statement, statement.bundles[0]!, 59, [cdsDataOf(statement.key)]);
+  const request = {
+    kind: "sign",
+    key: statement.keyId,
+    algorithm: "ed25519",
+    encoding: "eddsa",
+    inputs: [data.toString("hex")],
+  };
+  return node.sharesApproving(request as SignRequest);
+}
+
+function stateOn(
+  { disk }: SimulatedNode,
+  key: string,
+): { needsGuard: boolean; text: string; closed: string[] } {
+  const bytes = new Map(disk.durable()).get(`/guards/${key}.state`);
+  return bytes === undefined
+    ? { needsGuard: false, text: "", closed: [] }
+    : JSON.parse(bytes.toString());
+}
