@@ -119,8 +119,16 @@ function withGuards({ setup, steps }: Plan, dice: Dice): Plan {
   const rest = steps.filter(({ action }) => action !== "generate" && !(action in sessionActions));
   const all = [...opening, ...rest.slice(0, 6)];
   insertTopics(all, 2, guardTopics, dice);
-  // A guard's threshold is a majority of its nodes.
-  return { setup: { ...setup, nodes: 2 * setup.threshold - 1, hasGuards: true }, steps: all };
+  // A guard's threshold is a majority of its nodes. Its guarantees assume that honest nodes keep their identity keys.
+  return {
+    setup: {
+      ...setup,
+      nodes: 2 * setup.threshold - 1,
+      hasGuards: true,
+      areIdentitiesCopied: false,
+    },
+    steps: all,
+  };
 }
 
 function insertTopics(all: Step[], from: number, choice: typeof topics, dice: Dice): void {
