@@ -77,7 +77,9 @@ export function requireSoundPlan(plan: KeyFile, previous?: KeyFile): void {
   for (const [i, block] of blocks.entries()) {
     const fault =
       bundleFault(zone, block, blocks[i + 1]) ??
-      (i === 0 ? continuityFault(zone, block, previous) : undefined);
+      (i === 0
+        ? continuityFault(zone, block, previous)
+        : handoverFault(zone, block, blocks.slice(i - 1, i)));
     if (fault !== undefined) throw refusal(`the bundle of ${statementTime(block.time)} ${fault}`);
   }
 }
@@ -235,6 +237,17 @@ function bundleFault(zone: string, block: Block, next: Block | undefined): strin
     : undefined;
 }
 
+/** Every rollover method announces the new KSK first, in the DNSKEY RRset or at the parent. */
+function handoverFault(zone: string, block: Block, before: readonly Block[]): string | undefined {
+  return overlap(signersOf(zone, block), allKeysOf({ zone, blocks: before }))
+    ? undefined
+    : "is signed only by a KSK that the bundle before it lacks: let the periods of --sign overlap";
+}
+
+function overlap(these: readonly StatementKey[], those: readonly StatementKey[]): boolean {
+  return these.some((one) => those.some((other) => isSameKey(one, other)));
+}
+
 function continuityFault(
   zone: string,
   first: Block,
@@ -245,8 +258,6 @@ function continuityFault(
   const before = blockAt(previous, first.time);
   if (before === undefined)
     return "begins before --previous does: specify the SKR that is in use at that time";
-  const overlap = (these: StatementKey[], those: StatementKey[]): boolean =>
-    these.some((one) => those.some((other) => isSameKey(one, other)));
   if (
     !overlap(
       keysOf(zone, first).filter(({ flags }) => flags === 256),

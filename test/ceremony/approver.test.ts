@@ -139,6 +139,13 @@ describe("thsm approver", function () {
     expect(await counts()).to.deep.equal(["0 for, 0 against"]);
   });
 
+  it("does not approve a guard along with a ceremony", async () => {
+    const guard = exampleGuard([{ name: "alice", key: await keygen("alice") }]);
+    await writeStatement(join(cwd, "q"), formatStatement({ ...guard, quorum: 1 }));
+    expect((await thsm("approve q --key alice --yes")).text).to.include("has a change of guard");
+    expect(await readdir(join(cwd, "q"))).to.have.length(2);
+  });
+
   it("shows no text with control characters", async () => {
     await keygen("alice");
     await writeFile(file, formatStatement(quarter).replace("dnskey", "\u001b[8mdnskey"));

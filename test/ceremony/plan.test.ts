@@ -80,6 +80,10 @@ describe("the plan of a ceremony", () => {
       () => examplePlan({ validity: 10 * day + 3599 }),
       "less than a TTL",
     ],
+    "a KSK that takes over unannounced": [
+      () => examplePlan({ sign: [role(ksk, 0, 9), role(next, 9)], cds: [] }),
+      "--sign overlap",
+    ],
     "endless bundles": [() => examplePlan({ every: 0 }), "more than 128"],
     "other ZSKs than before": [
       () => after(examplePlan({ until: start }, ksrs.bind)),

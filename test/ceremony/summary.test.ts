@@ -32,7 +32,7 @@ describe("the summary of a statement", () => {
     const text = summaryOf(quarter, { earlier: [formatStatement(guard)], now: start });
     expect(text).to.include("the signing key, you approved it before");
     expect(text).to.include(
-      "ZSK 8172, ECDSAP256SHA256, NEW to you\n      trusted from 2027-03-28 00:54 to 2027-05-18 01:54 (51 days)",
+      "ZSK 8172, ECDSAP256SHA256, NEW to you\n      valid from 2027-03-28 00:54 to 2027-05-18 01:54 (51 days)",
     );
     expect(`${text}\n${summaryOf(guard)}`).to.not.match(/.{81}|WARNING/);
   });

@@ -106,6 +106,15 @@ async function decide(
 ): Promise<void> {
   const { namespace, noun, done } = decisions[decision];
   const { dir, statements } = await select(path, flags.statement);
+  if (
+    decision === "approve" &&
+    new Set(statements.map(({ statement }) => statement.action)).size > 1
+  ) {
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      `${path} has a change of guard among the statements of a ceremony, which is not routine. Ask the sender why, and specify one statement file at a time`,
+    );
+  }
   await withFileName(flags.key, () => access(flags.key));
   await withFileName(dir, () => access(dir, constants.W_OK));
   const knowledge = { earlier: await recall(statements) };

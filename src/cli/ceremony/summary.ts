@@ -95,7 +95,7 @@ function signLines(
           : ", you approved it before";
     return [
       `${mark} ${keyName(one)}, ${algorithmName(one.algorithm)}${one.tag === key.tag ? ", the signing key" : ""}${memory}`,
-      `      ${own.length === 0 ? "not published" : `trusted ${periodOf(own)}`}`,
+      `      ${own.length === 0 ? "not published" : `valid ${periodOf(own)}`}`,
       `      ${grouped(one.digest)}`,
     ];
   });
@@ -126,7 +126,7 @@ function scheduleLines(bundles: readonly Bundle[], keys: readonly StatementKey[]
   ]);
   const changes = rows.filter((row, i) => row.slice(1).join() !== rows[i - 1]?.slice(1).join());
   return [
-    "Published from each date on (CDS names the KSKs that the parent should trust):",
+    "The records from each date on (CDS names the KSKs that the parent should trust):",
     ...alignColumns(changes),
   ];
 }
