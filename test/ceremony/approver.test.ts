@@ -4,18 +4,20 @@ import { once } from "node:events";
 import { cp, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { formatStatement, statementId } from "../../src/ceremony/statement-text.js";
 import type { SignStatement } from "../../src/ceremony/statement.js";
 import { readStatements, writeStatement } from "../../src/cli/ceremony/directory.js";
 import { grouped } from "../../src/cli/ceremony/format.js";
 import { keyTagOf } from "../../src/dns/dnskey.js";
-import { thsmProgram } from "../e2e/cluster.js";
 import { compile } from "../support/compile.js";
 import { run, succeed, type Outcome } from "../support/run.js";
 import { savedVariants } from "../support/saved-variants.js";
 import { until } from "../support/until.js";
 import { exampleGuard, exampleKey, examplePlan, planted, statementOf } from "./examples.js";
+
+const thsmProgram = fileURLToPath(new URL("../../programs/thsm.js", import.meta.url));
 
 describe("thsm approver", function () {
   this.timeout(180_000);

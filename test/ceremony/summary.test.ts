@@ -117,7 +117,7 @@ describe("the summary of a statement", () => {
   it("lists what a guard changes, and its weaknesses", () => {
     const approvers = [
       ...guard.approvers.slice(0, 1),
-      ...["bob", "eve"].map((name) => sshSignerOf(name)),
+      ...["bob", "eve"].map((name) => ({ name, key: sshSignerOf(`new ${name}`).key })),
     ];
     const nodes = guard.nodes.with(2, { name: "n4", fingerprint: "4".repeat(32) });
     const changes = {

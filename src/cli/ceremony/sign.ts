@@ -96,6 +96,9 @@ ${exitCodes}`,
           ...result.statements.map((id) => `Statement ${id}`),
           `Import the next SKR before ${result.renewBefore}.`,
           `The last signatures expire at ${result.expires}.`,
+          ...(plan.format === "bind"
+            ? ["BIND needs the import repeated from cron: see docs/guides/offline-ksk-bind.md."]
+            : []),
         ];
         print(options, result, lines.join("\n"));
         if (later[0] === undefined) return;

@@ -129,7 +129,6 @@ function zskSetWarnings(
     from: bundle.inception,
     zsks: zsksOf(statement, bundle),
   }));
-  const names = (keys: readonly StatementKey[]): string => keys.map(keyName).join(" and ");
   const odd = sets.find(({ zsks }) => zsks.length === 0 || zsks.length > 2);
   const abrupt = sets.find(
     ({ zsks }, i) => sets[i - 1]?.zsks.some((key) => zsks.includes(key)) === false,
@@ -151,7 +150,7 @@ function zskSetWarnings(
     abrupt &&
       `On ${minuteOf(abrupt.from)}, all ZSKs are replaced at once, without the overlap of a rollover.`,
     long &&
-      `${names(long.zsks)} are published together for more than ${lengthOf(longestRollover)}, longer than a rollover needs.`,
+      `${long.zsks.map(keyName).join(" and ")} are published together for more than ${lengthOf(longestRollover)}, longer than a rollover needs.`,
     isContinuation &&
       sets[0]?.zsks.every((key) => approvedBundles(earlier, key).length === 0) &&
       "The first bundle has none of the ZSKs that you approved for that time.",

@@ -29,17 +29,18 @@ export class Guide {
 
   /**
    * `changes` puts what only this machine knows (PIN, free ports) in the place of the guide's
-   * examples.
+   * examples. Guides with the same `workName` share a working directory.
    */
   constructor(
     name: string,
     cluster: TestCluster,
     machine: Machine,
     changes: Readonly<Record<string, string>> = {},
+    workName: string = name,
   ) {
     this.#cluster = cluster;
     this.#machine = machine;
-    this.#dir = cluster.path("work", name);
+    this.#dir = cluster.path("work", workName);
     mkdirSync(this.#dir, { recursive: true });
     const text = readFileSync(join(guides, `${name}.md`), "utf8");
     const own = new Map(Object.entries({ "12345678": cluster.pin, ...changes }));

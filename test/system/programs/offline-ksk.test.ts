@@ -1,4 +1,4 @@
-/** @module docs/guides/offline-ksk.md, followed on a name server and a ceremony host. */
+/** @module docs/guides/offline-ksk-knot.md, followed on a name server and a ceremony host. */
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -14,7 +14,7 @@ import { addSecondClient, writeSecondConfig } from "../second-client.js";
 import { Guide, type Running } from "./guide.js";
 import { Machine } from "./machine.js";
 
-describe("an offline KSK", function () {
+describe("an offline KSK with keymgr", function () {
   this.timeout(300_000);
   const step = procedure();
   let cluster: TestCluster;
@@ -48,8 +48,8 @@ describe("an offline KSK", function () {
     nameServer = await startHost("name-server", join(cluster.dir, "pkcs11.conf"));
     const ceremonyHost = await startHost("ceremony", await startCeremonyDaemon());
     // Both have the same working directory, which stands for copying the request and the response.
-    atNameServer = new Guide("offline-ksk", cluster, nameServer, changes);
-    atCeremony = new Guide("offline-ksk", cluster, ceremonyHost, changes);
+    atNameServer = new Guide("offline-ksk-knot", cluster, nameServer, changes);
+    atCeremony = new Guide("offline-ksk-knot", cluster, ceremonyHost, changes);
     knotGuide = new Guide("knot", cluster, nameServer);
   });
   after(async () => {
@@ -58,7 +58,7 @@ describe("an offline KSK", function () {
   });
 
   step("signs a zone that validates with the ceremony host's DS record", async () => {
-    await atCeremony.follow("Generate the KSK");
+    await atCeremony.follow("Generate a KSK with keymgr");
     await knotGuide.follow("Create a zone");
     await atNameServer.follow("Configure the name server");
     const server = (knot = await knotGuide.start("Start"));
@@ -95,7 +95,7 @@ describe("an offline KSK", function () {
 
   async function holdCeremony(): Promise<void> {
     await atNameServer.follow("Create a request");
-    await atCeremony.follow("Sign the request");
+    await atCeremony.follow("Sign the request with keymgr");
     await atNameServer.follow("Import the response");
   }
 

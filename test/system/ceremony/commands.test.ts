@@ -1,0 +1,149 @@
+/** @module `thsm ceremony plan` and `sign` off the guide's path. */
+import { existsSync } from "node:fs";
+import { readFile, writeFile } from "node:fs/promises";
+import { expect } from "chai";
+import { bundleTypes } from "../../../src/ceremony/bundle.js";
+import { formatKeyFile } from "../../../src/ceremony/key-file.js";
+import { vetoNamespace } from "../../../src/ceremony/ssh-signature.js";
+import { readStatements, writeSignatures } from "../../../src/cli/ceremony/directory.js";
+import { readKeyFile } from "../../../src/cli/ceremony/files.js";
+import { day } from "../../../src/cli/ceremony/format.js";
+import { ksksOf } from "../../../src/cli/ceremony/signers.js";
+import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
+import { dataOf } from "../../../src/dns/dnskey.js";
+import { TestCluster, thsmProgram } from "../../e2e/cluster.js";
+import { run, succeed } from "../../support/run.js";
+import { sshSignerOf } from "../../support/ssh-signer.js";
+import { approvers, guardKey } from "../guards/guarded-key.js";
+
+describe("thsm ceremony", function () {
+  this.timeout(300_000);
+  let cluster: TestCluster;
+  let client: HsmClient;
+  const ceremony = async (line: string): Promise<string> =>
+    (
+      await run(process.execPath, [thsmProgram, "ceremony", ...line.split(" ")], {
+        cwd: cluster.root,
+        env: cluster.env,
+      })
+    ).text;
+
+  before(async () => {
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false });
+    client = await cluster.client();
+  });
+  after(async () => {
+    await client?.close();
+    await cluster?.close();
+  });
+
+  /** From 35 days ago to 15 days ahead. Each ZSK is a KSK with other flags. */
+  async function writeRequest(
+    file: string,
+    keys: readonly KeyInfo[],
+    algorithms: readonly number[],
+    zone = "example.com.",
+  ): Promise<void> {
+    const now = Math.floor(Date.now() / 1000);
+    const zsks = keys.flatMap(ksksOf).filter(({ algorithm }) => algorithms.includes(algorithm));
+    const records = zsks.map((key) => ({
+      type: bundleTypes.DNSKEY,
+      data: dataOf({ ...key, flags: 256 }),
+    }));
+    const blocks = [-35, 15].map((days) => ({
+      time: now + days * day,
+      ttl: 3600,
+      records,
+      rrsigs: [],
+    }));
+    await writeFile(
+      cluster.path(file),
+      formatKeyFile({ zone, format: "knot", blocks }, "KeySigningRequest", now),
+    );
+  }
+
+  it("signs with unguarded KSKs of algorithms 10 and 14 without approvals, and skips expired bundles", async () => {
+    const keys = [
+      await cluster.makeKey("rsa", 1024),
+      await client.generateKey({ token: "dns", label: "p384", algorithm: "p384" }),
+    ];
+    await writeRequest("open.ksr", keys, [10, 14]);
+    expect(
+      await ceremony("plan open.ksr --sign rsa --sign p384 --cds delete --dir open"),
+    ).to.include("rsa has no guard");
+    expect(JSON.parse(await ceremony("sign open -o open.skr --json"))).to.include({
+      signed: 4,
+      expired: 2,
+      remaining: 0,
+    });
+    const validate = async (): Promise<string> =>
+      (
+        await succeed("keymgr", [
+          "-D",
+          cluster.path("kasp"),
+          "example.com",
+          "validate-skr",
+          cluster.path("open.skr"),
+        ])
+      ).text;
+    expect(await validate()).to.not.match(/error|invalid/i);
+    await writeFile(
+      cluster.path("open.skr"),
+      (await readFile(cluster.path("open.skr"), "utf8")).replace(/.* DNSKEY 256 .*\n/, ""),
+    );
+    expect(await validate()).to.match(/error|invalid/i);
+  });
+
+  it("explains what a guarded KSK lacks, and can be repeated", async () => {
+    const key = await client.generateKey({
+      token: "dns",
+      label: "ksk",
+      algorithm: "ed25519",
+      locked: true,
+    });
+    await writeRequest("q.ksr", [key], [15]);
+    await writeRequest("org.ksr", [key], [15], "example.org.");
+    const [plan, sign] = ["plan q.ksr --sign ksk --cds delete --dir q", "sign q -o q.skr"];
+    expect(await ceremony(plan)).to.include("ksk is locked");
+    await guardKey(cluster, client, key);
+    expect(await ceremony(plan.replace("q.ksr", "org.ksr"))).to.include(
+      "signs only for example.com.",
+    );
+    expect(await ceremony(`${plan} --validity 31d`)).to.include("decrease --validity");
+    expect(await ceremony(`${plan} --json`))
+      .to.include('"statements":[{')
+      .and.equal(await ceremony(`${plan} --json`));
+    expect(await ceremony(`${plan} --every 5d`)).to.include("ERR_CONFLICT");
+
+    const dir = cluster.path("q");
+    const text = (await readStatements(dir))[0]?.text ?? "";
+    const [first = "", second = ""] = approvers.map((one) => one.sign(text));
+    await writeSignatures(dir, "some", [first, first, sshSignerOf("eve").sign(text)]);
+    await writeSignatures(
+      dir,
+      "stale",
+      approvers.map((one) => one.sign("another statement")),
+    );
+    expect(await ceremony(sign))
+      .to.include("1 of 2 required approvals: ask ben or cleo")
+      .and.include("ignoring q/stale-");
+    expect(existsSync(cluster.path("q.skr"))).to.equal(false);
+    await writeSignatures(dir, "more", [second]);
+    for (let i = 0; i < 2; i++) expect(await ceremony(sign)).to.include("4 of 6 bundles");
+    expect((await readKeyFile(cluster.path("q.skr"), "SignedKeyResponse")).blocks).to.have.length(
+      4,
+    );
+
+    await writeSignatures(
+      dir,
+      "veto",
+      approvers.slice(2).map((one) => one.sign(text, vetoNamespace)),
+    );
+    expect(await ceremony(sign)).to.include("cleo has vetoed");
+    await writeFile(
+      `${dir}/plan.txt`,
+      (await readFile(`${dir}/plan.txt`, "utf8")).replace(/.* DNSKEY 256 .*\n/, ""),
+    );
+    expect(await ceremony(sign)).to.include("no statement that matches its plan");
+  });
+});
