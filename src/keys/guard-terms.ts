@@ -3,6 +3,7 @@ import { bundleTypes } from "../ceremony/bundle.js";
 import { backupLine, holderLines } from "../ceremony/statement-text.js";
 import {
   isSameKey,
+  statementAlgorithms,
   statementKeyOf,
   type GuardHolders,
   type GuardStatement,
@@ -127,7 +128,11 @@ export function guardMismatch(
 /** A guard can never be removed, so one that the key's policy contradicts would disable the key. */
 export function policyMismatch(
   proposal: Proposal,
-  { zone, key, lookAhead }: Pick<GuardStatement, "zone" | "key" | "lookAhead">,
+  {
+    zone,
+    key,
+    lookAhead,
+  }: Pick<GuardStatement, "zone" | "lookAhead"> & { readonly key: Pick<StatementKey, "algorithm"> },
 ): string | undefined {
   const { encoding = "", hash } = mechanismOf(key.algorithm) ?? {};
   if (
@@ -144,6 +149,17 @@ export function policyMismatch(
   return (limits.maxValidity ?? lookAhead) >= lookAhead
     ? undefined
     : `the key's limits allow a look-ahead of at most ${limits.maxValidity} s`;
+}
+
+/** A locked key that no guard fits would never sign. */
+export function whyNeverGuarded(proposal: Proposal): string | undefined {
+  const zone = proposal.limits?.zone ?? proposal.zone ?? ".";
+  const fits = (algorithm: number): boolean =>
+    mechanismOf(algorithm)?.keyAlgorithm === proposal.algorithm &&
+    policyMismatch(proposal, { zone, key: { algorithm }, lookAhead: 1 }) === undefined;
+  return statementAlgorithms.some(fits)
+    ? undefined
+    : "a locked key's policy and limits must allow it to sign DNSKEY RRsets, and not only with SHA-1";
 }
 
 /** Why the guard forbids this change of the key's shares. Undefined if it allows it. */

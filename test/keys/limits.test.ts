@@ -138,6 +138,8 @@ describe("signing limits", () => {
     ["only the encoding pkcs1v15", { policy: { zone, encodings: ["pkcs1v15", "raw"] } }],
     ["the hash sha256", { policy: { zone, hashes: ["sha1"] } }],
     ["cannot sign with ED25519", { policy: { zone, dnssecAlgorithm: 15 } }],
+    ["allow it to sign DNSKEY", { locked: true, policy: { zone, types: ["A"] } }],
+    ["not only with SHA-1", { locked: true, policy: { hashes: ["sha1"] } }],
     ["cannot be locked", { locked: true, bond: { owner: `${keyId}.1`, ends: new Date() } }],
   ];
   for (const [reason, options] of mistakes) {

@@ -25,6 +25,7 @@ import { hashes, type GenerateKeyOptions, type KeyAlgorithm, type KeyPolicy } fr
 import { dealingMs } from "../changes/share-delivery.js";
 import { validFor } from "../keys/decisions.js";
 import { limitsOf } from "./policy-limits.js";
+import { whyNeverGuarded } from "../../keys/guard-terms.js";
 
 /**
  * The default policy of RSA keys. SHA-1, opaque payloads and raw blocks must be requested
@@ -160,7 +161,10 @@ export function checkKeyOptions(
   const record = { algorithm, scheme, threshold, parties: n, numbers };
   const sketch = proposalOf(terms, "0".repeat(32), options, record, parties);
   const proposal = validated(KeyProposed, sketch, "ERR_INVALID_ARGUMENT");
-  const fault = limitsFault(proposal) ?? policyFault(proposal.encodings, proposal.zone);
+  const fault =
+    limitsFault(proposal) ??
+    policyFault(proposal.encodings, proposal.zone) ??
+    (options.locked === true ? whyNeverGuarded(proposal) : undefined);
   if (fault !== undefined) throw new HsmError("ERR_INVALID_ARGUMENT", fault);
   const decisions = initialDecisions(options.publicNames, options.bond);
   const placeholder = { keyId: "0".repeat(32), hash: "0".repeat(64) };
