@@ -13,6 +13,7 @@ import {
   type DealingRecord,
   type PartyStep,
 } from "../../keys/dealing.js";
+import { needsGuard } from "../../keys/guard-record.js";
 import { recordFault } from "../../keys/joint-round.js";
 import { openJoints } from "../../keys/joint.js";
 import { hasProved } from "../../keys/settlement.js";
@@ -34,6 +35,7 @@ import type { ShareMessage } from "../../streams/shares.js";
 import { schemeOf, type ThresholdKey } from "../../scheme/index.js";
 import type { Read } from "./admit.js";
 import type { FindingCode, Reporter } from "./findings.js";
+import { GuardHistory } from "./guard-history.js";
 import type { RosterTracker } from "../../keys/roster-tracker.js";
 
 type Activation = Read<StepEvent<"activate">>;
@@ -61,6 +63,7 @@ export class KeyHistory {
   readonly #dealings = new Map<string, AuditedKey>();
   /** The hashes of the dealings that the records have forgotten, by `key epoch`. */
   readonly #pruned = new Map<string, string>();
+  readonly #guards = new Map<string, GuardHistory>();
   readonly #seen = new Set<string>();
 
   constructor(cluster: Cluster, report: Reporter) {
@@ -100,6 +103,11 @@ export class KeyHistory {
   /** The record as nodes and clients see it. */
   record(key: string): KeyRecord | undefined {
     return this.#lives.get(key);
+  }
+
+  /** Undefined for a key that was never locked and has no statement. */
+  guards(key: string): GuardHistory | undefined {
+    return this.#guards.get(key);
   }
 
   /** Every activation. The caller checks that each has a test signature. */
@@ -158,6 +166,11 @@ export class KeyHistory {
   ): string | undefined {
     const { body } = event;
     this.#updateDealings(after);
+    if (needsGuard(after) || after.statements.length > 0) {
+      const guards = this.#guards.get(body.key) ?? new GuardHistory();
+      this.#guards.set(body.key, guards);
+      guards.see(body, event.message.hash, before ?? after, after);
+    }
     if (before === undefined) return this.#register(after);
     if (isDealing(body) && after !== before) {
       return (

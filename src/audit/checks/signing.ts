@@ -100,6 +100,11 @@ export function checkAnswer(
     );
   }
   checkKeyUse(request, key, body, reportFinding);
+  const unapproved = keys
+    .guards(request.key)
+    ?.violation(key.record, request, body, clockOfAnswer(body.time));
+  if (unapproved !== undefined)
+    reportFinding("AUDIT_SHARE_NOT_APPROVED", `without an approval: ${unapproved}`);
   return true;
 }
 
