@@ -37,7 +37,7 @@ groups:
           command: thsm status
           manual: docs/monitoring.md#status
       - alert: ThsmStatusWarns
-        expr: max by (code) (thsm_cluster_warnings{code!="archive-overdue"}) > 0
+        expr: max by (code) (thsm_cluster_warnings{code!~"archive-overdue|approvals-end"}) > 0
         for: 2h
         labels: { severity: ticket }
         annotations:
@@ -91,6 +91,27 @@ groups:
           summary: "{{ $value }} keys were destroyed in the last day; if that was not intended, revive them within the deletion delay"
           command: thsm key list --destroyed
           manual: docs/keys.md#revive-a-destroyed-key
+      - alert: ThsmGuardPending
+        expr: max by (authority) (thsm_node_pending_guards) > 0
+        labels: { severity: page }
+        annotations:
+          summary: "A node has seen a new guard on the authority of the {{ $labels.authority }}; if nobody ordered it, veto and reject it within the delay"
+          command: thsm node approve
+          manual: docs/monitoring.md#guarded-keys
+      - alert: ThsmApprovalsEnd
+        expr: max(thsm_cluster_warnings{code="approvals-end"}) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "The approved bundles of a zone end within 21 days; hold the next ceremony"
+          command: thsm status
+          manual: docs/monitoring.md#guarded-keys
+      - alert: ThsmApprovalsEndSoon
+        expr: min by (zone) (thsm_cluster_approvals_end_timestamp_seconds - time()) < 7 * 86400
+        labels: { severity: page }
+        annotations:
+          summary: "The approved bundles of {{ $labels.zone }} end within 7 days, or have ended"
+          command: thsm status
+          manual: docs/monitoring.md#guarded-keys
       - alert: ThsmSlow
         expr: >
           histogram_quantile(0.95, sum by (instance, le) (rate(thsm_client_call_duration_seconds_bucket[10m]))) > 5

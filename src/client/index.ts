@@ -34,6 +34,8 @@ export type {
 } from "./status/types.js";
 export type { KeyMargin, LackCause } from "./status/margins.js";
 export { warningCodes, type StatusFinding, type WarningCode } from "./status/findings.js";
+export type { ZoneApproval } from "./status/approvals.js";
+export type { GuardedKeyStatus } from "./status/guards.js";
 export type { KeyGuard } from "./status/backups.js";
 export type { SigningFigures } from "./metrics-types.js";
 export type { NodeReserve, Reserve, ServerReserve, Standing } from "./status/health.js";

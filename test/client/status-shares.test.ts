@@ -310,6 +310,8 @@ describe("the warnings of thsm status on members and unfinished work", () => {
       const fields = { threshold, parties: names, public: toBase64url(resharedBytes(next)) };
       const proposal = Object.assign({}, record.proposal, numbersOf(dealt), fields);
       const [finding] = findingsOfJointKeys([{ ...record, dealing, proposal }]);
+      const [guarded] = findingsOfJointKeys([{ ...record, dealing, proposal, wasGuarded: true }]);
+      expect(guarded?.text).to.equal(finding?.text.split(", or shorten")[0]);
       if (finding?.code === "resharing-limit") warned.push(resharingsLeft(group));
     }
     expect(warned).to.deep.equal([2, 1, 0]);

@@ -63,6 +63,21 @@ const cases: Readonly<Record<string, Case>> = {
     notAt: 70,
   },
   ThsmKeyDestroyed: { series: { thsm_client_destroyed_keys: "3x9 4x9" }, at: 11, notAt: 9 },
+  ThsmGuardPending: {
+    series: { 'thsm_node_pending_guards{authority="approvers"}': "0x9 1x9" },
+    at: 11,
+    notAt: 9,
+  },
+  ThsmApprovalsEnd: {
+    series: { 'thsm_cluster_warnings{code="approvals-end"}': "0x9 1x9" },
+    at: 11,
+    notAt: 9,
+  },
+  ThsmApprovalsEndSoon: {
+    series: { 'thsm_cluster_approvals_end_timestamp_seconds{zone="example.com."}': "605400x20" },
+    at: 11,
+    notAt: 9,
+  },
   ThsmSlow: {
     series: {
       'thsm_client_call_duration_seconds_bucket{le="5.0"}': "0+9x15 144+1x60",

@@ -30,6 +30,7 @@ import {
 const sync = "timedatectl set-ntp true";
 const onItsHost = "thsm doctor    # on NODE";
 const onServers = "thsm doctor    # on each NATS server";
+const listStatements = "thsm statement list    # on the ceremony host";
 const addClient = onWorkstation("thsm cluster change --dir ./cluster --token NAME=CLIENTS");
 const asClient = (command: string): string =>
   `runuser -u thsm -- thsm key ${command}    # on a name server`;
@@ -89,6 +90,11 @@ export const fixes: Partial<Record<WarningCode, readonly [DoctorCode, command: s
   ],
   "key-unconfirmed": ["KEY_SHARES", "thsm doctor    # on each of those nodes"],
   "resharing-limit": ["STATUS", asClient("redeal KEY --dealer")],
+  "key-locked": ["STATUS", "thsm key guard --help    # on the ceremony host"],
+  "guard-pending": ["STATUS", "thsm node approve    # on each node; get the id from an approver"],
+  "guard-incomplete": ["STATUS", listStatements],
+  "veto-incomplete": ["STATUS", listStatements],
+  "approvals-end": ["STATUS", "thsm ceremony plan --help    # on the ceremony host"],
   "refresh-unfinished": ["STATUS", asClient("refresh KEY")],
 };
 
@@ -135,7 +141,13 @@ function relay(run: DoctorRun, finding: StatusFinding, status: ClusterStatus): v
   else if (code === "consumer-missing") reportNoConsumer(run, node ?? text, text);
   else if (code === "certificate-ends" && node === undefined) reportExpiries(run, [text]);
   else {
-    const [found, command] = fixes[code] ?? ["STATUS", node ? onItsHost : "thsm status"];
+    // A guard forbids the dealer that this command would use.
+    const isForbidden =
+      code === "resharing-limit" && status.guardedKeys?.some(({ keyId }) => keyId === key) === true;
+    const [found, command] = (isForbidden ? undefined : fixes[code]) ?? [
+      "STATUS",
+      node ? onItsHost : "thsm status",
+    ];
     const isOurFileOld = status.findings.some(
       (one) => one.code === "cluster-file-differs" && !one.node,
     );

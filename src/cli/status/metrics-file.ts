@@ -35,6 +35,7 @@ export function statusMetrics(
   status: Pick<ClusterStatus, "standing"> & Partial<ClusterStatus>,
 ): Metric[] {
   const { standing, nodes = [], streams = [], margins = [], findings } = status;
+  const { guardedKeys = [], approvals = [] } = status;
   const byNode = (value: (node: NodeStatus) => number | undefined): Metric["samples"] =>
     nodes.map((one) => ({ labels: { node: one.node }, value: value(one) }));
   const byStream = (value: (stream: StreamStatus) => number | undefined): Metric["samples"] =>
@@ -59,6 +60,24 @@ export function statusMetrics(
       samples: margins.map(({ keyId: key, label, token, spare: value }) => ({
         labels: { key, label, token },
         value,
+      })),
+    },
+    {
+      name: "thsm_cluster_key_guard_complete",
+      type: "gauge",
+      help: "1 if the key's guard is complete; 0 if it is incomplete, or the key is locked.",
+      samples: guardedKeys.map(({ keyId: key, label, state }) => ({
+        labels: { key, label },
+        value: Number(state === "complete"),
+      })),
+    },
+    {
+      name: "thsm_cluster_approvals_end_timestamp_seconds",
+      type: "gauge",
+      help: "Time at which the approved bundles of the zone's guarded keys end, as a Unix timestamp.",
+      samples: approvals.map(({ zone, approvedUntil }) => ({
+        labels: { zone },
+        value: approvedUntil === undefined ? undefined : Date.parse(approvedUntil) / 1000,
       })),
     },
     {

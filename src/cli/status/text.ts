@@ -28,6 +28,7 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
         : [`roster ${roster.version}, fingerprint ${roster.fingerprint}`]),
       `keys: ${counts.join(", ")}`,
       ...marginLines(status.margins),
+      ...guardLines(status),
       ...backups.map(
         (one) =>
           `backup: any ${one.opening} of ${one.custodians.join(", ")} can restore ${one.keys.length === 1 ? "key" : "keys"} ${one.keys.join(", ")}, even after a refresh`,
@@ -52,6 +53,20 @@ function marginLines(margins: readonly KeyMargin[]): string[] {
     },
   );
   return groups.map(([text, keys]) => `margin of ${keysText(keys)}: ${text}`);
+}
+
+function guardLines({ guardedKeys = [], approvals = [] }: ClusterStatus): string[] {
+  const groups = groupKeys(
+    guardedKeys,
+    ({ guard, state }) => guard && `${guard.quorum} of ${guard.approvers.join(", ")}; ${state}`,
+  );
+  return [
+    ...groups.map(([text, keys]) => `guard of ${keysText(keys)}: ${text}`),
+    ...approvals.map(
+      ({ zone, approvedUntil }) =>
+        `zone ${zone} has ${approvedUntil === undefined ? "no approved bundle" : `approved bundles until ${approvedUntil}`}`,
+    ),
+  ];
 }
 
 function nodeLine({ node, alive, boot, beat, queued, activeKeys, ...rest }: NodeStatus): string {

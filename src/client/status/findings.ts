@@ -55,6 +55,11 @@ export const warningCodes = [
   "key-destroyed",
   "key-unconfirmed",
   "resharing-limit",
+  "key-locked",
+  "guard-pending",
+  "guard-incomplete",
+  "veto-incomplete",
+  "approvals-end",
 ] as const;
 
 /** The kind of a warning. Later releases may add codes. */

@@ -2,6 +2,7 @@
 import { unlessRefused } from "../../errors.js";
 import { needsResharing, receiverNames, type DealingRecord } from "../../keys/dealing.js";
 import { thresholdKeyOf } from "../../keys/group-key.js";
+import { needsGuard } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { unconfirmedNodes } from "../../keys/settlement.js";
 import { jointSchemeOf } from "../../scheme/schemes.js";
@@ -36,14 +37,18 @@ function silentNodes(dealing: DealingRecord): string[] {
   return receiverNames(dealing).filter((node) => !confirmed.has(parties.indexOf(node) + 1));
 }
 
-function limitText({ proposal }: KeyRecord): string | undefined {
+function limitText(record: KeyRecord): string | undefined {
+  const { proposal } = record;
   // An RSA key has this field only after a resharing. Most keys can skip the slow computation.
   if (proposal.public === undefined) return undefined;
   const left = unlessRefused(() =>
     jointSchemeOf(proposal)?.resharingsLeft?.(thresholdKeyOf(proposal)),
   );
   if (left === undefined || left > fewResharings) return undefined;
-  return `: the shares grow with each resharing, and allow ${left} more. Roll the key over, or shorten them with thsm key redeal KEY --dealer, which reconstructs the key on that machine`;
+  const text = `: the shares grow with each resharing, and allow ${left} more. Roll the key over`;
+  return needsGuard(record)
+    ? text
+    : `${text}, or shorten them with thsm key redeal KEY --dealer, which reconstructs the key on that machine`;
 }
 
 /** A holder must prove its share to receive a resharing, so one that has lost its share has to leave and join again. */

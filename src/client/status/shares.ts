@@ -16,6 +16,7 @@ import {
   type MarginView,
 } from "./margins.js";
 import { canBeRevived } from "./deletions.js";
+import { withMoveAdvice } from "./guards.js";
 import { findingsOfJointKeys, outAndIn } from "./joint-keys.js";
 import type { KeyNeeds } from "./health.js";
 import { findingsByKeys, type StatusFinding } from "./findings.js";
@@ -58,7 +59,7 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
     ),
     ...unfinishedWork(records, Date.now()),
     ...findingsOfJointKeys(records),
-  ];
+  ].map((finding) => withMoveAdvice(finding, records));
   return { margins, needs: [...needs, ...unrecordedKeys(records, view)], findings };
 }
 

@@ -45,6 +45,8 @@ import { findingsOf, notesOf } from "./warnings.js";
 import { agentFindings } from "./agents.js";
 import { overdueCertificate } from "../../streams/renewals.js";
 import { findingsOfArchives } from "./archives.js";
+import { approvalsOf, type Approvals } from "./approvals.js";
+import { findingsOfGuards, guardedKeysOf } from "./guards.js";
 import { readKeys } from "./key-state.js";
 import { leavingNodes, notesOnProposals } from "./rosters.js";
 import { rosterFingerprint } from "../../identity/roster-text.js";
@@ -253,6 +255,8 @@ function judge(
     ...findingsOfMembers(nodes, view, requestMs),
     ...(ownOffsetMs === undefined ? [] : [ownClockFinding(ownOffsetMs)]),
     ...(advised?.findings ?? []),
+    ...findingsOfGuards(cluster, lives?.records ?? []),
+    ...(lives?.approvals.findings ?? []),
     ...(lives?.custody.warnings ?? []).map(
       (text) => ({ code: "restore-in-progress", text }) as const,
     ),
@@ -294,11 +298,13 @@ async function collectStatus(
     const cause = lives === undefined ? "THSM_KEY cannot be read" : "not every key can sign";
     findings.push({ code: "no-signing", text: `${cause}: run thsm doctor` });
   }
+  const guardedKeys = guardedKeysOf(lives?.records ?? []);
   const without = lives?.custody.without ?? [];
   const notes = [
     ...notesOf({ ...found, greetings: greeted }),
     ...(lives?.deletions ?? []),
     ...(lives?.proposals ?? []),
+    ...(lives?.approvals.notes ?? []),
     ...(without.length === 0
       ? []
       : [`these keys have no backup, although other keys do: ${without.join(", ")}`]),
@@ -318,6 +324,7 @@ async function collectStatus(
     }),
     olderShares,
     backups: lives?.custody.guards ?? [],
+    ...(lives && guardedKeys.length > 0 && { guardedKeys, approvals: lives.approvals.zones }),
     ...found,
     warnings: findings.map(({ text }) => text),
     findings,
@@ -401,6 +408,7 @@ interface KeySummary {
   readonly proposals: readonly string[];
   readonly older: readonly OlderShares[];
   readonly custody: KeyCustody;
+  readonly approvals: Approvals;
 }
 
 function summaryOf(lives: KeyTracker): KeySummary {
@@ -422,7 +430,15 @@ function summaryOf(lives: KeyTracker): KeySummary {
   }
   const deletions = deletionNotesOf(records, (node) => lives.settingsOf(node)?.destroyDelaySeconds);
   const proposals = notesOnProposals(lives.rosters);
-  return { counts, records, deletions, proposals, older, custody: custodyOf(records, Date.now()) };
+  return {
+    counts,
+    records,
+    deletions,
+    proposals,
+    older,
+    custody: custodyOf(records, Date.now()),
+    approvals: approvalsOf(records, Date.now()),
+  };
 }
 
 /** Uses the server's timestamps of both messages, so the members' clocks do not matter. */

@@ -1,8 +1,10 @@
 /** @module The result of `clusterStatus`, which `thsm status --json` prints. */
 import type { Role } from "../../identity/cluster.js";
 import type { KeyState } from "../../keys/key-record.js";
+import type { ZoneApproval } from "./approvals.js";
 import type { KeyGuard } from "./backups.js";
 import type { StatusFinding } from "./findings.js";
+import type { GuardedKeyStatus } from "./guards.js";
 import type { Standing } from "./health.js";
 import type { KeyMargin } from "./margins.js";
 
@@ -98,6 +100,9 @@ export interface ClusterStatus {
   readonly olderShares: readonly OlderShares[];
   /** The custodians who can restore keys without the nodes. */
   readonly backups: readonly KeyGuard[];
+  /** The locked and guarded keys, and how long the approved bundles of their zones last. Both are absent without such keys. */
+  readonly guardedKeys?: readonly GuardedKeyStatus[];
+  readonly approvals?: readonly ZoneApproval[];
   /** Absent for a client, which may not see them. */
   readonly streams?: readonly StreamStatus[];
   /** Problems that need attention. */

@@ -1,0 +1,106 @@
+/** @module What `thsm status` reports on locked and guarded keys. */
+import { expect } from "chai";
+import { statementId } from "../../src/ceremony/statement-text.js";
+import { approvalsOf } from "../../src/client/status/approvals.js";
+import { findingsOfGuards, guardedKeysOf, withMoveAdvice } from "../../src/client/status/guards.js";
+import { day, GuardedHistory } from "../audit/guarded-history.js";
+
+describe("thsm status on guarded keys", () => {
+  let history: GuardedHistory;
+  beforeEach(() => {
+    history = new GuardedHistory();
+  });
+
+  function expectWarnings(state: string | undefined, ...codes: string[]): string {
+    const findings = findingsOfGuards(history.cluster, [history.record]);
+    expect(findings.map(({ code }) => code)).to.deep.equal(codes);
+    expect(guardedKeysOf([history.record])[0]?.state).to.equal(state);
+    return findings.map(({ text }) => text).join("\n");
+  }
+
+  function on(
+    today: number,
+    records = [history.record],
+  ): { end: number | undefined; warns: boolean; notes: string } {
+    const { zones, findings, notes } = approvalsOf(records, 1000 * (history.start + today * day));
+    const until = zones[0]?.approvedUntil;
+    const end = until === undefined ? undefined : (Date.parse(until) / 1000 - history.start) / day;
+    return { end, warns: findings.length > 0, notes: notes.join() };
+  }
+
+  it("follows a guard and a veto until they are complete", () => {
+    expectWarnings("locked", "key-locked");
+    const guard = history.submit(history.guardText());
+    history.receipts("guard-confirmed", guard, ["ada"]);
+    expect(expectWarnings("locked", "guard-pending", "key-locked")).to.include(
+      `first guard ${statementId(guard).slice(0, 12)} from client knot awaits bob, cyd`,
+    );
+    history.receipts("guard-confirmed", guard, ["bob"]);
+    history.receipts("guard-bound", guard, ["ada", "bob"]);
+    expect(expectWarnings("incomplete", "guard-incomplete")).to.include("because cyd has not");
+    history.receipts("guard-bound", guard, ["cyd"]);
+    expectWarnings("complete");
+    const next = history.submit(history.guardText());
+    history.veto(next);
+    history.receipts("statement-closed", next, ["ada", "cyd"]);
+    expect(expectWarnings("complete", "veto-incomplete")).to.include(": bob has not");
+    history.receipts("statement-closed", next, ["bob"]);
+    history.submit(history.guardText({ authority: "administrators" }));
+    expect(expectWarnings("complete", "guard-pending")).to.include("RECOVERY");
+  });
+
+  it("changes nothing for an open key, until it gets a guard", () => {
+    history = new GuardedHistory("open");
+    const finding = {
+      code: "key-not-moved",
+      text: "run thsm key redeal",
+      keys: [history.key],
+    } as const;
+    expectWarnings(undefined);
+    expect(withMoveAdvice(finding, [history.record])).to.equal(finding);
+    history.guard();
+    expect(expectWarnings("incomplete", "guard-incomplete")).to.include("refresh");
+    expect(withMoveAdvice(finding, [history.record]).text).to.include("--dir");
+  });
+
+  it("warns from 21 days before the bundles end or have a gap", () => {
+    history.guard();
+    expect(on(0)).to.include({ end: undefined, warns: false });
+    history.submit(history.signText([1, 20, 60, 80]));
+    expect(on(0)).to.include({ end: 41, warns: false, notes: "" });
+    expect([19, 20, 50, 61, 80, 500].map((today) => on(today).warns)).to.deep.equal([
+      false,
+      true,
+      true,
+      false,
+      true,
+      true,
+    ]);
+  });
+
+  it("does not count vetoed bundles", () => {
+    history.guard();
+    history.veto(history.submit(history.signText([0, 20])));
+    expect(on(0)).to.include({ end: undefined, warns: true });
+  });
+
+  it("counts, after a new guard, the bundles that the ceremony could sign", () => {
+    history.guard(history.nodes, { lookAhead: 50 * day });
+    history.submit(history.signText([0, 20, 40]));
+    expect(on(1).end).to.equal(61);
+    expect(on(1).notes).to.include("Repeat thsm ceremony sign");
+    history.guard();
+    expect(on(1)).to.include({ end: 41, warns: false });
+    expect(on(1).notes).to.include("has ended");
+  });
+
+  it("is silent about a KSK that was rolled out or destroyed", () => {
+    const successor = new GuardedHistory();
+    for (const one of [history, successor]) one.guard();
+    history.submit(history.signText());
+    successor.submit(successor.signText([10, 30, 50]));
+    expect(on(30).warns).to.equal(true);
+    expect(on(30, [history.record, successor.record])).to.include({ end: 71, warns: false });
+    expect(on(30, [{ ...history.record, state: "destroyed" }]).warns).to.equal(false);
+  });
+});
