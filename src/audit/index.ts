@@ -102,3 +102,12 @@ export { exportCertificate, readCertificate } from "./certificate/certificate.js
 export { certifiedKey, type CertifiedKey } from "./certificate/summary.js";
 export { verifyCertificate } from "./certificate/verify.js";
 export { runArchive, type ArchiveRun } from "./archive/run.js";
+export {
+  auditStatements,
+  keyOfStatement,
+  transcriptWith,
+  type AuditedStatements,
+} from "./ceremonies/audit-statements.js";
+export { compareSkr, type SkrComparison } from "./ceremonies/skr.js";
+export type { Transcript } from "./ceremonies/transcript.js";
+export { Transcripts } from "./ceremonies/transcripts.js";

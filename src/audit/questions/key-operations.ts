@@ -77,6 +77,11 @@ export class KeyOperations {
     }
   }
 
+  /** The key's record after the events so far. */
+  record(key: string): KeyRecord | undefined {
+    return this.#lives.get(key);
+  }
+
   /** By key id: when a machine held the whole key. Keys that never signed are left out. */
   exposures(): Record<string, KeyExposure[]> {
     const used = [...this.#lives.all()].filter(({ dealing }) => wasActivated(dealing.state));

@@ -15,6 +15,7 @@ import {
 import { oneLine, readEvidence, weigh } from "../../client/index.js";
 import { HsmError } from "../../errors.js";
 import { addArchiveCommand } from "./archive.js";
+import { addCeremonyCommand } from "./ceremony.js";
 import { addCheckpointCommand, readCheckpoints } from "./checkpoint.js";
 import { addExplainCommand } from "./explain.js";
 import { addExportCommands } from "./export.js";
@@ -207,6 +208,7 @@ Exit codes:
   addExplainCommand(program, audit);
   addZoneCommand(program, audit);
   addKeyCommand(program, audit);
+  addCeremonyCommand(program, audit);
   addListCommand(program, audit);
   addTailCommand(program, audit);
   addReportCommand(program, audit);

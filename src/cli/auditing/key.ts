@@ -1,5 +1,5 @@
-/** @module `thsm audit key`: verifies a certificate of generation offline, against a DNSKEY. */
-import type { Command } from "commander";
+/** @module `thsm audit key`: verifies a certificate of generation offline, against a DNSKEY, or shows a key's guards. */
+import { Option, type Command } from "commander";
 import {
   certifiedKey,
   readCertificate,
@@ -13,25 +13,43 @@ import { custodianSetText } from "../../identity/custodian.js";
 import { oneLine } from "../../util/one-line.js";
 import { decodeText, readSmallFile } from "../../util/small-file.js";
 import { print, type GlobalOptions } from "../context.js";
-import { clusterOf } from "./source.js";
+import {
+  clusterOf,
+  withArithmetic,
+  withSource,
+  type ArithmeticFlags,
+  type SourceFlags,
+} from "./source.js";
+import { printGuardHistory } from "./statements.js";
 
-interface KeyFlags {
-  readonly dnskey: string;
+interface KeyFlags extends SourceFlags, ArithmeticFlags {
+  readonly guards?: true;
+  readonly dnskey?: string;
   readonly cluster?: string;
   readonly backup?: string;
 }
 
 export function addKeyCommand(program: Command, audit: Command): void {
-  audit
+  const command: Command = audit
     .command("key")
-    .description("verify that the nodes generated a DNSKEY's key, using only cluster.toml")
-    .argument("<certificate>", "a file from thsm key certificate")
-    .requiredOption("--dnskey <record>", "one DNSKEY record, or a file that contains it")
+    .description("verify that the nodes generated a DNSKEY's key, or show a key's guards")
+    .argument("<certificate>", "a file from thsm key certificate; with --guards, a key id")
+    .option(
+      "--dnskey <record>",
+      "one DNSKEY record, or a file that contains it (required for a certificate)",
+    )
     .option("--cluster <file>", "cluster.toml (default: in the directory of $THSM_AUDITOR_CONFIG)")
     .option(
       "--backup <file>",
       "also check that this is the backup that the nodes made of the new key",
     )
+    .addOption(
+      new Option(
+        "--guards",
+        "list the key's guards, ceremonies and vetoes; the options below apply only to this",
+      ).conflicts(["dnskey", "cluster", "backup"]),
+    );
+  withArithmetic(withSource(command))
     .addHelpText(
       "after",
       `
@@ -42,18 +60,24 @@ the signatures of retired nodes no longer count.
 The certificate covers only the generation. thsm audit report lists later
 resharings, backups and restores.
 
-Example:
+With --guards, the command reads the audit log instead, and audits the key.
+
+Examples:
   keymgr example.com dnskey > ksk.dnskey
   thsm audit key ksk.certificate --dnskey ksk.dnskey --cluster cluster.toml
+  thsm audit key 0123456789abcdef0123456789abcdef --guards
 
 Exit codes:
-  0  the nodes generated this key
+  0  the nodes generated this key; with --guards, no findings
   1  usage error
-  2  a file or the DNSKEY record could not be read
-  3  the certificate is invalid, or does not match`,
+  2  a file, the DNSKEY record or the audit log could not be read
+  3  the certificate is invalid, or does not match; with --guards, a finding`,
     )
     .action(async (file: string, flags: KeyFlags) => {
       const options = program.opts<GlobalOptions>();
+      if (flags.guards === true) return await printGuardHistory(options, file, flags);
+      if (flags.dnskey === undefined)
+        command.error("error: required option '--dnskey <record>' not specified");
       const cluster = await clusterOf(flags.cluster);
       const [certificate, dnskey] = [await readCertificate(file), await readDnskey(flags.dnskey)];
       try {

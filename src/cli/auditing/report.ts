@@ -39,7 +39,8 @@ export function addReportCommand(program: Command, audit: Command): void {
 Runs the same checks as thsm audit verify, and writes the report whether or not
 there are findings. The report lists every import, backup, redeal, restore and
 destruction of a key, and has statistics by hour, node, key and application. It
-is a single printable file that needs no network access.
+ends with the transcript of each guard and ceremony. It is a single printable
+file that needs no network access.
 
 With --json, the same data is printed as one object, and --html is optional.
 
@@ -72,7 +73,7 @@ Exit codes:
           threads: jobsOf(flags.jobs),
           onProgress: showVerifyProgress(progress),
         });
-        const { summary, statistics, findings, operations, exposures } = report;
+        const { summary, statistics, findings, operations, exposures, transcripts } = report;
         if (flags.html !== undefined) await writeAtomically(flags.html, renderPage(report));
         progress.end(
           summary.findings === 0 ? "the audit log is clean" : "the audit log is NOT clean",
@@ -80,7 +81,7 @@ Exit codes:
         const text = `wrote ${flags.html}: ${summary.findings} findings, ${summary.notes} notes`;
         print(
           options,
-          { ...auditReport(summary, findings), statistics, operations, exposures },
+          { ...auditReport(summary, findings), statistics, operations, exposures, transcripts },
           text,
         );
         process.exitCode = auditExitCode(summary);

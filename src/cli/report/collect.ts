@@ -7,6 +7,7 @@ import {
   KeyOperations,
   replayHistory,
   Statistics,
+  Transcripts,
   type Finding,
   type FindingCode,
   type HistorySource,
@@ -25,6 +26,8 @@ export interface CollectOptions extends Pick<
 
 /** The limit on listed findings, per severity. */
 const maxListed = 300;
+/** Per statement. One run of the largest ceremony makes 384. */
+const maxRrsigs = 1000;
 
 const proofs: readonly FindingCode[] = [
   "AUDIT_WRONG_SHARE",
@@ -41,6 +44,7 @@ export async function collectReport(
   const statistics = new Statistics(nodes, options.scope);
   const findings: Finding[] = [];
   const operations = new KeyOperations(cluster);
+  const transcripts = new Transcripts(operations, maxRrsigs);
   // Collected from all findings, because the proof against a node may come after the last listed one.
   const culprits = new Set<string>();
   const suspects = new Set<string>();
@@ -51,6 +55,7 @@ export async function collectReport(
   while (step.done !== true) {
     const item = step.value;
     if (item.type === "event") operations.add(item.event);
+    transcripts.add(item);
     if (item.type === "finding") {
       const { code, node, severity } = item.finding;
       if (listed[severity]++ < maxListed) findings.push(item.finding);
@@ -69,6 +74,9 @@ export async function collectReport(
     statistics,
     findings,
     operations: operations.list(),
+    transcripts: transcripts
+      .list()
+      .filter(({ statement }) => statement.keyId === (options.scope?.key ?? statement.keyId)),
     exposures: operations.exposures(),
     nodes: {
       culprits,

@@ -1,12 +1,13 @@
 /**
  * Renders a report as one HTML page that loads nothing, runs no script, and escapes all text from the audit
- * log. The sections for auditors come first, followed by the statistics for operators.
+ * log. The sections for auditors come first, followed by the statistics for operators and the transcripts.
  *
  * @module
  */
 import { createHash } from "node:crypto";
 import { softwareVersion } from "../../package.js";
 import { hourMs } from "../../util/durations.js";
+import { ceremonySections } from "./ceremonies.js";
 import { counted, minute } from "./format.js";
 import { untrusted, Html, markup } from "./markup.js";
 import { findingsSection, verdict } from "./findings.js";
@@ -59,7 +60,7 @@ ${failuresSection(report)}
 ${keysSection(report)}
 ${usersSection(report)}
 ${streamsSection(report)}
-</main>
+${ceremonySections(report)}</main>
 <footer><p class="quiet">This report summarises one audit and is not itself a proof.
 To repeat the audit, run <code>thsm audit verify</code>. To verify the audit log with standard tools, see docs/verify.md.</p></footer>
 </body>

@@ -1,5 +1,11 @@
 /** @module The data that the HTML report shows. */
-import type { AuditSummary, Finding, KeyOperation, Statistics } from "../../audit/index.js";
+import type {
+  AuditSummary,
+  Finding,
+  KeyOperation,
+  Statistics,
+  Transcript,
+} from "../../audit/index.js";
 import type { KeyExposure } from "../../client/index.js";
 
 export interface Report {
@@ -14,6 +20,8 @@ export interface Report {
   readonly findings: readonly Finding[];
   /** Covers the whole audit log, regardless of the scope. */
   readonly operations: readonly KeyOperation[];
+  /** Their RRSIGs are those within the scope. */
+  readonly transcripts: readonly Transcript[];
   /** By key id. */
   readonly exposures: Readonly<Record<string, readonly KeyExposure[]>>;
   /** `named`: the nodes that any finding names. */

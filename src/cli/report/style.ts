@@ -44,6 +44,8 @@ td, bdi, .hash { overflow-wrap: anywhere; } .n, .keep, code { overflow-wrap: nor
 code { font: .85em/1.4 ui-monospace, "DejaVu Sans Mono", monospace; } .hash { white-space: normal; }
   .tag { border: 1px solid; border-radius: .3rem;
   padding: 0 .35rem; font-size: .82rem; white-space: nowrap; }
+pre { font-size: .8rem; white-space: pre-wrap; overflow-wrap: anywhere; } .transcript { break-before: page; }
+.transcript th bdi { overflow-wrap: normal; }
 summary { cursor: pointer; color: var(--quiet); } footer { margin-top: 2.5rem; border-top: 1px solid var(--line); }
 @media screen and (max-width: 40rem) { body { padding: 1rem .8rem; font-size: 14px; overflow-wrap: anywhere; }
   .verdict { padding: .8rem; gap: .7rem; align-items: flex-start; } .verdict .sign { font-size: 1.6rem; }

@@ -235,6 +235,24 @@ describe("the commands for guards", function () {
     await signs("q3");
   });
 
+  step("show the key's whole life to status and to the auditor", async () => {
+    const { text } = await cluster.thsm("status", "--metrics", cluster.path("status.prom"));
+    expect(text)
+      .to.match(/guard of key ksk .*2 of ann, ben; complete/)
+      .and.include("WARNING zone example.com. has approved bundles only until");
+    expect(readFileSync(cluster.path("status.prom"), "utf8")).to.match(
+      /approvals_end_timestamp_seconds\{zone="example.com."\} \d/,
+    );
+    const history = await thsm(0, `audit key ${key.keyId} --guards --jobs 1`);
+    expect(history).to.match(/First guard.*VETOED by +cleo.*Operation: restore.*First guard/s);
+    const [, id] = /^Ceremony (\w+)/m.exec(history) ?? [];
+    const screen = await thsm(0, `audit ceremony ${id} --out transcript --jobs 1`);
+    expect(screen).to.match(/signed +1 RRSIG/);
+    const commands = screen.match(/^ssh-keygen .*/gm) ?? [];
+    expect(commands).to.have.length(2);
+    await succeed("sh", ["-ec", commands.join("\n")], { cwd: cluster.path("transcript") });
+  });
+
   step("lock a new key from a backup that is older than the guard", async () => {
     await client.destroyKey(key.keyId);
     await restore("x2", `--as-new old/${readdirSync(cluster.path("old")).join()}`);

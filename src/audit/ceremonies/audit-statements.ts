@@ -1,0 +1,82 @@
+/** @module Audits one key, and returns the transcripts of its statements. */
+import { HsmError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import type { Finding } from "../checks/findings.js";
+import { replayHistory, type VerifyOptions } from "../checks/verify.js";
+import type { HistorySource } from "../history/sources.js";
+import { KeyOperations, type KeyOperation } from "../questions/key-operations.js";
+import type { Transcript } from "./transcript.js";
+import { Transcripts } from "./transcripts.js";
+
+export interface AuditedStatements {
+  readonly transcripts: readonly Transcript[];
+  readonly operations: readonly KeyOperation[];
+  /** About this key, or about the audit log as a whole. Without notes. */
+  readonly findings: readonly Finding[];
+  /** The oldest requests were trimmed or purged, so RRSIGs may be missing. */
+  readonly isPartial: boolean;
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` if the audit log has no such key */
+export async function auditStatements(
+  source: HistorySource,
+  cluster: Cluster,
+  key: string,
+  options: Pick<VerifyOptions, "threads" | "onProgress"> = {},
+): Promise<AuditedStatements> {
+  const operations = new KeyOperations(cluster);
+  const transcripts = new Transcripts(operations);
+  const findings: Finding[] = [];
+  const run = replayHistory(source, cluster, {
+    ...options,
+    scope: { key },
+    events: true,
+    signings: true,
+  });
+  let step = await run.next();
+  for (; step.done !== true; step = await run.next()) {
+    const item = step.value;
+    if (item.type === "event") operations.add(item.event);
+    if (item.type === "finding" && item.finding.severity === "finding") findings.push(item.finding);
+    transcripts.add(item);
+  }
+  const { messages, last } = step.value.streams.THSM_REQ;
+  return {
+    transcripts: transcripts.list().filter(({ statement }) => statement.keyId === key),
+    operations: operations.list().filter((one) => one.key === key),
+    findings,
+    isPartial: messages < last,
+  };
+}
+
+/**
+ * Reads only THSM_KEY, so that the audit itself can skip the signatures of all other keys.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
+export async function keyOfStatement(
+  source: HistorySource,
+  cluster: Cluster,
+  prefix: string,
+): Promise<string> {
+  const operations = new KeyOperations(cluster);
+  const transcripts = new Transcripts(operations);
+  for await (const item of replayHistory(source, cluster, { events: true })) {
+    if (item.type !== "event") continue;
+    if (item.event.stream !== "THSM_KEY") break;
+    operations.add(item.event);
+    transcripts.add(item);
+  }
+  return transcriptWith(transcripts.list(), prefix).statement.keyId;
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` unless exactly one id starts with the prefix */
+export function transcriptWith(transcripts: readonly Transcript[], prefix: string): Transcript {
+  const [found, other] = transcripts.filter(({ id }) => id.startsWith(prefix));
+  if (found !== undefined && other === undefined) return found;
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    found === undefined
+      ? `the audit log has no statement ${prefix}: thsm audit key KEYID --guards lists a key's statements`
+      : `several statements start with ${prefix}: specify more digits`,
+  );
+}

@@ -1,0 +1,56 @@
+/** @module The RRSIGs that one signing has produced under a statement. */
+import { verify } from "node:crypto";
+import { coveringBundle } from "../../ceremony/bundle.js";
+import type { SignStatement } from "../../ceremony/statement.js";
+import { typeOf } from "../../dns/names.js";
+import { rrsigHead } from "../../dns/signed-data.js";
+import { unlessRefused } from "../../errors.js";
+import type { Verdict } from "../../evidence/recombine.js";
+import { publicNumbersOf, thresholdKeyOf } from "../../keys/group-key.js";
+import { mechanismOf, preimagesOf } from "../../keys/limits.js";
+import { publicKeyObject } from "../../keys/public-key.js";
+import type { Proposal } from "../../streams/key-event.js";
+import { asBuffer } from "../../util/encoding.js";
+import { timeNear } from "../checks/scope.js";
+import type { Signing } from "../checks/signing-record.js";
+import type { CeremonyRrsig } from "./transcript.js";
+
+/** Includes signatures that the shares yield but the client did not record. Each is verified as a resolver would. */
+export function rrsigsOf(
+  statement: SignStatement,
+  proposal: Proposal,
+  { attempts: [first], answers, closing }: Signing,
+  { unrecorded, surplus }: Verdict,
+): CeremonyRrsig[] {
+  if (first === undefined) return [];
+  const { client, session, rid } = first.body;
+  const recorded = closing?.body.type === "result" ? closing.body.signatures : [];
+  const origin = {
+    client,
+    session,
+    rid,
+    seq: first.seq,
+    time: timeNear(first.body, closing?.body.time),
+    nodes: [...new Set(answers.map(({ node }) => node))].toSorted(),
+  };
+  const hash = mechanismOf(statement.key.algorithm)?.hash;
+  const preimages = unlessRefused(() => preimagesOf(first.body).map(asBuffer)) ?? [];
+  return preimages.flatMap((data, index) => {
+    const bundle = coveringBundle(statement, data);
+    if (bundle === undefined) return [];
+    const key = publicKeyObject(publicNumbersOf(thresholdKeyOf(proposal)));
+    const { inception, expiration } = bundle;
+    const rrset = {
+      type: typeOf(rrsigHead(data).type),
+      inception,
+      expiration,
+      data: data.toString("base64"),
+    };
+    return [...new Set([...recorded.slice(index, index + 1), ...unrecorded, ...surplus])]
+      .map((text) => Buffer.from(text, "base64url"))
+      .filter((signature) => verify(hash, data, { key, dsaEncoding: "ieee-p1363" }, signature))
+      .map((signature) =>
+        Object.assign({ signature: signature.toString("base64") }, rrset, origin),
+      );
+  });
+}

@@ -1,0 +1,120 @@
+/** @module `thsm audit ceremony`: writes the transcript of a statement, and compares it with an SKR. */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import type { Command } from "commander";
+import {
+  compareSkr,
+  keyOfStatement,
+  transcriptWith,
+  type SkrComparison,
+} from "../../audit/index.js";
+import { HsmError } from "../../errors.js";
+import { oneLine } from "../../util/one-line.js";
+import { readStatementFile, writePublicFile } from "../ceremony/directory.js";
+import { readKeyFile } from "../ceremony/files.js";
+import { alignColumns } from "../columns.js";
+import { print, type GlobalOptions } from "../context.js";
+import { counted } from "../report/format.js";
+import { evidenceOf, rrsigRows, rrsigTitles } from "../report/transcript-text.js";
+import {
+  withArithmetic,
+  withHistory,
+  withSource,
+  type ArithmeticFlags,
+  type SourceFlags,
+} from "./source.js";
+import { auditKey, auditLines, summaryLines } from "./statements.js";
+
+interface CeremonyFlags extends SourceFlags, ArithmeticFlags {
+  readonly out: string;
+  readonly skr?: string;
+}
+
+export function addCeremonyCommand(program: Command, audit: Command): void {
+  withArithmetic(withSource(audit.command("ceremony")))
+    .description("write the transcript of a ceremony or guard, and compare it with an SKR")
+    .argument("<id>", "the statement's id, or its first digits")
+    .requiredOption("--out <dir>", "write the transcript to this directory (required)")
+    .option("--skr <file>", "report how this signed key response differs from the transcript")
+    .addHelpText(
+      "after",
+      `
+Audits the statement's key. Writes the statement, its guard, the approvals and
+vetoes, and each RRSIG with its request and nodes. Prints the ssh-keygen commands
+that verify the approvals without thsm.
+
+Example:
+  thsm audit ceremony 3fa94c07d1e2 --skr q1.skr --out q1-transcript
+
+Exit codes:
+  0  no findings and no differences
+  1  usage error
+  2  no such statement, or a file or the audit log is not accessible
+  3  at least one finding or difference`,
+    )
+    .action(async (id: string, flags: CeremonyFlags) => {
+      await writeTranscript(
+        program.opts<GlobalOptions>(),
+        id.replaceAll(" ", "").toLowerCase(),
+        flags,
+      );
+    });
+}
+
+async function writeTranscript(
+  options: GlobalOptions,
+  id: string,
+  flags: CeremonyFlags,
+): Promise<void> {
+  const file =
+    flags.skr === undefined ? undefined : await readKeyFile(flags.skr, "SignedKeyResponse");
+  const earlier = join(flags.out, "statement.txt");
+  if (existsSync(earlier) && !(await readStatementFile(earlier)).id.startsWith(id))
+    throw new HsmError(
+      "ERR_CONFLICT",
+      `${flags.out} has the transcript of another statement: specify a new directory`,
+    );
+  await withHistory(flags, async (history) => {
+    const audited = await auditKey(
+      history,
+      await keyOfStatement(history.source, history.cluster, id),
+      flags,
+    );
+    const { findings, isPartial } = audited;
+    const transcript = transcriptWith(audited.transcripts, id);
+    const skr = file && compareSkr(transcript, file);
+    const { files, commands } = evidenceOf(transcript);
+    const result = { version: 1, ...transcript, skr, findings, isPartial, commands };
+    const summary = [
+      ...summaryLines(transcript),
+      "",
+      ...auditLines(audited),
+      ...(skr === undefined ? [] : skrLines(skr)),
+      "",
+    ];
+    const rows = rrsigRows(transcript);
+    const rrsigs = rows.length === 0 ? [] : [...alignColumns([[...rrsigTitles], ...rows]), ""];
+    files.set("transcript.json", `${JSON.stringify(result, undefined, 2)}\n`);
+    files.set(
+      "transcript.txt",
+      [...summary, ...rrsigs, "To verify the files in this directory, run:", ...commands, ""].join(
+        "\n",
+      ),
+    );
+    for (const [name, text] of files) await writePublicFile(join(flags.out, name), text);
+    const wrote = `Wrote the transcript to ${oneLine(flags.out)}. To verify it, run in that directory:`;
+    print(options, result, [...summary, wrote, ...commands].join("\n"));
+    if (findings.length + (skr?.differences.length ?? 0) > 0) process.exitCode = 3;
+  });
+}
+
+function skrLines({ matched, differences, otherKeys }: SkrComparison): string[] {
+  return [
+    ...differences.map((text) => oneLine(`DIFFERENCE ${text}`)),
+    `The SKR has ${counted(matched, "matching RRSIG")} and ${counted(differences.length, "difference")}.`,
+    ...otherKeys.map(
+      (tag) =>
+        `NOT CHECKED: what key ${tag} has signed. Compare the SKR with that key's statement too.`,
+    ),
+  ];
+}
