@@ -75,7 +75,7 @@ code of a roster change, the fingerprint of each redeal and the id of each guard
 Otherwise it only lists them, unless you specify --code, --fingerprint or --yes.
 
 A guard decides who controls a KSK. Call one of its approvers whom you know, and
-type at least the first 32 digits of the id that they read out.
+type at least the first 48 digits of the id that they read out.
 
 If a change adds a host, 'thsm join' shows the code on that host. Get the code
 from that host's administrator, never from the admin workstation. If you approve
@@ -352,7 +352,7 @@ async function decide(
     if (await decideGuards({ ...options, console, node }, hashes, verdict)) return;
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `node ${node} has no pending request ${unknown}: specify the full hash, as thsm node approve shows it. For a guard that the node has not stored yet, specify 32 or more digits of its id as one argument`,
+      `node ${node} has no pending request ${unknown}: specify the full hash, as thsm node approve shows it. For a guard that the node has not stored yet, specify 48 or more digits of its id as one argument`,
     );
   }
   const chosen = redeals.filter(({ hash }) => hashes.includes(hash));

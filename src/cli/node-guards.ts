@@ -15,11 +15,12 @@ export interface GuardDecision extends GlobalOptions {
   readonly node: string;
 }
 
-const leastIdDigits = 32;
+/** One host may write both the genuine text and a hostile one, so the digits must resist a collision. */
+const leastIdDigits = 48;
 
 /** Nobody reads out the id of an intruder's guard. Its last digits are enough to reject it, and are no help in approving it. */
 function rejectionCode({ text }: ShownGuard): string {
-  return statementId(text).slice(-24);
+  return statementId(text).slice(-16);
 }
 
 function isNamed(guard: ShownGuard, typed: string, verdict: ConsoleVerdict): boolean {

@@ -1,4 +1,5 @@
 /** @module Queries on a key's guard and statements. `guard.ts` has the rules that change them. */
+import type { Cluster } from "../identity/cluster.js";
 import { nodesWithShare, type DealingRecord } from "./dealing.js";
 import { dealingsOf, type KeyRecord } from "./key-record.js";
 import type { GuardRecord, SignRecord, StatementRecord, VetoRecord } from "./statement-record.js";
@@ -45,16 +46,33 @@ export function sharingNodes(
   return [...new Set(dealings.flatMap(nodesWithShare))];
 }
 
-/** The nodes whose receipts make a guard or a veto complete. */
-export function guardedNodes(record: KeyRecord): string[] {
+/**
+ * The nodes whose receipts make a guard or a veto complete. Every node in service is among them, because NATS may have
+ * completed a move for its new nodes, and shown everyone else that it failed.
+ */
+function guardedNodes(record: KeyRecord, { parties }: Pick<Cluster, "parties">): string[] {
   const { nodes = [], move } = guardInForce(record)?.statement ?? {};
-  const holders = sharingNodes(record).filter((node) => move?.lost.includes(node) !== true);
-  return [...new Set([...nodes.map(({ name }) => name), ...holders])];
+  const lost = dealingsOf(record).flatMap((one) => one.lost);
+  const others = parties.filter(({ name }) => !lost.includes(name));
+  const all = new Set([...sharingNodes(record), ...[...nodes, ...others].map(({ name }) => name)]);
+  return [...all].filter((node) => move?.lost.includes(node) !== true);
+}
+
+/** The nodes that may still act on a statement: they have stored neither its veto nor a later guard. */
+export function nodesHonouring(
+  record: KeyRecord,
+  cluster: Pick<Cluster, "parties">,
+  { guard, closed }: Pick<VetoRecord, "guard" | "closed">,
+): string[] {
+  const guards = guardsOf(record);
+  const later = guards.slice(guards.findIndex(({ id }) => id === guard) + 1);
+  const done = new Set([...closed, ...later.flatMap(({ bound }) => bound)]);
+  return guardedNodes(record, cluster).filter((node) => !done.has(node));
 }
 
 /** Why the guard in force is not yet complete. It is complete if all lists are empty. */
 export interface GuardGaps {
-  /** Nodes that have not stored the guard. A node that the key moves to stores it with its share. */
+  /** Nodes that have neither stored the guard, nor reported that they have no share. */
   readonly unbound: readonly string[];
   /** Nodes with a share from before the guard, with which an earlier release would sign. A refresh replaces it. */
   readonly withOpenShare: readonly string[];
@@ -63,17 +81,18 @@ export interface GuardGaps {
 }
 
 /** Undefined for a key without a guard. */
-export function guardGaps(record: KeyRecord): GuardGaps | undefined {
+export function guardGaps(
+  record: KeyRecord,
+  cluster: Pick<Cluster, "parties">,
+): GuardGaps | undefined {
   const guard = guardInForce(record);
   if (guard === undefined) return undefined;
-  const without = (receipts: readonly string[]): string[] =>
-    guardedNodes(record).filter((node) => !receipts.includes(node));
   return {
-    unbound: without(guard.bound),
+    unbound: guardedNodes(record, cluster).filter((node) => !guard.bound.includes(node)),
     withOpenShare: sharingNodes(record, (one) => !requiresGuard(one)),
     unclosed: record.vetoes
-      .filter((one) => one.guard === guard.id && one.hash !== undefined)
-      .map(({ id, closed }) => ({ id, nodes: without(closed) }))
+      .filter((one) => one.hash !== undefined)
+      .map((one) => ({ id: one.id, nodes: nodesHonouring(record, cluster, one) }))
       .filter(({ nodes }) => nodes.length > 0),
   };
 }

@@ -14,21 +14,16 @@ import { HsmError } from "../errors.js";
 import type { KeyEvent, StepEvent } from "../streams/keys.js";
 import { holderNames, wasActivated } from "./dealing.js";
 import { endChanges } from "./epochs.js";
-import {
-  guardedNodes,
-  guardInForce,
-  guardsOf,
-  needsGuard,
-  statementWith,
-  vetoOf,
-} from "./guard-record.js";
+import { guardInForce, guardsOf, needsGuard, statementWith, vetoOf } from "./guard-record.js";
 import { changeViolation, guardMismatch } from "./guard-terms.js";
-import type { KeyRecord, Members, Outcome } from "./key-record.js";
+import { dealingsOf, type KeyRecord, type Members, type Outcome } from "./key-record.js";
 import { conflict, unauthorised } from "./refusal.js";
 import type { StatementRecord, StatementState, VetoRecord } from "./statement-record.js";
 
 /** Any client can ask the administrators for a guard. It displaces only its own earlier requests. */
 const maxRequestsPerClient = 4;
+/** Every node stores each veto, and one approver can invent statements without end. */
+const maxEarlyVetoes = 256;
 
 /** A statement or veto that has lost a race, such as with a new guard, changes nothing and is not misbehaviour. */
 export function deliverStatement(
@@ -147,6 +142,14 @@ function veto(
     return conflict("the veto is not signed by a present approver of the key");
   const { vetoedBy: earlier = [] } = vetoOf(before, id) ?? {};
   if (earlier.includes(name)) return before;
+  const own = before.vetoes.filter(
+    (one) => one.guard === before.guardId && one.vetoedBy.includes(name),
+  );
+  if (own.length >= maxEarlyVetoes && statementWith(before, id) === undefined) {
+    return conflict(
+      `${name} has vetoed ${maxEarlyVetoes} statements, and can now veto only submitted ones`,
+    );
+  }
   const vetoedBy = [...earlier, name];
   // Recovery is the way past one approver who vetoes everything.
   const isFinal = !isForAdministrators(statement) || vetoedBy.length >= quorum;
@@ -185,7 +188,7 @@ export function recordReceipt(
   if (guard?.state !== "pending" || guard.confirmed.includes(node)) return before;
   const holders = holderNames(before.dealing);
   if (!holders.includes(node))
-    return guardedNodes(before).includes(node)
+    return dealingsOf(before).some(({ parties }) => parties.includes(node))
       ? before
       : unauthorised(`${node} has no share of this key`);
   // The key may have moved, or got a backup, since the approvers read the statement.

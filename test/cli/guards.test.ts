@@ -68,12 +68,12 @@ describe("the inputs of a guard", () => {
       quiet: true,
     };
     const id = statementId(guard.text);
-    const wrong = [[""], [id.slice(0, 31)], [id.slice(-24)], [id, statementId("other")]];
+    const wrong = [[""], [id.slice(0, 47)], [id.slice(-16)], [id, statementId("other")]];
     expect(
       await Promise.all(wrong.map((ids) => decideGuards(options, ids, "approve"))),
     ).to.not.include(true);
     expect((await node.verdicts()).size).to.equal(0);
-    await decideGuards(options, [id.slice(0, 32)], "approve");
+    await decideGuards(options, [id.slice(0, 48)], "approve");
     expect([...(await node.verdicts())]).to.deep.equal([[id, "approve"]]);
   }).timeout(60_000);
 });

@@ -8,8 +8,11 @@ import { failure } from "../support/errors.js";
 import { sshSignerOf } from "../support/ssh-signer.js";
 import { approvers, delaySeconds, GuardRig } from "./guard-rig.js";
 import { JointRig, keyId, nodes } from "./joint-rig.js";
+import { memoryCluster } from "./memory-cluster.js";
+import { progressOf } from "../../src/client/guard/progress.js";
 
 const [a1, a2, a3] = approvers;
+const { cluster } = memoryCluster();
 const stranger = sshSignerOf("a4");
 const complete = { unbound: [], withOpenShare: [], unclosed: [] };
 
@@ -41,7 +44,7 @@ describe("guards on nodes", function () {
     await people.decide(text, ["n1", "n2"]);
     await people.wait(2 * delaySeconds);
     expect(await signersOfNew()).to.deep.equal(["n1", "n2"]);
-    expect(guardGaps(rig.record)).to.deep.equal({ ...complete, unbound: ["n3"] });
+    expect(guardGaps(rig.record, cluster)).to.deep.equal({ ...complete, unbound: ["n3"] });
   });
 
   describe("with a key that has none", () => {
@@ -69,6 +72,48 @@ describe("guards on nodes", function () {
       expect(rig.record.wasGuarded).to.equal(false);
     });
 
+    it("let no dealing of another key with the same id lock it", async () => {
+      const { custody, directory } = rig.running.get("n1")!;
+      const { life, dealing, binding } = directory.find(keyId)!;
+      await custody.guardChecks.admitShare({
+        life,
+        binding,
+        dealing: { ...dealing, requires: ["guard"] },
+      } as never);
+      expect(people.signers(people.signText())).to.deep.equal(nodes);
+    });
+
+    describe("and is not on n3", () => {
+      beforeEach(async () =>
+        rig.complete([1, 2], { redeal: await rig.request(nodes, {}, ["n1", "n2"]) }),
+      );
+
+      it("are incomplete while n3 has a share from a move that the broker hides", async () => {
+        const count = rig.bodies.length;
+        rig.tamper = (body) => (body.type === "joint-confirmed" ? undefined : body);
+        await rig.complete([1, 2], { redeal: await rig.request(nodes) });
+        let position = 0;
+        await rig.rewrite(() => position++ < count);
+        const text = await people.submit(people.guardText());
+        await people.decide(text, ["n1", "n2"]);
+        expect(guardGaps(rig.record, cluster)?.unbound).to.deep.equal(["n3"]);
+        await people.decide(text, ["n3"]);
+        expect(guardGaps(rig.record, cluster)?.unbound).to.deep.equal([]);
+      });
+
+      it("let n3 take no unguarded share after its receipt", async () => {
+        const text = await people.submit(people.guardText());
+        await people.decide(text, ["n1", "n2"]);
+        expect(people.receipts("guard-bound", text)).to.deep.equal(nodes);
+        for (const node of ["n1", "n2"])
+          await rm(join(rig.dataDir(node), "guards"), { recursive: true });
+        await rig.rewrite(({ type }) => !/^(statement|guard)-/.test(type));
+        await rig.attempt([1, 2], { redeal: await rig.request(nodes) });
+        await rig.recordDealing();
+        expect([rig.senders("joint-rejected"), rig.shareCounts[2]]).to.deep.equal([["n3"], 0]);
+      });
+    });
+
     it("keep four requests of a client", async () => {
       for (let count = 0; count < 6; count++) await people.submit(people.guardText());
       expect(rig.running.get("n1")!.custody.pendingGuards.get("administrators")).to.equal(4);
@@ -84,10 +129,10 @@ describe("guards on nodes", function () {
     });
 
     it("are complete after a refresh, also without [keys]", async () => {
-      expect(guardGaps(rig.record)).to.deep.equal({ ...complete, withOpenShare: nodes });
+      expect(guardGaps(rig.record, cluster)).to.deep.equal({ ...complete, withOpenShare: nodes });
       for (const node of nodes) await rig.restart(node, undefined);
       await rig.complete([1, 2], guarded());
-      expect(guardGaps(rig.record)).to.deep.equal(complete);
+      expect(guardGaps(rig.record, cluster)).to.deep.equal(complete);
       expect(await signersOfNew()).to.deep.equal(nodes);
     });
 
@@ -133,6 +178,27 @@ describe("guards on nodes", function () {
       );
       expect([early, late].flatMap((one) => people.signers(one))).to.deep.equal([]);
       expect(await signersOfNew()).to.deep.equal(nodes);
+    });
+
+    it("await a node's receipt for a veto until it has stored a later guard", async () => {
+      await rig.complete([1, 2], guarded());
+      const text = await people.submit(people.signText());
+      rig.tamper = (body) =>
+        body.type === "statement-closed" && body.node === "n3" ? undefined : body;
+      await people.veto(text);
+      await people.decide(await people.submit(people.guardText()), ["n1", "n2"]);
+      expect(progressOf(cluster, rig.record, statementId(text)).nodes).to.deep.equal(["n3"]);
+      await people.wait(delaySeconds);
+      expect(progressOf(cluster, rig.record, statementId(text)).nodes).to.deep.equal([]);
+    });
+
+    it("limit one approver's vetoes of statements that were never submitted", async () => {
+      rig.running.clear();
+      for (let count = 0; count < 256; count++) await people.veto(people.signText());
+      await refused(people.veto(people.signText()), "only submitted ones");
+      await people.veto(people.signText(), a2);
+      await people.veto(await people.submit(people.signText()));
+      expect(rig.record.vetoes).to.have.length(258);
     });
 
     it("neither sign, deal nor erase when the broker hides the guard, until it is submitted again", async () => {
@@ -244,7 +310,7 @@ describe("guards on nodes", function () {
       await people.veto(vetoed);
       await rig.rewrite(({ type }) => type !== "statement-vetoed");
       await rig.complete([1, 2], { ...guarded(), redeal: await rig.request(nodes) });
-      expect(guardGaps(rig.record)).to.deep.equal(complete);
+      expect(guardGaps(rig.record, cluster)).to.deep.equal(complete);
       expect([people.signers(vetoed), await signersOfNew()]).to.deep.equal([[], nodes]);
     });
 

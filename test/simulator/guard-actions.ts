@@ -171,7 +171,9 @@ export const guardActions: Actions = {
   ),
   "move under a guard": onKey(async (key, dice) => {
     const { world, client } = key;
-    const sharing = pickSharing(world, dice);
+    const { threshold, parties } = key.record.dealing;
+    const everywhere = { threshold, parties: world.nodeNames };
+    const sharing = parties.length < world.nodes.length ? everywhere : pickSharing(world, dice);
     const done = await submitGuard(key, dice, key.guard(approvers, {}, sharing));
     await world.run();
     const { record } = key;

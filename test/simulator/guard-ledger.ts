@@ -46,7 +46,7 @@ export class GuardLedger {
     return this.statements.get(digestOf("sha256", stateOn(node, key).text, "hex"));
   }
 
-  /** Call this whenever no process has work left. */
+  /** Call this whenever no process has work left, and when a node has stored a guard. */
   check(): void {
     const { honest, keyIds, ledger } = this.#world;
     for (const node of honest) {
@@ -92,11 +92,15 @@ export class GuardLedger {
     if (written === undefined) return;
     this.#world.reach(type);
     if (type === "statement-closed") written.closedBy.add(node.name);
-    const isTrue =
-      type === "statement-closed"
-        ? stateOn(node, key).closed.includes(statement) && stored !== written
-        : stored === written ||
-          (type === "guard-confirmed" && this.#authority(node, stored, written) !== undefined);
+    const { closed } = stateOn(node, key);
+    const hasShare = [...this.#world.ledger.of(node.name).shares].some(
+      ({ body }) => body.key === key,
+    );
+    const isTrue = {
+      "statement-closed": closed.includes(statement) && stored !== written,
+      "guard-confirmed": stored === written || this.#authority(node, stored, written) !== undefined,
+      "guard-bound": hasShare ? stored === written : closed.includes(written.statement.guard),
+    }[type];
     if (!isTrue) this.#violate(node, `wrongly reports ${type}`);
   }
 

@@ -227,6 +227,8 @@ export class World implements Surroundings {
   logOf(member: string): Logger {
     const write = ({ event, ...facts }: { event?: string; error?: unknown }): void => {
       if (event !== "key-event") this.trace?.(`    ${member}: ${event} ${JSON.stringify(facts)}`);
+      // A node can store two guards before it next waits.
+      if (event === "guard-stored") this.guards?.check();
       if (event === "history-broken") this.reach("a node refuses the history");
       // The product logs the exceptions of its background work and carries on.
       if (typeof facts.error === "string" && !/\(ERR_\w+\)$/.test(facts.error)) {

@@ -42,7 +42,7 @@ export function addSubmit(parent: Command, program: Command): void {
       "after",
       `
 A statement that approves signatures is in force at once. For a guard or veto,
-the command waits until every node of the key has stored it. After a guard, it
+the command waits until every node has stored it. After a guard, it
 also refreshes or moves the key if necessary. If the directory has a veto
 against a statement, the approvals of that statement are not delivered.
 
@@ -133,8 +133,10 @@ async function deliverAll(
   return results;
 }
 
+/** A veto has the whole id, because a hostile host can write a twin of a statement with the same first digits. */
 function nameOf({ id, statement, vetoes }: SignedStatement): string {
-  return `${vetoes.length > 0 ? "veto against " : ""}${statement.action === "guard" ? "guard" : "statement"} ${id.slice(0, 12)}`;
+  const noun = statement.action === "guard" ? "guard" : "statement";
+  return vetoes.length > 0 ? `veto against ${noun} ${id}` : `${noun} ${id.slice(0, 12)}`;
 }
 
 function describeResult(signed: SignedStatement, progress: StatementProgress): string {
@@ -152,7 +154,7 @@ function stepOf(
   if (awaits === undefined)
     return vetoes.length === 0 && statement.action === "sign"
       ? "is in force"
-      : "is complete: all nodes of the key have stored it";
+      : "is complete: all nodes have stored it";
   const names = nodes.join(", ");
   const condition =
     vetoes.length > 0 || statement.action === "sign"

@@ -3,7 +3,13 @@ import { approvalNamespace, sshSigner, vetoNamespace } from "../../ceremony/ssh-
 import { parseStatement, statementId } from "../../ceremony/statement-text.js";
 import { HsmError } from "../../errors.js";
 import { holderNames } from "../../keys/dealing.js";
-import { guardInForce, requiresGuard, statementWith, vetoOf } from "../../keys/guard-record.js";
+import {
+  guardInForce,
+  nodesHonouring,
+  requiresGuard,
+  statementWith,
+  vetoOf,
+} from "../../keys/guard-record.js";
 import { deliverStatement } from "../../keys/guard.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { isRefusal } from "../../keys/refusal.js";
@@ -88,7 +94,13 @@ function hasEffect(
       `${nameOf(id)} is the guard in force, which no veto ends: replace it with thsm key guard`,
     );
   }
-  if (statement.guard !== record.guardId) throw outdated(id);
+  if (statement.guard !== record.guardId) {
+    const isVeto = delivery.type === "statement-vetoed" && record.wasGuarded;
+    throw outdated(
+      id,
+      isVeto ? nodesHonouring(record, cluster, { guard: statement.guard, closed: [] }) : [],
+    );
+  }
   const head = {
     version: formatVersion,
     key: record.keyId,
@@ -122,10 +134,14 @@ export function notRecorded(id: string): HsmError {
   );
 }
 
-function outdated(id: string): HsmError {
+function outdated(id: string, honouring: readonly string[] = []): HsmError {
+  const advice =
+    honouring.length === 0
+      ? "Write a new one if you need it"
+      : `${honouring.join(", ")} may still act on it: complete the key's new guard with thsm statement submit`;
   return new HsmError(
     "ERR_CONFLICT",
-    `${nameOf(id)} is outdated, because the key's guard, nodes or backups have changed since it was written. It has no effect: write a new one if you need it`,
+    `${nameOf(id)} is outdated, because the key's guard, nodes or backups have changed since it was written. ${advice}`,
   );
 }
 

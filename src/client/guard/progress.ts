@@ -1,17 +1,24 @@
 /** @module What a statement still needs, according to the key's record. Pure. */
 import { backupLine, formatStatement } from "../../ceremony/statement-text.js";
 import type { GuardStatement } from "../../ceremony/statement.js";
+import type { Cluster } from "../../identity/cluster.js";
 import { holderNames } from "../../keys/dealing.js";
-import { guardGaps, requiresGuard, statementWith, vetoOf } from "../../keys/guard-record.js";
+import {
+  guardGaps,
+  nodesHonouring,
+  requiresGuard,
+  statementWith,
+  vetoOf,
+} from "../../keys/guard-record.js";
 import { holdersOf } from "../../keys/guard-terms.js";
-import type { KeyRecord, Members } from "../../keys/key-record.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import type { StatementInfo, StatementProgress } from "../api.js";
 
 type Step = Pick<StatementProgress, "awaits" | "nodes">;
 
-export function statementsOf(members: Members, record: KeyRecord): StatementInfo[] {
+export function statementsOf(cluster: Cluster, record: KeyRecord): StatementInfo[] {
   return record.statements.map(({ id, statement, state, client, time, approvedBy }) =>
-    Object.assign(progressOf(members, record, id), {
+    Object.assign(progressOf(cluster, record, id), {
       label: record.label,
       text: formatStatement(statement),
       statement,
@@ -23,15 +30,16 @@ export function statementsOf(members: Members, record: KeyRecord): StatementInfo
   );
 }
 
-export function progressOf(members: Members, record: KeyRecord, id: string): StatementProgress {
+export function progressOf(cluster: Cluster, record: KeyRecord, id: string): StatementProgress {
   const { vetoedBy = [] } = vetoOf(record, id) ?? {};
-  return { id, keyId: record.keyId, vetoedBy, ...(nextStep(members, record, id) ?? { nodes: [] }) };
+  return { id, keyId: record.keyId, vetoedBy, ...(nextStep(cluster, record, id) ?? { nodes: [] }) };
 }
 
-function nextStep(members: Members, record: KeyRecord, id: string): Step | undefined {
-  const { unbound = [], withOpenShare = [], unclosed = [] } = guardGaps(record) ?? {};
-  if (vetoOf(record, id)?.hash !== undefined) {
-    const { nodes = [] } = unclosed.find((one) => one.id === id) ?? {};
+function nextStep(cluster: Cluster, record: KeyRecord, id: string): Step | undefined {
+  const { unbound = [], withOpenShare = [] } = guardGaps(record, cluster) ?? {};
+  const veto = vetoOf(record, id);
+  if (veto?.hash !== undefined) {
+    const nodes = nodesHonouring(record, cluster, veto);
     return awaiting("receipts", nodes) ?? awaiting("erasure", withOpenShare);
   }
   const { statement, state, confirmed = [] } = statementWith(record, id) ?? {};
@@ -42,22 +50,22 @@ function nextStep(members: Members, record: KeyRecord, id: string): Step | undef
   if (state === "pending")
     return { awaits: "confirmations", nodes: holders.filter((node) => !confirmed.includes(node)) };
   if (state !== "in-force") return undefined;
-  // A holder deals only under a guard that it has stored. Other nodes store it with their shares.
+  // A holder deals only under a guard that it has stored.
   return (
     awaiting(
       "receipts",
       unbound.filter((node) => holders.includes(node)),
     ) ??
-    dealingStep(members, record, statement) ??
+    dealingStep(cluster, record, statement) ??
     awaiting("receipts", unbound) ??
     awaiting("erasure", withOpenShare)
   );
 }
 
-function dealingStep(members: Members, record: KeyRecord, guard: GuardStatement): Step | undefined {
+function dealingStep(cluster: Cluster, record: KeyRecord, guard: GuardStatement): Step | undefined {
   const { dealing } = record;
   const nodes = guard.nodes.map(({ name }) => name);
-  const backups = new Set(holdersOf(members, record).backups.map(backupLine));
+  const backups = new Set(holdersOf(cluster, record).backups.map(backupLine));
   if (guard.backups.some((one) => !backups.has(backupLine(one))))
     return { awaits: "backup", nodes };
   // This includes a node that missed the key's generation, which no refresh gives a share.

@@ -86,7 +86,7 @@ export class GuardChecks {
    * @throws HsmError `ERR_REFUSED_BY_POLICY`
    */
   async admitShare(entry: KeyEntry): Promise<void> {
-    if (!this.appliesTo(entry)) return;
+    if (!this.appliesTo(entry) && !this.#state.has(entry.binding.key)) return;
     const {
       life: { record },
       dealing,
@@ -98,18 +98,20 @@ export class GuardChecks {
     const { guard, bound, closed, restored } = this.#state.of(key);
     if (this.#options.store.hasShareOf(key)) {
       refuseFor(this.whyForbidden(record, change));
+      // The dealing may be of another key with this id, so it must not lock the shares that the node has.
       const more = dealing.isRestored && guard !== undefined ? [dealing.hash] : [];
-      return await this.#state.update(key, { needsGuard: true, restored: [...restored, ...more] });
+      return await this.#state.update(key, { restored: [...restored, ...more] });
     }
     // An honest dealer has checked the guard that the attempt names. Any guard from before may be the broker's invention.
     const named = dealing.isRestored ? undefined : guardInForce(record);
+    const isOutdated = closed.includes(record.guardId);
     refuseFor(
-      closed.includes(named?.id ?? "")
-        ? "the key's guard was vetoed"
+      isOutdated && !dealing.isRestored
+        ? "THSM_KEY does not show the key's newest guard or its veto, which this node has seen"
         : changeViolation(named, change),
     );
     await this.#state.update(key, {
-      needsGuard: needsGuard(record) || requiresGuard(dealing),
+      needsGuard: needsGuard(record) || requiresGuard(dealing) || isOutdated,
       text: named === undefined ? "" : formatStatement(named.statement),
       bound: named === undefined ? bound : [...new Set([...bound, named.id])],
       restored: [],

@@ -21,7 +21,7 @@ class StateFile {
   @IsString() readonly text!: string;
   /** Ids of all guards that the node has stored. */
   @IsArray() @Matches(hex64, { each: true }) readonly bound!: string[];
-  /** Ids of vetoed statements. */
+  /** Ids of vetoed statements, and the guard ids that were replaced while the node had no share. */
   @IsArray() @Matches(hex64, { each: true }) readonly closed!: string[];
   /** Dealings that were restored from a backup. Their shares stay locked until the administrator approves a guard. */
   @IsArray() @Matches(hex64, { each: true }) readonly restored!: string[];

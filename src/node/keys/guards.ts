@@ -9,7 +9,7 @@ import { NodeConsole, type ConsoleVerdict } from "../../identity/console.js";
 import { guardsFolder, type GuardListing, type ShownGuard } from "../../identity/guard-console.js";
 import { eraseDrafts, syncDirectory } from "../../identity/secret-file.js";
 import { holderNames } from "../../keys/dealing.js";
-import { guardedNodes, guardsOf } from "../../keys/guard-record.js";
+import { guardInForce, guardsOf } from "../../keys/guard-record.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { unconfirmedNodes } from "../../keys/settlement.js";
 import type { GuardRecord } from "../../keys/statement-record.js";
@@ -22,7 +22,7 @@ import type { KeyStore } from "./key-store.js";
 import { countEveryMs, isCurrent, longestCountMs, saveEveryMs, type WaitOptions } from "./waits.js";
 
 export interface GuardsOptions extends KeyEventPublisherOptions, WaitOptions {
-  readonly cluster: Pick<Cluster, "name">;
+  readonly cluster: Pick<Cluster, "name" | "find">;
   readonly directory: KeyDirectory;
   readonly store: Pick<KeyStore, "has" | "hasShareOf">;
   readonly keyLog: Pick<KeyLog, "sync">;
@@ -45,7 +45,7 @@ export class Guards {
   readonly #events: KeyEventPublisher;
   /** By key id. A key without a wait has no entry. */
   readonly #waits = new Map<string, Wait[]>();
-  /** Keys whose last step failed. */
+  /** Keys whose last step did not finish. */
   readonly #unfinished = new Set<string>();
   #verdicts: ReadonlyMap<string, ConsoleVerdict> = new Map();
   #isUpdating = false;
@@ -96,8 +96,12 @@ export class Guards {
     if (record === undefined ? !this.#state.has(key) : !this.concerns(record)) return false;
     const before = this.#state.of(key).text;
     this.#unfinished.add(key);
+    const { directory, cluster, node } = this.#options;
+    // The events of a new node count only after its roster.
+    if ((directory.rosters.inForce ?? cluster).find("node", node) === undefined) return false;
     if (record !== undefined) {
       await this.#closeVetoed(record);
+      await this.#reportNoShare(record);
       await this.#dropIfRestored(record);
     }
     await this.#accept(key);
@@ -127,20 +131,37 @@ export class Guards {
 
   /** A veto needs no trust in the history, because the statement names the guard whose approver signed it. */
   async #closeVetoed(record: KeyRecord): Promise<void> {
-    const { node, store } = this.#options;
     const key = record.keyId;
-    const { bound, closed } = this.#state.of(key);
+    const { bound } = this.#state.of(key);
     // If the broker has shown this node a history in which the vetoed guard came into force, a receipt would be untrue.
     const vetoed = record.vetoes.filter(
       ({ id, hash }) => hash !== undefined && !bound.includes(id),
     );
-    if (vetoed.length === 0 || !(store.hasShareOf(key) || guardedNodes(record).includes(node)))
-      return;
-    await this.#state.update(key, {
-      closed: [...new Set([...closed, ...vetoed.map(({ id }) => id)])],
-    });
+    await this.#close(
+      key,
+      vetoed.map(({ id }) => id),
+    );
     for (const { id, hash = "" } of vetoed)
       await this.#publishOnce("statement-closed", key, { id, hash });
+  }
+
+  /** Without a share, a node cannot verify a guard. Its receipt promises that it takes no share under an earlier one. */
+  async #reportNoShare(record: KeyRecord): Promise<void> {
+    const guard = guardInForce(record);
+    if (guard === undefined || this.#options.store.hasShareOf(record.keyId)) return;
+    const named = guardsOf(record).map(({ statement }) => statement.guard);
+    const ended = guardsOf(record).flatMap(({ id, state }) => (state === "replaced" ? id : []));
+    await this.#close(
+      record.keyId,
+      [record.hash, ...named, ...ended].filter((id) => id !== guard.id),
+    );
+    await this.#publishOnce("guard-bound", record.keyId, guard);
+  }
+
+  async #close(key: string, ids: readonly string[]): Promise<void> {
+    await this.#state.update(key, {
+      closed: [...new Set([...this.#state.of(key).closed, ...ids])],
+    });
   }
 
   /** After its custodians' restore, the key is locked, and its next guard has no wait. */
@@ -207,7 +228,8 @@ export class Guards {
     const record = this.#recordOf(key);
     const stored =
       record && guardsOf(record).find(({ id }) => id === this.#state.of(key).guard?.id);
-    if (stored?.state === "in-force") await this.#publishOnce("guard-bound", key, stored);
+    if (stored?.state === "in-force" && this.#options.store.hasShareOf(key))
+      await this.#publishOnce("guard-bound", key, stored);
     if (stored?.state === "pending" && this.#mayConfirm(stored))
       await this.#publishOnce("guard-confirmed", key, stored);
   }

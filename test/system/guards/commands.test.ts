@@ -164,9 +164,9 @@ describe("the commands for guards", function () {
     const command = `${process.execPath} ${thsmProgram} ${onNode("n1", "approve")}`;
     const type = async (answer: string): Promise<string> =>
       (await run("script", ["-qec", command, "/dev/null"], { input: `${answer}\n` })).text;
-    expect(await type(id.slice(0, 31))).to.include("nothing was approved");
+    expect(await type(id.slice(0, 47))).to.include("nothing was approved");
     await Promise.all([
-      type(grouped(id.slice(0, 32)).toUpperCase()).then((screen) =>
+      type(grouped(id.slice(0, 48)).toUpperCase()).then((screen) =>
         expect(screen).to.not.include("nothing was approved"),
       ),
       thsm(0, onNode("n2", `approve --yes ${id}`)),
