@@ -14,7 +14,7 @@ describe("thsm status on guarded keys", () => {
   function expectWarnings(state: string | undefined, ...codes: string[]): string {
     const findings = findingsOfGuards(history.cluster, [history.record]);
     expect(findings.map(({ code }) => code)).to.deep.equal(codes);
-    expect(guardedKeysOf([history.record])[0]?.state).to.equal(state);
+    expect(guardedKeysOf(history.cluster, [history.record])[0]?.state).to.equal(state);
     return findings.map(({ text }) => text).join("\n");
   }
 

@@ -1,6 +1,7 @@
 /** @module What `thsm status` reports on locked and guarded keys. Pure. */
+import type { Cluster } from "../../identity/cluster.js";
 import { guardGaps, guardInForce, guardsOf, needsGuard } from "../../keys/guard-record.js";
-import type { KeyRecord, Members } from "../../keys/key-record.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { progressOf } from "../guard/progress.js";
 import { canBeRevived } from "./deletions.js";
 import { findingsByKeys, type StatusFinding } from "./findings.js";
@@ -19,12 +20,12 @@ export interface GuardedKeyStatus {
   };
 }
 
-export function guardedKeysOf(records: readonly KeyRecord[]): GuardedKeyStatus[] {
+export function guardedKeysOf(cluster: Cluster, records: readonly KeyRecord[]): GuardedKeyStatus[] {
   return records
     .filter((record) => record.state === "active" && needsGuard(record))
     .map((record) => {
       const { keyId, label } = record;
-      const [inForce, gaps] = [guardInForce(record), guardGaps(record)];
+      const [inForce, gaps] = [guardInForce(record), guardGaps(record, cluster)];
       if (inForce === undefined || gaps === undefined) return { keyId, label, state: "locked" };
       const { zone, quorum, approvers } = inForce.statement;
       const state = gaps.unbound.length + gaps.withOpenShare.length > 0 ? "incomplete" : "complete";
@@ -33,15 +34,15 @@ export function guardedKeysOf(records: readonly KeyRecord[]): GuardedKeyStatus[]
     });
 }
 
-export function findingsOfGuards(members: Members, records: readonly KeyRecord[]): StatusFinding[] {
+export function findingsOfGuards(cluster: Cluster, records: readonly KeyRecord[]): StatusFinding[] {
   const active = records.filter(({ state }) => state === "active");
   return [
     // A client could otherwise hide a pending guard by destroying the key, and revive the key later.
     ...findingsByKeys("guard-pending", [...active, ...records.filter(canBeRevived)], (record) =>
-      pendingText(members, record),
+      pendingText(cluster, record),
     ),
-    ...findingsByKeys("guard-incomplete", active, (record) => incompleteText(members, record)),
-    ...findingsByKeys("veto-incomplete", active, vetoText),
+    ...findingsByKeys("guard-incomplete", active, (record) => incompleteText(cluster, record)),
+    ...findingsByKeys("veto-incomplete", active, (record) => vetoText(cluster, record)),
     ...findingsByKeys("key-locked", active, (record) =>
       needsGuard(record) && guardInForce(record) === undefined
         ? ": locked, so nothing is signed until a guard is in force. Set one with thsm key guard (docs/guards.md)"
@@ -51,23 +52,23 @@ export function findingsOfGuards(members: Members, records: readonly KeyRecord[]
 }
 
 /** Shows too few digits for `thsm node approve`, because administrators must get the id from an approver. */
-function pendingText(members: Members, record: KeyRecord): string | undefined {
+function pendingText(cluster: Cluster, record: KeyRecord): string | undefined {
   const isGuarded = guardInForce(record) !== undefined;
   const pending = guardsOf(record)
     .filter(({ state }) => state === "pending")
     .map(({ id, client, statement }) => {
       const kind = statement.authority === "approvers" ? "new" : isGuarded ? "RECOVERY" : "first";
-      const { nodes } = progressOf(members, record, id);
+      const { nodes } = progressOf(cluster, record, id);
       return `${kind} guard ${id.slice(0, 12)} from client ${client} awaits ${nodes.join(", ")}`;
     });
   if (pending.length === 0) return undefined;
   return `: ${pending.join("; ")}. Review it with thsm node approve. If nobody ordered it, ${isGuarded ? "have the approvers veto it, " : ""}run thsm node reject on every node, and treat that client as compromised`;
 }
 
-function incompleteText(members: Members, record: KeyRecord): string | undefined {
+function incompleteText(cluster: Cluster, record: KeyRecord): string | undefined {
   const id = guardInForce(record)?.id;
   if (id === undefined) return undefined;
-  const { awaits, nodes } = progressOf(members, record, id);
+  const { awaits, nodes } = progressOf(cluster, record, id);
   if (awaits === undefined) return undefined;
   const start = `: guard ${id.slice(0, 12)} is incomplete, because`;
   if (awaits === "receipts")
@@ -77,8 +78,8 @@ function incompleteText(members: Members, record: KeyRecord): string | undefined
   return `${start} it awaits the key's ${awaits}. Repeat thsm statement submit (docs/guards.md)`;
 }
 
-function vetoText(record: KeyRecord): string | undefined {
-  const gaps = (guardGaps(record)?.unclosed ?? []).map(
+function vetoText(cluster: Cluster, record: KeyRecord): string | undefined {
+  const gaps = (guardGaps(record, cluster)?.unclosed ?? []).map(
     ({ id, nodes }) =>
       `${nodes.join(", ")} has not stored the veto of statement ${id.slice(0, 12)}`,
   );

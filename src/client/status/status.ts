@@ -298,7 +298,7 @@ async function collectStatus(
     const cause = lives === undefined ? "THSM_KEY cannot be read" : "not every key can sign";
     findings.push({ code: "no-signing", text: `${cause}: run thsm doctor` });
   }
-  const guardedKeys = guardedKeysOf(lives?.records ?? []);
+  const guardedKeys = guardedKeysOf(cluster, lives?.records ?? []);
   const without = lives?.custody.without ?? [];
   const notes = [
     ...notesOf({ ...found, greetings: greeted }),
