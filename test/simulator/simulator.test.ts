@@ -133,7 +133,7 @@ describe("the simulator of the key life cycle", () => {
   }).timeout(jointSeeds * 4000);
 
   it("finds no violation with guards", async () => {
-    const summary = await simulate("3000000", `${jointSeeds}`);
+    const summary = await simulate("3000000", `${jointSeeds}`, "--also", "3000068,3000088,3000254");
     const causes = [
       "with a first share",
       "by a restore",
