@@ -144,7 +144,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   AUDIT_SHARE_AGAINST_POLICY: of("A node signed something that the key's policy forbids.", node),
   AUDIT_SHARE_NOT_APPROVED: of(
     "A node signed with a locked or guarded key, and no statement in force approved the data.",
-    "Unless THSM_KEY has lost the statement, treat the node and the client as compromised. If k nodes answered, roll the key.",
+    "Unless THSM_KEY has lost the statement, treat the node and the client as compromised. If k nodes answered, a signature exists: roll the key.",
   ),
   AUDIT_SHARE_AFTER_ERASED: of(
     "A node signed with a key share after it had confirmed erasing that share. A copy of the share exists.",

@@ -72,7 +72,7 @@ function incompleteText(cluster: Cluster, record: KeyRecord): string | undefined
   if (awaits === undefined) return undefined;
   const start = `: guard ${id.slice(0, 12)} is incomplete, because`;
   if (awaits === "receipts")
-    return `${start} ${nodes.join(", ")} has not stored it. Until then, that node signs no approved RRset: start it, and run thsm node approve there`;
+    return `${start} ${nodes.join(", ")} has not stored it. Until then, that node signs no approved RRset: start or upgrade it, and run thsm node approve there`;
   if (awaits === "erasure")
     return `${start} ${nodes.join(", ")} has a share from before the guard. Start that node, or see the warning about that share`;
   return `${start} it awaits the key's ${awaits}. Repeat thsm statement submit (docs/guards.md)`;
@@ -84,7 +84,7 @@ function vetoText(cluster: Cluster, record: KeyRecord): string | undefined {
       `${nodes.join(", ")} has not stored the veto of statement ${id.slice(0, 12)}`,
   );
   if (gaps.length === 0) return undefined;
-  return `: ${gaps.join("; ")}. Do not rely on the veto yet. Start that node, or move the key with --lost if the node is permanently gone (docs/guards.md)`;
+  return `: ${gaps.join("; ")}. Do not rely on the veto yet. Start or upgrade that node, or move the key with --lost if the node is permanently gone (docs/guards.md)`;
 }
 
 /** Completes the advice of a warning that recommends a redeal. */

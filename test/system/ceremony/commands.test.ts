@@ -5,6 +5,7 @@ import { expect } from "chai";
 import { bundleTypes } from "../../../src/ceremony/bundle.js";
 import { formatKeyFile } from "../../../src/ceremony/key-file.js";
 import { vetoNamespace } from "../../../src/ceremony/ssh-signature.js";
+import { statementId } from "../../../src/ceremony/statement-text.js";
 import { readStatements, writeSignatures } from "../../../src/cli/ceremony/directory.js";
 import { readKeyFile } from "../../../src/cli/ceremony/files.js";
 import { day } from "../../../src/cli/ceremony/format.js";
@@ -133,6 +134,10 @@ describe("thsm ceremony", function () {
     expect((await readKeyFile(cluster.path("q.skr"), "SignedKeyResponse")).blocks).to.have.length(
       4,
     );
+    const flags = ["--skr", cluster.path("q.skr"), "--out", cluster.path("transcript")];
+    const audit = await cluster.thsm("audit", "ceremony", statementId(text), ...flags);
+    expect(audit.code, audit.text).to.equal(0);
+    expect(audit.text).to.include("24 RRSIGs").and.include("12 matching RRSIGs");
 
     await writeSignatures(
       dir,
