@@ -74,12 +74,16 @@ export function requireSoundPlan(plan: KeyFile, previous?: KeyFile): void {
         `two DNSKEY records have the tag ${twice.tag}: replace one of the keys, and create a new KSR`,
       );
   }
+  const earlier = previous?.blocks.filter(({ time }) => time < (blocks[0]?.time ?? 0)) ?? [];
+  const all = [...earlier, ...blocks];
   for (const [i, block] of blocks.entries()) {
+    const cached = all.filter(
+      ({ time, ttl }, at) => time < block.time && (all[at + 1]?.time ?? 0) + ttl > block.time,
+    );
     const fault =
       bundleFault(zone, block, blocks[i + 1]) ??
-      (i === 0
-        ? continuityFault(zone, block, previous)
-        : handoverFault(zone, block, blocks.slice(i - 1, i)));
+      (i === 0 ? continuityFault(zone, block, previous) : undefined) ??
+      cached.map((before) => handoverFault(zone, block, before)).find(Boolean);
     if (fault !== undefined) throw refusal(`the bundle of ${statementTime(block.time)} ${fault}`);
   }
 }
@@ -237,11 +241,30 @@ function bundleFault(zone: string, block: Block, next: Block | undefined): strin
     : undefined;
 }
 
-/** Every rollover method announces the new KSK first, in the DNSKEY RRset or at the parent. */
-function handoverFault(zone: string, block: Block, before: readonly Block[]): string | undefined {
-  return overlap(signersOf(zone, block), allKeysOf({ zone, blocks: before }))
+/** Resolvers may still have the records of `before`, and the parent may follow the CDS records of either bundle. */
+function handoverFault(zone: string, block: Block, before: Block): string | undefined {
+  if (!overlap(signersOf(zone, block), allKeysOf({ zone, blocks: [before] })))
+    return "is signed only by a KSK that resolvers may not know yet: let the periods of --sign overlap";
+  if (!isTrustedBy(zone, before, block))
+    return "is signed by no KSK of the CDS records before it: keep --sign for the old KSK until the parent has replaced its DS record";
+  if (!isTrustedBy(zone, block, before))
+    return "has CDS records only for KSKs that have signed for less than a TTL: begin --sign earlier than --cds";
+  return sharesZsk(zone, block, before)
     ? undefined
-    : "is signed only by a KSK that the bundle before it lacks: let the periods of --sign overlap";
+    : "replaces all ZSKs within a TTL: check where the KSR comes from";
+}
+
+/** Whether `signed` validates under the DS records that `asking` requests, if it requests any. */
+function isTrustedBy(zone: string, asking: Block, signed: Block): boolean {
+  const cds = keysOf(zone, asking, bundleTypes.CDNSKEY);
+  return cds.every(isDeletion) || overlap(cds, signersOf(zone, signed));
+}
+
+function sharesZsk(zone: string, one: Block, other: Block): boolean {
+  return overlap(
+    keysOf(zone, one).filter(({ flags }) => flags === 256),
+    keysOf(zone, other),
+  );
 }
 
 function overlap(these: readonly StatementKey[], those: readonly StatementKey[]): boolean {
@@ -258,19 +281,14 @@ function continuityFault(
   const before = blockAt(previous, first.time);
   if (before === undefined)
     return "begins before --previous does: specify the SKR that is in use at that time";
-  if (
-    !overlap(
-      keysOf(zone, first).filter(({ flags }) => flags === 256),
-      keysOf(zone, before),
-    )
-  ) {
+  if (!sharesZsk(zone, first, before)) {
     return "shares no ZSK with --previous, so cached signatures would fail validation: check where the KSR comes from";
   }
   if (!overlap(signersOf(zone, first), signersOf(zone, before))) {
     return "shares no signing KSK with --previous: keep --sign for the present KSK until the parent has the new DS record";
   }
-  return expiryOf(before) < first.time
-    ? `begins after the signatures of --previous expire, at ${statementTime(expiryOf(before))}: start the KSR earlier, or omit --previous if that time has passed`
+  return expiryOf(before) < first.time + before.ttl
+    ? `does not begin a TTL before the signatures of --previous expire, at ${statementTime(expiryOf(before))}: start the KSR earlier, or omit --previous if that time has passed`
     : undefined;
 }
 

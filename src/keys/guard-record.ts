@@ -52,9 +52,7 @@ export function sharingNodes(
  */
 function guardedNodes(record: KeyRecord, { parties }: Pick<Cluster, "parties">): string[] {
   const { nodes = [], move } = guardInForce(record)?.statement ?? {};
-  const lost = dealingsOf(record).flatMap((one) => one.lost);
-  const others = parties.filter(({ name }) => !lost.includes(name));
-  const all = new Set([...sharingNodes(record), ...[...nodes, ...others].map(({ name }) => name)]);
+  const all = new Set([...sharingNodes(record), ...[...nodes, ...parties].map(({ name }) => name)]);
   return [...all].filter((node) => move?.lost.includes(node) !== true);
 }
 

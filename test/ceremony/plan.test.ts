@@ -11,7 +11,7 @@ const next = exampleKey("next", 257);
 const rollover = {
   publish: [role(next, 5)],
   sign: [role(ksk, 0, 40), role(next, 12)],
-  cds: [role(ksk, 0, 12), role(next, 12, 40), role("delete" as const, 50)],
+  cds: [role(ksk, 0, 22), role(next, 12, 40), role("delete" as const, 50)],
 };
 
 describe("the plan of a ceremony", () => {
@@ -83,6 +83,34 @@ describe("the plan of a ceremony", () => {
     "a KSK that takes over unannounced": [
       () => examplePlan({ sign: [role(ksk, 0, 9), role(next, 9)], cds: [] }),
       "--sign overlap",
+    ],
+    "KSKs that overlap for less than a TTL": [
+      () => examplePlan({ sign: [role(ksk, 0, 9 + 1 / 32), role(next, 9)], cds: [] }),
+      "--sign overlap",
+    ],
+    "a KSK that leaves with its CDS record": [
+      () =>
+        examplePlan({ sign: [role(ksk, 0, 9), role(next)], cds: [role(ksk, 0, 9), role(next, 9)] }),
+      "keep --sign for the old KSK",
+    ],
+    "CDS for a KSK that has only just begun to sign": [
+      () => examplePlan({ sign: [role(ksk), role(next, 9)], cds: [role(next, 9)] }),
+      "begin --sign earlier",
+    ],
+    "a KSR that swaps its ZSK at once": [
+      () =>
+        examplePlan(
+          {},
+          ksrs.knot
+            .split(/^(?=;;)/m)
+            .toSpliced(1, 2)
+            .join(""),
+        ),
+      "replaces all ZSKs",
+    ],
+    "a plan that begins as the previous SKR expires": [
+      () => after(examplePlan({ until: start + 69 * day }), fromDay90),
+      "--previous expire",
     ],
     "endless bundles": [() => examplePlan({ every: 0 }), "more than 128"],
     "other ZSKs than before": [

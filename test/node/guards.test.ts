@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { rm, writeFile } from "node:fs/promises";
+import { rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { statementId } from "../../src/ceremony/statement-text.js";
 import { validFor } from "../../src/client/keys/decisions.js";
@@ -10,6 +10,7 @@ import { approvers, delaySeconds, GuardRig } from "./guard-rig.js";
 import { JointRig, keyId, nodes } from "./joint-rig.js";
 import { memoryCluster } from "./memory-cluster.js";
 import { progressOf } from "../../src/client/guard/progress.js";
+import { deliverVeto } from "../../src/client/guard/deliver.js";
 
 const [a1, a2, a3] = approvers;
 const { cluster } = memoryCluster();
@@ -85,7 +86,7 @@ describe("guards on nodes", function () {
 
     describe("and is not on n3", () => {
       beforeEach(async () =>
-        rig.complete([1, 2], { redeal: await rig.request(nodes, {}, ["n1", "n2"]) }),
+        rig.complete([1, 2], { redeal: await rig.request(nodes, { lost: ["n3"] }, ["n1", "n2"]) }),
       );
 
       it("are incomplete while n3 has a share from a move that the broker hides", async () => {
@@ -199,6 +200,28 @@ describe("guards on nodes", function () {
       await people.veto(people.signText(), a2);
       await people.veto(await people.submit(people.signText()));
       expect(rig.record.vetoes).to.have.length(258);
+    });
+
+    it("keep a node to its receipt if its shares were missing only for a while", async () => {
+      const old = await people.submit(people.signText());
+      const shares = join(rig.dataDir("n3"), "keys");
+      await rename(shares, `${shares}.away`);
+      await rig.restart("n3", {});
+      const text = await people.submit(people.guardText());
+      await people.decide(text, ["n1", "n2"]);
+      expect(people.receipts("guard-bound", text)).to.deep.equal(nodes);
+      await rename(`${shares}.away`, shares);
+      await rig.rewrite((body) => body["text"] !== text);
+      expect(people.signers(old)).to.deep.equal([]);
+    });
+
+    it("tell an approver that a veto under a hidden guard was not delivered", async () => {
+      const text = people.signText({ guard: "1".repeat(64) });
+      const vetoed = { text, veto: a1.sign(text, "thsm-veto") };
+      await refused(
+        deliverVeto({ cluster } as never, rig.record, vetoed, AbortSignal.abort()),
+        "NOT delivered",
+      );
     });
 
     it("neither sign, deal nor erase when the broker hides the guard, until it is submitted again", async () => {

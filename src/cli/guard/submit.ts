@@ -166,7 +166,7 @@ function stepOf(
     case "confirmations":
       return `not in force yet; each of ${names} ${condition}`;
     case "receipts":
-      return `in force, but not stored by ${names}; each ${condition}`;
+      return `in force, but not stored by ${names}; each holder ${condition}. Start, upgrade or retire any other node`;
     case "refresh":
       return "refreshing the shares, so that no earlier release can use them";
     case "move":

@@ -11,7 +11,7 @@ import {
   vetoOf,
 } from "../../keys/guard-record.js";
 import { deliverStatement } from "../../keys/guard.js";
-import type { KeyRecord } from "../../keys/key-record.js";
+import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { isRefusal } from "../../keys/refusal.js";
 import { formatVersion } from "../../streams/fields.js";
 import type { ApprovedStatement, VetoedStatement } from "../api.js";
@@ -95,6 +95,16 @@ function hasEffect(
     );
   }
   if (statement.guard !== record.guardId) {
+    const isKnown =
+      statement.guard === record.hash ||
+      statementWith(record, statement.guard)?.state === "replaced" ||
+      dealingWith(record, statement.guard) !== undefined;
+    if (!isKnown) {
+      throw new HsmError(
+        "ERR_CONFLICT",
+        `NOT delivered: THSM_KEY does not show the guard of ${nameOf(id)} in force. NATS may be hiding it: try another client, and check with the node administrators`,
+      );
+    }
     const isVeto = delivery.type === "statement-vetoed" && record.wasGuarded;
     throw outdated(
       id,

@@ -33,12 +33,19 @@ export class GuardChecks {
 
   /** Whether the share is locked or guarded according to its own record, the disk or THSM_KEY. */
   appliesTo({ life: { record }, dealing }: KeyEntry): boolean {
-    return requiresGuard(dealing) || this.#state.of(record.keyId).needsGuard || needsGuard(record);
+    const stored = this.#state.of(record.keyId);
+    return (
+      requiresGuard(dealing) ||
+      stored.needsGuard ||
+      stored.closed.includes(record.guardId) ||
+      needsGuard(record)
+    );
   }
 
   /** Why the node's guard is not the one in THSM_KEY, if so. The node then signs, deals and erases nothing. */
   disagreement(record: KeyRecord): string | undefined {
     const stored = this.#state.of(record.keyId);
+    if (stored.closed.includes(record.guardId)) return outdatedReason(record.keyId);
     const shown = guardInForce(record)?.id;
     if (stored.guard?.id === shown && (!stored.needsGuard || needsGuard(record))) return undefined;
     return shown === undefined || stored.bound.includes(shown)
@@ -106,9 +113,7 @@ export class GuardChecks {
     const named = dealing.isRestored ? undefined : guardInForce(record);
     const isOutdated = closed.includes(record.guardId);
     refuseFor(
-      isOutdated && !dealing.isRestored
-        ? "THSM_KEY does not show the key's newest guard or its veto, which this node has seen"
-        : changeViolation(named, change),
+      isOutdated && !dealing.isRestored ? outdatedReason(key) : changeViolation(named, change),
     );
     await this.#state.update(key, {
       needsGuard: needsGuard(record) || requiresGuard(dealing) || isOutdated,
@@ -118,6 +123,10 @@ export class GuardChecks {
       waited: [],
     });
   }
+}
+
+function outdatedReason(key: string): string {
+  return `THSM_KEY lacks a guard or veto that this node has seen: run thsm cluster recover. If the key never had a guard, remove guards/${key}.state from the node's data, and restart it`;
 }
 
 function refuseFor(reason: string | undefined): void {
