@@ -90,9 +90,22 @@ describe("the summary of a statement", () => {
     expect(warnings(quarter, { ...quarter, bundles })).to.include("may be a retired key");
   });
 
-  it("warns of an extra ZSK again after it was approved once", () => {
+  it("warns of an extra ZSK again after it was approved once", async () => {
     const wrong = planted(quarter, extra, () => true);
     expect(warnings(wrong, wrong)).to.include("published together for more than 30 days");
+    const early = planted(
+      statementOf(
+        await examplePlan(
+          {},
+          ksrs.knot
+            .slice(ksrs.knot.indexOf(";;", 1))
+            .replace(/1\.0 \d+/, `1.0 ${start + 70 * day}`),
+        ),
+      ),
+      extra,
+      () => true,
+    );
+    expect(warnings(early)).to.match(/(?<!and )ZSK \d+ and ZSK \d+ are published together/);
   });
 
   it("warns of changes at the parent, and of long signatures", async () => {

@@ -133,7 +133,7 @@ async function decide(
     const selection = statements.map(({ id }) => `--statement ${id}`).join(" ");
     throw new HsmError(
       "ERR_ABORTED",
-      `nothing was signed, because there is no terminal to ask on. To ${decision} what is shown above, add: --yes ${selection}`,
+      `nothing was signed, because there is no terminal to ask on. If in doubt, stop here. To ${decision} what is shown above, add: --yes ${selection}`,
     );
   }
   const signed = statements.map((one) => ({
@@ -208,7 +208,7 @@ async function checkKeys(
   if (fresh.length === 0) return `No DNSSEC key is new to you.${people}`;
   const found = `${counted(fresh.length, "key")} NEW to you: ${fresh.map(keyName).join(", ")}.`;
   if (file === undefined) {
-    return `CHECK ${found} Compare each whole digest with what the key's owner reports by another channel, or with the parent's DS record. Do not approve a key that nobody has announced.${people}`;
+    return `CHECK ${found} Compare each whole digest with what the name server's operator reports to you directly, or for a KSK with the parent zone's DS record. Do not approve a key that nobody has announced.${people}`;
   }
   const expected = bareFingerprint(await withFileName(file, () => readText(file)));
   const unexpected = fresh.filter(({ digest }) => !expected.includes(digest));

@@ -110,7 +110,9 @@ function rolloverWarning(
     const extra = "is an EXTRA key: the zone has another ZSK for all of its period.";
     if (isInside || own.length === bundles.length)
       return `${extra} A zone normally needs only one.`;
-    return `${extra} That is normal only if a rollover is in progress when this statement ${first === 0 ? "begins" : "ends"}.`;
+    const when =
+      first === 0 ? "began before this statement" : `begins on ${minuteOf(startOf(own))}`;
+    return `${extra} It replaces no key here. Approve only if a rollover that ${when} was announced.`;
   }
   return isInside && next.inception - startOf(own) < shortestZskLife
     ? `is replaced after only ${lengthOf(next.inception - startOf(own))}.`
@@ -133,13 +135,13 @@ function zskSetWarnings(
   const abrupt = sets.find(
     ({ zsks }, i) => sets[i - 1]?.zsks.some((key) => zsks.includes(key)) === false,
   );
-  const long = sets.find(({ from, zsks }) =>
-    sets.some(
-      (later) =>
-        later.from - from > longestRollover &&
-        later.zsks.filter((key) => zsks.includes(key)).length > 1,
-    ),
-  );
+  const long = sets
+    .flatMap(({ from, zsks }) =>
+      sets
+        .filter((later) => later.from - from > longestRollover)
+        .map((later) => later.zsks.filter((key) => zsks.includes(key))),
+    )
+    .find((both) => both.length > 1);
   const start = startOf(statement.bundles);
   const isContinuation = earlier.some(
     (one) => one.action === "sign" && startOf(one.bundles) <= start && start < endOf(one.bundles),
@@ -150,7 +152,7 @@ function zskSetWarnings(
     abrupt &&
       `On ${minuteOf(abrupt.from)}, all ZSKs are replaced at once, without the overlap of a rollover.`,
     long &&
-      `${long.zsks.map(keyName).join(" and ")} are published together for more than ${lengthOf(longestRollover)}, longer than a rollover needs.`,
+      `${long.map(keyName).join(" and ")} are published together for more than ${lengthOf(longestRollover)}, longer than a rollover needs.`,
     isContinuation &&
       sets[0]?.zsks.every((key) => approvedBundles(earlier, key).length === 0) &&
       "The first bundle has none of the ZSKs that you approved for that time.",
