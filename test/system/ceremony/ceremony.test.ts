@@ -13,6 +13,8 @@ import { dig, startResolver } from "./resolver.js";
 import { isInstalled, Site, type Algorithm, type Program, type Zone } from "./site.js";
 
 const hour = 3600;
+/** The fourth ZSK rollover begins on day 360, and BIND takes up to ten days to replace the signatures. */
+const quarterLength = 93 * day;
 const programs = (["Knot", "BIND", ...(isSlow ? ["Knot 3.4"] : [])] as Program[]).filter(
   isInstalled,
 );
@@ -113,7 +115,7 @@ describe(`key ceremonies with ${programs.join(" and ")}`, function () {
         await caughtUp(zone, bundles);
         await zone.restart();
       }
-      for (const time of checkTimes(bundles, clock.now, clock.now + 92 * day)) {
+      for (const time of checkTimes(bundles, clock.now, clock.now + quarterLength)) {
         clock.advanceTo(time);
         for (const tag of await caughtUp(zone, bundles)) zsks.add(tag);
         const cds = await resolver.validate();

@@ -205,6 +205,9 @@ function serverChanges(algorithm: Algorithm, port: number, controlPort: number):
     "-p 53": `-p ${port}`,
     "port 953": `port ${controlPort}`,
     "rndc skr": `rndc -p ${controlPort} skr`,
+    // The Knot in .tools has other default paths.
+    "keymgr example": "keymgr -c /etc/knot/knot.conf example",
+    "knotc -b": "knotc -c /etc/knot/knot.conf -b",
     "chgrp bind": "chgrp root",
     "recursion no;": "recursion no; notify no;",
     ...(algorithm === "rsasha256"
