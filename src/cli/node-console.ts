@@ -6,7 +6,7 @@
  * @module
  */
 import { dirname, join } from "node:path";
-import type { Command } from "commander";
+import { Option, type Command } from "commander";
 import { oneLine, quoted } from "../client/index.js";
 import { fingerprintOf, readPart } from "../deployment/public-part.js";
 import { HsmError } from "../errors.js";
@@ -37,6 +37,7 @@ interface ApproveFlags {
   readonly code?: string;
   readonly confirm?: boolean;
   readonly yes?: string[];
+  readonly guard?: string[];
   readonly fingerprint?: string;
   readonly allowDealer?: boolean;
 }
@@ -60,7 +61,14 @@ export function addConsoleCommands(node: Command, program: Command): void {
     )
     .option(
       "--yes <hashes...>",
-      "approve without a prompt, using full request hashes from the requester's screen, or guards' ids from an approver",
+      "approve without a prompt, using full request hashes from the requester's screen",
+    )
+    // With one flag for both, a requester could pass off a guard's id as the hash of a redeal.
+    .addOption(
+      new Option(
+        "--guard <ids...>",
+        "approve guards without a prompt, using ids from an approver",
+      ).conflicts(["code", "confirm", "fingerprint", "yes"]),
     )
     .option(
       "--allow-dealer",
@@ -72,7 +80,7 @@ export function addConsoleCommands(node: Command, program: Command): void {
 Run this on the node's own machine, as root or the node's user. --config
 defaults to ${defaultNodeConfig}. On a terminal, the command prompts for the
 code of a roster change, the fingerprint of each redeal and the id of each guard.
-Otherwise it only lists them, unless you specify --code, --fingerprint or --yes.
+Otherwise it only lists them, unless you specify a flag that approves one.
 
 A guard decides who controls a KSK. Call one of its approvers whom you know, and
 type at least the first 48 digits of the id that they read out.
@@ -97,7 +105,8 @@ Example:
 
 ${exitCodes}`,
     )
-    .action(async ({ code, confirm, yes, fingerprint, allowDealer = false }: ApproveFlags) => {
+    .action(async (flags: ApproveFlags) => {
+      const { code, confirm, yes, fingerprint, allowDealer = false } = flags;
       const options = { ...program.opts<GlobalOptions>(), allowDealer };
       const console = await openConsole();
       const state = await console.state();
@@ -123,6 +132,13 @@ ${exitCodes}`,
         await decide(options, console, state, coveredBy(fingerprint, state), "approve");
       } else if (yes !== undefined) {
         await decide(options, console, state, yes, "approve");
+      } else if (flags.guard !== undefined) {
+        if (await decideGuards({ ...options, console, node: state.node }, flags.guard, "approve"))
+          return;
+        throw new HsmError(
+          "ERR_INVALID_ARGUMENT",
+          `node ${state.node} has no pending guard with that id: specify 48 or more digits as one argument. The node may have stored the guard already`,
+        );
       } else if (options.json === true || !process.stdin.isTTY) {
         print(
           options,
@@ -349,10 +365,14 @@ async function decide(
 ): Promise<void> {
   const unknown = hashes.find((hash) => redeals.every((one) => one.hash !== hash));
   if (unknown !== undefined) {
-    if (await decideGuards({ ...options, console, node }, hashes, verdict)) return;
+    if (
+      verdict === "reject" &&
+      (await decideGuards({ ...options, console, node }, hashes, verdict))
+    )
+      return;
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `node ${node} has no pending request ${unknown}: specify the full hash, as thsm node approve shows it. For a guard that the node has not stored yet, specify 48 or more digits of its id as one argument`,
+      `node ${node} has no pending request ${unknown}: specify the full hash, as thsm node approve shows it`,
     );
   }
   const chosen = redeals.filter(({ hash }) => hashes.includes(hash));

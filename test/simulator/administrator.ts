@@ -39,7 +39,7 @@ export function approveRoster(world: World, name: string, { hash, approvers }: R
 /** The administrator types the id of exactly this guard. */
 export function approveGuard(world: World, name: string, { id, administrators }: Written): void {
   administrators.add(name);
-  runApprove(world.node(name), ["--yes", id]).catch((error: unknown) =>
+  runApprove(world.node(name), ["--guard", id]).catch((error: unknown) =>
     noteFailure(world, name, error),
   );
 }

@@ -78,12 +78,17 @@ export async function restoreKeys(
 }
 
 /** The backup may be older than the guard, and the key may have had several ids. */
-function wasLocked({ bus: { keys } }: RestoreContext, { file }: OpenedBackup): boolean {
+function wasLocked(
+  { bus: { keys }, cluster, client }: RestoreContext,
+  { file }: OpenedBackup,
+): boolean {
   return (
     file.requires?.includes("guard") === true ||
     [...keys.all()].some(
       (one) =>
         needsGuard(one) &&
+        // Another token's client could claim the public key, to have a ZSK restored locked.
+        (one.keyId === file.key || cluster.mayUse(client, one.proposal.token)) &&
         wasActivated(one.dealing.state) &&
         keys.publicKey(one) === file.publicKey,
     )

@@ -161,6 +161,7 @@ describe("the commands for guards", function () {
     const shown = await thsm(0, onNode("n1", "approve"));
     expect(shown).to.include("a first guard").and.not.include(id.slice(0, 8));
     await thsm(0, onNode("n1", /node (reject \w+)/.exec(shown)?.[1] ?? ""));
+    expect(await thsm(2, onNode("n1", `approve --yes ${id}`))).to.include("no pending request");
     const command = `${process.execPath} ${thsmProgram} ${onNode("n1", "approve")}`;
     const type = async (answer: string): Promise<string> =>
       (await run("script", ["-qec", command, "/dev/null"], { input: `${answer}\n` })).text;
@@ -169,7 +170,7 @@ describe("the commands for guards", function () {
       type(grouped(id.slice(0, 48)).toUpperCase()).then((screen) =>
         expect(screen).to.not.include("nothing was approved"),
       ),
-      thsm(0, onNode("n2", `approve --yes ${id}`)),
+      thsm(0, onNode("n2", `approve --guard ${id}`)),
     ]);
     await eventually("the guard", async () => (await currentKey(client, key)).guard);
     expect(await thsm(3, "statement submit g1 --wait 0")).to.match(/not stored by .*n3/);
