@@ -148,6 +148,20 @@ describe("thsm approver", function () {
     expect(await readdir(join(cwd, "q"))).to.have.length(2);
   });
 
+  it("remembers a statement that is in the directory again, and still expects its keys to be announced", async () => {
+    await keygen("alice");
+    await thsm("approve q --key alice --yes");
+    const next = await writeStatement(
+      join(cwd, "q"),
+      formatStatement({ ...quarter, nonce: "4".repeat(32) }),
+    );
+    expect((await thsm("approve q --key alice")).text).to.include("you approved it before");
+    await writeFile(join(cwd, "digests"), "");
+    expect((await thsm(`approve ${next} --key alice --yes --expect digests`)).text).to.include(
+      "lacks the digest of ZSK 8172, ZSK 43697.",
+    );
+  });
+
   it("shows no text with control characters", async () => {
     await keygen("alice");
     await writeFile(file, formatStatement(quarter).replace("dnskey", "\u001b[8mdnskey"));

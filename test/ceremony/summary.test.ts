@@ -127,6 +127,17 @@ describe("the summary of a statement", () => {
       expect(text).to.include(part);
   });
 
+  it("compares a guard with the newest known one, whichever it names", () => {
+    const second = { ...guard, guard: statementId(formatStatement(guard)), quorum: 3 };
+    for (const named of [guard.guard, second.guard]) {
+      expect(warnings({ ...guard, guard: named, quorum: 1 }, guard, second))
+        .to.include("NOT CONTINUE")
+        .and.include("from 3 to 1")
+        .and.include("RECOVERY");
+    }
+    expect(warnings(second, guard)).to.not.include("NOT CONTINUE");
+  });
+
   it("lists what a guard changes, and its weaknesses", () => {
     const approvers = [
       ...guard.approvers.slice(0, 1),

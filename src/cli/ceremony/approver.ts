@@ -65,7 +65,7 @@ export function addApproverCommands(program: Command): void {
   add("approve", "show what each statement allows, and sign your approval")
     .option(
       "--expect <file>",
-      "refuse unless this file has the digest of every key that is new to you",
+      "refuse unless this file has the digest of every key, apart from a signing KSK that you know",
     )
     .addHelpText(
       "after",
@@ -117,8 +117,10 @@ async function decide(
   }
   await withFileName(flags.key, () => access(flags.key));
   await withFileName(dir, () => access(dir, constants.W_OK));
-  const knowledge = { earlier: await recall(statements) };
+  const earlier = await recall();
   for (const [i, { text, statement }] of statements.entries()) {
+    // A statement that was approved before is no evidence for itself.
+    const knowledge = { earlier: earlier.filter((one) => one !== text) };
     const title = `Statement ${i + 1} of ${statements.length}`;
     printMessage(
       `${rule(`${title}: the text that you sign`)}\n${text}\n${rule(`${title}: what it means`)}`,
@@ -140,7 +142,7 @@ async function decide(
     ...one,
     ...signWithSsh(one.text, flags.key, namespace),
   }));
-  const [name] = signed.map(({ statement, signer }) => nameOf(signer, statement, knowledge));
+  const [name] = signed.map(({ statement, signer }) => nameOf(signer, statement, { earlier }));
   const file = await writeSignatures(
     dir,
     name === undefined ? noun : `${noun}-${name}`,
@@ -205,14 +207,21 @@ async function checkKeys(
     statement.action === "guard"
       ? " Confirm each approver's fingerprint with that person (ssh-keygen -l -f KEY)."
       : "";
-  if (fresh.length === 0) return `No DNSSEC key is new to you.${people}`;
+  if (fresh.length === 0 && file === undefined) return `No DNSSEC key is new to you.${people}`;
   const found = `${counted(fresh.length, "key")} NEW to you: ${fresh.map(keyName).join(", ")}.`;
   if (file === undefined) {
     return `CHECK ${found} Compare each whole digest with what the name server's operator reports to you directly, or for a KSK with the parent zone's DS record. Do not approve a key that nobody has announced.${people}`;
   }
   const expected = bareFingerprint(await withFileName(file, () => readText(file)));
-  const unexpected = fresh.filter(({ digest }) => !expected.includes(digest));
-  if (unexpected.length === 0) return `${found} Each digest is in ${oneLine(file)}.${people}`;
+  // An earlier approval may have been a mistake that another approver vetoed. Only the signing key is fixed by the guard.
+  const others =
+    statement.action === "sign"
+      ? statement.dnskeys.filter(({ tag }) => tag !== statement.key.tag)
+      : [];
+  const unexpected = [...new Set([...fresh, ...others])].filter(
+    ({ digest }) => !expected.includes(digest),
+  );
+  if (unexpected.length === 0) return `The keys match ${oneLine(file)}.${people}`;
   throw new HsmError(
     "ERR_REFUSED_BY_POLICY",
     `nothing was signed, because ${file} lacks the digest of ${unexpected.map(keyName).join(", ")}. Ask the zone's operator, and veto the statement if the key is not theirs`,
@@ -260,13 +269,12 @@ function memoryDirectory(): string {
   );
 }
 
-/** Leaves out `shown`, so that a second look at a statement has the same warnings as the first. */
-async function recall(shown: readonly StatementFile[]): Promise<string[]> {
+async function recall(): Promise<string[]> {
   try {
     const approved = existsSync(memoryDirectory())
       ? await readStatementFiles(memoryDirectory())
       : [];
-    return approved.filter(({ id }) => shown.every((one) => one.id !== id)).map(({ text }) => text);
+    return approved.map(({ text }) => text);
   } catch (error) {
     printMessage(
       `warning: cannot read your earlier approvals, so all keys are shown as new: ${oneLine(reasonOf(error))}`,

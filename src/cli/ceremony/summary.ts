@@ -44,7 +44,27 @@ export function summaryOf(statement: Statement, knowledge: Knowledge = {}): stri
 export function warningsOf(statement: Statement, knowledge: Knowledge = {}): Warning[] {
   return statement.action === "sign"
     ? signWarnings(statement, ofZone(statement, knowledge), knowledge.now ?? Date.now() / 1000)
-    : guardWarnings(statement, presentGuard(statement, knowledge));
+    : replacementWarnings(statement, knowledge);
+}
+
+/** The author chooses the `guard` line, so the comparison also covers each known guard of the key that no other replaces. */
+function replacementWarnings(guard: GuardStatement, { earlier = [] }: Knowledge): Warning[] {
+  const known = earlier.flatMap((text) => {
+    const one = parseStatement(text);
+    const isOfKey = one.keyId === guard.keyId || isSameKey(one.key, guard.key);
+    return one.action === "guard" && isOfKey ? [{ ...one, id: statementId(text) }] : [];
+  });
+  if (known.length === 0) return guardWarnings(guard, undefined);
+  const newest = known.filter(({ id }) => known.every((one) => one.guard !== id));
+  const texts = [...known.filter(({ id }) => id === guard.guard), ...newest]
+    .flatMap((before) => guardWarnings(guard, before))
+    .map(({ text }) => text);
+  if (newest.every(({ id }) => id !== guard.guard)) {
+    texts.unshift(
+      "This statement does NOT CONTINUE the key's newest guard that this machine knows. Unless the key was restored or you have missed a change, it may be a takeover.",
+    );
+  }
+  return [...new Set(texts)].map((text) => ({ text }));
 }
 
 /** The guard that the statement names, if the reader has its text. */
