@@ -4,6 +4,7 @@ import { mkdtempSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { expect } from "chai";
 import { importKey } from "../../src/client/import/import-key.js";
 import { restoreKeys } from "../../src/client/restore/restore.js";
 import { sealBackup } from "../../src/custodians/backup.js";
@@ -71,8 +72,14 @@ describe("a false record by a client of another token", () => {
       path,
       await sealBackup(Buffer.alloc(32, 1), about as never, { custodians, opening: 2 }),
     );
-    const restoreBeside = (publicKey: string): Promise<unknown> => {
-      const active = { state: "active", proposal, keyId: names.key };
+    let requires: unknown;
+    const check = (options: { requires: unknown }): never => {
+      ({ requires } = options);
+      return proceed();
+    };
+    const restoreBeside = (publicKey: string, changes: object = {}): Promise<unknown> => {
+      const dealing = { state: "active", requires: [] };
+      const active = { state: "active", proposal, keyId: names.key, dealing, ...changes };
       const keys = {
         catchUp: () => Promise.resolve(),
         all: () => [active],
@@ -80,7 +87,7 @@ describe("a false record by a client of another token", () => {
         withBackup: () => [],
         publicKey: () => publicKey,
       };
-      const context = { bus: { keys }, cluster, client: "alice", check: proceed };
+      const context = { bus: { keys }, cluster, client: "alice", check };
       const options = {
         backups: [path],
         exchange: dir,
@@ -92,5 +99,11 @@ describe("a false record by a client of another token", () => {
     };
     await failure(restoreBeside("AQAB"), "ERR_ABORTED");
     await failure(restoreBeside(own), "ERR_CONFLICT");
+
+    const guarded = { state: "destroyed", keyId: "f".repeat(32), wasGuarded: true };
+    await failure(restoreBeside(own, guarded), "ERR_ABORTED");
+    expect(requires).to.include("guard");
+    await failure(restoreBeside(own, { ...guarded, proposal: { token: "other" } }), "ERR_ABORTED");
+    expect(requires).to.equal(undefined);
   });
 });
