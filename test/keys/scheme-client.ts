@@ -16,6 +16,7 @@ import { sealShare } from "../../src/streams/sealing.js";
 import { formatSubject, streamNames } from "../../src/streams/subjects.js";
 import type { Harness } from "../node/harness.js";
 import { noBackup } from "../support/no-backup.js";
+import { keyAlgorithms } from "../../src/scheme/types.js";
 
 const { signal: never } = new AbortController();
 const dealtToThree = { threshold: 2, minimum: 3 };
@@ -54,6 +55,7 @@ export class SchemeClient {
   ): Promise<KeyRecord> {
     const terms = { client: "alice", threshold, minimum, enrollmentMs: 60_000 };
     const policy = { encodings, hashes, ...more } as object;
+    const algorithm = keyAlgorithms.find((one) => one === this.#scheme.algorithm) ?? "rsa";
     return await dealAndActivate(
       {
         ...terms,
@@ -63,7 +65,7 @@ export class SchemeClient {
         openSession: this.openSession,
       },
       randomBytes(16).toString("hex"),
-      { token: "zones", label: this.#scheme.algorithm, policy },
+      { token: "zones", label: this.#scheme.algorithm, algorithm, policy },
       never,
     );
   }

@@ -145,10 +145,11 @@ describe("thsm ceremony", function () {
       approvers.slice(2).map((one) => one.sign(text, vetoNamespace)),
     );
     expect(await ceremony(sign)).to.include("cleo has vetoed");
-    await writeFile(
-      `${dir}/plan.txt`,
-      (await readFile(`${dir}/plan.txt`, "utf8")).replace(/.* DNSKEY 256 .*\n/, ""),
-    );
+    const planned = await readFile(`${dir}/plan.txt`, "utf8");
+    const [, zsk = ""] = / DNSKEY 256 3 \d+ (\S+)/.exec(planned) ?? [];
+    const bytes = Buffer.from(zsk, "base64");
+    const twin = Buffer.concat([bytes.subarray(2), bytes.subarray(0, 2)]).toString("base64");
+    await writeFile(`${dir}/plan.txt`, planned.replaceAll(`256 3 15 ${zsk}`, `256 3 15 ${twin}`));
     expect(await ceremony(sign)).to.include("no statement that matches its plan");
   });
 });

@@ -95,7 +95,8 @@ describe("the life of a guard", function () {
         ],
         [{ text, approvals: [ann.sign(text, "thsm-veto")] }, "ERR_INVALID_SIGNATURE", "namespace"],
         [other({ cluster: "other" }), "ERR_REFUSED_BY_POLICY", "cluster other"],
-        [other({ guard: "0".repeat(64) }), "ERR_CONFLICT", "outdated"],
+        [other({ guard: "0".repeat(64) }), "ERR_CONFLICT", "NOT delivered"],
+        [other({ guard: key.guard!.statement.guard }), "ERR_CONFLICT", "outdated"],
         [other({ keyId: "1".repeat(32) }), "ERR_UNKNOWN_KEY", "no key"],
         [
           approved(await client.draftGuard({ keyId: key.keyId, isRecovery: true }), []),
