@@ -19,6 +19,7 @@ import {
   type ArithmeticFlags,
   type SourceFlags,
 } from "./source.js";
+import { findingsExitCode } from "../exit-codes.js";
 
 export async function auditKey(
   { source, cluster }: OpenHistory,
@@ -73,6 +74,6 @@ export async function printGuardHistory(
       auditLines(audited).join("\n"),
     ];
     print(options, { version: 1, ...audited }, paragraphs.join("\n\n"));
-    if (findings.length > 0) process.exitCode = 3;
+    if (findings.length > 0) process.exitCode = findingsExitCode;
   });
 }

@@ -12,6 +12,7 @@ import {
   type StatementKey,
 } from "../../ceremony/statement.js";
 import { algorithmName } from "../../dns/names.js";
+import { inGroups } from "../../identity/custodian.js";
 import { alignColumns } from "../columns.js";
 import { counted } from "../report/format.js";
 import { grouped, keyName, lengthOf, minuteOf, paragraph, sshFingerprint } from "./format.js";
@@ -171,10 +172,10 @@ function guardLines(guard: GuardStatement): string[] {
       ]),
     ),
     `${threshold} of these nodes sign. The administrators of any ${tolerates + 1} can bypass the guard:`,
-    ...alignColumns(nodes.map(({ name, fingerprint }) => [`  ${name}`, inFours(fingerprint)])),
+    ...alignColumns(nodes.map(({ name, fingerprint }) => [`  ${name}`, inGroups(fingerprint)])),
     ...backups.flatMap(({ opening, fingerprints }) => [
       `Any ${opening} of these custodians can restore the key, and so bypass the guard:`,
-      ...fingerprints.map((one) => `  ${inFours(one)}`),
+      ...fingerprints.map((one) => `  ${inGroups(one)}`),
     ]),
     ...(backups.length === 0 ? ["The key has no backup."] : []),
     "",
@@ -182,8 +183,4 @@ function guardLines(guard: GuardStatement): string[] {
       `A signature is valid for at most ${lengthOf(guard.maxValidity)}, and expires at most ${lengthOf(guard.lookAhead)} after it is made. ${deciders} It can be replaced, with a delay of ${lengthOf(guard.delay)}, but never removed.`,
     ),
   ];
-}
-
-function inFours(fingerprint: string): string {
-  return fingerprint.replaceAll(/.{4}(?!$)/g, "$& ");
 }

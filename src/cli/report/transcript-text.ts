@@ -4,6 +4,7 @@ import { approvalNamespace, vetoNamespace } from "../../ceremony/ssh-signature.j
 import { statementTime } from "../../ceremony/statement-text.js";
 import { lengthOf, sshFingerprint } from "../ceremony/format.js";
 import { counted } from "./format.js";
+import { endOf, startOf } from "../ceremony/warnings.js";
 
 /** The id is too short for `thsm node approve`, because administrators must get it from an approver. */
 export function titleOf({ id, statement, guard, state }: Transcript): string {
@@ -46,8 +47,8 @@ function termsOf({ statement, rrsigs, omitted }: Transcript): string[][] {
     ];
   }
   const { bundles } = statement;
-  const from = statementTime(Math.min(...bundles.map(({ inception }) => inception)));
-  const to = statementTime(Math.max(...bundles.map(({ expiration }) => expiration)));
+  const from = statementTime(startOf(bundles));
+  const to = statementTime(endOf(bundles));
   return [
     ["approves", `${counted(bundles.length, "bundle")} from ${from} to ${to}`],
     ["signed", counted(rrsigs.length + omitted, "RRSIG")],
