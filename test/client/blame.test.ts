@@ -161,7 +161,7 @@ describe("a lying node among five", function () {
     expect(standing.body.code).to.equal("wrong-proof");
   });
 
-  it("is proven guilty with a key that has limits, whose every request has the preimages", async () => {
+  it("is identified as a culprit with a key that has limits, and every request has the preimages", async () => {
     const limited = await activeKey(cluster, undefined, undefined, limitedProposal);
     const seen = new Set<string>();
     const observe: Behaviour = {
