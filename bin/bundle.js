@@ -25,7 +25,7 @@ const files = {
 const testOutdir = "dist/test-programs";
 const testFiles = {
   "fake-daemon": "dist/test/pkcs11-bridge/fake-daemon.js",
-  "signing-process": "dist/test/system/signing-process.js",
+  "signing-process": "dist/test/system/audit/signing-process.js",
   dealer: "dist/test/system/adversary/dealer.js",
 };
 const programs = [

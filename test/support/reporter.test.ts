@@ -10,7 +10,7 @@ describe("a run of the tests", () => {
   // Side by side, mocha looks at each file alone: with `fail-zero` it counted such a file as a failure.
   it("is good although a file has nothing to test without SLOW=1", async function () {
     this.timeout(60_000);
-    const files = [file("system/containers.test.js"), file("node/rate-limits.test.js")];
+    const files = [file("system/install/containers.test.js"), file("node/rate-limits.test.js")];
     const { SLOW: _, ...env } = process.env;
     const parameters = [mocha, "--parallel", "--jobs", "2", ...files];
     const { code, text } = await run(process.execPath, parameters, { env });

@@ -8,7 +8,7 @@ import { changeCluster } from "../../src/cli/cluster-change.js";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
 import { createMember } from "../../src/deployment/member-files.js";
 import { renderPart } from "../../src/deployment/public-part.js";
-import type { TestCluster } from "../../test/e2e/cluster.js";
+import type { TestCluster } from "../../test/support/dev-cluster.js";
 
 const atOnce = 4;
 

@@ -10,7 +10,7 @@ import type { HsmClient, KeyInfo } from "../../src/client/index.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { beatMs } from "../../src/node/monitoring/heartbeats.js";
 import { developmentLimits } from "../../src/streams/settings.js";
-import { TestCluster } from "../../test/e2e/cluster.js";
+import { TestCluster } from "../../test/support/dev-cluster.js";
 import { until } from "../../test/support/until.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { addClients, makeKeys, signBeside } from "./crowd.js";

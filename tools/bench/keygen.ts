@@ -1,5 +1,5 @@
 /** @module `npm run bench:keygen`: how long the nodes take to generate an elliptic key, beside a dealer, in turns. */
-import { TestCluster } from "../../test/e2e/cluster.js";
+import { TestCluster } from "../../test/support/dev-cluster.js";
 
 const rounds = 15;
 const parties = Number(process.env["BENCH_NODES"] ?? 5);

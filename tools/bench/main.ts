@@ -9,7 +9,7 @@ import { availableParallelism, cpus } from "node:os";
 import { parseArgs } from "node:util";
 import { keyAlgorithms } from "../../src/client/index.js";
 import { arithmeticFor } from "../../src/scheme/index.js";
-import { TestCluster } from "../../test/e2e/cluster.js";
+import { TestCluster } from "../../test/support/dev-cluster.js";
 import { note } from "./command-line.js";
 import {
   exponentiationOf,

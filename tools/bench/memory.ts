@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { openLive } from "../../src/audit/index.js";
 import { auditorConfigOf } from "../../src/cli/dev/cluster.js";
-import { TestCluster } from "../../test/e2e/cluster.js";
+import { TestCluster } from "../../test/support/dev-cluster.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { Hsmspeed } from "./hsmspeed.js";
 import { countSignatures, limitsFor } from "./long-run.js";

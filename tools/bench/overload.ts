@@ -12,7 +12,7 @@ import {
   type SigningSession,
 } from "../../src/client/index.js";
 import { silentLogger } from "../../src/log.js";
-import { TestCluster } from "../../test/e2e/cluster.js";
+import { TestCluster } from "../../test/support/dev-cluster.js";
 import { note, readFlags } from "./command-line.js";
 import { addClients } from "./crowd.js";
 import type { Flood, FloodOrder } from "./flood.js";

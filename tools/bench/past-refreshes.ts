@@ -14,7 +14,7 @@ import { connectNats } from "../../src/streams/connection.js";
 import { messageHeaders, signMessage, type SignedMessage } from "../../src/streams/envelope.js";
 import { StreamReader } from "../../src/streams/read.js";
 import { keySubject, streamNames } from "../../src/streams/subjects.js";
-import type { TestCluster } from "../../test/e2e/cluster.js";
+import type { TestCluster } from "../../test/support/dev-cluster.js";
 
 const names = ["n1", "n2", "n3"];
 const anyKey = `${"B".repeat(42)}A`;

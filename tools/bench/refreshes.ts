@@ -7,7 +7,7 @@ import { basename, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parse, stringify } from "smol-toml";
 import { developmentLimits } from "../../src/streams/settings.js";
-import { TestCluster } from "../../test/e2e/cluster.js";
+import { TestCluster } from "../../test/support/dev-cluster.js";
 import { until } from "../../test/support/until.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { processorMs, quantile } from "./measure.js";

@@ -8,7 +8,7 @@ import { appendFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { run, succeed, type Outcome } from "../../support/run.js";
-import { nodeProgram, thsmProgram, TestCluster } from "../../e2e/cluster.js";
+import { nodeProgram, thsmProgram, TestCluster } from "../../support/dev-cluster.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 

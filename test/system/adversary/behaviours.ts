@@ -4,9 +4,9 @@ import { expect } from "chai";
 import type { BlameStatus, ClusterStatus } from "../../../src/client/index.js";
 import { toBase64url } from "../../../src/util/encoding.js";
 import type { SigningResult } from "../../../src/streams/audit-events.js";
-import type { TestCluster } from "../../e2e/cluster.js";
-import { bodyOf, readHistory } from "../history.js";
-import type { Lie } from "../liar.js";
+import type { TestCluster } from "../../support/dev-cluster.js";
+import { bodyOf, readHistory } from "../../support/history.js";
+import type { Lie } from "../../support/liar.js";
 import { until } from "../../support/until.js";
 
 const wrong = toBase64url(Buffer.alloc(128, 5));

@@ -3,7 +3,7 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { NatsProxy } from "../../support/proxy.js";
-import { TestCluster } from "../../e2e/cluster.js";
+import { TestCluster } from "../../support/dev-cluster.js";
 
 export const nodeNames: readonly string[] = ["n1", "n2", "n3", "n4", "n5"];
 

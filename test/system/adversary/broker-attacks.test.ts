@@ -23,9 +23,9 @@ import { StreamReader } from "../../../src/streams/read.js";
 import { nodeConsumer } from "../../../src/streams/settings.js";
 import { formatSubject, streamNames } from "../../../src/streams/subjects.js";
 import { failure } from "../../support/errors.js";
-import { TestCluster } from "../../e2e/cluster.js";
-import { bodyOf, readHistory } from "../history.js";
-import { publicKeyOf } from "../sign-loop.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { bodyOf, readHistory } from "../../support/history.js";
+import { publicKeyOf } from "../../support/sign-loop.js";
 import { until } from "../../support/until.js";
 import { randomId } from "../../support/ids.js";
 

@@ -9,10 +9,10 @@ import { HsmError } from "../../../src/errors.js";
 import { toHex } from "../../../src/util/encoding.js";
 import type { Lie } from "../../support/proxy.js";
 import { NonceWatch } from "../../keys/nonce-watch.js";
-import { bodyOf, readHistory } from "../history.js";
-import { inputOf, signText } from "../sign-text.js";
+import { bodyOf, readHistory } from "../../support/history.js";
+import { inputOf, signText } from "../../support/sign-text.js";
 import { until } from "../../support/until.js";
-import { scenarios } from "../scenarios.js";
+import { scenarios } from "../../support/scenarios.js";
 import { nodeNames, startBehindProxy, type BehindProxy } from "./behind-proxy.js";
 import {
   aims,

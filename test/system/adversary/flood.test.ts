@@ -15,12 +15,12 @@ import { readCluster } from "../../../src/identity/cluster.js";
 import { FrameReader } from "../../../src/pkcs11-bridge/rpc/framing.js";
 import { succeed, type Outcome } from "../../support/run.js";
 import { Chance, seed } from "../../support/random.js";
-import { nodeProgram, TestCluster } from "../../e2e/cluster.js";
-import { bodyOf, readHistory } from "../history.js";
-import { addUnrestrictedUser } from "../prepare.js";
-import { scenarios } from "../scenarios.js";
-import { Recorder } from "../recorder.js";
-import { publicKeyOf } from "../sign-loop.js";
+import { nodeProgram, TestCluster } from "../../support/dev-cluster.js";
+import { bodyOf, readHistory } from "../../support/history.js";
+import { addUnrestrictedUser } from "../../support/prepare.js";
+import { scenarios } from "../../support/scenarios.js";
+import { Recorder } from "../../support/recorder.js";
+import { publicKeyOf } from "../../support/sign-loop.js";
 import { until } from "../../support/until.js";
 import { isSlow } from "../../support/slow.js";
 

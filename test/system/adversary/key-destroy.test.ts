@@ -17,11 +17,11 @@ import { StreamReader } from "../../../src/streams/read.js";
 import { formatSubject, streamNames } from "../../../src/streams/subjects.js";
 import { timeFromNow } from "../../support/ids.js";
 import { signRequest } from "../../support/requests.js";
-import { TestCluster } from "../../e2e/cluster.js";
-import { bodyOf, readHistory } from "../history.js";
-import { Needles } from "../needles.js";
-import { scenarios } from "../scenarios.js";
-import { addSecondClient, writeSecondConfig } from "../second-client.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { bodyOf, readHistory } from "../../support/history.js";
+import { Needles } from "../../support/needles.js";
+import { scenarios } from "../../support/scenarios.js";
+import { addSecondClient, writeSecondConfig } from "../../support/second-client.js";
 import { until } from "../../support/until.js";
 
 const data = createHash("sha256").update("what to sign").digest();

@@ -11,7 +11,7 @@ import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { streamNames } from "../../../src/streams/subjects.js";
 import { Chance, seed } from "../../support/random.js";
 import { until } from "../../support/until.js";
-import { scenarios } from "../scenarios.js";
+import { scenarios } from "../../support/scenarios.js";
 import { allPoints, someCrashes, type Crash } from "./key-points.js";
 import { Stage, type Struck } from "./stage.js";
 import { isSlow } from "../../support/slow.js";

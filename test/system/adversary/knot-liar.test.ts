@@ -4,10 +4,10 @@ import { auditorConfigOf } from "../../../src/cli/dev/cluster.js";
 import { clearNode, openHistory } from "../../../src/index.js";
 import type { SigningResult } from "../../../src/streams/audit-events.js";
 import type { StoredMessage } from "../../../src/streams/envelope.js";
-import { TestCluster } from "../../e2e/cluster.js";
-import { bodyOf } from "../history.js";
-import { Knot } from "../../e2e/knot.js";
-import { Liar } from "../liar.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { bodyOf } from "../../support/history.js";
+import { Knot } from "../../support/knot.js";
+import { Liar } from "../../support/liar.js";
 import { until } from "../../support/until.js";
 import {
   expectNamed,

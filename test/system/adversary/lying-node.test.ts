@@ -9,9 +9,9 @@ import {
   type KeyInfo,
   type SigningSession,
 } from "../../../src/client/index.js";
-import { TestCluster } from "../../e2e/cluster.js";
-import { Knot } from "../../e2e/knot.js";
-import { Liar, type Lie } from "../liar.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { Knot } from "../../support/knot.js";
+import { Liar, type Lie } from "../../support/liar.js";
 import { until } from "../../support/until.js";
 import {
   expectNamed,
@@ -24,7 +24,7 @@ import {
 } from "./behaviours.js";
 import { compare, type Pace } from "./ratio.js";
 import { isSlow } from "../../support/slow.js";
-import { smallZone } from "../small-zone.js";
+import { smallZone } from "../../support/small-zone.js";
 
 const inFlight = 16;
 const delegations = 40;

@@ -8,11 +8,11 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { dealersOf } from "../../support/dealing-processes.js";
 import { Chance, seed } from "../../support/random.js";
-import { scenarios } from "../scenarios.js";
-import { Clusters } from "../clusters.js";
+import { scenarios } from "../../support/scenarios.js";
+import { Clusters } from "../../support/clusters.js";
 import { fixture } from "../../support/steps.js";
-import { auditOf } from "../history.js";
-import { approveAll } from "../new-nodes.js";
+import { auditOf } from "../../support/history.js";
+import { approveAll } from "../../support/new-nodes.js";
 import { until } from "../../support/until.js";
 import type { FromDealer, ToDealer } from "./dealer.js";
 import {

@@ -15,8 +15,8 @@ import {
 import { HsmError } from "../../../src/errors.js";
 import { streamNames } from "../../../src/streams/subjects.js";
 import type { Link, Packet } from "../../support/proxy.js";
-import { auditOf, withHistory } from "../history.js";
-import { checkpointEverySecond } from "../prepare.js";
+import { auditOf, withHistory } from "../../support/history.js";
+import { checkpointEverySecond } from "../../support/prepare.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { nodeNames, startBehindProxy, type BehindProxy } from "./behind-proxy.js";

@@ -16,7 +16,7 @@ import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { KeyTracker } from "../../../src/keys/key-tracker.js";
 import { StreamReader } from "../../../src/streams/read.js";
 import { allKeys, streamNames } from "../../../src/streams/subjects.js";
-import { TestCluster, type ClusterOptions } from "../../e2e/cluster.js";
+import { TestCluster, type ClusterOptions } from "../../support/dev-cluster.js";
 import type { FromDealer, ToDealer } from "./dealer.js";
 import { sightOf, type Crash } from "./key-points.js";
 import { testProgram } from "../../support/test-programs.js";

@@ -15,11 +15,11 @@ import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { HsmError } from "../../../src/errors.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { succeed } from "../../support/run.js";
-import { nodeProgram, TestCluster } from "../../e2e/cluster.js";
-import { Clusters } from "../clusters.js";
-import { addUnrestrictedUser } from "../prepare.js";
-import { scenarios } from "../scenarios.js";
-import { bodyOf, readHistory } from "../history.js";
+import { nodeProgram, TestCluster } from "../../support/dev-cluster.js";
+import { Clusters } from "../../support/clusters.js";
+import { addUnrestrictedUser } from "../../support/prepare.js";
+import { scenarios } from "../../support/scenarios.js";
+import { bodyOf, readHistory } from "../../support/history.js";
 import { until } from "../../support/until.js";
 
 const nodes = ["n1", "n2", "n3"];

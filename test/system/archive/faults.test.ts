@@ -24,7 +24,7 @@ import type { Archived } from "../../../src/streams/receipt-event.js";
 import { Receipts } from "../../../src/streams/receipts.js";
 import { infoOf, isShrunk, rotatedStreams, shrink } from "../../../src/streams/shrink.js";
 import { dayMs } from "../../../src/util/durations.js";
-import { thsmProgram } from "../../e2e/cluster.js";
+import { thsmProgram } from "../../support/dev-cluster.js";
 import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
 import { run } from "../../support/run.js";

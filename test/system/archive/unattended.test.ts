@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { openHistory, witnessedCheckpoint, type AuditReport } from "../../../src/audit/index.js";
 import { infoOf, rotatedStreams } from "../../../src/streams/shrink.js";
-import { thsmProgram } from "../../e2e/cluster.js";
+import { thsmProgram } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { run } from "../../support/run.js";
 import { isSlow } from "../../support/slow.js";

@@ -5,7 +5,7 @@ import { expiryOf, type Block } from "../../../src/ceremony/key-file.js";
 import { readKeyFile } from "../../../src/cli/ceremony/files.js";
 import { day } from "../../../src/cli/ceremony/format.js";
 import { secondsOf } from "../../../src/dns/master-file.js";
-import { TestCluster } from "../../e2e/cluster.js";
+import { TestCluster } from "../../support/dev-cluster.js";
 import { rejection } from "../../support/errors.js";
 import { isSlow } from "../../support/slow.js";
 import { until } from "../../support/until.js";

@@ -12,7 +12,7 @@ import { day } from "../../../src/cli/ceremony/format.js";
 import { ksksOf } from "../../../src/cli/ceremony/signers.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { dataOf } from "../../../src/dns/dnskey.js";
-import { TestCluster, thsmProgram } from "../../e2e/cluster.js";
+import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { run, succeed } from "../../support/run.js";
 import { sshSignerOf } from "../../support/ssh-signer.js";
 import { approvers, guardKey } from "../guards/guarded-key.js";

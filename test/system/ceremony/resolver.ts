@@ -2,7 +2,7 @@
 import { spawn } from "node:child_process";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { TestCluster } from "../../e2e/cluster.js";
+import type { TestCluster } from "../../support/dev-cluster.js";
 import { reservePort } from "../../support/ports.js";
 import { run, succeed } from "../../support/run.js";
 import { until } from "../../support/until.js";

@@ -4,7 +4,7 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { readStatements } from "../../../src/cli/ceremony/directory.js";
-import { thsmProgram, type TestCluster } from "../../e2e/cluster.js";
+import { thsmProgram, type TestCluster } from "../../support/dev-cluster.js";
 import { compile } from "../../support/compile.js";
 import { reservePort } from "../../support/ports.js";
 import { succeed } from "../../support/run.js";

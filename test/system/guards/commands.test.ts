@@ -9,14 +9,14 @@ import {
 } from "../../../src/cli/ceremony/directory.js";
 import { grouped } from "../../../src/cli/ceremony/format.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
-import { TestCluster, thsmProgram } from "../../e2e/cluster.js";
+import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { rrset } from "../../keys/limited-requests.js";
 import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
 import { run, succeed } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
-import { auditAndClose } from "../final-audit.js";
-import { approveAll, configOf } from "../new-nodes.js";
+import { auditAndClose } from "../../support/final-audit.js";
+import { approveAll, configOf } from "../../support/new-nodes.js";
 import { ceremonyFor, currentKey, decideGuard, shownGuard, signRrset } from "./guarded-key.js";
 
 const nodes = ["n1", "n2", "n3"];

@@ -8,15 +8,15 @@ import { connect, type HsmClient, type KeyInfo } from "../../../src/client/index
 import { dealingsOf, recordIn } from "../../../src/keys/key-record.js";
 import { openMember } from "../../../src/members/member.js";
 import { packageFolder } from "../../../src/package.js";
-import { TestCluster } from "../../e2e/cluster.js";
+import { TestCluster } from "../../support/dev-cluster.js";
 import { requestFor } from "../../keys/limited-requests.js";
 import { failure } from "../../support/errors.js";
 import { succeed } from "../../support/run.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
-import { bodyOf } from "../history.js";
-import { configOf, startServing, untilLogged } from "../new-nodes.js";
+import { bodyOf } from "../../support/history.js";
+import { configOf, startServing, untilLogged } from "../../support/new-nodes.js";
 import {
   ann,
   approved,

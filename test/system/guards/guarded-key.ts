@@ -19,11 +19,11 @@ import {
 import type { Dnskey } from "../../../src/dns/dnskey.js";
 import { AdminConsole, type ConsoleVerdict } from "../../../src/identity/console.js";
 import { guardsFolder, type ShownGuard } from "../../../src/identity/guard-console.js";
-import type { TestCluster } from "../../e2e/cluster.js";
+import type { TestCluster } from "../../support/dev-cluster.js";
 import { dnssecAlgorithms, zone, type Algorithm } from "../../keys/limited-requests.js";
 import { eventually } from "../../support/eventually.js";
 import { sshSignerOf, type SshSigner } from "../../support/ssh-signer.js";
-import { configOf } from "../new-nodes.js";
+import { configOf } from "../../support/new-nodes.js";
 
 export const ann: SshSigner = sshSignerOf("ann");
 export const ben: SshSigner = sshSignerOf("ben", "ecdsa-sha2-nistp256");

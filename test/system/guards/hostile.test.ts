@@ -10,14 +10,14 @@ import { statementId } from "../../../src/ceremony/statement-text.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { requestBody } from "../../../src/client/redeal/plan.js";
 import { statementWith } from "../../../src/keys/guard-record.js";
-import { TestCluster } from "../../e2e/cluster.js";
+import { TestCluster } from "../../support/dev-cluster.js";
 import { requestFor, rrset, type Algorithm } from "../../keys/limited-requests.js";
 import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
 import { timeFromNow } from "../../support/ids.js";
 import { sshSignerOf } from "../../support/ssh-signer.js";
 import { procedure } from "../../support/steps.js";
-import { approveAll } from "../new-nodes.js";
+import { approveAll } from "../../support/new-nodes.js";
 import {
   ann,
   approved,

@@ -11,11 +11,11 @@ import { acceptHistory } from "../../../src/node/storage/history-guard.js";
 import type { SignRequest } from "../../../src/streams/requests.js";
 import type { ShareMessage } from "../../../src/streams/shares.js";
 import { streamNames } from "../../../src/streams/subjects.js";
-import type { TestCluster } from "../../e2e/cluster.js";
+import type { TestCluster } from "../../support/dev-cluster.js";
 import { FakeClient, keySubject } from "../../node/fake-client.js";
 import { eventually } from "../../support/eventually.js";
 import { timeFromNow } from "../../support/ids.js";
-import { configOf } from "../new-nodes.js";
+import { configOf } from "../../support/new-nodes.js";
 
 type Key = Pick<KeyInfo, "keyId">;
 

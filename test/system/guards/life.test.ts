@@ -14,14 +14,14 @@ import {
 import { readCluster } from "../../../src/identity/cluster.js";
 import { whyNotAutomatic } from "../../../src/keys/replacement.js";
 import { silentLogger } from "../../../src/log.js";
-import { TestCluster } from "../../e2e/cluster.js";
+import { TestCluster } from "../../support/dev-cluster.js";
 import { requestFor } from "../../keys/limited-requests.js";
 import { failure } from "../../support/errors.js";
 import { isSlow } from "../../support/slow.js";
 import { sshSignerOf, type SshSigner } from "../../support/ssh-signer.js";
 import { procedure } from "../../support/steps.js";
-import { auditOf } from "../history.js";
-import { addNodes, approveAll, destroyNode, startServing } from "../new-nodes.js";
+import { auditOf } from "../../support/history.js";
+import { addNodes, approveAll, destroyNode, startServing } from "../../support/new-nodes.js";
 import {
   ann,
   approved,

@@ -8,7 +8,7 @@ import { mkdirSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Outcome } from "../../support/run.js";
-import type { TestCluster } from "../../e2e/cluster.js";
+import type { TestCluster } from "../../support/dev-cluster.js";
 import type { Machine } from "./machine.js";
 
 const guides = fileURLToPath(new URL("../../../../docs/guides", import.meta.url));

@@ -4,7 +4,7 @@ import { appendFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import type { HsmClient } from "../../../src/client/index.js";
-import { TestCluster } from "../../e2e/cluster.js";
+import { TestCluster } from "../../support/dev-cluster.js";
 import { succeed } from "../../support/run.js";
 import { Guide } from "./guide.js";
 import { Machine } from "./machine.js";

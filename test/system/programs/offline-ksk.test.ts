@@ -5,12 +5,12 @@ import { expect } from "chai";
 import { startDaemon } from "../../../src/cli/dev/cluster.js";
 import { connect, type KeyInfo } from "../../../src/client/index.js";
 import { silentLogger } from "../../../src/log.js";
-import { TestCluster } from "../../e2e/cluster.js";
+import { TestCluster } from "../../support/dev-cluster.js";
 import { failure } from "../../support/errors.js";
 import { reservePort } from "../../support/ports.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
-import { addSecondClient, writeSecondConfig } from "../second-client.js";
+import { addSecondClient, writeSecondConfig } from "../../support/second-client.js";
 import { Guide, type Running } from "./guide.js";
 import { Machine } from "./machine.js";
 

@@ -1,0 +1,242 @@
+/** @module The machines of docs/install.md as directories, each server on a loopback address of its own. */
+import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import { packageFolder } from "../../src/package.js";
+import { TestCluster } from "./dev-cluster.js";
+import { Knot } from "./knot.js";
+import { eventually } from "./eventually.js";
+import { natsServers, versionOf } from "./nats-servers.js";
+import { reservePort } from "./ports.js";
+import { run, type Outcome } from "./run.js";
+import { smallZone } from "./small-zone.js";
+
+export const servers: readonly string[] = ["s1", "s2", "s3"];
+export const nodes: readonly string[] = ["n1", "n2", "n3", "n4", "n5"];
+export const hosts: readonly string[] = [...servers, ...nodes, "client", "aud"];
+const natsServer = natsServers.at(-1)!;
+
+export class Machines {
+  readonly root: TestCluster = new TestCluster();
+  /** The package whose programs run. */
+  build: string = packageFolder;
+  readonly #processes = this.root.scratch("run");
+
+  at(...names: string[]): string {
+    return join(this.root.dir, ...names);
+  }
+
+  get bundle(): string {
+    return this.at("admin", "cluster.bundle");
+  }
+
+  thsm(...words: string[]): Promise<Outcome> {
+    return run(process.execPath, [this.#program("thsm"), ...words], { env: this.root.env });
+  }
+
+  async ok(...words: string[]): Promise<string> {
+    const { code, stdout, text } = await this.thsm(...words);
+    expect(code, `${words.slice(0, 2).join(" ")}: ${text}`).to.equal(0);
+    return stdout.toString().trim();
+  }
+
+  identity(role: string, name: string, ...flags: string[]): Promise<string> {
+    return this.ok(
+      "identity",
+      "create",
+      "--role",
+      role,
+      "--name",
+      name,
+      "--out",
+      this.at(name),
+      ...flags,
+    );
+  }
+
+  /** Creates all identities and the workstation's directory. */
+  async create(hasRoster: boolean): Promise<void> {
+    const port = await reservePort();
+    await mkdir(this.at(), { recursive: true });
+    await writeFile(this.at("pin"), "48291673", { mode: 0o600 });
+    const line = hasRoster ? ["--line"] : [];
+    const lines = await Promise.all([
+      ...servers.map((name, i) =>
+        this.identity("server", name, ...line, "--host", `127.${port >> 8}.${port & 255}.${i + 1}`),
+      ),
+      ...nodes.map((name) => this.identity("node", name, ...line)),
+      this.identity("client", "client", ...line, "--pin-source", this.at("pin")),
+      this.identity("auditor", "aud", ...line),
+    ]);
+    const parts = hasRoster
+      ? ["--bundles", ...lines]
+      : hosts.map((name) => this.at(name, `${name}.public.toml`));
+    const sync = versionOf(natsServer).startsWith("2.9.") ? ["--no-sync-always"] : [];
+    await this.ok(
+      "cluster",
+      "create",
+      "--out",
+      this.at("admin"),
+      "--name",
+      "zones",
+      "--port",
+      `${port}`,
+      "--token",
+      "dns=client",
+      ...sync,
+      ...parts,
+    );
+    // Three servers cannot share the monitoring port of one machine.
+    for (const file of hasRoster ? ["plan.toml", "cluster.bundle"] : ["plan.toml"])
+      await this.edit(`admin/${file}`, /^.*monitorPort.*\n/m, "");
+    await writeFile(this.at("client", "pin"), "48291673", { mode: 0o600 });
+    Object.assign(this.root.env, {
+      THSM_NATS_SERVER: natsServer,
+      THSM_PIN: "48291673",
+      THSM_CONFIG: this.at("client", "client.toml"),
+      THSM_AUDITOR_CONFIG: this.at("aud", "auditor.toml"),
+      THSM_PKCS11_CONF: this.at("client", "pkcs11.conf"),
+      THSM_PKCS11_MODULE: join(packageFolder, "dist/module/libthsm-pkcs11.so"),
+    });
+  }
+
+  async edit(file: string, from: RegExp, to: string): Promise<void> {
+    await writeFile(this.at(file), (await readFile(this.at(file), "utf8")).replace(from, to));
+  }
+
+  /** The code that `thsm join` shows on this host. */
+  async codeOn(name: string): Promise<string | undefined> {
+    return /^code: (.*)$/m.exec((await this.thsm(...this.#joining(name))).text)?.[1];
+  }
+
+  async join(name: string, code: string): Promise<void> {
+    await this.ok(...this.#joining(name), "--code", code);
+  }
+
+  /** Starts or restarts a host's service. Without a roster, a server has no agent. */
+  async start(name: string, hasAgent: boolean = true): Promise<void> {
+    await this.stop(name);
+    await mkdir(this.at(`${name}-state`), { recursive: true, mode: 0o700 });
+    if (name === "aud") return;
+    if (name === "client")
+      for (const file of ["pkcs11.conf", "pkcs11d.toml"])
+        await this.edit(`client/${file}`, /\/run\/thsm/, this.at("client"));
+    const [program, file, ready] =
+      name === "client"
+        ? ["thsm-pkcs11d", "pkcs11d.toml", '"connected"']
+        : servers.includes(name)
+          ? ["thsm-agent", "agent.toml", "Server is ready"]
+          : ["thsm-node", "node.toml", '"serving"'];
+    const args = [
+      this.#program(program),
+      "--config",
+      this.at(name, file),
+      ...(servers.includes(name) ? ["--supervise"] : []),
+    ];
+    const command =
+      servers.includes(name) && !hasAgent
+        ? { command: natsServer, args: ["-c", this.at(name, "server.conf")] }
+        : { command: process.execPath, args };
+    const log = (): Promise<string> =>
+      readFile(this.#processes.logFile(name), "utf8").catch(() => "");
+    const before = (await log()).length;
+    await this.#processes.start({ name, ...command, env: this.root.env });
+    await eventually(name, async () => (await log()).includes(ready, before), 120_000).catch(
+      async () => expect.fail(`${name} did not start: ${await log()}`),
+    );
+  }
+
+  async stop(name: string): Promise<void> {
+    await this.#processes.stop(name);
+  }
+
+  async startKnot(): Promise<Knot> {
+    const knot = await Knot.create(this.root, {
+      ...smallZone(4),
+      policy: "algorithm: ecdsap256sha256",
+      hasDefaultTimers: true,
+    });
+    knot.start();
+    await knot.finishSigning();
+    return knot;
+  }
+
+  change(...flags: string[]): Promise<Outcome> {
+    return this.thsm("cluster", "change", "--dir", this.at("admin"), ...flags);
+  }
+
+  async approve(code: string, consoles: readonly string[]): Promise<void> {
+    await Promise.all(
+      consoles.map(async (node) => {
+        const shown = this.at(`${node}-state`, "console", "roster.json");
+        await eventually(
+          `the console of ${node}`,
+          async () => (await readFile(shown, "utf8")).includes(code.replaceAll(" ", "")),
+          60_000,
+        );
+        await this.ok(
+          "node",
+          "approve",
+          "--config",
+          this.at(node, "node.toml"),
+          "--code",
+          code,
+          "--confirm",
+        );
+      }),
+    );
+  }
+
+  /** Uses only the new host, the workstation and the consoles. Returns the outcome at the workstation. */
+  async replace(
+    old: string,
+    name: string,
+    consoles: readonly string[],
+    ...flags: string[]
+  ): Promise<Outcome> {
+    const changing = this.change(
+      "--replace",
+      old,
+      "--lost",
+      ...flags,
+      await this.identity("node", name, "--line"),
+    );
+    await eventually(
+      "the bundle",
+      async () => (await readFile(this.bundle, "utf8")).includes(`"${name} member"`),
+      60_000,
+    );
+    const code = (await this.codeOn(name))!;
+    await Promise.all([this.join(name, code), this.approve(code, consoles)]);
+    await this.start(name);
+    const outcome = await changing;
+    expect(outcome.text).to.not.include(code);
+    return outcome;
+  }
+
+  /** Waits until the auditor's status matches. */
+  async status(pattern: RegExp): Promise<void> {
+    let text = "";
+    const matches = async (): Promise<boolean> =>
+      pattern.test(
+        ({ text } = await this.thsm("status", "--as", this.at("aud", "auditor.toml"))).text,
+      );
+    await eventually("the status", matches, 120_000).catch(() => expect(text).to.match(pattern));
+  }
+
+  #joining(name: string): string[] {
+    return [
+      "join",
+      this.bundle,
+      "--dir",
+      this.at(name),
+      "--state",
+      this.at(`${name}-state`),
+      "--no-services",
+    ];
+  }
+
+  #program(name: string): string {
+    return join(this.build, `dist/programs/${name}.js`);
+  }
+}

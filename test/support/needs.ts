@@ -1,0 +1,49 @@
+/**
+ * @module Tests that cannot run everywhere. Define them with `needs(slow, root).describe(…)` or `.it(…)`, never inside an
+ * `if`, so that the totals count them as skipped and their titles give the reason.
+ */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { findProgram } from "../../src/cli/programs.js";
+import { packageFolder } from "../../src/package.js";
+import { isSlow } from "./slow.js";
+
+/** What is missing, or false if nothing is. */
+export type Need = string | false;
+
+export function need(isMet: boolean, what: string): Need {
+  return !isMet && what;
+}
+
+export const slow: Need = need(isSlow, "SLOW=1");
+export const root: Need = need(process.geteuid?.() === 0, "root");
+
+export function installed(program: string): Need {
+  return need(findProgram(program) !== undefined, program);
+}
+
+export function releasedBuild(commit: string): Need {
+  const program = join(packageFolder, ".tools/released", commit, "dist/programs/thsm.js");
+  return need(existsSync(program), `a build of ${commit} from bin/setup --with-released`);
+}
+
+interface Definitions {
+  describe(title: string, suite: (this: Mocha.Suite) => void): Mocha.Suite | void;
+  it(title: string, test: Mocha.Func | Mocha.AsyncFunc): Mocha.Test;
+}
+
+export function needs(...all: readonly Need[]): Definitions {
+  const missing = all.filter((one) => one !== false).join(" and ");
+  if (missing === "") return { describe, it };
+  return {
+    describe: (title, suite) => describe.skip(`${title} [needs ${missing}]`, suite),
+    it: (title, test) => it.skip(`${title} [needs ${missing}]`, test),
+  };
+}
+
+/** For what only the running test can find out. */
+export function skipWithout(context: Mocha.Context, missing: Need): void {
+  if (missing === false) return;
+  context.runnable().title += ` [needs ${missing}]`;
+  context.skip();
+}

@@ -1,0 +1,110 @@
+/**
+ * @module What users install: a tarball and a git URL, in an empty folder outside of the checkout. Each has the programs,
+ * the PKCS#11 module and the typed API, and the README's example runs with them.
+ */
+import { existsSync, mkdtempSync } from "node:fs";
+import { readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { expect } from "chai";
+import { run, succeed } from "../../support/run.js";
+import { isSlow } from "../../support/slow.js";
+
+const checkout = fileURLToPath(new URL("../../../../", import.meta.url));
+const quick = ["--no-audit", "--no-fund", "--prefer-offline"];
+const configuration = {
+  compilerOptions: { strict: true, module: "nodenext", target: "es2023", types: ["node"] },
+};
+
+describe("a package", function () {
+  this.timeout(600_000);
+  let dir: string;
+  beforeEach(async () => {
+    dir = mkdtempSync(join(tmpdir(), "thsm-package-"));
+    await writeFile(join(dir, "package.json"), '{"name":"user","private":true,"type":"module"}');
+  });
+  afterEach(() => rm(dir, { recursive: true, force: true, maxRetries: 5 }));
+
+  // `npm run` hands the checkout's own settings down, which are not the user's.
+  const env = Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => !name.toLowerCase().startsWith("npm_")),
+  );
+  // The registry may need the certificates that `hooks.ts` keeps from other processes.
+  env["NODE_EXTRA_CA_CERTS"] = process.env["THSM_TEST_CA_CERTS"];
+  const inDir = async (command: string, ...args: string[]): Promise<string> =>
+    (await succeed(command, args, { cwd: dir, env, timeoutMs: 600_000 })).stdout.toString("utf8");
+
+  it("as a tarball has a cluster up, makes a key, signs, and runs the README's example", async () => {
+    await succeed("npm", ["pack", "--silent", "--pack-destination", dir], { cwd: checkout });
+    const tarball = (await readdir(dir)).find((name) => name.endsWith(".tgz")) ?? "";
+    await inDir("npm", "install", ...quick, `./${tarball}`, "@types/node@20");
+    const readme = await readFile(join(checkout, "README.md"), "utf8");
+    const [, example = ""] = /```ts\n([^]*?)```/.exec(readme) ?? [];
+    await writeFile(join(dir, "example.ts"), example);
+    await writeFile(join(dir, "tsconfig.json"), JSON.stringify(configuration));
+    await inDir(join(checkout, "node_modules/.bin/tsc"));
+
+    const thsm = join(dir, "node_modules/.bin/thsm");
+    const cluster = join(dir, "dev");
+    const small = ["--parties", "3", "--threshold", "2"];
+    const up = await inDir(thsm, "--json", "dev", "up", "--detach", "--dir", cluster, ...small);
+    try {
+      const users = { ...env, ...(JSON.parse(up) as Record<string, string>) };
+      expect(existsSync(users["THSM_PKCS11_MODULE"] ?? "")).to.equal(true);
+      const signature = await succeed(process.execPath, ["example.js"], {
+        cwd: dir,
+        env: users,
+      });
+      expect(Buffer.from(signature.stdout.toString("utf8"), "base64")).to.have.length(256);
+      await succeed(thsm, ["sign", "--key", "example", "-o", "sig", "package.json"], {
+        cwd: dir,
+        env: users,
+      });
+    } finally {
+      await inDir(thsm, "dev", "down", "--dir", cluster);
+    }
+  });
+
+  it("by make is not put anywhere when p11-kit does not say where modules lie", async () => {
+    const told = [`DESTDIR=${dir}`, "LIBDIR=", "-C", checkout, "install-module"];
+    const { code, text } = await run("make", told);
+    expect(code).to.equal(2);
+    expect(text).to.contain("libp11-kit-dev");
+    expect(await readdir(dir)).to.deep.equal(["package.json"]);
+  });
+
+  for (const [what, settings, message] of [
+    ["has another checksum", { THSM_NODE_SHA256: "00" }, "differs from THSM_NODE_SHA256"],
+    ["needs other packages' libraries", { THSM_NODE: "/bin/bash" }, "needs libtinfo"],
+  ] as const) {
+    it(`for Debian is not built with a Node.js that ${what}`, async () => {
+      const options = { cwd: checkout, env: { ...env, ...settings } };
+      const { code, text } = await run("packaging/build-deb", [dir], options);
+      expect(code).to.equal(1);
+      expect(text).to.contain(message);
+      expect(await readdir(dir)).to.deep.equal(["package.json"]);
+    });
+  }
+
+  it("from a git URL installs globally", async () => {
+    await inDir("npm", "install", "--global", "--prefix", dir, ...quick, `git+file://${checkout}`);
+    const installed = join(dir, "lib/node_modules/threshold-hsm");
+    expect(existsSync(join(installed, "dist/module/libthsm-pkcs11.so"))).to.equal(true);
+    expect(await inDir("bin/thsm", "--version")).to.match(/^\d+\.\d+\.\d+/);
+    const imported = 'import("threshold-hsm").then((all) => console.log(typeof all.connect))';
+    const { text } = await succeed(process.execPath, ["-e", imported], { cwd: join(dir, "lib") });
+    expect(text.trim()).to.equal("function");
+  });
+
+  // The global installation runs the same build.
+  if (!isSlow) return;
+  it("from a git URL builds itself", async () => {
+    await inDir("npm", "install", ...quick, `git+file://${checkout}`);
+    const installed = join(dir, "node_modules/threshold-hsm");
+    expect(existsSync(join(installed, "dist/module/libthsm-pkcs11.so"))).to.equal(true);
+    expect(await inDir("node_modules/.bin/thsm", "--version")).to.match(/^\d+\.\d+\.\d+/);
+    const imported = 'import("threshold-hsm").then((all) => console.log(typeof all.connect))';
+    expect((await inDir(process.execPath, "-e", imported)).trim()).to.equal("function");
+  });
+});

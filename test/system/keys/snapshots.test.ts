@@ -1,0 +1,58 @@
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { expect } from "chai";
+import { silentLogger } from "../../../src/log.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { until } from "../../support/until.js";
+
+describe("a cluster whose key was refreshed twenty times", function () {
+  this.timeout(300_000);
+  let cluster: TestCluster;
+  before(async () => void (cluster = await TestCluster.start({ parties: 3, threshold: 2 })));
+  after(() => cluster.close());
+
+  it("restarts from snapshots, signs, and passes the audit of a signature by a forgotten dealing", async () => {
+    const client = await cluster.client();
+    const { keyId } = await client.generateKey({
+      token: "dns",
+      label: "zsk",
+      algorithm: "ed25519",
+    });
+    const sign = async (signer: typeof client): Promise<void> => {
+      const session = await signer.openSession("dns", "test");
+      await session.sign({ keyId, encoding: "eddsa", data: Buffer.from("an RRset") });
+      await session.close();
+    };
+    await client.refreshKeys({ keyIds: [keyId] });
+    await sign(client);
+    await client.refreshKeys({ keyIds: Array.from({ length: 19 }, () => keyId) });
+    await client.close();
+    const before = await cluster.thsmJson<{ keys: unknown }>("status");
+
+    for (const node of ["n1", "n2", "n3"]) {
+      const file = join(cluster.dir, "nodes", node, "data", "keys.snapshot");
+      await until(`${node} has a snapshot`, () => existsSync(file));
+      await cluster.kill(node);
+      await cluster.startNode(node);
+    }
+    await cluster.kill("pkcs11d");
+    await cluster.startDaemon();
+    for (const name of ["n1", "n2", "n3", "pkcs11d"]) {
+      const hasLoaded = async (): Promise<boolean> =>
+        (await cluster.log(name)).includes("snapshot-loaded");
+      await until(`${name} starts from its snapshot`, hasLoaded);
+    }
+
+    const events: unknown[] = [];
+    const info = ({ event }: { event?: unknown }): number => events.push(event);
+    const again = await cluster.client({ ...silentLogger, info });
+    await sign(again);
+    expect(events).to.include("snapshot-loaded");
+    const [refreshed] = await again.refreshKeys({ keyIds: [keyId] });
+    await again.close();
+    expect(refreshed).to.deep.equal({ keyId, epoch: 21, pending: [], unconfirmed: [] });
+    expect((await cluster.thsmJson<{ keys: unknown }>("status")).keys).to.deep.equal(before.keys);
+    const { code, text } = await cluster.thsm("audit", "verify");
+    expect(code, text).to.equal(0);
+  });
+});

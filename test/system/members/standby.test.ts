@@ -1,0 +1,185 @@
+/** @module Two name servers with one token: what a program of one destroys, the other still needs. */
+import { createHash } from "node:crypto";
+import { join } from "node:path";
+import { expect } from "chai";
+import { connect, type HsmClient } from "../../../src/client/index.js";
+import { readCluster } from "../../../src/identity/cluster.js";
+import { readIdentityFile } from "../../../src/identity/identity-file.js";
+import { silentLogger } from "../../../src/log.js";
+import { connectNats } from "../../../src/streams/connection.js";
+import { messageHeaders, signMessage } from "../../../src/streams/envelope.js";
+import { formatSubject } from "../../../src/streams/subjects.js";
+import { failure } from "../../support/errors.js";
+import { eventually } from "../../support/eventually.js";
+import { run, type Outcome } from "../../support/run.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { approveAll, configOf, sayAt } from "../../support/new-nodes.js";
+import { addSecondClient, writeSecondConfig } from "../../support/second-client.js";
+import { signText } from "../../support/sign-text.js";
+import { until } from "../../support/until.js";
+import { storedBodies } from "../../support/stored-bodies.js";
+
+const data = createHash("sha256").update("what to sign").digest();
+
+describe("a token of two name servers", function () {
+  this.timeout(180_000);
+  let cluster: TestCluster;
+  let standby: HsmClient;
+
+  before(async () => {
+    let at = "";
+    const prepare = async (created: TestCluster): Promise<void> => {
+      at = await addSecondClient(created, "dns");
+      await writeSecondConfig(created, at);
+    };
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, prepare, dealerless: false });
+    standby = await connect({ configFile: join(at, "client.toml"), log: silentLogger });
+  });
+  after(async () => {
+    await standby.close();
+    Reflect.deleteProperty(performance, "now");
+    await cluster.close();
+  });
+
+  /** As knotd of the first one: pkcs11-tool, through module and daemon. */
+  const tool = (...parameters: string[]): Promise<Outcome> => {
+    const all = ["--module", cluster.module, "--login", "--pin", cluster.pin, ...parameters];
+    return run("pkcs11-tool", all, { env: cluster.env });
+  };
+  const sign = async (keyId: string): Promise<number> => {
+    const session = await standby.openSession("dns", "standby");
+    try {
+      return (await session.sign({ keyId, encoding: "pkcs1v15", hash: "sha256", data })).length;
+    } finally {
+      await session.close();
+    }
+  };
+
+  it("has a key that one of them destroyed for the other, until somebody takes it back or it ends", async () => {
+    await cluster.startDaemon();
+    const made = ["--label", "zsk", "--bits", "1024", "--id", "0a"];
+    const { keyId } = await cluster.thsmJson<{ keyId: string }>("key", "generate", ...made);
+    const isThere = async (): Promise<boolean> =>
+      (await standby.keys("dns")).some((key) => key.keyId === keyId);
+    expect(await isThere()).to.equal(true);
+    const destroyed = await tool("--delete-object", "--type", "privkey", "--id", "0a");
+    expect(destroyed.code, destroyed.text).to.equal(0);
+    expect((await tool("--list-objects")).text).to.not.include("zsk");
+    expect(await sign(keyId)).to.equal(128);
+    const listed = await cluster.thsm("key", "list");
+    expect(listed.text).to.match(
+      /destroyed by an application of c1; other clients can use it until 20.*thsm key keep/,
+    );
+
+    const kept = await cluster.thsm("key", "keep", "zsk");
+    expect(kept.text).to.include("is cancelled, and c1 can use it again");
+    expect((await tool("--list-objects")).text).to.include("zsk");
+
+    // Its end is by the clocks of the nodes, and any client's to see to.
+    await standby.letKeyGo(keyId, new Date(Date.now() + 3_600_000));
+    expect(await sign(keyId)).to.equal(128);
+    // The earliest end counts.
+    const ends = new Date(Date.now() + 1000);
+    await standby.letKeyGo(keyId, ends);
+    await until("the key is destroyed", async () => !(await isThere()));
+    expect(Date.now()).to.be.at.least(ends.getTime());
+    const { findings } = await cluster.thsmJson<{ findings: unknown[] }>("audit", "verify");
+    expect(findings).to.deep.equal([]);
+  });
+
+  it("has new shares of a key only when both follow, and names the one who does not", async () => {
+    const approving = new AbortController();
+    const wish = { token: "dns", algorithm: "ed25519" } as const;
+    const [refreshed, redealt] = [
+      await standby.generateKey({ ...wish, label: "refreshed" }),
+      await standby.generateKey({ ...wish, label: "redealt" }),
+    ];
+    const wishes = [{ keyId: redealt.keyId, nodes: redealt.parties, threshold: 2 }];
+    const failures = (): Promise<(string | undefined)[]> =>
+      Promise.all(
+        [
+          standby.refreshKeys({ keyIds: [refreshed.keyId] }),
+          standby.redealKeys({ wishes, reason: "new shares" }),
+        ].map((one) => one.then(([result]) => result?.failure, String)),
+      );
+    await cluster.processes.stop("pkcs11d");
+    const unanswered = failures();
+    await until("all nodes have answered both", async () => {
+      const answers = ["refresh-ready", "redeal-seen"].map((type) =>
+        storedBodies(cluster, "THSM_KEY", type),
+      );
+      return (await Promise.all(answers)).every(
+        (bodies) =>
+          bodies.filter(({ key }) => key === refreshed.keyId || key === redealt.keyId).length ===
+          redealt.parties.length,
+      );
+    });
+    // The client reads those answers. Then its clock skips the 20 s for which it would wait for c1.
+    await standby.keys("dns");
+    const now = performance.now.bind(performance);
+    performance.now = () => now() + 20_000;
+    for (const text of await unanswered) expect(text).to.match(/no response from c1(\.| within) /);
+    const first = await cluster.client();
+    try {
+      void approveAll(cluster, redealt.parties, approving.signal);
+      expect(await failures()).to.deep.equal([undefined, undefined]);
+      const session = await first.openSession("dns", "follower");
+      for (const key of [refreshed, redealt]) await signText(session, key, "with new shares");
+    } finally {
+      approving.abort();
+      await first.close();
+    }
+  });
+
+  it("gives a key of one client to the other, if all holders approve", async () => {
+    const options = ["--label", "of-c1", "--bits", "1024", "--client", "c1"];
+    const { keyId } = await cluster.thsmJson<{ keyId: string }>("key", "generate", ...options);
+    await until("c2 lists the key", async () =>
+      (await standby.keys("dns")).some((key) => key.keyId === keyId),
+    );
+    await failure(sign(keyId), "ERR_REFUSED_BY_POLICY");
+    const config = ["--config", join(cluster.dir, "client2", "client.toml")];
+    const terms = ["--client", "c2", "--without", "c1", "--reason", "c1 is lost"];
+    const [{ code, text }] = await Promise.all([
+      cluster.thsm(...config, "key", "redeal", keyId, ...terms),
+      ...["n1", "n2", "n3"].map((node) => sayAt(configOf(cluster, node), "c1 is lost")),
+    ]);
+    expect(code, text).to.equal(0);
+    await until("c2 has read the new dealing", async () =>
+      (await standby.keys("dns")).some((key) => key.keyId === keyId && key.epoch === 1),
+    );
+    expect(await sign(keyId)).to.equal(128);
+    const former = await cluster.thsm("sign", "--key", keyId, join(cluster.dir, "plan.toml"));
+    expect(former.text).to.include("ERR_REFUSED_BY_POLICY");
+  });
+
+  it("cancels a redeal when a copy of the client publishes a second request", async () => {
+    const options = { token: "dns", algorithm: "ed25519", label: "wanted" } as const;
+    const { keyId, parties } = await standby.generateKey(options);
+    const wishes = [{ keyId, nodes: parties }];
+    const redeal = standby.redealKeys({ wishes, reason: "honest", without: ["c1"] });
+    const cancelled = failure(redeal, "ERR_CONFLICT");
+    const honest = await eventually("the honest request", async () =>
+      (await storedBodies(cluster, "THSM_KEY", "redeal-proposed")).find(({ key }) => key === keyId),
+    );
+
+    const at = join(cluster.dir, "client2");
+    const identity = (await readIdentityFile(join(at, "identity.json"))).openUnprotected();
+    const subject = formatSubject({ kind: "key", key: keyId });
+    const second = signMessage(identity, "THSM_KEY", subject, {
+      ...honest,
+      messageHash: undefined,
+      reason: "copy",
+    });
+    const { servers } = await readCluster(join(cluster.dir, "client", "cluster.toml"));
+    const loginFile = join(at, "login.nk");
+    const copy = await connectNats({ servers, name: "c2", loginFile, log: silentLogger });
+    try {
+      const headers = messageHeaders(second);
+      await copy.request(subject, second.payload, { headers, timeout: 60_000 });
+    } finally {
+      await copy.close();
+    }
+    expect((await cancelled).message).to.include("thsm cluster change --retire c2");
+  });
+});

@@ -1,0 +1,211 @@
+/** @module Each alert of packaging/monitoring by Prometheus' own tool: it fires when it should, and not before. */
+import { spawnSync } from "node:child_process";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { expect } from "chai";
+import { queried } from "../../monitoring/metrics.js";
+
+const file = resolve("packaging/monitoring/alerts.yml");
+
+interface Case {
+  /** Series and their values, one a minute or hour, as promtool writes them. */
+  readonly series: Readonly<Record<string, string>>;
+  /** When it fires, and when it does not yet. */
+  readonly at: number;
+  readonly notAt: number;
+  readonly unit?: "h";
+}
+
+const cases: Readonly<Record<string, Case>> = {
+  ThsmCannotSign: { series: { thsm_client_spare_nodes: "0x9 -1x30" }, at: 12, notAt: 9 },
+  ThsmNoReserve: { series: { thsm_client_spare_nodes: "1x9 0x60" }, at: 40, notAt: 12 },
+  ThsmCallsFail: {
+    series: {
+      'thsm_client_failures_total{code="ERR_QUORUM_NOT_REACHED"}': "0x9 1x60",
+      'thsm_client_failures_total{code="ERR_INVALID_ARGUMENT"}': "0+9x70",
+    },
+    at: 20,
+    notAt: 9,
+  },
+  ThsmStatusFails: { series: { thsm_cluster_signing: "1x9 0x9" }, at: 12, notAt: 9 },
+  ThsmStatusWarns: {
+    series: { 'thsm_cluster_warnings{code="redeal-unfinished"}': "0x9 1x150" },
+    at: 135,
+    notAt: 70,
+  },
+  ThsmNatsServerDown: {
+    series: { thsm_node_nats_servers_away: "0x9 1x30", thsm_cluster_servers_away: "0x40" },
+    at: 21,
+    notAt: 15,
+  },
+  ThsmShareUnusable: {
+    series: {
+      'thsm_node_unusable_shares{cause="in-memory"}': "0x9 1x9",
+      'thsm_node_unusable_shares{cause="rate-limited"}': "1x20",
+    },
+    at: 12,
+    notAt: 9,
+  },
+  ThsmNodeFault: {
+    series: { 'thsm_node_faults{code="node-stalled"}': "0x9 1x9" },
+    at: 16,
+    notAt: 12,
+  },
+  ThsmClusterFileDiffers: {
+    series: { 'thsm_client_node_cluster_file_differs{node="n1"}': "0x9 1x70" },
+    at: 72,
+    notAt: 30,
+  },
+  ThsmKeysNotMoved: {
+    series: { thsm_client_keys_on_retired_nodes: "0x9 2x150" },
+    at: 135,
+    notAt: 70,
+  },
+  ThsmKeyDestroyed: { series: { thsm_client_destroyed_keys: "3x9 4x9" }, at: 11, notAt: 9 },
+  ThsmGuardPending: {
+    series: { 'thsm_node_pending_guards{authority="approvers"}': "0x9 1x9" },
+    at: 11,
+    notAt: 9,
+  },
+  ThsmApprovalsEnd: {
+    series: { 'thsm_cluster_warnings{code="approvals-end"}': "0x9 1x9" },
+    at: 11,
+    notAt: 9,
+  },
+  ThsmApprovalsEndSoon: {
+    series: { 'thsm_cluster_approvals_end_timestamp_seconds{zone="example.com."}': "605400x20" },
+    at: 11,
+    notAt: 9,
+  },
+  ThsmSlow: {
+    series: {
+      'thsm_client_call_duration_seconds_bucket{le="5.0"}': "0+9x15 144+1x60",
+      'thsm_client_call_duration_seconds_bucket{le="30.0"}': "0+9x15 144+9x60",
+      'thsm_client_call_duration_seconds_bucket{le="+Inf"}': "0+9x15 144+9x60",
+    },
+    at: 50,
+    notAt: 15,
+  },
+  ThsmDown: { series: { 'up{job="thsm-node"}': "1x9 0x30" }, at: 16, notAt: 12 },
+  ThsmNodeNotServing: { series: { 'thsm_node_serving{node="n1"}': "0x30" }, at: 11, notAt: 5 },
+  ThsmHistoryBroken: { series: { thsm_node_halted: "0x9 1x9" }, at: 11, notAt: 9 },
+  ThsmCulprit: { series: { 'thsm_client_node_culprit{node="n1"}': "0x9 1x9" }, at: 11, notAt: 9 },
+  ThsmNatsLost: { series: { thsm_node_connected: "1x9 0x9" }, at: 13, notAt: 10 },
+  ThsmClockOff: {
+    series: { 'thsm_client_node_clock_offset_seconds{node="n1"}': "0.9x9 -3x30" },
+    at: 16,
+    notAt: 9,
+  },
+  ThsmStreamFills: {
+    series: { 'thsm_stream_room_seconds{stream="THSM_REQ"}': `${20 * 86_400}x9 86400x90` },
+    at: 80,
+    notAt: 30,
+  },
+  ThsmStreamFull: {
+    series: {
+      'thsm_stream_size_bytes{stream="THSM_REQ"}': "90x9 96x9",
+      'thsm_stream_limit_bytes{stream="THSM_REQ"}': "100x20",
+    },
+    at: 11,
+    notAt: 9,
+  },
+  ThsmCertificateEnds: {
+    series: {
+      'thsm_certificate_end_timestamp_seconds{certificate="own"}': `${31 * 86_400}x72`,
+    },
+    at: 48,
+    notAt: 12,
+    unit: "h",
+  },
+  ThsmRecordWaits: { series: { thsm_client_unstored_messages: "0x9 5x30" }, at: 30, notAt: 12 },
+  ThsmAuditFinding: { series: { thsm_audit_findings: "0x9 2x9" }, at: 11, notAt: 9 },
+  ThsmArchiveOverdue: {
+    series: { 'thsm_cluster_warnings{code="archive-overdue"}': "0x9 1x150" },
+    at: 140,
+    notAt: 100,
+  },
+  ThsmAuditOld: {
+    series: { thsm_audit_end_timestamp_seconds: "0x72" },
+    at: 50,
+    notAt: 47,
+    unit: "h",
+  },
+};
+
+describe("the alerts for Prometheus", function () {
+  // promtool simulates weeks of samples, which takes about 15 s of processor time.
+  this.timeout(300_000);
+  const text = readFileSync(file, "utf8");
+  const alerts = [...text.matchAll(/- alert: (\w+)/g)].map(([, name = ""]) => name);
+
+  const promtool = (...args: string[]): void => {
+    const { status, stdout, stderr } = spawnSync("promtool", args);
+    expect(status, `${String(stdout)}${String(stderr)}`).to.equal(0);
+  };
+
+  /** JSON is YAML. */
+  const inFile = (content: object, use: (path: string) => void): void => {
+    const directory = mkdtempSync(join(tmpdir(), "thsm-alerts-"));
+    try {
+      const path = join(directory, "rules.yml");
+      writeFileSync(path, JSON.stringify(content));
+      use(path);
+    } finally {
+      rmSync(directory, { recursive: true });
+    }
+  };
+
+  it("fire when they should, and not before", () => {
+    expect(Object.keys(cases)).to.have.members(alerts);
+    const firing = (name: string, time: string, count: number): object => ({
+      expr: `count(ALERTS{alertname="${name}", alertstate="firing"}) or vector(0)`,
+      eval_time: time,
+      exp_samples: [{ labels: "{}", value: count }],
+    });
+    for (const unit of ["m", "h"]) {
+      const own = Object.entries(cases).filter(([, one]) => (one.unit ?? "m") === unit);
+      const interval = `1${unit}`;
+      const tests = own.map(([name, { series, at, notAt }]) => ({
+        name,
+        interval,
+        input_series: Object.entries(series).map(([one, values]) => ({ series: one, values })),
+        promql_expr_test: [firing(name, `${at}${unit}`, 1), firing(name, `${notAt}${unit}`, 0)],
+      }));
+      const content = { rule_files: [file], evaluation_interval: interval, tests };
+      inFile(content, (path) => promtool("test", "rules", path));
+    }
+  });
+
+  it("have a dashboard beside them, whose queries Prometheus takes", () => {
+    const dashboard = readFileSync("packaging/monitoring/dashboard.json", "utf8");
+    const names = [...dashboard.matchAll(/\bthsm_\w+/g)].map(([name]) => name);
+    expect(names.filter((name) => !queried.has(name))).to.deep.equal([]);
+    const { panels } = JSON.parse(dashboard) as { panels: { targets: { expr: string }[] }[] };
+    const rules = panels
+      .flatMap(({ targets }) => targets)
+      .map(({ expr }, i) => ({ record: `q${i}`, expr: expr.replaceAll("$__rate_interval", "5m") }));
+    expect(rules.length).to.be.above(20);
+    inFile({ groups: [{ name: "dashboard", rules }] }, (path) => promtool("check", "rules", path));
+  });
+
+  it("ask for figures that there are, and name pages and commands that there are", () => {
+    promtool("check", "rules", file);
+    const names = [...text.matchAll(/\bthsm_\w+/g)].map(([name]) => name);
+    expect(names.filter((name) => !queried.has(name))).to.deep.equal([]);
+    const manual = [...text.matchAll(/manual: (\S+)/g)].map(([, where = ""]) => where);
+    expect(manual).to.have.length(alerts.length);
+    for (const where of manual) {
+      const [page = "", section] = where.split("#");
+      expect(existsSync(page), where).to.equal(true);
+      const titles = [...readFileSync(page, "utf8").matchAll(/^#+ (.+)$/gm)];
+      const anchors = titles.map(([, title = ""]) =>
+        title
+          .toLowerCase()
+          .replaceAll(/[^\w -]/g, "")
+          .replaceAll(" ", "-"),
+      );
+      if (section !== undefined) expect(anchors, where).to.include(section);
+    }
+  });
+});

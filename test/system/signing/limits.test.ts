@@ -1,0 +1,145 @@
+/** @module Keys with signing limits on real nodes. The tests of Knot, BIND and PowerDNS also sign with such keys. */
+import { createHash, verify } from "node:crypto";
+import { expect } from "chai";
+import {
+  connect,
+  publicKeyObject,
+  type HsmClient,
+  type KeyInfo,
+  type SignInput,
+  type SigningSession,
+} from "../../../src/client/index.js";
+import { readRequest } from "../../../src/streams/open.js";
+import { StreamReader } from "../../../src/streams/read.js";
+import type { SignRequest } from "../../../src/streams/requests.js";
+import { allRequests, streamNames } from "../../../src/streams/subjects.js";
+import {
+  day,
+  dnssecAlgorithms,
+  forbiddenRequests,
+  rrset,
+  zone,
+  type Algorithm,
+} from "../../keys/limited-requests.js";
+import type { FakeClient } from "../../node/fake-client.js";
+import { nodeNames, startHarness, startServing, type Harness } from "../../node/harness.js";
+import { failure } from "../../support/errors.js";
+import { eventually } from "../../support/eventually.js";
+import { fixture } from "../../support/steps.js";
+
+const names = { token: "zones", label: "limited" };
+const policy = { zone, exceptTypes: ["CDS", "CDNSKEY"], maxValidity: day };
+
+function inputOf({ keyId }: KeyInfo, number: Algorithm, preimage: Buffer): SignInput {
+  const { encoding, hash } = dnssecAlgorithms[number];
+  if (hash === undefined) return { keyId, encoding, data: preimage };
+  return { keyId, encoding, hash, data: createHash(hash).update(preimage).digest(), preimage };
+}
+
+describe("signing limits on a cluster", function () {
+  this.timeout(180_000);
+  let harness: Harness;
+  let client: HsmClient;
+  let session: SigningSession;
+  /** Skips the checks of the library. */
+  let direct: FakeClient;
+  let auditor: StreamReader;
+
+  before(async () => {
+    harness = await startHarness();
+    await Promise.all(nodeNames.map(async (name) => startServing(await harness.configure(name))));
+    client = await connect({ configFile: await harness.clientConfig("alice") });
+    session = await client.openSession("zones", "test");
+    direct = await harness.client("alice");
+    auditor = new StreamReader(await harness.connect("aud"));
+  });
+  after(async () => {
+    await client.close();
+    await harness.stop();
+  });
+
+  async function signs(key: KeyInfo, number: Algorithm, data: Buffer): Promise<void> {
+    const signature = await session.sign(inputOf(key, number, data), { timeoutMs: 60_000 });
+    const how = { key: publicKeyObject(key), dsaEncoding: "ieee-p1363" } as const;
+    expect(verify(dnssecAlgorithms[number].hash, data, how, signature)).to.equal(true);
+  }
+
+  async function lastRequest(): Promise<SignRequest> {
+    const seq = await auditor.lastSeq(streamNames.requests, allRequests);
+    const entry = await auditor.at(streamNames.requests, seq);
+    if (entry === undefined || !("message" in entry)) throw new Error("no request is stored");
+    return readRequest(entry.message);
+  }
+
+  async function expectRefusals(key: KeyInfo, number: Algorithm): Promise<void> {
+    await signs(key, number, rrset(number));
+    const { scheme, epoch, dealing, hash } = await lastRequest();
+    for (const [reason, fields] of forbiddenRequests(number, Date.now())) {
+      const request = direct.request(key.keyId, {
+        scheme,
+        epoch,
+        dealing,
+        hash,
+        ...fields,
+      } as object);
+      await direct.send(request);
+      for (const node of nodeNames) {
+        const { share } = await eventually("an answer", () => direct.answerOf(node, request));
+        expect(share).to.include({ kind: "refusal", code: "ERR_REFUSED_BY_POLICY" });
+        expect(share.reason).to.contain(reason);
+      }
+    }
+  }
+
+  for (const number of [8, 10, 13, 14, 15] as const) {
+    describe(`with algorithm ${number}`, () => {
+      const { algorithm } = dnssecAlgorithms[number];
+      const limitedKey = fixture(() =>
+        client.generateKey({
+          ...names,
+          algorithm,
+          ...(algorithm === "rsa" ? { modulusBits: 1024 } : {}),
+          policy: number === 10 ? { ...policy, hashes: ["sha512"] } : policy,
+        }),
+      );
+
+      it("every node refuses a digest, a wrong preimage, zone or type, and a late or wrapped expiration", async () => {
+        const key = await limitedKey();
+        expect(key.policy).to.deep.include({ ...policy, dnssecAlgorithm: number });
+        await expectRefusals(key, number);
+        if (number !== 8 && number !== 15) return;
+        const [refreshed] = await client.refreshKeys({ keyIds: [key.keyId], without: ["bob"] });
+        expect(refreshed, refreshed?.failure).to.include({ epoch: 1 });
+        await expectRefusals(key, number);
+      });
+
+      it("concurrent calls succeed beside the largest RRsets and a forbidden one", async () => {
+        const key = await limitedKey();
+        const room = 65_536 - rrset(number, { records: [Buffer.of()] }).length;
+        const sign = (bytes: number): Promise<void> =>
+          signs(key, number, rrset(number, { records: [Buffer.alloc(bytes)] }));
+        await Promise.all([
+          failure(() => signs(key, number, rrset(number, { type: 59 })), "ERR_REFUSED_BY_POLICY"),
+          failure(() => sign(room + 1), "ERR_INVALID_ARGUMENT"),
+          ...[1, 2, 3, room, room, 40_000, 40_000, 4].map(sign),
+        ]);
+      });
+    });
+  }
+
+  it("sends no preimage for a key without limits", async () => {
+    await signs(await client.generateKey({ ...names, modulusBits: 1024 }), 8, rrset(8));
+    expect(await lastRequest()).to.include({ kind: "sign", preimages: undefined });
+  });
+
+  it("requires and sends the preimage for a locked key, which signs nothing", async () => {
+    const key = await client.generateKey({ ...names, algorithm: "p256", locked: true });
+    expect(key).to.include({ needsPreimage: true, isUndestroyable: true });
+    const data = rrset(13);
+    const { preimage: _, ...digest } = inputOf(key, 13, data);
+    const error = await failure(() => session.sign(digest), "ERR_REFUSED_BY_POLICY");
+    expect(error.message).to.contain("pass it as preimage");
+    await failure(() => signs(key, 13, data), "ERR_REFUSED_BY_POLICY");
+    expect((await lastRequest()).preimages).to.deep.equal([data.toString("hex")]);
+  });
+});

@@ -1,0 +1,85 @@
+/** @module A production cluster that release 0.2.0 has created gets a roster while Knot signs. */
+import { existsSync } from "node:fs";
+import { cp } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import { packageFolder } from "../../../src/package.js";
+import type { Knot } from "../../support/knot.js";
+import { procedure } from "../../support/steps.js";
+import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";
+
+const released = join(packageFolder, ".tools/released/e811f41");
+
+if (existsSync(join(released, "dist/programs/thsm.js")))
+  describe("the migration of a 0.2.0 cluster to a roster", suite);
+
+function suite(this: Mocha.Suite): void {
+  this.timeout(900_000);
+  const step = procedure();
+  let machines: Machines, knot: Knot;
+
+  before(async () => {
+    machines = Object.assign(new Machines(), { build: released });
+    await machines.create(false);
+    for (const name of hosts) {
+      await cp(machines.at("admin", name), machines.at(name), { recursive: true });
+      const file = servers.includes(name)
+        ? "server.conf"
+        : nodes.includes(name)
+          ? "node.toml"
+          : name === "aud"
+            ? "auditor.toml"
+            : "client.toml";
+      await machines.edit(
+        `${name}/${file}`,
+        /\/var\/lib\/(nats|thsm)/g,
+        machines.at(`${name}-state`),
+      );
+      await machines.edit(`${name}/${file}`, /\/etc\/nats/g, machines.at(name));
+      await machines.edit(`${name}/${file}`, /^http: .*/m, "");
+    }
+    await Promise.all(servers.map((name) => machines.start(name, false)));
+    await machines.ok("provision", "--dir", machines.at("admin"), "--wait", "120");
+    await Promise.all([...nodes, "client"].map((name) => machines.start(name)));
+    knot = await machines.startKnot();
+  });
+  after(() => machines.root.close());
+
+  step("fails no signature", async () => {
+    machines.build = packageFolder;
+    await knot.whileSigning(async () => {
+      for (const name of [...nodes, "client"]) await machines.start(name);
+      const { text } = await machines.change("--roster", "--archiving", "aud");
+      const code = /^code: (.*)$/m.exec(text)?.[1] ?? expect.fail(text);
+      for (const name of hosts) {
+        await machines.join(name, code);
+        await machines.start(name);
+        if (servers.includes(name)) await machines.status(/^SIGNING WORKS.*servers: 3 of 3/);
+      }
+    });
+  });
+
+  step("can then change its roster, and run the released commands", async () => {
+    const change = ["--token", "other=client"];
+    const { text } = await machines.change(...change, "--wait", "0");
+    await knot.whileSigning(() =>
+      machines.approve(/^code: (.*)$/m.exec(text)![1]!, nodes.slice(0, 3)),
+    );
+    const admin = ["--dir", machines.at("admin")];
+    const key = ["--token", "other", "new"];
+    for (const command of [
+      ["cluster", "change", ...admin, ...change],
+      ["cluster", "renew", ...admin],
+      ["provision", ...admin],
+      ["key", "generate", "--token", "other", "--label", "new", "--algorithm", "ed25519"],
+      ["key", "refresh", ...key],
+      ["sign", "--token", "other", "--key", "new", machines.bundle],
+      ["key", "destroy", ...key],
+      ["audit", "export", machines.at("export")],
+      ["audit", "archive", "--now"],
+      ["audit", "verify"],
+    ]) {
+      await machines.ok(...command);
+    }
+  });
+}
