@@ -4,6 +4,7 @@
  * and child processes are located relative to the file that starts them. Library users import the unbundled
  * files in dist/src.
  */
+import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { copyFile, mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { build } from "esbuild";
@@ -73,6 +74,7 @@ const built = await Promise.all(
     }),
   ),
 );
+execFileSync("bin/version", ["--write"]);
 for (const folder of folders) {
   await copyFile("dist/src/native/kernel.node", `${folder}/kernel.node`);
   // Only 64-bit platforms build this one.
@@ -93,14 +95,19 @@ const used = built
   .flatMap(({ metafile }) => Object.values(metafile.outputs))
   .flatMap(({ inputs }) => Object.entries(inputs))
   .filter(([, { bytesInOutput }]) => bytesInOutput > 0)
-  .flatMap(([file]) => /^node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file) ?? []);
-const licenses = [...new Set([...used, native])].toSorted().map(async (folder) => {
-  const { name, version } = JSON.parse(await readFile(`${folder}/package.json`, "utf8"));
-  const file = (await readdir(folder)).find((entry) => /^licen[cs]e/i.test(entry));
-  if (file === undefined) throw new Error(`${folder} has no license`);
-  return `${name} ${version}\n\n${(await readFile(`${folder}/${file}`, "utf8")).trim()}\n`;
-});
-await writeFile(
-  `${outdir}/LICENSES`,
-  (await Promise.all(licenses)).join(`\n${"-".repeat(100)}\n\n`),
+  // The last node_modules counts, because a package can have its own copy of another.
+  .flatMap(([file]) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file) ?? []);
+const packages = await Promise.all(
+  [...new Set([...used, native])].toSorted().map(async (folder) => {
+    const { name, version, license } = JSON.parse(await readFile(`${folder}/package.json`, "utf8"));
+    const file = (await readdir(folder)).find((entry) => /^licen[cs]e/i.test(entry));
+    if (file === undefined) throw new Error(`${folder} has no license`);
+    return { name, version, license, text: await readFile(`${folder}/${file}`, "utf8") };
+  }),
 );
+const licenses = packages.map(
+  ({ name, version, text }) => `${name} ${version}\n\n${text.trim()}\n`,
+);
+await writeFile(`${outdir}/LICENSES`, licenses.join(`\n${"-".repeat(100)}\n\n`));
+// For packaging/sbom.js.
+await writeFile(`${outdir}/BUNDLED.json`, JSON.stringify(packages, ["name", "version", "license"]));

@@ -3,6 +3,7 @@ import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { describeError } from "../errors.js";
 import { createLogger } from "../log.js";
+import { softwareVersion } from "../package.js";
 
 const help = `usage: thsm-agent [--config FILE] [--supervise]
 
@@ -12,6 +13,7 @@ depend on it. thsm join installs it, and thsm agent set changes its settings.
 
   --config FILE  agent.toml (default: /etc/nats/agent.toml)
   --supervise    also run nats-server, and exit when it does; for containers
+  --version      show the version and commit
 
 $THSM_NATS_SERVER names the nats-server program. The agent logs JSON lines to stderr.
 exit status: 0 stopped normally, 1 usage error, 2 other error (printed to stderr with its code).
@@ -28,6 +30,7 @@ async function main(): Promise<number> {
       options: {
         config: { type: "string", default: "/etc/nats/agent.toml" },
         supervise: { type: "boolean", default: false },
+        version: { type: "boolean", short: "V", default: false },
         help: { type: "boolean", short: "h", default: false },
       },
     }));
@@ -35,8 +38,8 @@ async function main(): Promise<number> {
     process.stderr.write(`thsm-agent: ${describeError(error)}\n\n${help}`);
     return 1;
   }
-  if (values.help) {
-    process.stdout.write(help);
+  if (values.help || values.version) {
+    process.stdout.write(values.help ? help : `${softwareVersion}\n`);
     return 0;
   }
   const stopping = new AbortController();

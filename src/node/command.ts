@@ -11,6 +11,7 @@ import type { IdentityKey } from "../identity/identity-key.js";
 import { lockDirectory } from "../identity/process-lock.js";
 import { requireSecretFiles } from "../identity/secret-file.js";
 import { createLogger, type Logger } from "../log.js";
+import { softwareVersion } from "../package.js";
 import { serveMetrics } from "../metrics/endpoint.js";
 import { arithmeticFor } from "../scheme/index.js";
 import type { Metric } from "../metrics/open-metrics.js";
@@ -45,6 +46,7 @@ usage: thsm-node --config FILE [--check | --check-files | --accept-history]
                  with ERR_AUDIT_MISMATCH and you have confirmed that the streams are correct. Stop the node
                  first (docs/incidents.md, “The audit log was altered”). Example:
                    thsm-node --config /etc/thsm/node.toml --accept-history
+  --version      show the version and commit
   --help         show this help
 
 Optional settings in node.toml, with their defaults:
@@ -77,14 +79,15 @@ async function main(): Promise<number> {
         check: { type: "boolean", default: false },
         "check-files": { type: "boolean", default: false },
         "accept-history": { type: "boolean", default: false },
+        version: { type: "boolean", short: "V", default: false },
         help: { type: "boolean", short: "h", default: false },
       },
     }));
   } catch (error) {
     return usage(describeError(error));
   }
-  if (values.help) {
-    process.stdout.write(help());
+  if (values.help || values.version) {
+    process.stdout.write(values.help ? help() : `${softwareVersion}\n`);
     return 0;
   }
   if (values.config === undefined) return usage("--config FILE is required");

@@ -5,6 +5,7 @@ import { connect } from "../client/index.js";
 import { describeError } from "../errors.js";
 import { limitHeapGrowth } from "../process/heap.js";
 import { createLogger } from "../log.js";
+import { softwareVersion } from "../package.js";
 import { optionalSettings } from "../validation/setting.js";
 import { checkDaemon, type CheckResult } from "./check.js";
 import { DaemonConfig, readDaemonConfig } from "./config.js";
@@ -86,6 +87,7 @@ const program = new Command("thsm-pkcs11d")
     "check the configuration, files, socket, logins, NATS, tokens and keys, then exit",
   )
   .option("--json", "print the results of --check as JSON")
+  .version(softwareVersion, "-V, --version", "show the version and commit")
   .addHelpText("after", help)
   .action(async (options: Options) => {
     if (options.json && !options.check) {

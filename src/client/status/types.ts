@@ -18,7 +18,7 @@ export interface NodeStatus {
   /** The number of inputs queued in the node. */
   readonly queued?: number;
   readonly activeKeys?: number;
-  /** The node's software version. */
+  /** The node's software version. After release 0.3.0, it includes the commit. */
   readonly software?: string;
   /** The number of signature shares since the node started. `sharesPerSecond` is the rate during the check. */
   readonly signed?: number;
