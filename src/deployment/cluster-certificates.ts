@@ -1,8 +1,8 @@
 /** @module The certificates of a cluster's members and servers, and the CAs that sign them. */
-import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
+import { mkdir, readdir, readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
-import { readSecretFile, writeSecretFile } from "../identity/secret-file.js";
+import { readSecretFile, writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
 import { folder, isRetired, ofRole, type ClusterPlan } from "./cluster-plan.js";
 import type { PublicPart } from "./public-part.js";
 import type { Authority, TlsUsage } from "./tls.js";
@@ -24,20 +24,20 @@ export async function writeCertificates(
     const at = await folder(plan, part);
     const { name, role, tlsRequest = "", routeRequest = "" } = part;
     if (role !== "server") {
-      await writeFile(join(at, "ca.pem"), ca.pem.cert);
+      await writeFileDurably(join(at, "ca.pem"), ca.pem.cert, 0o644);
       const cert = ca.certify(tlsRequest, { name, hosts: [], usage: "member" });
-      await writeFile(join(at, "cert.pem"), cert);
+      await writeFileDurably(join(at, "cert.pem"), cert, 0o644);
       continue;
     }
     const hosts = certifiedHosts(part.hosts ?? []);
     await mkdir(join(at, "tls"), { recursive: true, mode: 0o700 });
-    await writeFile(join(at, "tls", "ca.crt"), ca.pem.cert);
+    await writeFileDurably(join(at, "tls", "ca.crt"), ca.pem.cert, 0o644);
     const cert = ca.certify(tlsRequest, { name, hosts, usage: "server" });
-    await writeFile(join(at, "tls", "server.crt"), cert);
+    await writeFileDurably(join(at, "tls", "server.crt"), cert, 0o644);
     if (routeCa === undefined) continue;
-    await writeFile(join(at, "tls", "route-ca.crt"), routeCa.pem.cert);
+    await writeFileDurably(join(at, "tls", "route-ca.crt"), routeCa.pem.cert, 0o644);
     const route = routeCa.certify(routeRequest, { name, hosts, usage: "route" });
-    await writeFile(join(at, "tls", "route.crt"), route);
+    await writeFileDurably(join(at, "tls", "route.crt"), route, 0o644);
   }
 }
 
@@ -102,7 +102,7 @@ async function authority(dir: string, file: string, name: string): Promise<Autho
   }
   const created = Authority.create(name);
   await mkdir(at, { recursive: true, mode: 0o700 });
-  await writeFile(certFile, created.pem.cert);
+  await writeFileDurably(certFile, created.pem.cert, 0o644);
   await writeSecretFile(keyFile, created.pem.key);
   return created;
 }

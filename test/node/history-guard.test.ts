@@ -9,6 +9,7 @@ import type { StoredMessage } from "../../src/streams/envelope.js";
 import { ReadDenied } from "../../src/streams/questions.js";
 import type { Entry, StreamReader, StreamState } from "../../src/streams/read.js";
 import { failure } from "../support/errors.js";
+import { filesSyncedBy } from "../support/synced-files.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
 const hashOf = (text: string): string => Buffer.from(text).toString("hex").padEnd(64, "0");
@@ -70,6 +71,11 @@ describe("the guard of history", () => {
     await next.settled();
     return [guard.breach?.message, next.breach?.message];
   }
+
+  it("saves its positions so that they survive a power cut", async () => {
+    const guard = await open();
+    expect(await filesSyncedBy(dataDir, () => guard.compare(reader, newest))).to.include("seen");
+  });
 
   it("sees a stream that was made anew", async () => {
     const text = "THSM_REQ was replaced: its creation time changed from then to now";

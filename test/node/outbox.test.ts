@@ -7,9 +7,34 @@ import { Journal } from "../../src/node/storage/journal.js";
 import { NodeOutbox } from "../../src/node/storage/outbox.js";
 import { PublishError } from "../../src/streams/publish.js";
 import { streamNames } from "../../src/streams/subjects.js";
+import { filesSyncedBy } from "../support/synced-files.js";
 import { memoryCluster } from "./memory-cluster.js";
 
 describe("a node's outbox", () => {
+  it("saves its marker so that it survives a power cut", async () => {
+    const dir = mkdtempSync(join(tmpdir(), "thsm-outbox-"));
+    const { cluster, keys } = memoryCluster();
+    const own = { directory: join(dir, "journal"), key: keys.n1, cluster, log: silentLogger };
+    const journal = await Journal.open({ ...own, onFailure: () => undefined });
+    const outbox = new NodeOutbox({
+      journal,
+      publisher: { publish: () => Promise.resolve({ seq: 1 }) },
+      markerPath: join(dir, "published"),
+      published: 0,
+      log: silentLogger,
+    });
+    const synced = await filesSyncedBy(dir, async () => {
+      const { stored } = await outbox.append(streamNames.audit, "audit", {
+        time: new Date().toISOString(),
+      });
+      await stored;
+      await outbox.close();
+    });
+    await journal.close();
+    rmSync(dir, { recursive: true });
+    expect(synced).to.include("published");
+  });
+
   it("brings shares to their stream while another one has no room", async () => {
     const dir = mkdtempSync(join(tmpdir(), "thsm-outbox-"));
     const { cluster, keys } = memoryCluster();

@@ -54,6 +54,8 @@ export function forgetResults(): void {
 
 export const load: LoadHook = async (url, context, next) => {
   const loaded = await next(url, context);
+  if (url === `${product}node/storage/history-guard.js` && loaded.source instanceof Uint8Array)
+    return { ...loaded, source: withTwoWrites(Buffer.from(loaded.source).toString()) };
   const functions = url.startsWith(product) && pureFunctions[url.slice(product.length)];
   if (!functions || !(loaded.source instanceof Uint8Array)) return loaded;
   const lines = [
@@ -65,3 +67,16 @@ export const load: LoadHook = async (url, context, next) => {
   ];
   return { ...loaded, source: lines.join("\n") };
 };
+
+/**
+ * Saves the file `seen` in two writes, and without a random name. Seeds count writes and random bytes, so those that
+ * have found defects depend on this. It is harsher than the product: a power cut may bring back the earlier file.
+ */
+function withTwoWrites(source: string): string {
+  const writes =
+    'await files.writeFile(path + ".tmp", text); await files.rename(path + ".tmp", path);';
+  const changed = source.replace("await writeFileDurably(path, text, 0o600);", writes);
+  if (changed === source)
+    throw new Error("history-guard.ts saves its file in another way: update memo.ts");
+  return `${changed}\nimport files from "node:fs/promises";`;
+}

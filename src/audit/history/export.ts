@@ -6,11 +6,12 @@
 import { createHash, hash } from "node:crypto";
 import { createReadStream, createWriteStream } from "node:fs";
 import { access, mkdir, rename, rm, truncate, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { createGzip } from "node:zlib";
 import { HsmError, reasonOf } from "../../errors.js";
+import { syncDirectory } from "../../identity/secret-file.js";
 import { parseJson, validated } from "../../validation/validate.js";
 import type { Entry } from "../../streams/read.js";
 import { formatEntry, parseEntry } from "../../streams/entry-line.js";
@@ -315,6 +316,8 @@ async function writeAtomically(file: string, content: string | Uint8Array): Prom
   const part = `${file}.part`;
   await writeFile(part, content, { flush: true });
   await rename(part, file);
+  // A rotation purges the streams once the manifest is written.
+  await syncDirectory(dirname(file));
 }
 
 function manifestOf(directory: string): string {

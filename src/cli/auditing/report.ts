@@ -100,7 +100,7 @@ function describeScope({ since, until, session, key }: ScopeFlags): string[] {
 async function writeAtomically(file: string, text: string): Promise<void> {
   const part = `${resolve(file)}.${process.pid}.part`;
   try {
-    await writeFile(part, text);
+    await writeFile(part, text, { flush: true });
     await rename(part, resolve(file));
   } catch (cause) {
     await rm(part, { force: true });

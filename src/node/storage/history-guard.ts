@@ -4,11 +4,12 @@
  * or until the administrator runs `thsm-node --accept-history`. A server that rejoins the cluster can briefly
  * show stale data, so the node rechecks a mismatch, and delays its answers meanwhile.
  */
-import { readFile, rename, rm, writeFile } from "node:fs/promises";
+import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { codeOf, describeError, HsmError } from "../../errors.js";
 import { forgetCheckpoints } from "./checkpoint-state.js";
+import { writeFileDurably } from "../../identity/secret-file.js";
 import type { Logger } from "../../log.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import { IsCount, IsText } from "../../streams/fields.js";
@@ -86,7 +87,7 @@ export class HistoryGuard {
   /** Settles when a suspected mismatch is confirmed or dismissed. */
   #recheck: Promise<void> | undefined;
   #written = "";
-  /** `save` may come during a comparison, and both use one temporary file. */
+  /** `save` may come during a comparison, and older marks must not replace newer ones. */
   #writing: Promise<void> = Promise.resolve();
 
   private constructor(options: HistoryGuardOptions, marks: Map<StreamName, Mark>) {
@@ -376,14 +377,12 @@ export class HistoryGuard {
     return this.#writing;
   }
 
-  /** Not synced, because older marks only detect less. */
   async #writeNow(): Promise<void> {
     const text = JSON.stringify(Object.fromEntries(this.#marks));
     if (text === this.#written) return;
     const path = fileIn(this.#options.dataDir);
     try {
-      await writeFile(`${path}.tmp`, text, { mode: 0o600 });
-      await rename(`${path}.tmp`, path);
+      await writeFileDurably(path, text, 0o600);
       this.#written = text;
     } catch (error) {
       this.#options.log.warn(

@@ -4,9 +4,10 @@
  * deduplicate.
  */
 import { setMaxListeners } from "node:events";
-import { readFile, rename, writeFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
+import { writeFileDurably } from "../../identity/secret-file.js";
 import type { Logger } from "../../log.js";
 import { Histogram } from "../../metrics/measures.js";
 import type { Publisher } from "../../streams/publish.js";
@@ -79,6 +80,7 @@ export class NodeOutbox {
   readonly #ahead = new Set<number>();
   #published: number;
   #marked: number;
+  #marking: Promise<void> = Promise.resolve();
   #unwritten = 0;
   #written = 0;
 
@@ -205,15 +207,19 @@ export class NodeOutbox {
     while (this.#ahead.delete(this.#published + 1)) this.#published++;
   }
 
-  /** Not synced: an older marker only means that more is published again. */
-  async #mark(): Promise<void> {
+  /** One write at a time, so that a slow one cannot replace a newer marker. */
+  #mark(): Promise<void> {
+    this.#marking = this.#marking.then(() => this.#writeMarker());
+    return this.#marking;
+  }
+
+  async #writeMarker(): Promise<void> {
     const { markerPath, log } = this.#options;
     const published = this.#published;
     if (published === this.#marked) return;
     this.#marked = published;
     try {
-      await writeFile(`${markerPath}.tmp`, String(published), { mode: 0o600 });
-      await rename(`${markerPath}.tmp`, markerPath);
+      await writeFileDurably(markerPath, String(published), 0o600);
     } catch (error) {
       log.warn(
         { event: "cannot-write-the-marker-of-what-is-published", error: describeError(error) },
