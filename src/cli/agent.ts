@@ -19,6 +19,7 @@ import { formatBytes } from "../util/byte-sizes.js";
 import { dayMs } from "../util/durations.js";
 import { parseBytes } from "./bytes.js";
 import { print, printIfTerminal, type GlobalOptions } from "./context.js";
+import { asServiceUser } from "./service-user.js";
 
 interface Flags {
   readonly storage?: number;
@@ -101,7 +102,7 @@ ${exitCodes}`,
     )
     .action(async (flags: Flags, command: Command) => {
       if (Object.keys(flags).length === 0) command.error("error: specify at least one setting");
-      const config = await change(file(), flags);
+      const config = await asServiceUser([file()], () => change(file(), flags));
       show(options(), config, await whenApplied(dirname(file()), config));
     });
 }
@@ -129,7 +130,7 @@ async function change(file: string, flags: Flags): Promise<AgentConfig> {
   await writeAgentConfig(file, config).catch((cause: unknown) => {
     throw new HsmError(
       "ERR_INVALID_CONFIG",
-      `cannot write ${file}: ${reasonOf(cause)}; run this command as root`,
+      `cannot write ${file}: ${reasonOf(cause)}; run this command as root, and check that the server's user owns the directory`,
       { cause },
     );
   });

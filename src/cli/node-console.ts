@@ -30,6 +30,7 @@ import {
 } from "./node-roster.js";
 import { askForId, decideGuards, describeGuard } from "./node-guards.js";
 import { waitForNode } from "./node-wait.js";
+import { inDataDirectory } from "./service-user.js";
 
 export const defaultNodeConfig = "/etc/thsm/node.toml";
 
@@ -45,8 +46,10 @@ interface ApproveFlags {
 type DecisionOptions = GlobalOptions & Pick<ApproveFlags, "allowDealer">;
 
 export function addConsoleCommands(node: Command, program: Command): void {
-  const openConsole = (): Promise<AdminConsole> =>
-    AdminConsole.open(program.opts<GlobalOptions>().config ?? defaultNodeConfig);
+  const onConsole = (action: (console: AdminConsole) => Promise<void>): Promise<void> => {
+    const { config = defaultNodeConfig } = program.opts<GlobalOptions>();
+    return inDataDirectory(config, async () => action(await AdminConsole.open(config)));
+  };
   node
     .command("approve")
     .description("on a node: review and approve changes of the roster, redeal requests and guards")
@@ -105,65 +108,9 @@ Example:
 
 ${exitCodes}`,
     )
-    .action(async (flags: ApproveFlags) => {
-      const { code, confirm, yes, fingerprint, allowDealer = false } = flags;
-      const options = { ...program.opts<GlobalOptions>(), allowDealer };
-      const console = await openConsole();
-      const state = await console.state();
-      const roster = await console.roster.state();
-      const guards = await console.guards();
-      const approval = { ...options, console: console.roster, node: state.node, confirm };
-      const head = [await headOf(state, options), ...(roster ? [rosterHead(roster)] : [])].join(
-        "\n",
-      );
-      if (code === undefined ? confirm === true : (yes ?? fingerprint) !== undefined) {
-        throw new HsmError(
-          "ERR_INVALID_ARGUMENT",
-          "--confirm needs --code, which cannot be combined with --fingerprint or --yes",
-        );
-      } else if (code !== undefined) {
-        await approveRoster(approval, code);
-      } else if (yes !== undefined && fingerprint !== undefined) {
-        throw new HsmError(
-          "ERR_INVALID_ARGUMENT",
-          "specify either --fingerprint or --yes, not both",
-        );
-      } else if (fingerprint !== undefined) {
-        await decide(options, console, state, coveredBy(fingerprint, state), "approve");
-      } else if (yes !== undefined) {
-        await decide(options, console, state, yes, "approve");
-      } else if (flags.guard !== undefined) {
-        if (await decideGuards({ ...options, console, node: state.node }, flags.guard, "approve"))
-          return;
-        throw new HsmError(
-          "ERR_INVALID_ARGUMENT",
-          `node ${state.node} has no pending guard with that id: specify 48 or more digits as one argument. The node may have stored the guard already`,
-        );
-      } else if (options.json === true || !process.stdin.isTTY) {
-        print(
-          options,
-          {
-            ...state,
-            ...(roster && { roster: withoutCodes(roster) }),
-            ...(guards.length > 0 && { guards }),
-          },
-          [
-            head,
-            ...(roster?.proposals ?? []).map(describeProposal),
-            ...changesOf(state.redeals).map(describe),
-            ...guards.map(describeGuard),
-          ].join("\n\n"),
-        );
-      } else {
-        printMessage(head);
-        if (roster !== undefined) await askForCode(approval, roster);
-        // The approval of a replacement may have settled requests.
-        const now = await console.state();
-        for (const run of runsOf(now.redeals)) await ask(options, console, now, run);
-        for (const guard of await console.guards())
-          await askForId({ ...options, console, node: state.node }, guard);
-      }
-    });
+    .action((flags: ApproveFlags) =>
+      onConsole((console) => approve(program.opts<GlobalOptions>(), console, flags)),
+    );
   node
     .command("reject")
     .description("on a node: cancel redeal requests for all nodes, or refuse guards")
@@ -183,11 +130,70 @@ Example:
 
 ${exitCodes}`,
     )
-    .action(async (hashes: string[]) => {
-      const console = await openConsole();
-      const state = await console.state();
-      await decide(program.opts<GlobalOptions>(), console, state, hashes, "reject");
-    });
+    .action((hashes: string[]) =>
+      onConsole(async (console) => {
+        const state = await console.state();
+        await decide(program.opts<GlobalOptions>(), console, state, hashes, "reject");
+      }),
+    );
+}
+
+async function approve(
+  global: GlobalOptions,
+  console: AdminConsole,
+  flags: ApproveFlags,
+): Promise<void> {
+  const { code, confirm, yes, fingerprint, allowDealer = false } = flags;
+  const options = { ...global, allowDealer };
+  const state = await console.state();
+  const roster = await console.roster.state();
+  const guards = await console.guards();
+  const approval = { ...options, console: console.roster, node: state.node, confirm };
+  const head = [await headOf(state, options), ...(roster ? [rosterHead(roster)] : [])].join("\n");
+  if (code === undefined ? confirm === true : (yes ?? fingerprint) !== undefined) {
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      "--confirm needs --code, which cannot be combined with --fingerprint or --yes",
+    );
+  } else if (code !== undefined) {
+    await approveRoster(approval, code);
+  } else if (yes !== undefined && fingerprint !== undefined) {
+    throw new HsmError("ERR_INVALID_ARGUMENT", "specify either --fingerprint or --yes, not both");
+  } else if (fingerprint !== undefined) {
+    await decide(options, console, state, coveredBy(fingerprint, state), "approve");
+  } else if (yes !== undefined) {
+    await decide(options, console, state, yes, "approve");
+  } else if (flags.guard !== undefined) {
+    if (await decideGuards({ ...options, console, node: state.node }, flags.guard, "approve"))
+      return;
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      `node ${state.node} has no pending guard with that id: specify 48 or more digits as one argument. The node may have stored the guard already`,
+    );
+  } else if (options.json === true || !process.stdin.isTTY) {
+    print(
+      options,
+      {
+        ...state,
+        ...(roster && { roster: withoutCodes(roster) }),
+        ...(guards.length > 0 && { guards }),
+      },
+      [
+        head,
+        ...(roster?.proposals ?? []).map(describeProposal),
+        ...changesOf(state.redeals).map(describe),
+        ...guards.map(describeGuard),
+      ].join("\n\n"),
+    );
+  } else {
+    printMessage(head);
+    if (roster !== undefined) await askForCode(approval, roster);
+    // The approval of a replacement may have settled requests.
+    const now = await console.state();
+    for (const run of runsOf(now.redeals)) await ask(options, console, now, run);
+    for (const guard of await console.guards())
+      await askForId({ ...options, console, node: state.node }, guard);
+  }
 }
 
 /** The administrator may have noted only the fingerprint of the node's public file, so that is shown beside the identity. */

@@ -1,8 +1,7 @@
 /** @module `thsm node erase` and `thsm node keep`: a node's administrator ends or cancels a deletion delay, without NATS. */
 import type { Command } from "commander";
-import { oneLine, quoted, readConfig } from "../client/index.js";
+import { oneLine, quoted } from "../client/index.js";
 import { HsmError } from "../errors.js";
-import { NodeDataConfig } from "../identity/console.js";
 import {
   ErasureConsole,
   type ErasureCause,
@@ -13,6 +12,7 @@ import { print, prompted, printMessage, type GlobalOptions } from "./context.js"
 import { exitCodes } from "./exit-codes.js";
 import { defaultNodeConfig } from "./node-console.js";
 import { waitForNode } from "./node-wait.js";
+import { inDataDirectory } from "./service-user.js";
 
 const causes: Readonly<Record<ErasureCause, string>> = {
   destroyed: "the key was destroyed",
@@ -33,27 +33,28 @@ export function addErasureCommands(node: Command, program: Command): void {
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     const options = program.opts<GlobalOptions>();
-    const { dataDir } = await readConfig(NodeDataConfig, options.config ?? defaultNodeConfig, true);
-    const console = new ErasureConsole(dataDir);
-    const all = await console.shares();
-    if (key === undefined) {
-      const text = all.map(describe).join("\n") || "this node has no unused shares";
-      print(options, { shares: all }, text);
-      return;
-    }
-    const shares = all.filter((one) => one.key === key);
-    if (shares.length === 0) {
-      const text = `this node has no unused share of key ${quoted(key)}, and never erases an active share. To list the key ids, run thsm node ${action} without a key`;
-      throw new HsmError("ERR_UNKNOWN_KEY", text);
-    }
-    if (action === "erase" && !yes) await confirm(shares);
-    await console.order(key, { action, shares });
-    const isDone = await waitForNode(async () => !(await console.hasOrder(key)));
-    const left = (await console.shares()).filter((one) => one.key === key);
-    const text = isDone
-      ? left.map(describe).join("\n") || `this node no longer has an unused share of key ${key}`
-      : `the node has not answered; it will ${action} the shares as soon as it is running`;
-    print(options, { key, action, isDone, shares: left }, text);
+    await inDataDirectory(options.config ?? defaultNodeConfig, async (dataDir) => {
+      const console = new ErasureConsole(dataDir);
+      const all = await console.shares();
+      if (key === undefined) {
+        const text = all.map(describe).join("\n") || "this node has no unused shares";
+        print(options, { shares: all }, text);
+        return;
+      }
+      const shares = all.filter((one) => one.key === key);
+      if (shares.length === 0) {
+        const text = `this node has no unused share of key ${quoted(key)}, and never erases an active share. To list the key ids, run thsm node ${action} without a key`;
+        throw new HsmError("ERR_UNKNOWN_KEY", text);
+      }
+      if (action === "erase" && !yes) await confirm(shares);
+      await console.order(key, { action, shares });
+      const isDone = await waitForNode(async () => !(await console.hasOrder(key)));
+      const left = (await console.shares()).filter((one) => one.key === key);
+      const text = isDone
+        ? left.map(describe).join("\n") || `this node no longer has an unused share of key ${key}`
+        : `the node has not answered; it will ${action} the shares as soon as it is running`;
+      print(options, { key, action, isDone, shares: left }, text);
+    });
   };
   node
     .command("erase")

@@ -4,7 +4,16 @@
  */
 import { randomBytes } from "node:crypto";
 import { constants, type Stats } from "node:fs";
-import { open, readdir, readFile, realpath, rename, stat, unlink } from "node:fs/promises";
+import {
+  open,
+  readdir,
+  readFile,
+  realpath,
+  rename,
+  stat,
+  unlink,
+  type FileHandle,
+} from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { codeOf, HsmError, reasonOf } from "../errors.js";
 import { readOpenFile } from "../util/small-file.js";
@@ -137,24 +146,25 @@ export async function writeFileDurably(
   const temporary = `${path}.${randomBytes(6).toString("hex")}.tmp`;
   const file = await open(temporary, "wx", mode);
   try {
-    try {
-      if (like !== undefined && process.geteuid?.() === 0) {
-        const { uid, gid } = await stat(like);
-        await file.chown(uid, gid);
-      }
-      // The umask may have restricted it. A chmod by path would follow a link that replaces the file.
-      // Removable media may refuse modes. The file is then no more open than `mode`.
-      await file.chmod(mode).catch(() => undefined);
-      await file.writeFile(bytes);
-      await file.sync();
-    } finally {
-      await file.close();
+    if (like !== undefined && process.geteuid?.() === 0) {
+      const { uid, gid } = await stat(like);
+      await file.chown(uid, gid);
     }
+    // The umask may have restricted it. A chmod by path would follow a link that replaces the file.
+    // Removable media may refuse modes. The file is then no more open than `mode`.
+    await file.chmod(mode).catch(() => undefined);
+    await file.writeFile(bytes);
+    await file.sync();
     await rename(temporary, path);
   } catch (error) {
-    // The temporary file may contain a secret.
-    await eraseFile(temporary);
+    // The draft may contain a secret. It is erased through its descriptor, because its name may be a link by now.
+    // If the name is gone, the rename may have worked after all, as on NFS, so the content must stay.
+    await unlink(temporary)
+      .then(() => overwrite(file))
+      .catch(() => undefined);
     throw error;
+  } finally {
+    await file.close();
   }
   await syncDirectory(dirname(path));
 }
@@ -187,14 +197,18 @@ export async function eraseFile(path: string): Promise<void> {
     throw error;
   }
   try {
-    const { size } = await file.stat();
-    await file.write(Buffer.alloc(size), 0, size, 0);
-    await file.sync();
+    await overwrite(file);
   } finally {
     await file.close();
   }
   await unlink(path);
   await syncDirectory(dirname(path));
+}
+
+async function overwrite(file: FileHandle): Promise<void> {
+  const { size } = await file.stat();
+  await file.write(Buffer.alloc(size), 0, size, 0);
+  await file.sync();
 }
 
 /** The bytes of a file, or undefined when there is none. */

@@ -1,0 +1,93 @@
+/** @module Links in a service's directory do not lead root's commands to other files. */
+import files, {
+  chmod,
+  chown,
+  mkdir,
+  mkdtemp,
+  readdir,
+  readFile,
+  rm,
+  symlink,
+  writeFile,
+} from "node:fs/promises";
+import { syncBuiltinESMExports } from "node:module";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { Command } from "commander";
+import { addAgentCommands } from "../../src/cli/agent.js";
+import { addNodeCommands } from "../../src/cli/node.js";
+import { reasonOf } from "../../src/errors.js";
+import { NodeConsole } from "../../src/identity/console.js";
+import { ErasureConsole } from "../../src/identity/erasure-console.js";
+import { writeSecretFile } from "../../src/identity/secret-file.js";
+import { failure } from "../support/errors.js";
+import { needs, root } from "../support/needs.js";
+
+const nobody = 65_534;
+
+describe("a service's directory", () => {
+  let dir: string;
+  const at = (path: string): string => join(dir, path);
+  beforeEach(async () => {
+    dir = await mkdtemp(join(tmpdir(), "thsm-service-"));
+    await chmod(dir, 0o755);
+    for (const name of ["service", "other"]) await mkdir(at(name), { mode: 0o700 });
+    await writeFile(at("other/secret"), "precious");
+    await writeFile(at("node.toml"), `dataDir = "${at("service")}"\n`, { mode: 0o644 });
+  });
+  afterEach(() => rm(dir, { recursive: true }));
+
+  async function thsm(config: string, line: string): Promise<void> {
+    const program = new Command().option("--config <file>");
+    addNodeCommands(program);
+    addAgentCommands(program);
+    await program.parseAsync(["--config", at(config), ...line.split(" ")], { from: "user" });
+  }
+
+  it("has the draft of a failed write erased, and not the target of a link in its place", async () => {
+    const { rename } = files;
+    files.rename = async (draft) => {
+      await rename(draft, at("moved"));
+      await symlink(at("other/secret"), draft);
+      throw new Error("no rename");
+    };
+    syncBuiltinESMExports();
+    const outcome = await writeSecretFile(at("service/file"), "new").catch(reasonOf);
+    files.rename = rename;
+    syncBuiltinESMExports();
+    expect(outcome).to.equal("no rename");
+    expect(await readFile(at("other/secret"), "utf8")).to.equal("precious");
+    expect(await readFile(at("moved"))).to.deep.equal(Buffer.alloc(3));
+    expect(await readdir(at("service"))).to.deep.equal([]);
+  });
+
+  needs(root).it("does not lead root to another node's console", async () => {
+    await (await NodeConsole.open(at("other"))).show({ node: "n2", fingerprint: "", redeals: [] });
+    await mkdir(at("other/erasures"));
+    await new ErasureConsole(at("other")).show([]);
+    for (const name of ["console", "erasures"])
+      await symlink(at(`other/${name}`), at(`service/${name}`));
+    await chown(at("service"), nobody, nobody);
+    for (const line of ["approve --yes 00", "reject 00", "erase 00 --yes", "keep 00"]) {
+      const { cause } = await failure(thsm("node.toml", `node ${line}`), "ERR_INVALID_CONFIG");
+      expect(cause, line).to.include({ code: "EACCES" });
+    }
+  });
+
+  needs(root).it("does not lead thsm agent set to root's files", async () => {
+    await symlink(at("other/secret"), at("service/agent.toml"));
+    await chown(at("service"), nobody, nobody);
+    const { cause } = await failure(
+      thsm("service/agent.toml", "agent set --lock"),
+      "ERR_INVALID_CONFIG",
+    );
+    expect(cause).to.include({ code: "EACCES" });
+  });
+
+  needs(root).it("is refused if another user's configuration names it", async () => {
+    await chown(at("service"), nobody, nobody);
+    await chown(at("node.toml"), nobody - 1, nobody - 1);
+    await failure(thsm("node.toml", "node reject 00"), "ERR_UNTRUSTED_FILE");
+  });
+});
