@@ -12,8 +12,10 @@ import { readStatements, writeStatement } from "../../src/cli/ceremony/directory
 import { grouped } from "../../src/cli/ceremony/format.js";
 import { keyTagOf } from "../../src/dns/dnskey.js";
 import { compile } from "../support/compile.js";
+import { failure } from "../support/errors.js";
 import { run, succeed, type Outcome } from "../support/run.js";
 import { savedVariants } from "../support/saved-variants.js";
+import { sshSignerOf } from "../support/ssh-signer.js";
 import { until } from "../support/until.js";
 import { exampleGuard, exampleKey, examplePlan, planted, statementOf } from "./examples.js";
 
@@ -85,6 +87,49 @@ describe("thsm approver", function () {
       await writeFile(join(cwd, "q", "from alice (1).SIG.txt"), mail);
       expect(await counts()).to.deep.equal(["1 for, 0 against", "1 for, 0 against"]);
     }
+  });
+
+  it("finds a veto in a file of any name, also without its armour", async () => {
+    const veto = sshSignerOf("bob").sign(formatStatement(quarter), "thsm-veto");
+    for (const [name, text] of Object.entries({
+      "veto.txt": veto,
+      "Re: quarter.eml": veto.replaceAll(/^/gm, "> "),
+      ".hidden": veto.replaceAll("-----", "—"),
+      bob: veto.replaceAll(/^-.*/gm, ""),
+    })) {
+      await writeFile(join(cwd, "q", name), text);
+      expect(await counts(), name).to.deep.equal(["0 for, 1 against"]);
+      await rm(join(cwd, "q", name));
+    }
+  });
+
+  it("refuses a directory with a file that may be a veto, but does not count as one", async () => {
+    const [bob, statement] = [sshSignerOf("bob"), formatStatement(quarter)];
+    const cut = bob.sign(statement, "thsm-veto").slice(0, 200);
+    for (const [name, text] of Object.entries({
+      "cut.txt": cut,
+      "thread.txt": bob.sign(statement) + cut,
+      "other.sig": bob.sign("another statement", "thsm-veto"),
+      "misspelt.sig": bob.sign(statement, "veto"),
+      "empty.sig": "",
+      "Bob's veto.zip": "PK",
+      "veto.sig": bob.sign(statement),
+    })) {
+      await writeFile(join(cwd, "q", name), text);
+      expect((await failure(counts(), "ERR_INVALID_ARGUMENT")).message).to.include(name);
+      await rm(join(cwd, "q", name));
+    }
+  });
+
+  it("delivers no approvals with statement submit --veto", async () => {
+    await writeFile(join(cwd, "q", "bob.sig"), sshSignerOf("bob").sign(formatStatement(quarter)));
+    const { code, text } = await run(
+      process.execPath,
+      [thsmProgram, "statement", "submit", "q", "--veto"],
+      { cwd, env },
+    );
+    expect(text).to.include("q has no veto");
+    expect(code).not.to.equal(0);
   });
 
   it("prints a guard's id, remembers its KSK, and notices the wrong SSH key", async () => {

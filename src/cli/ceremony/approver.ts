@@ -157,7 +157,7 @@ async function decide(
   ]);
   const next =
     decision === "veto"
-      ? ['The veto has no effect until "thsm statement submit" has delivered it.']
+      ? ['The veto has no effect until "thsm statement submit --veto" has delivered it.']
       : [];
   print(
     options,

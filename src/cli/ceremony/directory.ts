@@ -1,10 +1,10 @@
 /**
- * @module A statement directory: `statement-ID.txt` files, and `*.sig` files with approvals and vetoes. Approvers work on
+ * @module A statement directory: `statement-ID.txt` files, and files of any name with approvals and vetoes. Approvers work on
  * copies and send their files back by any route, so a signature is assigned by verifying it, never by its file's name.
  */
 import { hash } from "node:crypto";
 import { mkdir, readdir, stat } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { approvalNamespace, sshSigner, vetoNamespace } from "../../ceremony/ssh-signature.js";
 import { parseStatement, statementId } from "../../ceremony/statement-text.js";
 import type { Statement } from "../../ceremony/statement.js";
@@ -12,7 +12,7 @@ import { HsmError, unlessRefused } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { fileProblem } from "../../identity/settings-file.js";
 import { oneLine } from "../../util/one-line.js";
-import { normalizedText, readSmallFile } from "../../util/small-file.js";
+import { decodeText, normalizedText, readSmallFile } from "../../util/small-file.js";
 import { printMessage } from "../context.js";
 
 export interface StatementFile {
@@ -32,7 +32,10 @@ export interface SignedStatement extends StatementFile {
 const statementName = /^statement.*\.txt$/i;
 /** Mail programs append `.txt`. Names with a leading dot are macOS's metadata. */
 const signatureName = /^[^.].*\.sig(\.txt)?$/i;
+const vetoName = /^(?!\.)(.*[^a-z])?veto(es)?([^a-z]|$)/i;
+const [begin, end] = ["-----BEGIN SSH SIGNATURE-----", "-----END SSH SIGNATURE-----"];
 const maxFileBytes = 1 << 20;
+const maxMailBytes = 16 << 20;
 
 /** Creates the directory if necessary, and returns the file's path. */
 export async function writeStatement(dir: string, text: string): Promise<string> {
@@ -58,14 +61,15 @@ export async function writeSignatures(
 }
 
 /**
- * The statements with their signatures. Warns of each signature file that is of no use.
- * @throws HsmError `ERR_INVALID_ARGUMENT` if the directory or a statement cannot be read
+ * The statements with their signatures. Warns of each file whose approvals are of no use.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if the directory or a statement cannot be read, or if a file may be a veto that
+ * does not count
  */
 export async function readStatements(dir: string): Promise<SignedStatement[]> {
   const statements = await readStatementFiles(dir);
   const files = new Map<string, string[]>();
-  for (const file of await filesIn(dir, (name) => signatureName.test(name))) {
-    files.set(file, signaturesIn(await readRegularFile(file).catch(() => "")));
+  for (const file of await filesIn(dir, (name) => !isStatementName(name))) {
+    files.set(file, await readSignatures(file));
   }
   const used = new Set<string>();
   const validFor = (text: string, namespace: string): string[] => {
@@ -84,7 +88,8 @@ export async function readStatements(dir: string): Promise<SignedStatement[]> {
     vetoes: validFor(one.text, vetoNamespace),
   }));
   for (const [file, signatures] of files) {
-    if (signatures.some((one) => used.has(one))) continue;
+    requireNoLostVeto(file, signatures, used);
+    if (signatures.length === 0 || signatures.some((one) => used.has(one))) continue;
     printMessage(
       `warning: ignoring ${oneLine(file)}: it has no valid signature for a statement in this directory`,
     );
@@ -92,13 +97,38 @@ export async function readStatements(dir: string): Promise<SignedStatement[]> {
   return signed;
 }
 
+/** A skipped approval shows as a missing one. A skipped veto would let the statement come into force. */
+function requireNoLostVeto(
+  file: string,
+  signatures: readonly string[],
+  valid: ReadonlySet<string>,
+): void {
+  const others = signatures.filter((one) => !claimsApproval(one));
+  const refuse = (fault: string): never => {
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      `nothing was delivered, because ${oneLine(file)} ${fault}. If it is meant as a veto, ask its sender for the .sig file and the statement. Otherwise move it out of the directory`,
+    );
+  };
+  if (others.some((one) => !valid.has(one)))
+    refuse("has a signature that is damaged, or is for no statement in this directory");
+  if (others.length === 0 && vetoName.test(basename(file))) refuse("has no readable veto");
+  if (signatures.length === 0 && signatureName.test(basename(file)))
+    refuse("has no readable signature");
+}
+
+function claimsApproval(signature: string): boolean {
+  return Buffer.from(signature.slice(begin.length), "base64").includes(approvalNamespace);
+}
+
+function isStatementName(name: string): boolean {
+  return statementName.test(name) && !signatureName.test(name);
+}
+
 /** `readStatements` without the signatures. */
 export async function readStatementFiles(dir: string): Promise<StatementFile[]> {
   const byId = new Map<string, StatementFile>();
-  for (const file of await filesIn(
-    dir,
-    (name) => statementName.test(name) && !signatureName.test(name),
-  )) {
+  for (const file of await filesIn(dir, isStatementName)) {
     const one = await readStatementFile(file);
     byId.set(one.id, one);
   }
@@ -149,10 +179,25 @@ function notRegular(file: string): HsmError {
   return new HsmError("ERR_INVALID_ARGUMENT", `${file} is not a regular file`);
 }
 
-/** Also finds signatures that were pasted into a mail, and quoted or wrapped there. */
+async function readSignatures(file: string): Promise<string[]> {
+  // An editor's lock is a dangling link.
+  const found = await stat(file).catch(() => undefined);
+  if (found?.isFile() === true && found.size <= maxMailBytes)
+    return signaturesIn(
+      decodeText(await withFileName(file, () => readSmallFile(file, maxMailBytes))),
+    );
+  if (!basename(file).startsWith("."))
+    printMessage(
+      `warning: not searching ${oneLine(file)} for signatures: it is too large, or not a regular file`,
+    );
+  return [];
+}
+
+/** Also finds signatures that were pasted into a mail, and quoted, wrapped or cut short there. */
 function signaturesIn(text: string): string[] {
-  const [begin, end] = ["-----BEGIN SSH SIGNATURE-----", "-----END SSH SIGNATURE-----"];
-  return [...text.matchAll(new RegExp(`${begin}([^-]*)${end}`, "g"))].map(([, body = ""]) => {
+  // Editors turn the armour's hyphens into dashes, and people leave it out. U1NIU0lH is "SSHSIG" in base64.
+  const found = text.matchAll(/(?:BEGIN SSH SIGNATURE-----|(?=U1NIU0lH))([A-Za-z0-9+/=\s>]*)/g);
+  return [...found].map(([, body = ""]) => {
     const lines = body.replaceAll(/[\s>]/g, "").match(/.{1,70}/g) ?? [];
     return [begin, ...lines, end, ""].join("\n");
   });

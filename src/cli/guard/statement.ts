@@ -45,7 +45,7 @@ export function addStatementCommands(program: Command): void {
 Example:
   thsm statement fetch 3fa94c07d1e2 --dir v
   thsm approver veto v --key ~/.ssh/id_thsm  # on the approver's machine
-  thsm statement submit v
+  thsm statement submit v --veto
 
 ${exitCodes}`,
     )

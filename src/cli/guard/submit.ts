@@ -15,6 +15,12 @@ import {
 import { printFingerprint } from "../key/redeal.js";
 import { collect, integerBetween } from "../parse.js";
 
+interface Flags {
+  readonly veto?: boolean;
+  readonly wait: number;
+  readonly without: string[];
+}
+
 /** The approvals of one statement, or one veto. */
 interface Delivery {
   readonly signed: SignedStatement;
@@ -26,6 +32,7 @@ export function addSubmit(parent: Command, program: Command): void {
     .command("submit")
     .description("deliver the approvals and vetoes in a directory to the nodes")
     .argument("<dir>", "the statements, and the files that the approvers sent back")
+    .option("--veto", "deliver only vetoes, and fail if the directory has none")
     .option(
       "--wait <minutes>",
       "how long to wait for the nodes and their administrators",
@@ -45,6 +52,7 @@ A statement that approves signatures is in force at once. For a guard or veto,
 the command waits until every node has stored it. After a guard, it
 also refreshes or moves the key if necessary. If the directory has a veto
 against a statement, the approvals of that statement are not delivered.
+Signatures count in files of any name, but not in archives or subdirectories.
 
 The nodes' wait goes on without this command. Stop it with Ctrl-C or use
 --wait 0, and repeat it until it succeeds. See docs/guards.md.
@@ -54,13 +62,20 @@ Example:
 
 Exit codes: 0 complete, 1 usage error, 2 failure, 3 delivered but not complete.`,
     )
-    .action(async (dir: string, { wait, without }: { wait: number; without: string[] }) => {
+    .action(async (dir: string, { veto = false, wait, without }: Flags) => {
       const options = program.opts<GlobalOptions>();
-      const statements = await readStatements(dir);
-      if (statements.length === 0) {
+      const all = await readStatements(dir);
+      if (all.length === 0) {
         throw new HsmError(
           "ERR_INVALID_ARGUMENT",
           `${dir} has no file statement-ID.txt: specify the directory that the approvers have signed`,
+        );
+      }
+      const statements = veto ? all.filter(({ vetoes }) => vetoes.length > 0) : all;
+      if (statements.length === 0) {
+        throw new HsmError(
+          "ERR_INVALID_ARGUMENT",
+          `nothing was delivered, because ${dir} has no veto: copy the approver's .sig file into it`,
         );
       }
       await withClient(options, async (client) => {
