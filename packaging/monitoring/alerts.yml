@@ -102,14 +102,14 @@ groups:
         expr: max(thsm_cluster_warnings{code="approvals-end"}) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "The approved bundles of a zone end within 21 days; hold the next ceremony"
+          summary: "The signed bundles of a zone end within 21 days; hold the next ceremony"
           command: thsm status
           manual: docs/monitoring.md#guarded-keys
       - alert: ThsmApprovalsEndSoon
         expr: min by (zone) (thsm_cluster_approvals_end_timestamp_seconds - time()) < 7 * 86400
         labels: { severity: page }
         annotations:
-          summary: "The approved bundles of {{ $labels.zone }} end within 7 days, or have ended"
+          summary: "The signed bundles of {{ $labels.zone }} end within 7 days, or have ended"
           command: thsm status
           manual: docs/monitoring.md#guarded-keys
       - alert: ThsmSlow

@@ -884,6 +884,12 @@ export interface HsmClient {
    *   statement is outdated, or is the guard in force; `ERR_INVALID_SIGNATURE`
    */
   vetoStatement(vetoed: VetoedStatement, options?: StatementOptions): Promise<StatementProgress>;
+  /**
+   * Reports that the bundles of the statement `text` are signed and saved, as far as they expire by
+   * `expires`. Until then, `thsm status` does not count them.
+   * @throws HsmError `ERR_CONFLICT` if no such statement approves signatures
+   */
+  reportSkr(text: string, expires: Date, options?: CallOptions): Promise<void>;
   /** Returns the submitted statements of a token's keys, including those of destroyed keys. */
   statements(token: string, options?: CallOptions): Promise<readonly StatementInfo[]>;
   /**

@@ -53,6 +53,7 @@ import type { ChangeContext } from "./changes/driver.js";
 import { ChangeWatcher } from "./changes/watcher.js";
 import { draftGuard, draftMove } from "./guard/draft.js";
 import { statementsOf } from "./guard/progress.js";
+import { reportSkr } from "./guard/deliver.js";
 import { submitStatement, vetoStatement } from "./guard/submit.js";
 import type { IdentityLock } from "./identity-lock.js";
 import { importKey, type ImportContext } from "./import/import-key.js";
@@ -345,6 +346,13 @@ export class Client implements HsmClient {
     return this.#change("submission", options, (context, signal) => {
       const record = this.#record(context.bus, parseStatement(vetoed.text).keyId);
       return vetoStatement(context, record, vetoed, options, signal);
+    });
+  }
+
+  reportSkr(text: string, expires: Date, options: CallOptions = {}): Promise<void> {
+    return this.#change("submission", options, (context, signal) => {
+      const record = this.#record(context.bus, parseStatement(text).keyId);
+      return reportSkr(context, record, text, expires, signal);
     });
   }
 

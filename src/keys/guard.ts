@@ -77,6 +77,7 @@ function submit(
     approvedBy,
     confirmed: [],
     bound: [],
+    ...(!isGuard && before.expectsSkrs && { signedUntil: 0 }),
   };
   const statements = [...before.statements, added];
   const displaced = statements
@@ -161,6 +162,16 @@ function veto(
     closed: [],
   });
   return isFinal ? withStatement(after, id, { state: "vetoed" }) : after;
+}
+
+/** Only `thsm status` uses these reports. No rule may depend on them, because release 0.3.0 skips them. */
+export function recordSkr(before: KeyRecord, event: StepEvent<"report-skr">): Outcome {
+  if (event.type === "skr-expected") return { ...before, expectsSkrs: true };
+  const known = statementWith(before, event.statement);
+  if (known?.statement.action !== "sign") return conflict("no such statement approves signatures");
+  return withStatement(before, known.id, {
+    signedUntil: Math.max(known.signedUntil ?? 0, event.signedUntil),
+  });
 }
 
 /** A receipt for a statement that has ended, or was displaced, was in flight. */

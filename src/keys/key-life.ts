@@ -22,7 +22,7 @@ import { limitsFault } from "./limits.js";
 import { policyFault } from "./policy.js";
 import { pruned } from "./pruning.js";
 import { conflict, isRefusal, unauthorised, unknownProposal } from "./refusal.js";
-import { deliverStatement, guardChange, recordReceipt } from "./guard.js";
+import { deliverStatement, guardChange, recordReceipt, recordSkr } from "./guard.js";
 import { requiresGuard } from "./guard-record.js";
 
 /** The key after an event whose sender is verified. `hash` is the hash of the event's message. */
@@ -40,7 +40,7 @@ export function advanceKey(
   if (event.type === "backed-up") return recordBackup(before, event);
   if (isStep(event, "retain")) return retain(before, event);
   if (isStep(event, "receipt")) return recordReceipt(members, before, event);
-  if (!isStep(event, "destroy", "revive", "set-attribute", "deliver")) {
+  if (!isStep(event, "destroy", "revive", "set-attribute", "deliver", "report-skr")) {
     const after = isStep(event, "request")
       ? requestChange(members, before, event, hash)
       : advanceChange(members, before, event, hash);
@@ -51,6 +51,7 @@ export function advanceKey(
   if (!members.mayUse(event.client, token))
     return unauthorised(`${event.client} may not use token ${token}`);
   if (isStep(event, "deliver")) return deliverStatement(members, before, event, hash);
+  if (isStep(event, "report-skr")) return recordSkr(before, event);
   if (event.type === "destroyed") return destroy(before, event, hash);
   return event.type === "revived" ? revive(before, event, hash) : setAttribute(before, event, hash);
 }

@@ -22,6 +22,8 @@ export interface StatementRecord<Kind extends Statement = Statement> {
   /** For a guard: the holders that have agreed to it, and the nodes that have stored it. */
   readonly confirmed: readonly string[];
   readonly bound: readonly string[];
+  /** An SKR has the bundles that expire by this Unix time. 0 if none was written, and absent if that is unknown. */
+  readonly signedUntil?: number;
 }
 
 export type GuardRecord = StatementRecord<GuardStatement>;

@@ -1,7 +1,7 @@
 /** @module THSM_KEY: the events that deliver approvers' statements, and the nodes' receipts for them. */
 import { maxSshSignatureLength } from "../ceremony/ssh-signature.js";
 import { maxApprovers, maxStatementBytes } from "../ceremony/statement.js";
-import { IsList, IsMessageHash, IsText } from "./fields.js";
+import { IsCount, IsList, IsMessageHash, IsText } from "./fields.js";
 import { ClientEvent, NodeEvent } from "./key-event.js";
 
 /** `proposal` is the hash of the key's `proposed` event. */
@@ -14,6 +14,13 @@ export class StatementSubmitted extends ClientEvent {
 export class StatementVetoed extends ClientEvent {
   @IsText(maxStatementBytes) readonly text!: string;
   @IsText(maxSshSignatureLength) readonly veto!: string;
+}
+
+export class SkrWritten extends ClientEvent {
+  /** The statement's id. */
+  @IsMessageHash() readonly statement!: string;
+  /** The latest expiration of a bundle in the SKR, as a Unix timestamp. */
+  @IsCount() readonly signedUntil!: number;
 }
 
 /** `proposal` is the hash of the `statement-submitted` event, or of the veto that ended the statement. */

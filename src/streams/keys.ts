@@ -92,6 +92,8 @@ export const keyEventTypes = {
 
   "statement-submitted": ["key", "deliver", "StatementSubmitted"],
   "statement-vetoed": ["key", "deliver", "StatementVetoed"],
+  "skr-expected": ["key", "report-skr", "ClientEvent"],
+  "skr-written": ["key", "report-skr", "SkrWritten"],
   "statement-closed": ["key", "receipt", "StatementReceipt"],
   "guard-confirmed": ["key", "receipt", "StatementReceipt"],
   "guard-bound": ["key", "receipt", "StatementReceipt"],

@@ -28,6 +28,11 @@ describe("thsm status on guarded keys", () => {
     return { end, warns: findings.length > 0, notes: notes.join() };
   }
 
+  function report(text: string, untilDay: number): void {
+    const fields = { statement: statementId(text), signedUntil: history.start + untilDay * day };
+    history.clientKeyEvent("skr-written", { proposal: history.record.hash, ...fields });
+  }
+
   it("follows a guard and a veto until they are complete", () => {
     expectWarnings("locked", "key-locked");
     const guard = history.submit(history.guardText());
@@ -66,7 +71,7 @@ describe("thsm status on guarded keys", () => {
   it("warns from 21 days before the bundles end or have a gap", () => {
     history.guard();
     expect(on(0)).to.include({ end: undefined, warns: false });
-    history.submit(history.signText([1, 20, 60, 80]));
+    report(history.submit(history.signText([1, 20, 60, 80])), 101);
     expect(on(0)).to.include({ end: 41, warns: false, notes: "" });
     expect([19, 20, 50, 61, 80, 500].map((today) => on(today).warns)).to.deep.equal([
       false,
@@ -84,14 +89,29 @@ describe("thsm status on guarded keys", () => {
     expect(on(0)).to.include({ end: undefined, warns: true });
   });
 
-  it("counts, after a new guard, the bundles that the ceremony could sign", () => {
+  it("counts only the bundles that a ceremony has written to an SKR", () => {
+    history.guard();
+    history.submit(history.signText([0]));
+    history.clientKeyEvent("skr-expected", { proposal: history.record.hash });
+    const text = history.submit(history.signText([10, 30, 50]));
+    expect(on(16)).to.include({ end: 21, warns: true });
+    report(text, 51);
+    expect(on(16)).to.include({ end: 51, warns: false });
+    expect(on(31).warns).to.equal(true);
+    report(text, 71);
+    report(text, 51);
+    history.guard();
+    expect(on(31)).to.include({ end: 71, warns: false, notes: "" });
+  });
+
+  it("counts the bundles that a ceremony of release 0.3.0 could sign", () => {
     history.guard(history.nodes, { lookAhead: 50 * day });
     history.submit(history.signText([0, 20, 40]));
-    expect(on(1).end).to.equal(61);
-    expect(on(1).notes).to.include("Repeat thsm ceremony sign");
+    expect(on(1).end).to.equal(41);
+    expect(on(1).notes).to.include("run thsm ceremony sign");
     history.guard();
     expect(on(1)).to.include({ end: 41, warns: false });
-    expect(on(1).notes).to.include("has ended");
+    expect(on(1).notes).to.include("count as signed");
   });
 
   it("is silent about a KSK that was rolled out or destroyed", () => {

@@ -306,6 +306,10 @@ export class FakeClient implements HsmClient {
     return this.redealKeys();
   }
 
+  reportSkr(): Promise<never> {
+    return this.redealKeys();
+  }
+
   vetoStatement(): Promise<never> {
     return this.redealKeys();
   }

@@ -215,6 +215,10 @@ function describe(admitted: Admitted, names: TailContext): Description {
       return { type, text: `submits statement ${statementId(body.text)}` };
     case "statement-vetoed":
       return { type, text: `delivers a veto of statement ${statementId(body.text)}` };
+    case "skr-expected":
+      return { type, text: "will report the SKRs that it writes" };
+    case "skr-written":
+      return { type, text: `has written an SKR under statement ${body.statement}` };
     case "statement-closed":
       return { type, text: `has stored the veto of statement ${body.statement}` };
     case "guard-confirmed":

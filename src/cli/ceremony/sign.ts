@@ -19,7 +19,7 @@ import {
 } from "../../client/index.js";
 import { rsaHashes } from "../../dns/dnskey.js";
 import { curveWith } from "../../dns/ecdsa-curves.js";
-import { HsmError } from "../../errors.js";
+import { HsmError, reasonOf } from "../../errors.js";
 import { oneLine } from "../../util/one-line.js";
 import { login, print, printMessage, withClient, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
@@ -101,12 +101,29 @@ ${exitCodes}`,
             : []),
         ];
         print(options, result, lines.join("\n"));
+        await reportSkr(client, approved, new Date(result.expires));
         if (later[0] === undefined) return;
         printMessage(
           `warning: the SKR is partial, because the KSK may not sign further ahead. Repeat this command between ${statementTime(signableFrom(later[0], signers))} and ${result.renewBefore}, and import the result`,
         );
       });
     });
+}
+
+/** The SKR is usable without the report, so a failure here must not keep a script from importing it. */
+async function reportSkr(
+  client: HsmClient,
+  statements: readonly SignedStatement[],
+  expires: Date,
+): Promise<void> {
+  try {
+    for (const { text } of statements) await client.reportSkr(text, expires);
+  } catch (error) {
+    if (!(error instanceof HsmError)) throw error;
+    printMessage(
+      `warning: the SKR is valid, but thsm status does not count it until you repeat this command: ${oneLine(reasonOf(error))}`,
+    );
+  }
 }
 
 /** Nodes make these checks too. Making them here names the people, and submits nothing unless every KSK can sign. */
@@ -139,7 +156,7 @@ function approvedStatement(
   if (objector !== undefined) {
     throw new HsmError(
       "ERR_REFUSED_BY_POLICY",
-      `${objector} has vetoed ${found.file}: deliver the veto with "thsm statement submit ${dir}", and plan a new ceremony`,
+      `${objector} has vetoed ${found.file}: deliver the veto with "thsm statement submit ${dir} --veto", and plan a new ceremony`,
     );
   }
   const approvals = byName(found.approvals, approvalNamespace);

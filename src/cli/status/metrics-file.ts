@@ -74,7 +74,7 @@ export function statusMetrics(
     {
       name: "thsm_cluster_approvals_end_timestamp_seconds",
       type: "gauge",
-      help: "Time at which the approved bundles of the zone's guarded keys end, as a Unix timestamp.",
+      help: "Time at which the signed bundles of the zone's guarded keys end, as a Unix timestamp.",
       samples: approvals.map(({ zone, approvedUntil }) => ({
         labels: { zone },
         value: approvedUntil === undefined ? undefined : Date.parse(approvedUntil) / 1000,

@@ -64,7 +64,7 @@ function guardLines({ guardedKeys = [], approvals = [] }: ClusterStatus): string
     ...groups.map(([text, keys]) => `guard of ${keysText(keys)}: ${text}`),
     ...approvals.map(
       ({ zone, approvedUntil }) =>
-        `zone ${zone} has ${approvedUntil === undefined ? "no approved bundle" : `approved bundles until ${approvedUntil}`}`,
+        `zone ${zone} has ${approvedUntil === undefined ? "no signed bundle" : `signed bundles until ${approvedUntil}`}`,
     ),
   ];
 }

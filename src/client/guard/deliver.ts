@@ -1,4 +1,4 @@
-/** @module Publishes approvals and vetoes. It applies the rules first, because an audit reports every event that they refuse. */
+/** @module Publishes approvals, vetoes and reports of SKRs. It applies the rules first, because an audit reports every event that they refuse. */
 import { approvalNamespace, sshSigner, vetoNamespace } from "../../ceremony/ssh-signature.js";
 import { parseStatement, statementId } from "../../ceremony/statement-text.js";
 import { HsmError } from "../../errors.js";
@@ -50,7 +50,25 @@ export async function deliverApprovals(
     const need = { capability: "guard", what: "a first guard" } as const;
     await requireCapability(context.bus.health, need, { nodes, count: nodes.length }, { signal });
   }
+  // It comes first, so that no failure leaves a statement that status would count as signed.
+  if (statement.action === "sign" && record.expectsSkrs !== true)
+    await decide(context, record, { type: "skr-expected" }, signal);
   await publish(context, record, delivery, signal);
+}
+
+/** @throws HsmError as `HsmClient.reportSkr` */
+export async function reportSkr(
+  context: ChangeContext,
+  record: KeyRecord,
+  text: string,
+  expires: Date,
+  signal: AbortSignal,
+): Promise<void> {
+  const [id, signedUntil] = [statementId(text), Math.floor(expires.getTime() / 1000)];
+  if (!(signedUntil > 0))
+    throw new HsmError("ERR_INVALID_ARGUMENT", "expires must be a date after 1970");
+  if (statementWith(record, id)?.statement.action !== "sign") throw notRecorded(id);
+  await decide(context, record, { type: "skr-written", statement: id, signedUntil }, signal);
 }
 
 /** @throws HsmError as `HsmClient.vetoStatement` */
@@ -123,15 +141,24 @@ function hasEffect(
   return outcome !== record;
 }
 
+async function decide(
+  { bus, client }: ChangeContext,
+  record: KeyRecord,
+  decision: Decision,
+  signal: AbortSignal,
+): Promise<void> {
+  bus.keys.requireMayDecide(client, record);
+  await publishDecision(bus, client, record, decision, { signal });
+}
+
 async function publish(
   context: ChangeContext,
   record: KeyRecord,
   delivery: Delivery,
   signal: AbortSignal,
 ): Promise<void> {
-  const { bus, client } = context;
-  bus.keys.requireMayDecide(client, record);
-  await publishDecision(bus, client, record, delivery, { signal });
+  const { bus } = context;
+  await decide(context, record, delivery, signal);
   await bus.keys.catchUp();
   if (hasEffect(context, bus.keys.record(record.keyId) ?? record, delivery))
     throw notRecorded(statementId(delivery.text));

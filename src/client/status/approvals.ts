@@ -1,6 +1,6 @@
 /**
- * @module How long each zone's approved bundles last. A zone's KSKs count together, so that one that was rolled out causes no
- * warning. THSM_KEY does not show which bundles were signed. Pure.
+ * @module How long each zone's signed bundles last. A zone's KSKs count together, so that one that was rolled out causes no
+ * warning. Pure.
  */
 import { statementTime } from "../../ceremony/statement-text.js";
 import type { Bundle } from "../../ceremony/statement.js";
@@ -16,7 +16,7 @@ const warningMs = 21 * dayMs;
 /** A zone with an active key that has or had a guard. */
 export interface ZoneApproval {
   readonly zone: string;
-  /** When the approved bundles end, or have their next gap. Absent if there are none. */
+  /** When the approved and signed bundles end, or have their next gap. Absent if there are none. */
   readonly approvedUntil?: string;
 }
 
@@ -45,11 +45,14 @@ export function approvalsOf(records: readonly KeyRecord[], nowMs: number): Appro
     if (statements.length === 0 || 1000 * (end ?? 0) - nowMs > warningMs) continue;
     const what =
       end === undefined
-        ? "has no approved bundle left"
-        : `has approved bundles only until ${statementTime(end)}`;
+        ? "has no signed bundle"
+        : `has signed bundles only until ${statementTime(end)}`;
+    const remedy = statements.some(({ awaitsSigning }) => awaitsSigning)
+      ? "sign the approved bundles with thsm ceremony sign"
+      : "hold the next ceremony with thsm ceremony plan";
     found.findings.push({
       code: "approvals-end",
-      text: `zone ${zone} ${what}: hold the next ceremony with thsm ceremony plan. If the zone no longer uses ${keysText(active)}, run thsm key destroy`,
+      text: `zone ${zone} ${what}: ${remedy}. If the zone no longer uses ${keysText(active)}, run thsm key destroy`,
       keys: active.map(({ keyId }) => keyId),
     });
   }
@@ -62,31 +65,38 @@ function zoneOf(record: KeyRecord): string | undefined {
     ?.statement.zone;
 }
 
-/** `thsm ceremony sign` submits a statement, and signs as far as the look-ahead allows. Those signatures outlast the statement. */
+interface Stock {
+  /** The signed ones. They outlast the statement. */
+  readonly bundles: readonly Bundle[];
+  readonly awaitsSigning?: true;
+  readonly note?: string;
+}
+
 function stockOf(
   record: KeyRecord,
-  { id, state, time, statement }: SignRecord,
+  { id, state, time, statement, signedUntil }: SignRecord,
   now: number,
-): { bundles: readonly Bundle[]; note?: string } {
+): Stock {
   if (state === "vetoed") return { bundles: [] };
   const { lookAhead = 0 } =
     guardsOf(record).find((one) => one.id === statement.guard)?.statement ?? {};
-  const horizon = Math.min(now, Date.parse(time) / 1000) + lookAhead;
-  const early = statement.bundles.filter(({ expiration }) => expiration <= horizon);
-  const canSign = state === "in-force" && record.state === "active";
-  const bundles = canSign ? statement.bundles : early;
-  if (bundles.every(({ expiration }) => expiration <= now)) return { bundles };
+  // Release 0.3.0 reported no SKRs. It submitted a statement, and signed as far as the look-ahead allowed.
+  const horizon = signedUntil ?? Math.min(now, Date.parse(time) / 1000) + lookAhead;
+  const bundles = statement.bundles.filter(({ expiration }) => expiration <= horizon);
+  const unsigned = statement.bundles.filter(
+    ({ expiration }) => expiration > Math.max(horizon, now),
+  );
   const name = `statement ${id.slice(0, 12)} of ${keysText([record])}`;
-  if (!canSign)
-    return {
-      bundles,
-      note: `${name} has ended, and its bundles count as signed. If you have no SKR with them, hold a new ceremony`,
-    };
-  const later = bundles.filter((one) => !early.includes(one)).map(({ inception }) => inception);
-  if (later.length === 0) return { bundles };
+  if (unsigned.length > 0 && state === "in-force" && record.state === "active") {
+    const from = statementTime(Math.min(...unsigned.map(({ inception }) => inception)));
+    const note = `${name} has unsigned bundles from ${from} on: run thsm ceremony sign, or veto it if it is obsolete`;
+    return { bundles, awaitsSigning: true, note };
+  }
+  if (signedUntil !== undefined || bundles.every(({ expiration }) => expiration <= now))
+    return { bundles };
   return {
     bundles,
-    note: `${name} was submitted too early to sign its bundles from ${statementTime(Math.min(...later))} on. Repeat thsm ceremony sign before then, unless you already have`,
+    note: `${name} was submitted by an earlier release, and its bundles count as signed. If you have no SKR with them, repeat the ceremony`,
   };
 }
 

@@ -130,7 +130,13 @@ describe("thsm ceremony", function () {
       .and.include("ignoring q/stale-");
     expect(existsSync(cluster.path("q.skr"))).to.equal(false);
     await writeSignatures(dir, "more", [second]);
-    for (let i = 0; i < 2; i++) expect(await ceremony(sign)).to.include("4 of 6 bundles");
+    expect(await ceremony("sign q -o q")).to.include("not a regular file");
+    expect((await cluster.thsm("status")).text).to.include(
+      "WARNING zone example.com. has no signed bundle",
+    );
+    expect(await ceremony(sign)).to.include("4 of 6 bundles");
+    const [, expires] = /signatures expire at (\S+)\./.exec(await ceremony(sign)) ?? [];
+    expect((await cluster.thsm("status")).text).to.include(`signed bundles until ${expires}`);
     expect((await readKeyFile(cluster.path("q.skr"), "SignedKeyResponse")).blocks).to.have.length(
       4,
     );

@@ -237,10 +237,12 @@ describe("the commands for guards", function () {
   });
 
   step("show the key's whole life to status and to the auditor", async () => {
+    const last = (await client.statements("dns")).at(-1)?.text ?? "";
+    await client.reportSkr(last, new Date("2100-01-01"));
     const { text } = await cluster.thsm("status", "--metrics", cluster.path("status.prom"));
     expect(text)
       .to.match(/guard of key ksk .*2 of ann, ben; complete/)
-      .and.include("WARNING zone example.com. has approved bundles only until");
+      .and.include("WARNING zone example.com. has signed bundles only until");
     expect(readFileSync(cluster.path("status.prom"), "utf8")).to.match(
       /approvals_end_timestamp_seconds\{zone="example.com."\} \d/,
     );
