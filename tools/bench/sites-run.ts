@@ -1,18 +1,16 @@
 /** @module The measurements of `sites.ts`, which starts this program in its own namespaces. */
-import { spawn } from "node:child_process";
 import { availableParallelism, cpus } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import { findNatsServer } from "../../src/cli/programs.js";
-import { placementCalls } from "../../src/deployment/agent-permissions.js";
 import { openMember } from "../../src/members/member.js";
 import { StreamReader } from "../../src/streams/read.js";
 import { canChooseLeader } from "../../src/streams/server-versions.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { compile } from "../../test/support/compile.js";
 import { FaultCluster, pkcs11Module } from "../faults/cluster.js";
-import { serverNames, sites } from "../faults/hosts.js";
+import { sites } from "../faults/hosts.js";
+import { pin } from "../faults/install.js";
 import { ownNetwork } from "../faults/network.js";
 import { note, tableOf } from "./command-line.js";
 import { keyTypeOf, signLoad, type LoadPlan, type LoadResult } from "./sign-load.js";
@@ -35,16 +33,14 @@ note("starting the cluster");
 const program = join(dir, "sign-load");
 await compile("tools/bench/sign-load.c", program);
 const network = await ownNetwork(dir);
-// `sites-placer.ts` logs in as the operator, who lacks two of an agent's permissions.
-const stepDown = '"$JS.API.STREAM.LEADER.STEPDOWN.*"';
-const serverEdits = {
-  [stepDown]: `${stepDown}, "${placementCalls.connections}", "$JS.API.DIRECT.GET.THSM_REQ"`,
-};
 const cluster = await FaultCluster.start({
   dir,
   network,
   natsServer: findNatsServer(),
-  serverEdits,
+  storage: 8 * 2 ** 30,
+  archiveSeconds: 3600,
+  // The agents would undo the choice of --leaders.
+  agents: { placeLeader: false },
 });
 const { connection } = await openMember(cluster.operatorConfig);
 if (leaders.includes("auto") && !canChooseLeader(connection.info?.version ?? "")) {
@@ -52,12 +48,13 @@ if (leaders.includes("auto") && !canChooseLeader(connection.info?.version ?? "")
   process.exit(1);
 }
 const reader = new StreamReader(connection);
-const env = { ...process.env, ...cluster.moduleEnv, THSM_PIN: await cluster.pin() };
+const env = { ...process.env, ...cluster.moduleEnv, THSM_PIN: pin };
 // Every member has the same list of servers, and must find the nearest one by itself.
 await network.delay(roundTripMs);
 await cluster.startMembers();
 
 await network.delay(0);
+await cluster.startArchiving();
 const undelayed = new Map<LoadPlan, LoadResult>();
 for (const type of keys.map(keyTypeOf)) {
   note(`${type.name}: generating a key, and signing without delay`);
@@ -79,6 +76,7 @@ for (const site of leaders) {
   if (site === "auto") await signUntilPlaced(first);
   await sign({ ...first, threads: 8, seconds: Math.ceil(roundTripMs / 15) });
   for (const [plan, local] of undelayed) rows.push(await measure(plan, local));
+  if (site === "auto") await cluster.setPlacement(false);
 }
 const machine = `${availableParallelism()} cores of ${cpus()[0]?.model}`;
 console.log(`${machine}, nats-server ${connection.info?.version}, round trip ${roundTripMs} ms\n`);
@@ -116,20 +114,12 @@ async function leadingSite(): Promise<string | undefined> {
 
 async function signUntilPlaced(plan: LoadPlan): Promise<void> {
   note("signing until the leader of THSM_REQ has moved to the client's site");
-  const placer = [
-    fileURLToPath(new URL("sites-placer.js", import.meta.url)),
-    cluster.operatorConfig,
-  ];
-  const children = serverNames.map((server) => {
-    const [command, ...parameters] = network.on(server, process.execPath, ...placer);
-    return spawn(command, parameters, { stdio: ["ignore", "ignore", "inherit"] });
-  });
+  await cluster.setPlacement(true);
   for (const deadline = Date.now() + placementMs; (await leadingSite()) !== "a";) {
     if (Date.now() > deadline) throw new Error("the leader did not move to site a in time");
     const { maxMs } = await sign({ ...plan, threads: 8, seconds: 40 });
     note(`the slowest of these calls took ${maxMs.toFixed(0)} ms`);
   }
-  for (const child of children) child.kill();
 }
 
 function siteOf(server: string): string | undefined {

@@ -1,25 +1,25 @@
 /**
- * @module The cluster under test, from `thsm init`: three NATS servers and five nodes, each on its own host, and
- * two applications that sign continuously.
+ * @module The cluster under test: three NATS servers with their agents, five nodes and an archiving auditor, each on
+ * its own host, and two applications that sign continuously.
  */
 import { createPublicKey, type KeyObject } from "node:crypto";
-import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { asInstalled } from "../../src/cli/programs.js";
+import { readAgentState } from "../../src/deployment/agent-state.js";
 import { streamNames } from "../../src/streams/subjects.js";
-import { reservePorts } from "../../test/support/ports.js";
+import { programOf } from "../../test/support/agents.js";
 import { compile } from "../../test/support/compile.js";
-import { run, succeed, type Outcome } from "../../test/support/run.js";
+import { run, type Outcome } from "../../test/support/run.js";
 import type { KeyType } from "../bench/sign-load.js";
 import { CallLog, type Call } from "./calls.js";
-import { allHosts, clientHost, nodeNames, serverNames } from "./hosts.js";
+import { agentNames, agentOf, auditorHost, clientHost, nodeNames, serverNames } from "./hosts.js";
+import { configureAgent, install, pin, type ClusterOptions } from "./install.js";
 import type { Network } from "./network.js";
 import { Service } from "./service.js";
 
 const built = fileURLToPath(new URL("../..", import.meta.url));
-const thsmProgram = join(built, "programs/thsm.js");
 export const pkcs11Module: string = join(built, "module/libthsm-pkcs11.so");
 export const daemonName = "daemon";
 const label = "load";
@@ -27,16 +27,10 @@ const label = "load";
 const serverEnv = { GOGC: "50" };
 /** Each caller's pause between calls: short enough to catch every fault, and long enough not to load the machine. */
 const pauseMs = 400;
-/** Small disks, that can be filled. */
-const diskSizes: Readonly<Record<string, string>> = { "nats-3": "700m", n5: "96m" };
-
-export interface ClusterOptions {
-  readonly dir: string;
-  readonly network: Network;
-  readonly natsServer: string;
-  /** Replacements in each server.conf. */
-  readonly serverEdits?: Readonly<Record<string, string>>;
-}
+/** The streams, and two consumers for each node. */
+const replicated = Object.keys(streamNames).length + 2 * nodeNames.length;
+/** A server's monitoring port is open only on its own host. The arguments are the port and the path. */
+const httpGet = String.raw`exec 3<>"/dev/tcp/127.0.0.1/$0" && printf 'GET /%s HTTP/1.0\r\n\r\n' "$1" >&3 && exec cat <&3`;
 
 /** Of one replicated thing, a stream or a consumer, as NATS' monitoring tells it. */
 interface Replicated {
@@ -52,30 +46,55 @@ export class FaultCluster {
   readonly #options: ClusterOptions;
   readonly #services = new Map<string, Service>();
   readonly #callLogs: readonly CallLog[];
-  #monitorPort = 0;
-  /** How many streams and consumers there are. */
-  #replicated = 0;
+  readonly #monitorPorts: ReadonlyMap<string, number>;
 
-  private constructor(options: ClusterOptions) {
+  private constructor(options: ClusterOptions, monitorPorts: ReadonlyMap<string, number>) {
+    this.#monitorPorts = monitorPorts;
     this.#options = options;
     this.network = options.network;
     this.#callLogs = ["module", "library"].map((name) => new CallLog(this.#path(name), name));
   }
 
-  /** Starts the NATS servers, and creates the streams. */
+  /** Starts the NATS servers, and waits until their agents have created the streams. */
   static async start(options: ClusterOptions): Promise<FaultCluster> {
-    const cluster = new FaultCluster(options);
-    await cluster.#configure();
-    for (const name of serverNames) cluster.service(name).start();
+    const cluster = new FaultCluster(options, await install(options));
+    await mkdir(cluster.#path("log"));
+    cluster.#addServices();
+    for (const name of [...serverNames, ...agentNames]) cluster.service(name).start();
     await cluster.healthy();
-    await cluster.#succeed("provision", "--dir", cluster.#path("cluster"), "--wait", "60");
-    cluster.#replicated = Object.keys(streamNames).length + 2 * nodeNames.length;
     return cluster;
   }
 
   async startMembers(): Promise<void> {
     for (const name of [...nodeNames, daemonName]) this.service(name).start();
     for (const name of nodeNames) await this.service(name).logged('"serving"');
+  }
+
+  /** Waits for the first segment and its audit. */
+  async startArchiving(): Promise<void> {
+    this.service(auditorHost).start();
+    await this.service(auditorHost).logged("its receipt is on THSM_KEY", 120_000);
+  }
+
+  /** The restart ends the agents' pause after an earlier hand-over. */
+  async setPlacement(placeLeader: boolean): Promise<void> {
+    for (const server of serverNames) {
+      await configureAgent(this.#path("cluster", server), { placeLeader });
+      await this.service(agentOf(server)).restart();
+    }
+  }
+
+  /** The agents' warnings that do not end within a minute. */
+  async agentWarnings(): Promise<string[]> {
+    for (const deadline = Date.now() + 60_000; ; await sleep(250)) {
+      const found: string[] = [];
+      for (const server of serverNames) {
+        const state = await readAgentState(this.#path("cluster", server));
+        const warnings = state?.roster ? state.warnings : ["it has not configured its server"];
+        found.push(...warnings.map((text) => `${server}: ${text}`));
+      }
+      if (found.length === 0 || Date.now() > deadline) return found;
+    }
   }
 
   async generateKey({ flags }: KeyType, keyLabel: string): Promise<void> {
@@ -86,51 +105,21 @@ export class FaultCluster {
     return join(this.#options.dir, ...names);
   }
 
-  async #configure(): Promise<void> {
-    const { network, natsServer } = this.#options;
-    const [port = 0, routes = 0, monitor = 0] = await reservePorts(3);
-    this.#monitorPort = monitor;
-    const hosts = serverNames.map((name) => network.address(name));
-    const made = ["--dir", this.#path("cluster"), "--parties", "5", "--threshold", "3"];
-    const where = ["--host", ...hosts, "--port", String(port), "--storage", "8GiB"];
-    const { stdout } = await succeed(natsServer, ["--version"]);
-    // It does not start with a setting that it does not know.
-    const old = /v2\.\d\./.test(stdout.toString("utf8")) ? ["--no-sync-always"] : [];
-    await succeed(process.execPath, [thsmProgram, "init", ...made, ...where, ...old]);
-    await mkdir(this.#path("log"));
-    for (const host of allHosts) await mkdir(this.dataOf(host), { recursive: true, mode: 0o700 });
-    if (network.isOurs) {
-      for (const [host, size] of Object.entries(diskSizes)) {
-        const options = ["-t", "tmpfs", "-o", `size=${size},mode=700`];
-        await succeed("mount", [...options, "tmpfs", this.dataOf(host)]);
-      }
-    }
+  #addServices(): void {
+    const { natsServer, archiveSeconds } = this.#options;
+    const configured = (name: string, host: string, file: string): string[] =>
+      commandOf(name, "--config", this.#path("cluster", host, file));
     for (const name of serverNames) {
       const config = this.#path("cluster", name, "server.conf");
-      await rewrite(config, {
-        "/etc/nats": this.#path("cluster", name),
-        "/var/lib/nats": this.dataOf(name),
-        '"127.0.0.1:8222"': `"0.0.0.0:${monitor}"`,
-        ":6222": `:${routes}`,
-        "0.0.0.0": network.address(name),
-        ...this.#options.serverEdits,
-      });
       this.#add(name, name, [natsServer, "-c", config], 1000, serverEnv);
+      const agent = configured("thsm-agent", name, "agent.toml");
+      this.#add(agentOf(name), name, agent, 5000, { THSM_NATS_SERVER: natsServer });
     }
-    const program = (name: string): string[] => [
-      process.execPath,
-      ...asInstalled(join(built, "programs", name)),
-    ];
-    for (const name of nodeNames) {
-      const config = this.#path("cluster", name, "node.toml");
-      await rewrite(config, { "/var/lib/thsm": this.dataOf(name) });
-      this.#add(name, name, [...program("thsm-node.js"), "--config", config], 5000);
-    }
-    const daemon = this.#path("cluster", "pkcs11d", "pkcs11d.toml");
-    const socket = { "/run/thsm/pkcs11d.sock": this.#path("socket") };
-    await rewrite(this.clientConfig, { "/var/lib/thsm-pkcs11d": this.dataOf(clientHost) });
-    for (const file of [daemon, this.#moduleConfig]) await rewrite(file, socket);
-    this.#add(daemonName, clientHost, [...program("thsm-pkcs11d.js"), "--config", daemon], 1000);
+    for (const name of nodeNames)
+      this.#add(name, name, configured("thsm-node", name, "node.toml"), 5000);
+    this.#add(daemonName, clientHost, configured("thsm-pkcs11d", clientHost, "pkcs11d.toml"), 1000);
+    const flags = ["--auditor", this.auditorConfig, "--jobs", "1", "--every", `${archiveSeconds}`];
+    this.#add(auditorHost, auditorHost, commandOf("thsm", "audit", "archive", ...flags), 5000);
   }
 
   #add(
@@ -161,31 +150,27 @@ export class FaultCluster {
   }
 
   get #pinFile(): string {
-    return this.#path("cluster", "knot", "pin");
+    return this.#path("pin");
   }
 
   get #moduleConfig(): string {
-    return this.#path("cluster", "knot", "pkcs11.conf");
+    return this.#path("cluster", clientHost, "pkcs11.conf");
   }
 
   get clientConfig(): string {
-    return this.#path("cluster", "pkcs11d", "client.toml");
+    return this.#path("cluster", clientHost, "client.toml");
   }
 
   get auditorConfig(): string {
-    return this.#path("cluster", "auditor", "auditor.toml");
+    return this.#path("cluster", auditorHost, "auditor.toml");
   }
 
   get operatorConfig(): string {
-    return this.#path("cluster", "operator", "operator.toml");
+    return this.#path("admin", "workstation", "operator.toml");
   }
 
   get moduleEnv(): NodeJS.ProcessEnv {
     return { THSM_PKCS11_CONF: this.#moduleConfig };
-  }
-
-  pin(): Promise<string> {
-    return readFile(this.#pinFile, "utf8").then((text) => text.trim());
   }
 
   dataOf(host: string): string {
@@ -215,8 +200,8 @@ export class FaultCluster {
   }
 
   async thsm(...parameters: string[]): Promise<Outcome> {
-    const env = { THSM_CONFIG: this.clientConfig, THSM_PIN: await this.pin() };
-    return await this.run([process.execPath, thsmProgram, ...parameters], env);
+    const env = { THSM_CONFIG: this.clientConfig, THSM_PIN: pin };
+    return await this.run(commandOf("thsm", ...parameters), env);
   }
 
   async #succeed(...parameters: string[]): Promise<Outcome> {
@@ -250,9 +235,19 @@ export class FaultCluster {
   }
 
   async #monitor(server: string, path: string): Promise<unknown> {
-    const url = `http://${this.network.address(server)}:${this.#monitorPort}/${path}`;
+    const port = String(this.#monitorPorts.get(server));
+    const [program, ...parameters] = this.network.on(
+      server,
+      "bash",
+      "--norc",
+      "-c",
+      httpGet,
+      port,
+      path,
+    );
+    const { text } = await run(program, parameters, { timeoutMs: 2000 });
     try {
-      return await (await fetch(url, { signal: AbortSignal.timeout(2000) })).json();
+      return JSON.parse(text.slice(text.indexOf("\r\n\r\n")));
     } catch {
       return undefined;
     }
@@ -266,8 +261,8 @@ export class FaultCluster {
     };
     const areAllWell = async (): Promise<boolean> =>
       (await Promise.all(serverNames.map(isWell))).every(Boolean) &&
-      (await this.leaders()).size >= this.#replicated;
-    for (const deadline = Date.now() + 90_000; !(await areAllWell()); await sleep(250)) {
+      (await this.leaders()).size >= replicated;
+    for (const deadline = Date.now() + 90_000; !(await areAllWell()); await sleep(500)) {
       if (Date.now() > deadline) throw new Error("the servers do not get healthy");
     }
   }
@@ -305,8 +300,6 @@ export class FaultCluster {
   }
 }
 
-async function rewrite(file: string, changes: Readonly<Record<string, string>>): Promise<void> {
-  let text = await readFile(file, "utf8");
-  for (const [from, to] of Object.entries(changes)) text = text.replaceAll(from, to);
-  await writeFile(file, text);
+function commandOf(program: string, ...parameters: string[]): string[] {
+  return [process.execPath, ...programOf(program), ...parameters];
 }

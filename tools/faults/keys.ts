@@ -3,11 +3,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Outcome } from "../../test/support/run.js";
 import { pkcs11Module, type FaultCluster } from "./cluster.js";
 import { over, type Injection, type World } from "./injections.js";
+import { pin } from "./install.js";
 
 export type MakeKey = (cluster: FaultCluster, label: string) => Promise<Outcome>;
 
 export const viaModule: MakeKey = async (cluster, label) => {
-  const login = ["--module", pkcs11Module, "--login", "--pin", await cluster.pin()];
+  const login = ["--module", pkcs11Module, "--login", "--pin", pin];
   const key = ["--keypairgen", "--key-type", "rsa:1024", "--label", label];
   return await cluster.run(["pkcs11-tool", ...login, ...key], cluster.moduleEnv);
 };

@@ -1,6 +1,6 @@
 /**
- * @module `npm run faults` injects one fault after another into three NATS servers, five nodes and the PKCS#11
- * daemon, while two applications sign. It exits with 0 if every call stays within the limits in schedule.ts, and
+ * @module `npm run faults` injects one fault after another into the cluster of
+ * docs/install.md, while two applications sign. It exits with 0 if every call stays within the limits in schedule.ts, and
  * otherwise with 3.
  */
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
@@ -28,7 +28,7 @@ interface Flags {
 }
 
 const command = new Command("npm run faults --")
-  .description("measure how faults of servers, nodes and links affect signing")
+  .description("measure how faults of servers, agents, nodes and links affect signing")
   .option("--seed <number>", "chooses who is hit, and when", "1")
   .option("--only <names>", "of these faults, with commas")
   .option("--small", "few faults, and short ones: what npm run test:system does")

@@ -1,6 +1,6 @@
 /**
- * @module Audits the streams after a run: their findings, the blamed nodes, and whether every signature is
- * recorded.
+ * @module Audits the streams and the archive after a run: their findings, the blamed nodes, and whether every
+ * signature is recorded.
  */
 import type { KeyObject } from "node:crypto";
 import { createReadStream } from "node:fs";
@@ -9,11 +9,13 @@ import { createInterface } from "node:readline";
 import { streamNames, type StreamName } from "../../src/streams/subjects.js";
 import { isRight, type Call } from "./calls.js";
 import type { FaultCluster } from "./cluster.js";
+import { auditorHost } from "./hosts.js";
 
 /** What an honest cluster's history must not have; all empty or zero when all is well. */
 export interface Findings {
-  /** What `thsm audit verify` found. */
+  /** What `thsm audit verify` and `thsm audit archive` found. */
   readonly audit: readonly string[];
+  readonly agents: readonly string[];
   /** What clients said of honest nodes. */
   readonly blames: readonly string[];
   /** Digests of signatures that were given out. */
@@ -41,7 +43,13 @@ export async function examine(
   key: KeyObject,
 ): Promise<Findings> {
   const auditor = ["--auditor", cluster.auditorConfig];
-  const audit = await cluster.thsm("audit", "verify", ...auditor);
+  const agents = await cluster.agentWarnings();
+  await cluster.service(auditorHost).stop();
+  const audits = [
+    await cluster.thsm("audit", "verify", ...auditor),
+    await cluster.thsm("audit", "archive", "--now", ...auditor),
+  ];
+  // The export takes the trimmed entries from the archive.
   const written = await cluster.thsm("audit", "export", ...auditor, cluster.exportDir);
   if (written.code !== 0) throw new Error(`the history cannot be exported: ${written.text}`);
 
@@ -69,7 +77,8 @@ export async function examine(
       return requests.some((rid) => stored.has(rid)) ? [] : [digest];
     });
   return {
-    audit: audit.code === 0 ? [] : found(audit.text),
+    audit: audits.flatMap(({ code, text }) => (code === 0 ? [] : found(text))),
+    agents,
     blames,
     wrong: given.flatMap((call) => (isRight(call, key) ? [] : [call.digest ?? ""])),
     withoutRequest: given.flatMap(({ digest = "" }) => (requestsOf.has(digest) ? [] : [digest])),

@@ -6,7 +6,7 @@ import { Chance } from "../../test/support/random.js";
 import { keyTypeOf } from "../bench/sign-load.js";
 import { FaultCluster } from "./cluster.js";
 import { World } from "./injections.js";
-import { nodeNames, serverNames } from "./hosts.js";
+import { agentNames, nodeNames, serverNames } from "./hosts.js";
 import { loopback, ownNetwork } from "./network.js";
 import { describe, judgeAll, type Course, type Outcome } from "./outcome.js";
 import { examine, type Findings } from "./record.js";
@@ -32,6 +32,8 @@ export interface RunResult {
 const restMs = 1000;
 /** When `thsm status` is asked: what is away is missed by then, and is away for some seconds more. */
 const askMs = 4000;
+/** With streams this small, the auditor archives and the agents trim every minute or two, during the faults. */
+const archiving = { storage: 32 << 20, archiveSeconds: 10, agents: { retention: "1m" } };
 const begun = Date.now();
 
 const plan = JSON.parse(process.argv[2] ?? "") as RunPlan;
@@ -49,10 +51,13 @@ function print(text: string): void {
 async function run(): Promise<boolean> {
   const { dir, isIsolated, natsServer } = plan;
   const network = isIsolated ? await ownNetwork(dir) : loopback();
-  print("starting three servers, five nodes, the PKCS#11 daemon, and two programs that sign");
-  const cluster = await FaultCluster.start({ dir, network, natsServer });
+  print(
+    "starting three servers with agents, five nodes, an auditor, the PKCS#11 daemon, and two programs that sign",
+  );
+  const cluster = await FaultCluster.start({ dir, network, natsServer, ...archiving });
   await cluster.startMembers();
   await cluster.startLoads(keyTypeOf(plan.key));
+  await cluster.startArchiving();
   const world = new World(cluster, new Chance("faults"));
   await mkdir(join(dir, "status"));
   const courses: Course[] = [];
@@ -67,6 +72,7 @@ async function run(): Promise<boolean> {
   const calls = await cluster.calls();
   const outcomes = judgeAll(courses, calls);
   const findings = await examine(cluster, calls, await cluster.publicKey());
+  print(await describeAgents(cluster));
   await writeFile(
     join(dir, "result.json"),
     JSON.stringify({ outcomes, findings } satisfies RunResult),
@@ -133,6 +139,14 @@ async function askStatus(
     .filter((host) => !first.includes(host) && !first.includes(cluster.network.address(host)));
 }
 
+async function describeAgents(cluster: FaultCluster): Promise<string> {
+  const logs = (await Promise.all(agentNames.map((name) => cluster.service(name).log()))).join("");
+  const counts = ["receipt-stored", "stream-trimmed", "leader-handover"].map(
+    (event) => `${logs.split(`"${event}"`).length - 1} ${event}`,
+  );
+  return `the agents logged ${counts.join(", ")}`;
+}
+
 function report(
   outcomes: readonly Outcome[],
   findings: Findings,
@@ -145,7 +159,8 @@ function report(
     Object.entries(peaks).flatMap(([name, peak]) => (peak > limit ? [`${name} ${peak}`] : []));
   print(`peak resident MiB: ${above(0).join(", ")}`);
   const wrongs: readonly (readonly [readonly string[], string])[] = [
-    [audit, "findings of thsm audit verify"],
+    [audit, "findings in the streams or the archive"],
+    [findings.agents, "lasting warnings of agents"],
     [blames, "times an honest node was called suspect or culprit"],
     [wrong, "WRONG signatures"],
     [withoutRequest, "signatures without a stored request"],

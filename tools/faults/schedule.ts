@@ -2,9 +2,18 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { daemonName } from "./cluster.js";
 import { over, type Injection, type World } from "./injections.js";
-import { clientHost, nodeNames, serverNames, sites } from "./hosts.js";
+import {
+  agentNames,
+  agentOf,
+  auditorHost,
+  clientHost,
+  nodeNames,
+  serverNames,
+  sites,
+} from "./hosts.js";
 import type { Span } from "./outcome.js";
 import { killWhileMakingKeys, viaLibrary, viaModule } from "./keys.js";
+import { placeLeader } from "./placement.js";
 
 /**
  * What holds of every call while the fault lasts and after it. No call ever fails, but where `isOutage` and the outage
@@ -54,6 +63,14 @@ export const schedule: readonly Fault[] = [
     promised: unfelt,
     inject: () => Promise.resolve(over("")),
   },
+  // The next fault then hits a server that both leads and serves all clients, as it does in production.
+  {
+    name: "place-leader",
+    what: "50 ms between sites and back, until an agent has moved the leader to the client's site",
+    needsNetwork: true,
+    promised: unfelt,
+    inject: placeLeader,
+  },
   {
     name: "kill-leader",
     what: "the server that leads the requests killed",
@@ -71,6 +88,21 @@ export const schedule: readonly Fault[] = [
   },
   ...serverNames.map(killServer),
   {
+    name: "kill-agents",
+    what: "all agents and the auditor killed",
+    seconds: 10,
+    isInSmall: true,
+    promised: unfelt,
+    inject: (world) => world.kill(...agentNames, auditorHost),
+  },
+  {
+    name: "freeze-agent",
+    what: "the agent of the server that leads the requests frozen",
+    seconds: 10,
+    promised: unfelt,
+    inject: async (world) => world.freeze(agentOf(await world.leader())),
+  },
+  {
     name: "two-servers-down",
     what: "two servers killed",
     seconds: 12,
@@ -86,10 +118,10 @@ export const schedule: readonly Fault[] = [
   },
   {
     name: "kill-site",
-    what: "a site without power: a server and two nodes killed",
+    what: "a site without power: a server, its agent and two nodes killed",
     seconds: 20,
     promised: election,
-    inject: (world) => world.kill(...(sites["b"] ?? [])),
+    inject: (world) => world.kill(...(sites["b"] ?? []), agentOf("nats-2")),
   },
   {
     name: "all-servers-killed",
@@ -262,8 +294,7 @@ export const schedule: readonly Fault[] = [
       const byHand = async (): Promise<void> => {
         await heal();
         await sleep(3000);
-        await world.cluster.service("nats-3").stop();
-        world.cluster.service("nats-3").start();
+        await world.cluster.service("nats-3").restart();
       };
       return { ...injection, heal: byHand };
     },
@@ -292,7 +323,7 @@ export const schedule: readonly Fault[] = [
   },
   {
     name: "rolling-restart",
-    what: "every node, the daemon and every server stopped and started, one after the other",
+    what: "every node, the daemon, every agent and every server stopped and started, one after the other",
     promised: unfelt,
     inject: rollingRestart,
   },
@@ -353,9 +384,8 @@ async function flap(world: World, host: string): Promise<Injection> {
 async function rollingRestart({ cluster }: World): Promise<Injection> {
   const took: string[] = [];
   const restart = async (name: string): Promise<void> => {
-    const seconds = await cluster.service(name).stop();
+    const seconds = await cluster.service(name).restart();
     took.push(`${name} ${seconds.toFixed(1)}`);
-    cluster.service(name).start();
   };
   for (const name of nodeNames) {
     await restart(name);
@@ -364,6 +394,7 @@ async function rollingRestart({ cluster }: World): Promise<Injection> {
   await restart(daemonName);
   await cluster.signsAgain(Date.now());
   for (const name of serverNames) {
+    await restart(agentOf(name));
     await restart(name);
     await cluster.healthy();
   }

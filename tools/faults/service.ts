@@ -92,6 +92,13 @@ export class Service {
     return (Date.now() - begin) / 1000;
   }
 
+  /** Returns the seconds that it took to stop. */
+  async restart(): Promise<number> {
+    const seconds = await this.stop();
+    this.start();
+    return seconds;
+  }
+
   freeze(): void {
     this.#child?.kill("SIGSTOP");
   }
