@@ -13,6 +13,8 @@ const keyTypes: ReadonlySet<string> = new Set([
   "sk-ssh-ed25519@openssh.com",
   "sk-ecdsa-sha2-nistp256@openssh.com",
 ]);
+/** A browser's signature with an ecdsa-sk key. OpenSSH verifies these, but does not write them. */
+const webauthnFormat = "webauthn-sk-ecdsa-sha2-nistp256@openssh.com";
 const magic = Buffer.from("SSHSIG");
 const userPresent = 1;
 const armour =
@@ -67,7 +69,10 @@ export function sshSigner(text: string, armoured: string, namespace: string): st
 }
 
 function requireValid({ type, key, application }: SshKey, reader: Reader, message: Buffer): void {
-  if (reader.text() !== type) throw malformed();
+  const format = reader.text();
+  if (format === webauthnFormat)
+    throw invalid("webauthn-sk-ecdsa signatures are not supported: sign with ssh-keygen -Y sign");
+  if (format !== type) throw malformed();
   const signature = reader.string();
   let signed = message;
   if (application !== undefined) {

@@ -39,6 +39,14 @@ describe("SSH signatures", () => {
     }
   });
 
+  it("from a browser are named as unsupported", () => {
+    const blob = Buffer.from(sshSignerOf("a", sshKeyTypes[3]).key.split(" ")[1]!, "base64");
+    const signature = sshStrings(`webauthn-${sshKeyTypes[3]}`);
+    const fields = sshStrings(blob, space, "", "sha512", signature);
+    const bytes = Buffer.concat([Buffer.from("SSHSIG"), Buffer.of(0, 0, 0, 1), fields]);
+    expect(() => sshSigner(text, armoured(bytes), space)).to.throw(/webauthn.* not supported/);
+  });
+
   it("recognise one key in its plain and FIDO2 forms", () => {
     const { key } = sshSignerOf("a");
     const point = Buffer.from(key.split(" ")[1]!, "base64").subarray(-32);
