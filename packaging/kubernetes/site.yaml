@@ -2,9 +2,10 @@
 # For another site, run: sed 's/site-a/site-b/g; s/nats-a/nats-b/g' site.yaml
 #
 # Replace THSM_DIGEST and NATS_DIGEST. With a tag instead of a digest, a compromised registry could run its own
-# code on the nodes of all sites.
+# code on the nodes of all sites. Also replace the example addresses.
 #
 # Each pod waits until you have run `thsm identity create` and `thsm join` in it. Its private keys stay on its volume.
+# A starting pod also waits while its configuration directory has a file `hold`.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -13,7 +14,7 @@ metadata:
     pod-security.kubernetes.io/enforce: restricted
 ---
 # The name server and the other sites reach this site's NATS server through this service. nats-a.example.net must
-# resolve to its address.
+# resolve to its address. Members and routes use that one name, so both ports need the same load balancer.
 apiVersion: v1
 kind: Service
 metadata:
@@ -21,10 +22,34 @@ metadata:
   namespace: threshold-hsm
 spec:
   type: LoadBalancer
+  loadBalancerSourceRanges:
+    - 10.42.0.0/16 # this site's pods
+    - 192.0.2.0/24 # name servers, auditors, operators, the admin workstation and the other sites' nodes
+    - 198.51.100.1/32 # the other two NATS servers
+    - 203.0.113.1/32
+  # Preserves the source addresses for the network policy.
+  externalTrafficPolicy: Local
   selector: { app: nats-a }
   ports:
     - { name: members, port: 4222 }
     - { name: routes, port: 6222 }
+---
+# Only the other NATS servers may reach port 6222, because the admin workstation's CA could make it a server.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: nats-a
+  namespace: threshold-hsm
+spec:
+  podSelector:
+    matchLabels: { app: nats-a }
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{ port: 4222, protocol: TCP }]
+    - ports: [{ port: 6222, protocol: TCP }]
+      from:
+        - ipBlock: { cidr: 198.51.100.1/32 }
+        - ipBlock: { cidr: 203.0.113.1/32 }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -50,13 +75,24 @@ spec:
         # Otherwise each start would make the secret files group-readable, and the programs would refuse them.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
+      # The kubelet would create these directories as root, and world-writable on some kinds of storage.
+      initContainers:
+        - name: directories
+          image: registry.example/threshold-hsm-nats@sha256:NATS_DIGEST
+          command: [mkdir, -p, -m700, /volume/etc, /volume/store]
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: data, mountPath: /volume }
       containers:
         - name: nats
           image: registry.example/threshold-hsm-nats@sha256:NATS_DIGEST
           command:
             - bash
             - -c
-            - until [ -e /etc/nats/server.conf ]; do sleep 2; done; exec thsm-agent --supervise --config /etc/nats/agent.toml
+            - trap exit TERM; until [[ -e /etc/nats/server.conf && ! -e /etc/nats/hold ]]; do sleep 2; done; exec thsm-agent --supervise --config /etc/nats/agent.toml
           env:
             - { name: GOGC, value: "50" }
           ports:
@@ -84,6 +120,7 @@ spec:
       spec:
         accessModes: [ReadWriteOncePod]
         resources:
+          # Twice the cluster's --storage 50GiB.
           requests: { storage: 100Gi }
 ---
 apiVersion: apps/v1
@@ -117,13 +154,23 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
+      initContainers:
+        - name: directories
+          image: registry.example/threshold-hsm-thsm@sha256:THSM_DIGEST
+          command: [mkdir, -p, -m700, /volume/etc, /volume/data]
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: data, mountPath: /volume }
       containers:
         - name: node
           image: registry.example/threshold-hsm-thsm@sha256:THSM_DIGEST
           command:
             - bash
             - -c
-            - until [ -e /etc/thsm/node.toml ]; do sleep 2; done; exec thsm-node --config /etc/thsm/node.toml
+            - trap exit TERM; until [[ -e /etc/thsm/cluster.toml && ! -e /etc/thsm/hold ]]; do sleep 2; done; exec thsm-node --config /etc/thsm/node.toml
           # Ready once the node has caught up and answers requests. A rolling upgrade waits for this before the next node.
           readinessProbe:
             exec:

@@ -10,7 +10,7 @@ import { HsmError } from "../errors.js";
 import { identityFingerprint } from "../identity/console.js";
 import { requirePin, type Protection } from "../identity/identity-file.js";
 import { newRecoveryCode } from "../identity/recovery-code.js";
-import { writeSecretFile } from "../identity/secret-file.js";
+import { requireSafeDirectory, writeSecretFile } from "../identity/secret-file.js";
 import { fillDirectory } from "../deployment/new-directory.js";
 import { print, readNewPin, printMessage, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
@@ -155,7 +155,7 @@ export interface CreatedIdentity {
   readonly recoveryCode?: string;
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT`; no files are left behind in that case */
+/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_UNTRUSTED_FILE`; no files are left behind */
 export async function createIdentity(flags: CreateFlags): Promise<CreatedIdentity> {
   const { role, name, host: hosts, recoveryOut } = flags;
   if ((role === "server") !== (hosts !== undefined)) {
@@ -176,6 +176,8 @@ export async function createIdentity(flags: CreateFlags): Promise<CreatedIdentit
   let fingerprint = "";
   let identity: Pick<CreatedIdentity, "identity"> = {};
   await fillDirectory(dir, async () => {
+    // Otherwise the service would refuse these keys only after the roster has listed them.
+    await requireSafeDirectory(dir);
     const part = await createMember({ dir, role, name, hosts, protection, tls: true });
     const hasContext = role === "operator" || role === "auditor";
     await writeFile(publicPart, renderPart(part, hasContext ? dir : undefined));
