@@ -1,5 +1,7 @@
-# One container for each participant. Each container mounts its own directory of the deployment
-# read-only, and writes only to its own volume. See docs/deployment.md, “Container directories”.
+# One NATS server with its agent, five nodes, an archiving auditor, the PKCS#11 daemon and Knot, for `compose/up --single`.
+# Each container sees only its own directory of the deployment and its own volume. See docs/deployment.md, “Container directories”.
+#
+# The conditions in the commands are for a directory from `thsm init`, which has no roster, agent or archive.
 name: threshold-hsm
 
 x-hardened: &hardened
@@ -27,10 +29,13 @@ services:
   nats:
     <<: *hardened
     image: ${THSM_IMAGE_PREFIX:-localhost/threshold-hsm-}nats:latest
-    command: [nats-server, -c, /etc/nats/server.conf]
+    command:
+      - sh
+      - -c
+      - test -e /etc/nats/agent.toml || exec nats-server -c /etc/nats/server.conf; exec thsm-agent --supervise --config /etc/nats/agent.toml
     environment: { GOGC: "50" }
     volumes:
-      - ${THSM_DEPLOYMENT:-./deployment}/nats:/etc/nats:ro
+      - ${THSM_DEPLOYMENT:-./deployment}/nats:/etc/nats
       - nats-data:/var/lib/nats
     healthcheck:
       test:
@@ -39,10 +44,23 @@ services:
       interval: 30s
       timeout: 5s
 
-  # Creates the streams and exits. The other services wait for the streams, so the start order does not matter.
+  auditor:
+    <<: *node
+    command:
+      - sh
+      - -c
+      - test -e /etc/thsm/auditor.public.toml || exec sleep infinity; exec thsm audit archive --auditor /etc/thsm/auditor.toml --every 3600
+    volumes:
+      - ${THSM_DEPLOYMENT:-./deployment}/auditor:/etc/thsm
+      - archive:/var/lib/thsm
+
+  # Creates the streams if there is no agent, and exits.
   provision:
     <<: *node
-    command: [thsm, provision, --config, /etc/thsm/provisioner.toml, --wait, "120"]
+    command:
+      - sh
+      - -c
+      - test ! -e /etc/thsm/provisioner.toml || exec thsm provision --config /etc/thsm/provisioner.toml --wait 120
     restart: "no"
     volumes:
       - ${THSM_DEPLOYMENT:-./deployment}/provisioner:/etc/thsm:ro
@@ -50,34 +68,34 @@ services:
   n1:
     <<: *node
     volumes:
-      - ${THSM_DEPLOYMENT:-./deployment}/n1:/etc/thsm:ro
+      - ${THSM_DEPLOYMENT:-./deployment}/n1:/etc/thsm
       - n1-data:/var/lib/thsm
   n2:
     <<: *node
     volumes:
-      - ${THSM_DEPLOYMENT:-./deployment}/n2:/etc/thsm:ro
+      - ${THSM_DEPLOYMENT:-./deployment}/n2:/etc/thsm
       - n2-data:/var/lib/thsm
   n3:
     <<: *node
     volumes:
-      - ${THSM_DEPLOYMENT:-./deployment}/n3:/etc/thsm:ro
+      - ${THSM_DEPLOYMENT:-./deployment}/n3:/etc/thsm
       - n3-data:/var/lib/thsm
   n4:
     <<: *node
     volumes:
-      - ${THSM_DEPLOYMENT:-./deployment}/n4:/etc/thsm:ro
+      - ${THSM_DEPLOYMENT:-./deployment}/n4:/etc/thsm
       - n4-data:/var/lib/thsm
   n5:
     <<: *node
     volumes:
-      - ${THSM_DEPLOYMENT:-./deployment}/n5:/etc/thsm:ro
+      - ${THSM_DEPLOYMENT:-./deployment}/n5:/etc/thsm
       - n5-data:/var/lib/thsm
 
   pkcs11d:
     <<: *node
     command: [thsm-pkcs11d, --config, /etc/thsm/pkcs11d.toml]
     volumes:
-      - ${THSM_DEPLOYMENT:-./deployment}/pkcs11d:/etc/thsm:ro
+      - ${THSM_DEPLOYMENT:-./deployment}/pkcs11d:/etc/thsm
       - pkcs11d-data:/var/lib/thsm
       - socket:/run/thsm
     healthcheck:
@@ -123,4 +141,5 @@ volumes:
   n5-data:
   pkcs11d-data:
   knot-data:
+  archive:
   socket:

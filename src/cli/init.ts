@@ -117,6 +117,9 @@ Copy each directory to its host over a secure channel, and then delete it here.
 To generate the keys on the hosts that use them, use 'thsm identity create' and
 'thsm cluster create' instead. See docs/install.md.
 
+The cluster has no roster, agent or archive. For containers that have them, run
+compose/up instead.
+
 Examples:
   # For compose/compose.yaml
   thsm init --dir ./deployment --compose

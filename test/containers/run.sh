@@ -23,7 +23,7 @@ esac
 # Two at once would remove each other's containers.
 exec 9>/var/tmp/thsm-test-containers.lock
 flock --nonblock 9 || { echo "another run is under way" >&2; exit 1; }
-bin/setup --with-system --with-containers
+bin/setup --with-system --with-containers --with-nats-servers
 # In a process group of its own: the end of time, or a signal to us, reaches all that runs, and
 # the script's trap cleans up.
 timeout --kill-after=60 1200 "${own[@]}" bash "test/containers/$script.sh" "${1:-}" 9>&- &

@@ -1,5 +1,5 @@
-# Run by run.sh: makes a base image with debootstrap, builds ours on it, starts every container of compose.yaml on the files
-# of thsm init, has Knot sign a zone, ends two nodes, signs again.
+# Run by run.sh: makes a base image with debootstrap, builds ours on it, starts every container of compose.yaml, has Knot
+# sign a zone, ends two nodes, signs again.
 set -euo pipefail
 project=thsm-test-compose networks="bus dns"
 . test/containers/podman.sh
@@ -23,24 +23,12 @@ THSM_BUILDER="buildah bud --isolation chroot --layers" THSM_IMAGE_PREFIX=localho
   --build-arg NODE_IMAGE=localhost/thsm-test-binaries \
   --build-arg NATS_IMAGE=localhost/thsm-test-binaries
 
-say "thsm init"
-synced=
-# Debian 12's own server does not know how to sync always.
-"$work/binaries/nats-server" --version | grep -q 'v2\.9\.' && synced=--no-sync-always
-logged node dist/programs/thsm.js init --dir "$deployment" --compose --zone "$zone" $synced
-examples/zone.sh "$zone" 30 >"$deployment/knot/$zone.zone"
-# A small key saves a minute of looking for primes.
-sed -i 's/zsk-size: 2048/zsk-size: 1024/' "$deployment/knot/knot.conf"
-
 say "all containers of compose/compose.yaml"
 port=$(node -e 'const s = net.createServer().listen(0, "127.0.0.1", () => { console.log(s.address().port); s.close(); })')
 export THSM_IMAGE_PREFIX=localhost/thsm-test- THSM_DEPLOYMENT=$deployment THSM_DNS_ADDRESS=127.0.0.1:$port
-logged podman-compose --project-name "$project" --file compose/compose.yaml up --detach
-wait_log 120 provision 1 '^consumers of n1, n2, n3, n4, n5$'
+COMPOSE_PROJECT_NAME=$project logged compose/up --single "$deployment" "$zone"
 for node in n1 n2 n3 n4 n5; do wait_log 60 "$node" 1 '"msg":"serving"'; done
 
-say "Knot makes its keys and signs"
-wait_log 400 knot 1 'DNSSEC, successfully signed'
 validate
 say "$signatures signatures, valid for kzonecheck and dnssec-verify"
 for service in nats pkcs11d knot; do logged podman healthcheck run "$(container "$service")"; done
@@ -61,10 +49,8 @@ logged podman start "$(container n2)" "$(container n4)"
 for node in n2 n4; do wait_log 60 "$node" 2 '"msg":"serving"'; done
 
 say "the auditor reads the history"
-podman run --rm --name thsm-test-auditor --network "${project}_bus" \
-  --user 10001:10001 --read-only --cap-drop all --security-opt no-new-privileges \
-  -v "$deployment/auditor:/etc/thsm:ro" \
-  localhost/thsm-test-thsm:latest thsm audit verify --auditor /etc/thsm/auditor.toml >"$work/audit" 2>&1 || {
+wait_log 120 auditor 1 'its receipt is on THSM_KEY'
+podman exec "$(container auditor)" thsm audit verify --auditor /etc/thsm/auditor.toml >"$work/audit" 2>&1 || {
   cat "$work/audit" >&2
   fail "the audit found something"
 }
