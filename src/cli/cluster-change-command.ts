@@ -4,22 +4,15 @@ import type { Command } from "commander";
 import { readPlan } from "../deployment/cluster-plan.js";
 import { readPart } from "../deployment/public-part.js";
 import { HsmError } from "../errors.js";
-import { changeCluster, describeSteps } from "./cluster-change.js";
 import { archivingOption, quorumOption } from "./cluster-flags.js";
 import { print, type GlobalOptions } from "./context.js";
 import { custodiansOption, custodianThresholdOption } from "./keys-flags.js";
 import { collect, integerBetween, parseToken } from "./parse.js";
 import { changeRoster, describeResult, migrate, type RosterFlags } from "./roster-change.js";
+import { changeCluster, describeSteps, flagsWithoutRoster } from "./no-roster/index.js";
+import { changeAtOnce } from "./dev/change.js";
+import { isDevelopmentCluster } from "./dev/layout.js";
 
-const withoutRoster = [
-  "--dir",
-  "--retire",
-  "--token",
-  "--threshold",
-  "--dealerless",
-  "--custodians",
-  "--custodian-threshold",
-];
 const ofMigration = ["--dir", "--roster", "--quorum", "--archiving"];
 
 export function addChangeCommand(program: Command, cluster: Command): void {
@@ -99,6 +92,10 @@ See docs/members.md.
 --threshold, --destroy-delay and --dealerless change settings that each host
 controls. They take effect where an administrator runs 'thsm join --settings'.
 
+On a development cluster, specify --replace or --wait to rehearse the approvals.
+With --by-hand, or with only the flags that need no roster, the command writes
+the change to all members' folders at once.
+
 In a cluster without a roster, the command prints which files to copy to which
 host. Upgrade all members before you retire a client or specify --dealerless
 there. See docs/upgrade.md.
@@ -129,11 +126,11 @@ a machine or a key has yet to follow it.`,
             "--roster takes only --quorum and --archiving: make other changes afterwards",
           );
         }
+        const other = given.find((one) => !flagsWithoutRoster.includes(one));
         if (
           flags.roster !== true &&
           (await readPlan(resolve(flags.dir))).plan.operator === undefined
         ) {
-          const other = given.find((one) => !withoutRoster.includes(one));
           if (other !== undefined)
             throw new HsmError(
               "ERR_INVALID_ARGUMENT",
@@ -142,10 +139,13 @@ a machine or a key has yet to follow it.`,
           const changed = await changeCluster(files, flags);
           return print(options, changed, describeSteps(changed));
         }
+        const isAtOnce =
+          (other === undefined || flags.byHand === true) && isDevelopmentCluster(flags.dir);
+        const change = isAtOnce ? changeAtOnce : changeRoster;
         const result =
           flags.roster === true
             ? await migrate(flags.dir, flags)
-            : await changeRoster(await Promise.all(files.map((file) => readPart(file))), flags);
+            : await change(await Promise.all(files.map((file) => readPart(file))), flags);
         print(options, result, describeResult(result));
         if (result.warnings.length > 0) process.exitCode = 3;
       },

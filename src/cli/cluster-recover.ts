@@ -20,6 +20,7 @@ import { print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { collect } from "./parse.js";
 import { showProgress } from "./progress.js";
 import { timeOf } from "./time.js";
+import { currentMembers, folders, isDevelopmentCluster } from "./dev/layout.js";
 
 interface RecoverFlags {
   readonly dir?: string;
@@ -152,14 +153,10 @@ async function loginsIn(dir: string): Promise<string[]> {
 
 /** Retired nodes have no vote: one of them may be compromised. */
 async function keyLogsIn(dir: string): Promise<string[]> {
-  const { parties } = await readCluster(join(dir, "provisioner", "cluster.toml"));
+  const { parties } = await currentMembers(dir);
   return parties
-    .map(({ name }) => join(dir, "nodes", name, "data", keyLogName))
+    .map(({ name }) => join(dir, folders.node(name), "data", keyLogName))
     .filter((file) => existsSync(file));
-}
-
-function isDevelopmentCluster(dir: string): boolean {
-  return existsSync(join(dir, "nodes"));
 }
 
 /** A development cluster has no systemd units and no system users. */

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Command } from "commander";
 import { withOperator, type Operator } from "../client/index.js";
-import { issueCertificates, writeCertificates } from "../deployment/cluster-certificates.js";
+import { issueCertificates } from "../deployment/cluster-certificates.js";
 import { isRetired, ofRole, readPlan, type ClusterPlan } from "../deployment/cluster-plan.js";
 import type { PublicPart } from "../deployment/public-part.js";
 import { HsmError } from "../errors.js";
@@ -16,6 +16,7 @@ import { dayMs } from "../util/durations.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { requireAuthorities } from "../deployment/workstation.js";
+import { renewInFolders } from "./no-roster/index.js";
 
 export interface Renewal {
   readonly steps: readonly string[];
@@ -81,14 +82,7 @@ export async function renewCertificates(dir: string, isDueOnly: boolean = false)
       throw invalid(
         "--due needs a roster, because nothing else delivers the certificates: omit it",
       );
-    requireAuthorities(plan, parts);
-    await writeCertificates(plan, parts);
-    const steps = [
-      `Copy each NATS server's tls/*.crt from ${plan.dir} to that server, and run there: nats-server --signal reload`,
-      "Copy each member's cert.pem to its host. No restart is needed: the member reads the file when it next connects",
-      "Run thsm status, which warns about certificates that expire within 30 days",
-    ];
-    return { ...result, steps };
+    return { ...result, steps: await renewInFolders(plan, parts) };
   }
   requireAuthorities(plan, parts);
   // First, because the operator's own certificate may have expired.

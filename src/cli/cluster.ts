@@ -6,13 +6,10 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import { HsmError } from "../errors.js";
-import { sizeFlags } from "../streams/settings.js";
 import { addBundleCommands } from "./cluster-bundle.js";
 import { addChangeCommand } from "./cluster-change-command.js";
 import { addRenewCommand } from "./cluster-renew.js";
 import { addRecoverCommand } from "./cluster-recover.js";
-import { caFolder } from "../deployment/cluster-certificates.js";
-import { assembleCluster } from "../deployment/cluster-files.js";
 import { fillDirectory } from "../deployment/new-directory.js";
 import {
   ofRole,
@@ -47,6 +44,7 @@ import {
   storageOption,
   syncAlwaysOption,
 } from "./cluster-flags.js";
+import { assembleCluster, stepsAfterCreation } from "./no-roster/index.js";
 
 export interface ClusterFlags extends KeysFlags, RosterTerms {
   readonly bundles?: boolean;
@@ -149,22 +147,6 @@ To renew the certificates automatically, run as root:
   addBundleCommands(program, cluster);
   addRenewCommand(cluster, program);
   addRecoverCommand(program, cluster);
-}
-
-/** A cluster without TLS has no CA and no certificates. */
-export function stepsAfterCreation(
-  dir: string,
-  { server, storage }: Pick<ClusterFlags, "server" | "storage">,
-): string {
-  const purpose =
-    (server?.every((url) => url.startsWith("tls://")) ?? true)
-      ? `You need it, including ${caFolder}/ and provisioner/, to change members and renew certificates.`
-      : "You need it, including provisioner/, to change members.";
-  return `Compare these fingerprints with those that each host showed.
-Copy each subdirectory of ${dir} to its host, start nats-server, and run once:
-  thsm provision --dir ${dir}${storage === undefined ? "" : ` ${sizeFlags(storage)}`}
-Then move ${dir} to offline storage.
-${purpose}`;
 }
 
 export interface CreatedCluster extends Partial<WrittenBundle> {

@@ -14,7 +14,6 @@ import { sizeFlags } from "../streams/settings.js";
 import { caFolder } from "../deployment/cluster-certificates.js";
 import { moduleConfig } from "../deployment/cluster-files.js";
 import { fillDirectory } from "../deployment/new-directory.js";
-import { createWholeCluster } from "../deployment/whole-cluster.js";
 import type { FolderOf } from "../deployment/cluster-plan.js";
 import { print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
@@ -35,6 +34,7 @@ import {
   storageOption,
   syncAlwaysOption,
 } from "./cluster-flags.js";
+import { createWholeCluster } from "./no-roster/index.js";
 
 interface Owner {
   readonly uid: number;

@@ -5,6 +5,7 @@
  */
 import { accessSync, constants, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
+import { packagedServer } from "../deployment/agent-config.js";
 import { HsmError } from "../errors.js";
 import { packageFolder } from "../package.js";
 
@@ -21,11 +22,14 @@ export function findProgram(name: string): string | undefined {
 }
 
 /**
- * Returns the server that `THSM_NATS_SERVER` names, or else the one that `findProgram` finds.
+ * Returns the server that `THSM_NATS_SERVER` names, or else the pinned one from bin/setup or our package, or else any.
  * @throws HsmError `ERR_INVALID_CONFIG` with installation advice
  */
 export function findNatsServer(): string {
-  const found = process.env["THSM_NATS_SERVER"] || findProgram("nats-server");
+  const found =
+    process.env["THSM_NATS_SERVER"] ||
+    [join(tools, "nats-server"), packagedServer].find(isExecutable) ||
+    findProgram("nats-server");
   if (found === undefined) {
     throw new HsmError(
       "ERR_INVALID_CONFIG",

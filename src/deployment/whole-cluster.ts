@@ -6,9 +6,9 @@ import { randomInt } from "node:crypto";
 import { join } from "node:path";
 import type { Protection } from "../identity/identity-file.js";
 import { newRecoveryCode } from "../identity/recovery-code.js";
-import { assembleCluster } from "./cluster-files.js";
 import type { ClusterPlan } from "./cluster-plan.js";
 import { createMember, type MemberPlan } from "./member-files.js";
+import type { PublicPart } from "./public-part.js";
 
 export interface WholeClusterPlan extends Omit<ClusterPlan, "tokens"> {
   /** How many nodes, named n1, n2, … */
@@ -20,16 +20,19 @@ export interface WholeClusterPlan extends Omit<ClusterPlan, "tokens"> {
 
 const clientName = "c1";
 
-/**
- * Generates every participant's keys and assembles the cluster. Returns the only copy of the client's PIN and
- * recovery code.
- */
-export async function createWholeCluster({
+export interface AllMembers {
+  readonly plan: ClusterPlan;
+  readonly parts: readonly PublicPart[];
+  /** The only copy of the client's PIN and recovery code. */
+  readonly protection: Required<Protection>;
+}
+
+export async function createAllMembers({
   parties,
   hosts,
   token,
   ...plan
-}: WholeClusterPlan): Promise<Required<Protection>> {
+}: WholeClusterPlan): Promise<AllMembers> {
   const protection = {
     pin: String(randomInt(10_000_000, 100_000_000)),
     recoveryCode: newRecoveryCode(),
@@ -49,6 +52,5 @@ export async function createWholeCluster({
       createMember({ ...one, tls: plan.tls, dir: join(plan.dir, plan.folderOf(one)) }),
     ),
   );
-  await assembleCluster({ ...plan, tokens: [{ name: token, clients: [clientName] }] }, parts);
-  return protection;
+  return { plan: { ...plan, tokens: [{ name: token, clients: [clientName] }] }, parts, protection };
 }

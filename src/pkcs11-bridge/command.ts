@@ -16,6 +16,7 @@ interface Options {
   readonly config: string;
   readonly check?: true;
   readonly json?: true;
+  readonly stayUnlocked?: boolean;
 }
 
 const help = (): string => `
@@ -36,7 +37,7 @@ Example:
   thsm-pkcs11d --check && systemctl enable --now thsm-pkcs11d.socket
 `;
 
-async function serve(path: string): Promise<void> {
+async function serve({ config: path, stayUnlocked = false }: Options): Promise<void> {
   const config = await readDaemonConfig(path);
   const { keepDestroyedDays, refreshDays, metrics } = config;
   const inherited = inheritedSocket();
@@ -55,7 +56,7 @@ async function serve(path: string): Promise<void> {
     maxCallsPerUser: config.maxCallsPerUser,
     allowSha1: config.allowSha1,
     allowImport: config.allowImport,
-    stayUnlocked: config.stayUnlocked,
+    stayUnlocked: config.stayUnlocked ?? stayUnlocked,
     ...(keepDestroyedDays === undefined ? {} : { keepDestroyedDays }),
     ...(refreshDays === undefined ? {} : { refreshDays }),
     ...(inherited === undefined ? {} : { inherited }),
@@ -88,13 +89,14 @@ const program = new Command("thsm-pkcs11d")
   )
   .option("--json", "print the results of --check as JSON")
   .version(softwareVersion, "-V, --version", "show the version and commit")
+  .option("--stay-unlocked", "make true the default of the setting stayUnlocked")
   .addHelpText("after", help)
   .action(async (options: Options) => {
     if (options.json && !options.check) {
       process.stderr.write("warning: --json has no effect without --check\n");
     }
     try {
-      await (options.check ? check(options) : serve(options.config));
+      await (options.check ? check(options) : serve(options));
     } catch (error) {
       process.stderr.write(`thsm-pkcs11d: ${describeError(error)}\n`);
       process.exitCode = 2;

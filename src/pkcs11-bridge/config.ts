@@ -104,9 +104,11 @@ export class DaemonConfig {
 
   @Setting(
     "keep the identity key in memory after the first login, so that the daemon can refresh and move keys while no application is logged in; applications still need the PIN",
+    "false",
   )
+  @ValidateIf((_, value) => value !== undefined)
   @IsBoolean()
-  readonly stayUnlocked: boolean = false;
+  readonly stayUnlocked?: boolean;
 
   @Setting(
     "allow keys that applications generate to sign SHA-1 digests; needed for zones of DNSSEC algorithms 5 and 7, and for HSM test tools",

@@ -5,9 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import { changeCluster } from "../../src/cli/cluster-change.js";
 import { renewCertificates } from "../../src/cli/cluster-renew.js";
-import { createCluster, stepsAfterCreation } from "../../src/cli/cluster.js";
+import { createCluster } from "../../src/cli/cluster.js";
 import { shellQuote } from "../../src/cli/doctor/fix-commands.js";
 import { examine } from "../../src/cli/doctor/examine.js";
 import { DoctorRun } from "../../src/cli/doctor/doctor-run.js";
@@ -18,6 +17,7 @@ import { identityFingerprint } from "../../src/identity/console.js";
 import { describeFailure, explainFailure } from "../../src/streams/connect-failure.js";
 import { knownVulnerabilities } from "../../src/streams/server-versions.js";
 import { run } from "../support/run.js";
+import { changeCluster, stepsAfterCreation } from "../../src/cli/no-roster/index.js";
 
 describe("diagnosis", () => {
   it("says that NATS does not answer only when it does not", () => {

@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { stringify } from "smol-toml";
-import { changeCluster, type ChangeFlags } from "../../src/cli/cluster-change.js";
 import { createCluster } from "../../src/cli/cluster.js";
 import { initCluster, type InitFlags } from "../../src/cli/init.js";
 import { readPlan } from "../../src/deployment/cluster-plan.js";
@@ -15,6 +14,7 @@ import { clusterDigest } from "../../src/streams/cluster-digest.js";
 import { withCheapPin } from "../support/cheap-pin.js";
 import { failure } from "../support/errors.js";
 import { succeed } from "../support/run.js";
+import { changeCluster, type ChangeFlags } from "../../src/cli/no-roster/index.js";
 
 const thsmProgram = fileURLToPath(new URL("../../programs/thsm.js", import.meta.url));
 

@@ -13,7 +13,7 @@ import { userWith } from "../../src/cli/doctor/owner.js";
 import { knotFindings, warningOf } from "../../src/cli/status/knot.js";
 import { localFindings, lockoutOf, withLocalFaults } from "../../src/cli/status/local.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";
-import { createWholeCluster } from "../../src/deployment/whole-cluster.js";
+import { createWholeCluster } from "../../src/cli/no-roster/index.js";
 
 const welcome = Buffer.concat([
   Buffer.from([0, 0, 0, 15]),

@@ -4,10 +4,10 @@ import { chmodSync, chownSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } f
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { createWholeCluster } from "../../src/deployment/whole-cluster.js";
 import { connect } from "../../src/client/index.js";
 import { describeError } from "../../src/errors.js";
 import { run } from "../support/run.js";
+import { createWholeCluster } from "../../src/cli/no-roster/index.js";
 
 const nodeProgram = fileURLToPath(new URL("../../programs/thsm-node.js", import.meta.url));
 const nobody = 65534;

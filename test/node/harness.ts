@@ -52,8 +52,16 @@ export interface Harness extends TestCluster {
   chainOf: (node: string) => Promise<ChainedMessage[]>;
 }
 
-export async function startHarness(nodes: readonly string[] = nodeNames): Promise<Harness> {
-  const test = await startCluster({ nodes });
+/** For system tests: with a roster, an agent and an archive. */
+export function startManagedHarness(nodes: readonly string[] = nodeNames): Promise<Harness> {
+  return startHarness(nodes, true);
+}
+
+export async function startHarness(
+  nodes: readonly string[] = nodeNames,
+  isManaged: boolean = false,
+): Promise<Harness> {
+  const test = await startCluster({ nodes, isManaged });
   const { cluster } = test;
   const clients: FakeClient[] = [];
   const dataDir = (name: string): string => join(test.dir, `data-${name}`);

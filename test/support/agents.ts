@@ -10,7 +10,6 @@ import { asInstalled, findNatsServer } from "../../src/cli/programs.js";
 import { installAgent, type AgentSettings } from "../../src/deployment/agent-files.js";
 import { readAgentState, type AgentState } from "../../src/deployment/agent-state.js";
 import { issueCertificates } from "../../src/deployment/cluster-certificates.js";
-import { assembleCluster } from "../../src/deployment/cluster-files.js";
 import { readPlan } from "../../src/deployment/cluster-plan.js";
 import { createMember } from "../../src/deployment/member-files.js";
 import type { PartRole, PublicPart } from "../../src/deployment/public-part.js";
@@ -30,6 +29,7 @@ import { eventually } from "./eventually.js";
 import { reservePort } from "./ports.js";
 import { stepOf, type Change } from "./rosters.js";
 import { run, type Outcome } from "./run.js";
+import { assembleCluster } from "../../src/cli/no-roster/index.js";
 
 export interface AgentClusterOptions {
   readonly servers?: number;

@@ -23,6 +23,7 @@ import { streamNames } from "../../src/streams/subjects.js";
 import { startNatsServer, type NatsServer } from "./nats-server.js";
 import { reservePorts } from "./ports.js";
 import { failOnUnhandledRejections } from "./unhandled.js";
+import { majorityOf } from "../../src/util/threshold.js";
 
 failOnUnhandledRejections();
 
@@ -69,6 +70,8 @@ export interface TestClusterOptions {
   readonly isWriteOnce?: boolean;
   /** The lines of the section `[keys]`. Default: no such section. */
   readonly keys?: readonly string[];
+  /** With a roster, an agent for each server, and an archive, as every system test needs. */
+  readonly isManaged?: boolean;
   /** Leave the streams out. */
   readonly isBare?: boolean;
   /** How many NATS servers keep each stream. Members connect to any. */
@@ -98,9 +101,35 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
   }
   const users = (names: readonly string[]): { name: string; nkey: string }[] =>
     names.map((name) => ({ name, nkey: logins.get(name) ?? "" }));
+  const writeClusterFile = async (urls: readonly string[]): Promise<void> => {
+    const tokens = [
+      `[[token]]\nname = "zones"\nclients = ["alice", "bob"]`,
+      `[[token]]\nname = "other"\nclients = ["eve"]`,
+    ];
+    const section = options.keys === undefined ? [] : ["[keys]", ...options.keys];
+    const terms = [`quorum = ${majorityOf(nodes.length)}`, `archiving = ["${auditorName}"]`];
+    const roster = options.isManaged ? ["[roster]", ...terms] : [];
+    const head = `version = 1\nname = "test"\nservers = ${JSON.stringify(urls)}`;
+    await writeFile(
+      join(dir, "cluster.toml"),
+      [head, ...members, ...tokens, ...section, ...roster].join("\n"),
+    );
+  };
+  const managed = options.isManaged
+    ? await (
+        await import("./managed-servers.js")
+      ).planManagedServers(dir, copies, options.natsServer)
+    : undefined;
+  if (managed !== undefined) await writeClusterFile(managed.urls);
+  // With more storage, the agents would raise the limits.
+  const storage = Object.values(limits).reduce((sum: number, one: number) => sum + one, 0);
   const routes = copies === 1 ? [] : await reservePorts(copies);
   const servers: NatsServer[] = [];
   for (let i = 0; i < copies; i++) {
+    if (managed !== undefined) {
+      servers.push(await managed.startServer(i, logins.get(provisioner) ?? "", storage));
+      continue;
+    }
     const port = routes[i];
     const others = routes.filter((one) => one !== port).map((one) => `127.0.0.1:${one}`);
     const advertise = `127.0.0.1:${port}`;
@@ -125,13 +154,7 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
   const [server] = servers;
   if (server === undefined) throw new RangeError("a cluster has a server");
   const urls = servers.map(({ url }) => url);
-  const tokens = [
-    `[[token]]\nname = "zones"\nclients = ["alice", "bob"]`,
-    `[[token]]\nname = "other"\nclients = ["eve"]`,
-  ];
-  const section = options.keys === undefined ? [] : ["[keys]", ...options.keys];
-  const head = `version = 1\nname = "test"\nservers = ${JSON.stringify(urls)}`;
-  await writeFile(join(dir, "cluster.toml"), [head, ...members, ...tokens, ...section].join("\n"));
+  if (managed === undefined) await writeClusterFile(urls);
 
   const connections: NatsConnection[] = [];
   const connect = async (name: string): Promise<NatsConnection> => {
@@ -149,17 +172,21 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     const path = join(dir, `${name}.toml`);
     const own = `version = 1\nname = "${name}"\ncluster = "cluster.toml"`;
     const files = `identityFile = "${name}.json"\nloginFile = "${name}.nk"`;
-    await writeFile(path, [own, files, ...lines].join("\n"));
+    const archive = managed && name === auditorName ? ['archive = "archive"'] : [];
+    await writeFile(path, [own, files, ...archive, ...lines].join("\n"));
     return path;
   };
   const stop = async (): Promise<void> => {
+    managed?.stopAgents();
     for (const connection of connections) await connection.close();
     for (const one of servers) await one.kill();
     await rm(dir, { recursive: true, force: true, maxRetries: 5 });
   };
   try {
     if (options.isWriteOnce === true) await makeWriteOnce(await connect(provisioner), limits);
-    if (!isBare) await provisionWhenReady(await connect(provisioner), limits, nodes, copies);
+    const rules = { isTrimmed: managed !== undefined };
+    if (!isBare) await provisionWhenReady(await connect(provisioner), limits, nodes, copies, rules);
+    await managed?.startAgents(await writeConfig(auditorName, []));
   } catch (error) {
     // A server that is left running keeps mocha from exiting.
     await stop();

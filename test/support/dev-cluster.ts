@@ -43,6 +43,10 @@ export interface ClusterOptions {
   readonly prepare?: (cluster: TestCluster) => Promise<unknown>;
   /** False for tests that do not use PKCS#11: `up` then leaves the daemon out. */
   readonly daemon?: boolean;
+  /** False only for tests of clusters without a roster. */
+  readonly roster?: boolean;
+  /** False for tests whose NATS administrator edits server.conf, which the agent would undo. Nothing is archived then. */
+  readonly agent?: boolean;
   /** False for tests of the recovery code, which programs open only at the product's scrypt cost. */
   readonly cheapPin?: boolean;
 }
@@ -95,6 +99,8 @@ export class TestCluster {
       prepare,
       dealerless = true,
       daemon = true,
+      roster = true,
+      agent = true,
       cheapPin = true,
     } = this.#options;
     const sizes = limits === undefined ? {} : { limits };
@@ -110,6 +116,8 @@ export class TestCluster {
       onStep,
       onCreated: async () => void (await prepare?.(this)),
       daemon,
+      roster,
+      agent,
       port: await reservePort(),
       ...sizes,
     };

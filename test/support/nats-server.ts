@@ -15,6 +15,8 @@ export interface NatsServerOptions {
   readonly dir: string;
   /** Default: what `findNatsServer` finds. */
   readonly binary?: string;
+  /** In place of `config`: a file that an agent maintains, and the port in it. */
+  readonly managed?: { readonly file: string; readonly port: number };
 }
 
 export interface NatsServer {
@@ -41,11 +43,13 @@ process.on("exit", () => {
 
 /** A nats-server that takes connections. Rejects with the end of its log when it does not come up. */
 export async function startNatsServer(options: NatsServerOptions): Promise<NatsServer> {
-  const { dir } = options;
+  const { dir, managed } = options;
   const binary = options.binary ?? findNatsServer();
   await mkdir(dir, { recursive: true });
   const args = ["--ports_file_dir", dir];
-  if (options.config === undefined) {
+  if (managed !== undefined) {
+    args.push("-c", managed.file);
+  } else if (options.config === undefined) {
     args.push("-a", "127.0.0.1", "-js", "-sd", join(dir, "store"));
   } else {
     const file = join(dir, "nats-server.conf");
@@ -54,7 +58,7 @@ export async function startNatsServer(options: NatsServerOptions): Promise<NatsS
   }
   const launchAt = (port: string): Promise<Launched> => launch(binary, [...args, "-p", port], dir);
 
-  let server = await launchAt(String(await reservePort()));
+  let server = await launchAt(String(managed?.port ?? (await reservePort())));
   const url = server.ports.nats[0] ?? "";
   return {
     url,

@@ -1,9 +1,9 @@
 /**
- * @module The releases of nats-server for tests in which they differ: the usual one, those that
+ * @module The releases of nats-server for tests in which they differ: the usual one, Debian's, those that
  * `bin/setup --with-nats-servers` has built, and the one that THSM_TEST_NATS_SERVER names.
  */
 import { execFileSync } from "node:child_process";
-import { readdirSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { findNatsServer } from "../../src/cli/programs.js";
 import { packageFolder } from "../../src/package.js";
@@ -11,12 +11,23 @@ import { packageFolder } from "../../src/package.js";
 const folder = join(packageFolder, ".tools/nats-server");
 const named = process.env["THSM_TEST_NATS_SERVER"];
 
+const ofDebian = "/usr/sbin/nats-server";
+
+/** One program for each release, oldest first. */
 export const natsServers: readonly string[] = [
-  ...new Set([findNatsServer(), ...built(), ...(named === undefined ? [] : [named])]),
-];
+  ...new Map(
+    [
+      ...[ofDebian, ...built()].filter((file) => existsSync(file)),
+      findNatsServer(),
+      ...(named === undefined ? [] : [named]),
+    ].map((binary) => [versionOf(binary), binary]),
+  ),
+]
+  .toSorted(([one], [other]) => one.localeCompare(other, "en", { numeric: true }))
+  .map(([, binary]) => binary);
 
 /** For what takes long. */
-export const usualAndNewest: readonly string[] = [
+export const oldestAndNewest: readonly string[] = [
   ...new Set([...natsServers.slice(0, 1), ...natsServers.slice(-1)]),
 ];
 
@@ -31,9 +42,7 @@ export function versionOf(binary: string): string {
 
 function built(): string[] {
   try {
-    return readdirSync(folder)
-      .toSorted()
-      .map((version) => join(folder, version, "nats-server"));
+    return readdirSync(folder).map((version) => join(folder, version, "nats-server"));
   } catch {
     return [];
   }

@@ -1,39 +1,72 @@
 /** @module Further nodes for a development cluster that runs, the way that docs/members.md tells it; and their operators. */
-import { rm, symlink } from "node:fs/promises";
+import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { changeCluster } from "../../src/cli/cluster-change.js";
 import { createIdentity } from "../../src/cli/identity.js";
-import { provisionCluster } from "../../src/cli/provision.js";
 import { AdminConsole, type ShownRedeal, type ConsoleVerdict } from "../../src/identity/console.js";
 import type { TestCluster } from "./dev-cluster.js";
 import { until } from "./until.js";
+import { currentMembers } from "../../src/cli/dev/layout.js";
+import { majorityOf } from "../../src/util/threshold.js";
+import { parseBundle } from "../../src/deployment/bundle.js";
+import { codeOfHash, proposalHash } from "../../src/identity/roster-change.js";
 
-/** Lets nodes into the cluster, and starts them; signing goes on. `retire`: those that have burnt down. */
+/**
+ * Lets nodes into the cluster, and starts them; signing goes on. `retire`: those that have burnt down. The change is by
+ * hand only if too few nodes are left to approve it.
+ */
 export async function addNodes(
   cluster: TestCluster,
   names: readonly string[],
   retire: readonly string[] = [],
 ): Promise<void> {
   const { dir, processes } = cluster;
-  const known = (await processes.known()).filter((name) => /^n\d+$/.test(name));
+  const { parties, roster } = await currentMembers(dir);
+  const staying = parties.flatMap(({ name }) => (retire.includes(name) ? [] : name));
+  const parts = [];
   for (const name of names) {
-    await createIdentity({ role: "node", name, out: join(dir, name) });
-    await symlink(join("..", name), join(dir, "nodes", name));
+    const created = await createIdentity({ role: "node", name, out: join(dir, "nodes", name) });
+    parts.push(created.publicPart);
   }
-  const parts = names.map((name) => join(dir, name, `${name}.public.toml`));
-  const threshold = Math.floor((known.length + names.length) / 2) + 1;
-  await changeCluster(parts, { dir, token: [], retire, threshold });
-  await reloadNats(cluster);
-  const configFile = join(dir, "provisioner", "provisioner.toml");
-  await provisionCluster({ configFile, waitMs: 30_000 });
-  await Promise.all(names.map((name) => startServing(cluster, name)));
-  for (const name of known.filter((one) => !retire.includes(one))) {
-    await processes.stop(name);
-    await startServing(cluster, name);
+  const change = (nodes: number, ...words: string[]): Promise<unknown> =>
+    cluster.thsmJson(
+      "cluster",
+      "change",
+      "--dir",
+      dir,
+      `--threshold=${majorityOf(nodes)}`,
+      ...words,
+    );
+  const retiring = retire.map((name) => `--retire=${name}`);
+  if (staying.length < roster!.quorum) {
+    await change(staying.length + names.length, ...retiring, ...parts);
+    for (const name of [...names, ...staying]) {
+      await processes.stop(name);
+      await startServing(cluster, name);
+    }
+    if (await processes.stop("pkcs11d")) await cluster.startDaemon();
+    return;
   }
-  await processes.stop("pkcs11d");
-  await cluster.startDaemon();
+  for (const [i, name] of names.entries()) {
+    await change(staying.length + 1, "--wait=0", ...retiring.splice(0), parts[i]!);
+    await admit(cluster, name, staying);
+    staying.push(name);
+  }
+}
+
+/** The administrators of `approvers` approve the pending proposal. Its new node joins and starts. */
+export async function admit(
+  cluster: TestCluster,
+  name: string,
+  approvers: readonly string[],
+): Promise<void> {
+  const [bundle, at] = [join(cluster.dir, "cluster.bundle"), join(cluster.dir, "nodes", name)];
+  const hash = proposalHash(parseBundle(await readFile(bundle, "utf8"), bundle).file.proposal!);
+  for (const node of approvers)
+    await (await AdminConsole.open(configOf(cluster, node))).roster.approve(hash);
+  const place = ["--dir", at, "--state", join(at, "data"), "--no-services"];
+  await cluster.thsmJson("join", bundle, ...place, "--code", codeOfHash(hash));
+  await startServing(cluster, name);
 }
 
 /** Starts a node that does not run, and waits until it serves. */

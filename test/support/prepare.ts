@@ -10,7 +10,7 @@ export async function checkpointEverySecond({ dir }: TestCluster): Promise<void>
   }
 }
 
-/** Adds a user with all permissions to the account THSM. */
+/** Adds a user with all permissions to the account THSM. The cluster must run without its agent. */
 export async function addUnrestrictedUser({ dir }: TestCluster, nkey: string): Promise<void> {
   const file = join(dir, "nats/server.conf");
   const text = await readFile(file, "utf8");

@@ -1,4 +1,4 @@
-/** @module A second client and a token of its own, put into a development cluster that is down. */
+/** @module A second client and a token of its own, put into a development cluster that has never run. */
 import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createUser } from "@nats-io/nkeys";
@@ -6,6 +6,8 @@ import { parse, stringify } from "smol-toml";
 import { createIdentityFile } from "../../src/identity/identity-file.js";
 import { writeSecretFile } from "../../src/identity/secret-file.js";
 import type { TestCluster } from "./dev-cluster.js";
+import { installAgent } from "../../src/deployment/agent-files.js";
+import { readAgentConfig } from "../../src/deployment/agent-config.js";
 
 /** Returns the folder with `identity.json` (no PIN by default) and `login.nk` of client c2. With "dns" it shares the first one's token. */
 export async function addSecondClient(
@@ -21,14 +23,20 @@ export async function addSecondClient(
   const login = pair.getPublicKey();
 
   const nodes = (await readdir(join(cluster.dir, "nodes"))).map((name) => `nodes/${name}`);
-  let firstLogin = "";
-  for (const folder of ["provisioner", "client", "auditor", "operator", ...nodes]) {
+  for (const folder of [
+    "provisioner",
+    "client",
+    "auditor",
+    "operator",
+    "workstation",
+    "nats",
+    ...nodes,
+  ]) {
     const file = join(cluster.dir, folder, "cluster.toml");
     const text = parse(await readFile(file, "utf8")) as {
       client: { name: string; identity: string; login: string }[];
       token: { name: string; clients: string[] }[];
     };
-    firstLogin = text.client[0]?.login ?? "";
     text.client.push({ name: "c2", identity: identity.text, login });
     const shared = text.token.find(({ name }) => name === token);
     if (shared === undefined) text.token.push({ name: token, clients: ["c2"] });
@@ -36,15 +44,12 @@ export async function addSecondClient(
     await writeFile(file, stringify(text));
   }
 
-  // The permissions of c1, word for word, for c2.
-  const file = join(cluster.dir, "nats/server.conf");
-  const text = await readFile(file, "utf8");
-  const begin = text.indexOf("      # client c1\n");
-  const end = text.indexOf("      # ", begin + 10);
-  const block = text.slice(begin, end);
-  if (begin < 0 || end < 0 || !block.includes(firstLogin)) throw new Error("no block of c1");
-  const copy = block.replaceAll(firstLogin, login).replaceAll(/\bc1\b|(?<=_)c1\b/g, "c2");
-  await writeFile(file, `${text.slice(0, end)}${copy}${text.slice(end)}`);
+  // Roster 1 now has c2, so the agent's configuration does.
+  const nats = join(cluster.dir, "nats");
+  await installAgent(
+    nats,
+    Object.assign(await readAgentConfig(join(nats, "agent.toml")), { isNew: false }),
+  );
   return at;
 }
 

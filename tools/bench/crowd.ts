@@ -4,11 +4,11 @@ import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { changeCluster } from "../../src/cli/cluster-change.js";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
 import { createMember } from "../../src/deployment/member-files.js";
 import { renderPart } from "../../src/deployment/public-part.js";
 import type { TestCluster } from "../../test/support/dev-cluster.js";
+import { changeCluster } from "../../src/cli/no-roster/index.js";
 
 const atOnce = 4;
 

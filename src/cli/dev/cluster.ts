@@ -1,68 +1,48 @@
 /**
- * A development cluster in one directory: a real nats-server with permissions, n node processes and the PKCS#11
- * daemon. Bringing it up again starts only the processes that are not running.
+ * A development cluster in one directory: a real nats-server with its agent, n nodes, an archiving auditor and
+ * the PKCS#11 daemon. Bringing it up again starts only the processes that are not running.
  *
  * @module
  */
-import { readFile, readdir, writeFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { mkdir, readFile, readdir } from "node:fs/promises";
 import { createConnection } from "node:net";
-import { dirname, join, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { agentFiles } from "../../deployment/agent-config.js";
+import { readAgentState } from "../../deployment/agent-state.js";
+import { defaultMaxBytes } from "../../deployment/nats-config.js";
 import { HsmError, reasonOf } from "../../errors.js";
-import { readCluster, type Cluster } from "../../identity/cluster.js";
-import { writeSecretFile } from "../../identity/secret-file.js";
+import type { Cluster, Member } from "../../identity/cluster.js";
+import { mayLogIn } from "../../identity/membership.js";
 import { createLogger } from "../../log.js";
 import { packageFolder } from "../../package.js";
 import { connectNats } from "../../streams/connection.js";
-import type { StreamLimits } from "../../streams/settings.js";
-import { moduleConfig } from "../../deployment/cluster-files.js";
-import { fillDirectory } from "../../deployment/new-directory.js";
-import { createWholeCluster } from "../../deployment/whole-cluster.js";
-import type { FolderOf } from "../../deployment/cluster-plan.js";
-import { keysIn, type KeysFlags } from "../keys-flags.js";
+import { limitsFor, type StreamLimits } from "../../streams/settings.js";
 import { asInstalled, findNatsServer } from "../programs.js";
 import { provisionCluster } from "../provision.js";
-import { freePort } from "./free-port.js";
+import { createFiles, type NewCluster } from "./files.js";
+import { currentMembers, folders, socketName } from "./layout.js";
 import { Processes } from "./processes.js";
 
 const programs = join(packageFolder, "dist/programs");
 const moduleFile = join(packageFolder, "dist/module/libthsm-pkcs11.so");
-const startMs = 20_000;
-
-const folders = {
-  nats: "nats",
-  node: (name: string) => join("nodes", name),
-  client: "client",
-  operator: "operator",
-  auditor: "auditor",
-  provisioner: "provisioner",
-};
-const folderOf: FolderOf = ({ role, name }) => {
-  if (role === "server") return folders.nats;
-  return role === "node" ? folders.node(name) : role;
-};
+const startMs = 60_000;
+/** As thsm-archive.timer. */
+const archiveSeconds = "3600";
 
 /** The size of sun_path on Linux, without the terminating NUL. */
 const longestSocketPath = 107;
 
-export interface DevOptions {
+export interface DevOptions extends NewCluster {
   readonly dir: string;
-  readonly parties: number;
-  readonly threshold: number;
-  readonly token: string;
   readonly onStep: (text: string) => void;
-  /** Stream capacities, for an audit log that exceeds the defaults. */
-  readonly limits?: StreamLimits;
-  /** The deletion delay of a new cluster. Default: none. */
-  readonly destroyDelayDays?: number;
-  /** The section `[keys]` of a new cluster. Default: present, without custodians. */
-  readonly keys?: KeysFlags;
-  /** The NATS port of a new cluster. Default: a free port. */
-  readonly port?: number;
   /** Runs once the files of a new cluster exist, before any process starts. */
   readonly onCreated?: () => Promise<void>;
   /** Whether to start the PKCS#11 daemon. Default: true. */
   readonly daemon?: boolean;
+  /** Whether to start the agent, and the auditor whose receipts it stores. Default: true. */
+  readonly agent?: boolean;
 }
 
 /** The environment variables that programs need, which `thsm dev up` prints as `export` lines. */
@@ -72,24 +52,31 @@ export type DevEnvironment = Readonly<Record<string, string>>;
 export async function bringUp(options: DevOptions): Promise<DevEnvironment> {
   const dir = resolve(options.dir);
   const { onStep } = options;
-  if (Buffer.byteLength(join(dir, "pkcs11d.sock")) > longestSocketPath) {
+  if (Buffer.byteLength(join(dir, socketName)) > longestSocketPath) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
       `the path ${dir} is too long for a Unix socket: choose a directory with a shorter path`,
     );
   }
-  if (!(await exists(dir))) {
+  const isNew = !(await exists(dir));
+  if (isNew) {
     onStep(`creating identities and configuration in ${dir}`);
-    await create(options, dir);
+    await createFiles(dir, options);
     await options.onCreated?.();
   }
-  const cluster = await readCluster(join(dir, folders.provisioner, "cluster.toml"));
+  const cluster = await currentMembers(dir);
+  const hasAgent = cluster.roster !== undefined && options.agent !== false;
   const processes = new Processes(dir);
-  onStep("starting nats-server");
-  await startNats(dir, cluster, processes, options.limits);
-  onStep(`starting ${cluster.parties.length} nodes`);
-  for (const { name } of cluster.parties) await startNode(dir, name, processes);
-  await waitForNodes(dir, cluster, processes);
+  onStep(hasAgent ? "starting nats-server and its agent" : "starting nats-server");
+  // The agent would raise the streams to these limits anyway.
+  const { limits = isNew && hasAgent ? limitsFor(defaultMaxBytes) : undefined } = options;
+  await startNats(dir, cluster, processes, limits);
+  if (hasAgent) await startAgent(dir, processes);
+  const nodes = nodesToStart(dir, cluster, onStep);
+  onStep(`starting ${nodes.length} nodes`);
+  for (const { name } of nodes) await startNode(dir, name, processes);
+  await waitForNodes(dir, cluster, processes, nodes);
+  if (hasAgent) await startArchive(dir, processes, onStep);
   if (options.daemon !== false) {
     onStep("starting the PKCS#11 daemon");
     await startDaemon(dir, processes);
@@ -101,9 +88,9 @@ export async function bringUp(options: DevOptions): Promise<DevEnvironment> {
 export async function takeDown(dir: string): Promise<string[]> {
   const processes = new Processes(resolve(dir));
   const names = await processes.known();
-  // Stop the daemon first, so that it can still close its sessions, and NATS last.
-  const nodes = names.filter((name) => name !== "pkcs11d" && name !== "nats");
-  for (const stage of [["pkcs11d"], nodes, ["nats"]]) {
+  // The daemon must still close its sessions, and the agent may have to finish a trim.
+  const others = names.filter((name) => name !== "pkcs11d" && name !== "nats");
+  for (const stage of [["pkcs11d"], others, ["nats"]]) {
     await Promise.all(stage.map((name) => processes.stop(name)));
   }
   return names;
@@ -138,7 +125,7 @@ export async function startOneNode(dir: string, name: string): Promise<void> {
 export async function waitForNode(dir: string, name: string): Promise<void> {
   const processes = new Processes(resolve(dir));
   if ((await processes.find("nats")) === undefined) return;
-  const cluster = await readCluster(join(dir, folders.provisioner, "cluster.toml"));
+  const cluster = await currentMembers(dir);
   await waitForNodes(resolve(dir), cluster, processes, [{ name }]);
 }
 
@@ -155,6 +142,8 @@ export async function startNats(
   limits?: StreamLimits,
 ): Promise<boolean> {
   if ((await processes.find("nats")) !== undefined) return false;
+  // The server writes its pid file there before it creates the store.
+  await mkdir(join(dir, folders.nats, "store"), { recursive: true, mode: 0o700 });
   await processes.start({
     name: "nats",
     command: findNatsServer(),
@@ -171,16 +160,65 @@ export async function startNats(
   return true;
 }
 
-async function startNode(dir: string, name: string, processes: Processes): Promise<void> {
+async function startProgram(
+  processes: Processes,
+  name: string,
+  [program, ...args]: readonly string[],
+  env: NodeJS.ProcessEnv = process.env,
+): Promise<void> {
+  const file = join(programs, `${program}.js`);
   await processes.start({
     name,
     command: process.execPath,
-    args: [
-      ...asInstalled(join(programs, "thsm-node.js")),
-      "--config",
-      join(dir, folders.node(name), "node.toml"),
-    ],
+    args: [...asInstalled(file), ...args],
+    env,
   });
+}
+
+function startAgent(dir: string, processes: Processes): Promise<void> {
+  const config = join(dir, folders.nats, agentFiles.config);
+  const env = { ...process.env, THSM_NATS_SERVER: findNatsServer() };
+  return startProgram(processes, "agent", ["thsm-agent", "--config", config], env);
+}
+
+/** Waits for the agent, and for the first run, so that a script finds the archive unlocked and the streams at rest. */
+async function startArchive(
+  dir: string,
+  processes: Processes,
+  onStep: DevOptions["onStep"],
+): Promise<void> {
+  await waitFor("the agent", processes, "agent", async () =>
+    Boolean((await readAgentState(join(dir, folders.nats)))?.roster),
+  );
+  if ((await processes.find("archive")) !== undefined) return;
+  onStep("starting the archiving auditor");
+  const log = (): Promise<string> => readFile(processes.logFile("archive"), "utf8").catch(() => "");
+  const { length } = await log();
+  const flags = ["--auditor", auditorConfigOf(dir), "--every", archiveSeconds, "--jobs", "1"];
+  await startProgram(processes, "archive", ["thsm", "--json", "audit", "archive", ...flags]);
+  // A long history takes minutes, and signing does not depend on the result.
+  for (const deadline = Date.now() + startMs; Date.now() < deadline; await sleep(30)) {
+    if ((await log()).includes('"outcome"', length)) return;
+    if ((await processes.find("archive")) === undefined) break;
+  }
+  onStep(`warning: the auditor has not finished archiving: see ${processes.logFile("archive")}`);
+}
+
+/** A replaced node that keeps its login must run, so that it can hand over and erase its shares. */
+function nodesToStart(dir: string, { nodes }: Cluster, onStep: DevOptions["onStep"]): Member[] {
+  return nodes.filter((node) => {
+    if (!mayLogIn(node, Date.now())) return false;
+    const folder = join(dir, folders.node(node.name));
+    if (existsSync(join(folder, node.retired ? "data" : "node.toml"))) return true;
+    if (!node.retired)
+      onStep(`warning: node ${node.name} stays down, because it has not joined in ${folder}`);
+    return false;
+  });
+}
+
+function startNode(dir: string, name: string, processes: Processes): Promise<void> {
+  const config = join(dir, folders.node(name), "node.toml");
+  return startProgram(processes, name, ["thsm-node", "--config", config]);
 }
 
 /** Waits for a heartbeat from each node. */
@@ -188,7 +226,7 @@ async function waitForNodes(
   dir: string,
   cluster: Cluster,
   processes: Processes,
-  nodes: readonly { readonly name: string }[] = cluster.parties,
+  nodes: readonly { readonly name: string }[],
 ): Promise<void> {
   const connection = await connectNats({
     servers: cluster.servers,
@@ -218,48 +256,11 @@ export async function startDaemon(
   processes: Processes = new Processes(resolve(dir)),
 ): Promise<void> {
   const config = join(dir, folders.client, "pkcs11d.toml");
-  await processes.start({
-    name: "pkcs11d",
-    command: process.execPath,
-    args: [...asInstalled(join(programs, "thsm-pkcs11d.js")), "--config", config],
-  });
-  const path = join(dir, "pkcs11d.sock");
+  // thsm join writes this setting to the file. Here scripts add it themselves, and TOML allows no second line.
+  const flags = (await currentMembers(dir)).roster === undefined ? [] : ["--stay-unlocked"];
+  await startProgram(processes, "pkcs11d", ["thsm-pkcs11d", "--config", config, ...flags]);
+  const path = join(dir, socketName);
   await waitFor("the PKCS#11 daemon", processes, "pkcs11d", () => accepts({ path }));
-}
-
-async function create(options: DevOptions, dir: string): Promise<void> {
-  const { parties, threshold, token, limits, destroyDelayDays = 0 } = options;
-  const port = options.port ?? (await freePort());
-  const socket = join(dir, "pkcs11d.sock");
-  await fillDirectory(dir, async () => {
-    const { pin, recoveryCode } = await createWholeCluster({
-      dir,
-      folderOf,
-      name: "dev",
-      parties,
-      threshold,
-      ...(await keysIn(options.keys ?? {})),
-      token,
-      hosts: ["127.0.0.1"],
-      port,
-      natsDir: join(dir, folders.nats),
-      natsStoreDir: join(dir, folders.nats, "store"),
-      ...(limits === undefined ? {} : { natsBytes: sumOf(limits) }),
-      memberDir: (part) => join(dir, folderOf(part)),
-      dataDir: "data",
-      ...(destroyDelayDays === 0 ? {} : { destroyDelayDays }),
-      socket,
-      pinSource: "pin",
-      tls: false,
-    });
-    await writeSecretFile(join(dir, folders.client, "pin"), `${pin}\n`);
-    await writeSecretFile(join(dir, folders.client, "recovery-code"), `${recoveryCode}\n`);
-    await writeFile(join(dir, "pkcs11.conf"), moduleConfig(socket, token), { mode: 0o644 });
-  });
-}
-
-function sumOf(limits: StreamLimits): number {
-  return Object.values(limits).reduce((sum: number, one: number) => sum + one, 0);
 }
 
 async function environmentOf(dir: string, cluster: Cluster): Promise<DevEnvironment> {
@@ -315,18 +316,11 @@ async function exists(dir: string): Promise<boolean> {
 }
 
 async function requireNode(dir: string, name: string): Promise<void> {
-  const file = join(resolve(dir), folders.provisioner, "cluster.toml");
-  try {
-    const cluster = await readCluster(file);
-    if (cluster.find("node", name) !== undefined) return;
-    const names = cluster.parties.map((node) => node.name).join(", ");
-    throw new HsmError("ERR_INVALID_ARGUMENT", `there is no node ${name}; the nodes are ${names}`);
-  } catch (cause) {
-    if (cause instanceof HsmError && cause.code === "ERR_INVALID_ARGUMENT") throw cause;
-    throw new HsmError(
-      "ERR_INVALID_ARGUMENT",
-      `${dirname(file)} is not part of a development cluster (${reasonOf(cause)})`,
-      { cause },
-    );
-  }
+  const cluster = await currentMembers(resolve(dir)).catch((cause: unknown) => {
+    const text = `${resolve(dir)} is not a development cluster (${reasonOf(cause)})`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
+  });
+  if (cluster.find("node", name) !== undefined) return;
+  const names = cluster.parties.map((node) => node.name).join(", ");
+  throw new HsmError("ERR_INVALID_ARGUMENT", `there is no node ${name}; the nodes are ${names}`);
 }

@@ -29,6 +29,7 @@ const creationFlags: ReadonlySet<string> = new Set([
   "--token",
   "--destroy-delay",
   "--no-dealerless",
+  "--no-roster",
   "--custodians",
   "--custodian-threshold",
 ]);
@@ -37,6 +38,7 @@ interface UpFlags extends PartiesFlags, KeysFlags {
   readonly dir: string;
   readonly token: string;
   readonly destroyDelay: number;
+  readonly roster: boolean;
   readonly detach?: boolean;
 }
 
@@ -52,7 +54,7 @@ export function addDevCommands(program: Command): void {
 
   withParties(dev.command("up"))
     .description(
-      "start NATS, the nodes and the PKCS#11 daemon, and create the cluster if necessary",
+      "start NATS, its agent, the nodes, the auditor and the PKCS#11 daemon, and create the cluster if necessary",
     )
     .option(...dirFlag)
     .option("--token <name>", "name of the token", "dns")
@@ -60,6 +62,10 @@ export function addDevCommands(program: Command): void {
     .addOption(custodiansOption())
     .addOption(custodianThresholdOption())
     .addOption(destroyDelayOption(0))
+    .option(
+      "--no-roster",
+      "create a cluster without a roster, an agent and an archive, whose server.conf you can edit",
+    )
     .option("--detach", "return once the cluster is running, instead of waiting for Ctrl-C")
     .addHelpText(
       "after",
@@ -68,6 +74,9 @@ The command prints shell 'export' lines that tell thsm, the PKCS#11 module and
 the nats CLI where the cluster is. If the cluster already exists, the command
 starts only the processes that are not running, and ignores all options except
 --dir and --detach.
+
+The directory also serves as that of the admin workstation. docs/drills.md shows
+how to rehearse a node replacement and other procedures.
 
 Warning: all key shares and the PIN are stored in one directory. Do not use a
 development cluster for production keys.
@@ -90,6 +99,7 @@ ${exitCodes}`,
           token,
           destroyDelayDays,
           keys: flags,
+          roster: flags.roster,
           onStep: printMessage,
         });
       } catch (error) {
@@ -143,7 +153,7 @@ ${exitCodes}`,
 
   dev
     .command("start-node")
-    .description("start a stopped node")
+    .description("start a stopped node, or one that has joined in nodes/NAME")
     .addHelpText("after", example("start-node n2"))
     .argument("<node>", "the node's number or name, such as 2 or n2", parseNode)
     .option(...dirFlag)

@@ -14,7 +14,7 @@ import { codeOf, ErrorWithLog, HsmError, type HsmErrorCode } from "../../errors.
 const stopMs = 8000;
 
 export interface ProcessPlan {
-  /** `nats`, `n1`, … or `pkcs11d`. The log file and the process record are named after it. */
+  /** `nats`, `agent`, `archive`, `n1`, … or `pkcs11d`. The log file and the process record are named after it. */
   readonly name: string;
   readonly command: string;
   readonly args: readonly string[];

@@ -66,6 +66,7 @@ describe(`floods (THSM_SEED=${seed})`, function () {
     cluster = await TestCluster.start({
       parties: 3,
       threshold: 2,
+      agent: false,
       prepare: (fresh) => addUnrestrictedUser(fresh, intruder.getPublicKey()),
     });
     path = join(cluster.dir, "pkcs11d.sock");

@@ -12,9 +12,10 @@ import { natsServers, outlastsFullDisk, versionOf } from "../../support/nats-ser
 import { fillDisk, serverOnSmallDisk } from "../../support/small-disk.js";
 import { request } from "../../streams/messages.js";
 import { describeReplay } from "../../streams/replay-suite.js";
+import { findNatsServer } from "../../../src/cli/programs.js";
 
 // The fast tier covers the first one.
-for (const binary of natsServers.slice(1)) describeReplay(binary);
+for (const binary of natsServers.filter((one) => one !== findNatsServer())) describeReplay(binary);
 
 describe("a JetStream API call that a client names as its reply subject", () => {
   for (const binary of natsServers) {

@@ -77,6 +77,7 @@ export class Stage {
     const cluster = await TestCluster.start({
       ...options,
       daemon: false,
+      agent: false,
       prepare: (fresh) => prepare(fresh, enrollmentMs),
     });
     const members = await readCluster(join(cluster.dir, "auditor/cluster.toml"));

@@ -178,7 +178,7 @@ describe("changed history", function () {
   function onOwnCluster(title: string, body: (place: Place) => Promise<void>): void {
     const prepare = (fresh: TestCluster): Promise<void> =>
       addUnrestrictedUser(fresh, seed.getPublicKey());
-    const options = { parties: nodes.length, threshold, daemon: false, prepare };
+    const options = { parties: nodes.length, threshold, daemon: false, agent: false, prepare };
     const run = async (): Promise<void> => {
       const cluster = await clusters.start(() => TestCluster.start(options));
       const client = await cluster.client();

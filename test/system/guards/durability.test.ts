@@ -2,7 +2,6 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { changeCluster } from "../../../src/cli/cluster-change.js";
 import { createIdentity } from "../../../src/cli/identity.js";
 import { connect, type HsmClient, type KeyInfo } from "../../../src/client/index.js";
 import { dealingsOf, recordIn } from "../../../src/keys/key-record.js";
@@ -238,7 +237,11 @@ if (isSlow) {
       ): Promise<void> => {
         await Promise.all([client.close(), intruder.close()]);
         await cluster.down();
-        await changeCluster(parts, { dir, token: [{ name: "dns", clients }], retire });
+        const flags = [
+          `--token=dns=${clients.join()}`,
+          ...retire.map((name) => `--retire=${name}`),
+        ];
+        await cluster.thsmJson("cluster", "change", "--dir", dir, ...flags, ...parts);
         await cluster.up();
         client = await cluster.client();
       };

@@ -57,7 +57,10 @@ describe("backups without a dealer", function () {
       }),
     );
     const listed = custodians.map(({ name, key }) => `{ name = "${name}", key = "${key}" }`);
-    cluster = await startCluster({ keys: [`custodians = [${listed.join(", ")}]`] });
+    cluster = await startCluster({
+      isManaged: true,
+      keys: [`custodians = [${listed.join(", ")}]`],
+    });
     nodes = await Promise.all(
       nodeNames.map(async (name) => startServing(await cluster.configure(name))),
     );

@@ -32,7 +32,7 @@ describe("keys without a dealer", function () {
   let client: HsmClient;
 
   before(async () => {
-    cluster = await startCluster({ keys: [] });
+    cluster = await startCluster({ isManaged: true, keys: [] });
     nodes = await Promise.all(
       nodeNames.map(async (name) => startServing(await cluster.configure(name))),
     );

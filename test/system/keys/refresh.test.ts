@@ -158,6 +158,7 @@ describe("a key whose shares are refreshed", function () {
   });
 
   step("does without a dealer whose pieces the broker keeps from another", async () => {
+    await cluster.processes.stop("agent");
     const conf = join(cluster.dir, "nats/server.conf");
     const text = await readFile(conf, "utf8");
     const allowed = nodes
@@ -169,6 +170,7 @@ describe("a key whose shares are refreshed", function () {
     expect((await said("refreshed-rejected")).at(-1)).to.deep.include({ node: "n3", missing: [2] });
     await writeFile(conf, text);
     await reloadNats(cluster);
+    await cluster.up();
     await expectSigning();
   });
 

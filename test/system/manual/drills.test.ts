@@ -12,6 +12,7 @@ describe("the drills of the manual", function () {
     sections,
     cleanUp: "thsm dev down --dir drill",
     check({ script }, output) {
+      if (/^replace n/m.test(script)) expect(output).to.include("The change is complete.");
       if (script.includes("\nsame_key\n")) expect(output).to.match(/^SIGNING WORKS;/m);
     },
   });

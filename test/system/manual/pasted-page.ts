@@ -18,6 +18,7 @@ export interface PastedPage {
   readonly sections: readonly Section[];
   /** Shell commands that stop whatever the page has started. They run in the page's first directory, also after a failure. */
   readonly cleanUp: string;
+  readonly environment?: NodeJS.ProcessEnv;
   /** Checks what a section has printed. Its commands have all succeeded. */
   readonly check: (section: Section, output: string) => void;
 }
@@ -34,7 +35,7 @@ export function sectionsOf(page: string): Section[] {
 }
 
 /** Declares one test for each section in the current suite. */
-export function pasteSections({ sections, cleanUp, check }: PastedPage): void {
+export function pasteSections({ sections, cleanUp, environment, check }: PastedPage): void {
   let dir: string;
   let env: NodeJS.ProcessEnv;
   let shell: ChildProcess;
@@ -47,7 +48,7 @@ export function pasteSections({ sections, cleanUp, check }: PastedPage): void {
       const script = `#!/bin/sh\nexec '${process.execPath}' '${program}' "$@"\n`;
       writeFileSync(join(dir, "bin", name), script, { mode: 0o755 });
     }
-    env = { ...process.env, PATH: `${join(dir, "bin")}:${process.env["PATH"]}` };
+    env = { ...process.env, ...environment, PATH: `${join(dir, "bin")}:${process.env["PATH"]}` };
     shell = spawn("sh", ["-eu"], { cwd: dir, env, stdio: "pipe" });
     for (const stream of [shell.stdout, shell.stderr]) {
       stream?.on("data", (chunk: Buffer) => (output += chunk.toString("utf8")));

@@ -1,6 +1,7 @@
 /** @module Runs docs/tutorial.md, and checks the output that it tells its reader to expect. */
 import { expect } from "chai";
 import { pasteSections, sectionsOf } from "./pasted-page.js";
+import { natsServers } from "../../support/nats-servers.js";
 
 const expected: Readonly<Record<string, readonly RegExp[]>> = {
   "Start a development cluster": [],
@@ -16,6 +17,7 @@ const expected: Readonly<Record<string, readonly RegExp[]>> = {
     /^0 findings,/m,
     /^8 RRSIGs: 8 are recorded, 0 findings$/m,
   ],
+  "Archive the audit log": [/^wrote .*; its receipt is on THSM_KEY$/m],
   "Clean up": [],
 };
 
@@ -26,6 +28,8 @@ describe("the tutorial", function () {
   this.timeout(600_000);
   pasteSections({
     sections,
+    // A reader without Go has Debian's server.
+    environment: { THSM_NATS_SERVER: natsServers[0] },
     cleanUp: `cd tutorial || exit
 PATH=$PATH:/usr/sbin knotc -c knot.conf stop
 thsm dev down --dir cluster`,

@@ -10,7 +10,7 @@ import { shareOf, type FakeClient, type ProposedKey } from "../../node/fake-clie
 import { timeFromNow } from "../../support/ids.js";
 import {
   spawnNodeAhead,
-  startHarness,
+  startManagedHarness,
   startServing,
   type Harness,
   type NodeProcess,
@@ -27,7 +27,7 @@ describe("enrolment with faults", function () {
   let node: NodeProcess;
 
   before(async () => {
-    harness = await startHarness();
+    harness = await startManagedHarness();
     alice = await harness.client("alice");
     config = await harness.configure("n1");
     node = await startServing(config);

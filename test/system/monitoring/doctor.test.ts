@@ -22,7 +22,6 @@ import { findProgram } from "../../../src/cli/programs.js";
 import type { Processes } from "../../../src/cli/dev/processes.js";
 import type { DoctorFinding } from "../../../src/cli/doctor/doctor-run.js";
 import { Authority, createTlsKey } from "../../../src/deployment/tls.js";
-import { createWholeCluster } from "../../../src/deployment/whole-cluster.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection.js";
 import { greetings } from "../../../src/streams/greetings.js";
@@ -35,6 +34,7 @@ import { onSmallDisk } from "../../support/small-disk.js";
 import { fixture } from "../../support/steps.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { until } from "../../support/until.js";
+import { createWholeCluster } from "../../../src/cli/no-roster/index.js";
 
 const isRoot = process.geteuid?.() === 0;
 const newest = natsServers.at(-1) ?? "nats-server";

@@ -10,7 +10,7 @@ import { expect } from "chai";
 import { clusterStatus, connect, type ClusterStatus } from "../../../src/client/index.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { nodeNames, startCluster, type TestCluster } from "../../support/cluster.js";
-import { outlastsFullDisk, usualAndNewest } from "../../support/nats-servers.js";
+import { outlastsFullDisk, oldestAndNewest } from "../../support/nats-servers.js";
 import { run, type Outcome } from "../../support/run.js";
 import { fillDisk, serverOnSmallDisk } from "../../support/small-disk.js";
 import { procedure } from "../../support/steps.js";
@@ -40,7 +40,7 @@ async function startSite(
   cleanups.push(() => rm(scripts, { recursive: true }));
   const small = await serverOnSmallDisk(scripts, binary, copies - 1);
   const natsServer = (index: number): string => (index === copies - 1 ? small : binary);
-  const cluster = await startCluster({ copies, nodes: names, natsServer });
+  const cluster = await startCluster({ isManaged: true, copies, nodes: names, natsServer });
   cleanups.push(() => cluster.stop());
   const nodes = new Map<string, NodeProcess>();
   const startNode = async (name: string): Promise<void> => {
@@ -93,15 +93,17 @@ async function comesTo(
   await until("the line", isIt).catch(() => expect(line).to.equal(expected));
 }
 
-describe("the first line of thsm status, on the usual and the newest nats-server", function () {
+describe("the first line of thsm status, on the oldest and the newest nats-server", function () {
   this.timeout(480_000);
-  const cleanups = usualAndNewest.map((): Cleanups => []);
+  const cleanups = oldestAndNewest.map((): Cleanups => []);
   let sites: Site[];
   const step = procedure();
 
   before(async () => {
     sites = await Promise.all(
-      usualAndNewest.map((binary, index) => startSite(binary, 3, nodeNames, cleanups[index] ?? [])),
+      oldestAndNewest.map((binary, index) =>
+        startSite(binary, 3, nodeNames, cleanups[index] ?? []),
+      ),
     );
   });
   after(() => Promise.all(cleanups.map(cleanUp)));
@@ -122,7 +124,7 @@ describe("the first line of thsm status, on the usual and the newest nats-server
     await Promise.all(["op", "alice"].map((member) => comesTo(site, line, member, printedLine)));
   });
 
-  if (usualAndNewest.some(outlastsFullDisk)) {
+  if (oldestAndNewest.some(outlastsFullDisk)) {
     onEach("names the disk that is full", async (site) => {
       const { binary, cluster, sign } = site;
       if (!outlastsFullDisk(binary)) return;
@@ -184,7 +186,7 @@ describe("the first line of thsm status, with a single NATS server", function ()
   after(() => cleanUp(cleanups));
 
   it("says that its disk is full", async function () {
-    const binary = usualAndNewest.at(-1) ?? "";
+    const binary = oldestAndNewest.at(-1) ?? "";
     if (!outlastsFullDisk(binary)) this.skip();
     const site = await startSite(binary, 1, nodeNames.slice(0, 3), cleanups);
     const { cluster, sign } = site;

@@ -42,13 +42,6 @@ describe("thsm status", function () {
       daemon: false,
       async prepare({ dir }) {
         await appendFile(join(dir, "nodes/n1/node.toml"), `\nmetrics = "${port}"\n`);
-        // Nodes may ask about THSM_AUDIT, but not about THSM_SHARE: either kind of server.conf must work.
-        const path = join(dir, "nats/server.conf");
-        const conf = (await readFile(path, "utf8"))
-          .replaceAll('"$JS.API.STREAM.INFO.THSM_SHARE"', '"none"')
-          .replaceAll('"$JS.API.STREAM.INFO.THSM_KEY"', '$&\n"$JS.API.STREAM.INFO.THSM_AUDIT"')
-          .replace('"$JS.API.STREAM.CREATE.THSM_SHARE"', '$&\n"$JS.API.STREAM.INFO.THSM_SHARE"');
-        await writeFile(path, conf);
       },
     });
     key = await cluster.makeKey("k", 1024);
@@ -141,9 +134,10 @@ describe("thsm status", function () {
             isQuick: true,
           });
           // Whether a node happens to publish to a broken stream is a matter of timing.
+          const hasAgent = (await cluster.processes.find("agent")) !== undefined;
           const codes = findings
             .map(({ code }) => code)
-            .filter((code) => code !== "cannot-publish");
+            .filter((code) => code !== "cannot-publish" && (hasAgent || code !== "agent-down"));
           seen = [standing.signing, ...new Set(codes)].join(" ");
           return seen === expected;
         },
@@ -162,6 +156,8 @@ describe("thsm status", function () {
     const load = (text: string): Promise<void> =>
       writeFile(path, text).then(() => reloadNats(cluster));
     expect(edit(conf)).to.not.equal(conf);
+    // The agent would undo the edit.
+    await cluster.processes.stop("agent");
     await load(edit(conf));
     await andThen(body(), () => load(conf));
     await repair();
@@ -170,7 +166,12 @@ describe("thsm status", function () {
   /** Lets the provisioner change streams and consumers for a while. */
   const asAdministrator = (body: (manager: JetStreamManager) => Promise<void>): Promise<void> =>
     withServerConf(
-      (conf) => conf.replace('"$JS.API.STREAM.CREATE.THSM_REQ"', '"$JS.API.>"'),
+      // Nodes may ask about THSM_AUDIT, but not about THSM_SHARE: either kind of server.conf must work.
+      (conf) =>
+        conf
+          .replaceAll('"$JS.API.STREAM.INFO.THSM_SHARE"', '"none"')
+          .replaceAll('"$JS.API.STREAM.INFO.THSM_KEY"', '$&\n"$JS.API.STREAM.INFO.THSM_AUDIT"')
+          .replace('"$JS.API.STREAM.CREATE.THSM_REQ"', '"$JS.API.>"'),
       async () => {
         const connection = await connectNats({
           servers: [cluster.env["NATS_URL"] ?? ""],
@@ -282,7 +283,7 @@ describe("thsm status", function () {
         (await cluster.log("n3")).includes("key-event-of-unknown-member"),
       );
       const { findings } = await clusterStatus(own, { isQuick: true });
-      const differing = findings.filter(({ code }) => code === "cluster-file-differs");
+      const differing = findings.filter(({ code }) => code === "roster-differs");
       expect(differing.map(({ node }) => node)).to.deep.equal(["n3"]);
     } finally {
       await restartWith(text);

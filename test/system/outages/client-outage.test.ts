@@ -24,7 +24,7 @@ describe("a client in an outage of NATS", () => {
   let count = 0;
 
   before(async () => {
-    cluster = await startCluster();
+    cluster = await startCluster({ isManaged: true });
     keyId = await activeKey(cluster);
     nodes = await Promise.all([1, 2, 3, 4, 5].map((i) => new ScriptedNode(cluster, i).start()));
   });

@@ -12,7 +12,7 @@ import { timeFromNow } from "../../support/ids.js";
 import {
   expectContiguous,
   spawnNode,
-  startHarness,
+  startManagedHarness,
   startServing,
   type ChainedMessage,
   type Harness,
@@ -31,7 +31,7 @@ describe("a node that crashes", function () {
   let key: ProposedKey;
 
   before(async () => {
-    harness = await startHarness();
+    harness = await startManagedHarness();
     alice = await harness.client("alice");
     // No checkpoint comes in while a chain is compared with its journal.
     config = await harness.configure("n1", "checkpointSeconds = 3600");

@@ -11,7 +11,7 @@ import { timeFromNow } from "../../support/ids.js";
 import {
   expectContiguous,
   spawnNodeBy,
-  startHarness,
+  startManagedHarness,
   type Harness,
   type NodeProcess,
 } from "../../node/harness.js";
@@ -24,7 +24,7 @@ describe("a node whose disk is full", function () {
   let key: ProposedKey;
 
   before(async () => {
-    harness = await startHarness();
+    harness = await startManagedHarness();
     alice = await harness.client("alice");
     const config = await harness.configure("n1");
     await mkdir(harness.dataDir("n1"));

@@ -13,14 +13,14 @@ import { connectNats } from "../../../src/streams/connection.js";
 import { nodeConsumer } from "../../../src/streams/settings.js";
 import { streamNames } from "../../../src/streams/subjects.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
-import { usualAndNewest } from "../../support/nats-servers.js";
+import { oldestAndNewest } from "../../support/nats-servers.js";
 import { nodeNames, startCluster, type TestCluster } from "../../support/cluster.js";
 import { isSlow } from "../../support/slow.js";
 import { until } from "../../support/until.js";
 
 const keys = isSlow ? 10 : 3;
 
-for (const release of ["usual", "newest"] as const) {
+for (const release of ["oldest", "newest"] as const) {
   describe(`on three NATS servers of the ${release} release`, function () {
     this.timeout(240_000);
     let cluster: TestCluster;
@@ -28,11 +28,8 @@ for (const release of ["usual", "newest"] as const) {
     let client: HsmClient;
 
     before(async () => {
-      const binary = release === "usual" ? undefined : usualAndNewest.at(-1);
-      cluster = await startCluster({
-        copies: 3,
-        ...(binary === undefined ? {} : { natsServer: () => binary }),
-      });
+      const binary = oldestAndNewest.at(release === "oldest" ? 0 : -1)!;
+      cluster = await startCluster({ isManaged: true, copies: 3, natsServer: () => binary });
       nodes = await Promise.all(nodeNames.map(startNode));
       client = await connect({ configFile: await cluster.clientConfig("alice") });
     });
@@ -46,7 +43,7 @@ for (const release of ["usual", "newest"] as const) {
       return await startServing(await cluster.configure(name));
     }
 
-    if (release === "usual")
+    if (release === "oldest")
       it("every key is made, signs at once, and is erased by all nodes", async () => {
         for (let i = 0; i < keys; i++) {
           const { keyId } = await client.generateKey({

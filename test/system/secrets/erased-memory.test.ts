@@ -34,7 +34,7 @@ for (const isJoint of [false, true]) {
       );
       const listed = custodians.map(({ name, key }) => `{ name = "${name}", key = "${key}" }`);
       const keys = [`custodians = [${listed.join(", ")}]`];
-      cluster = await startCluster({ nodes: names, ...(isJoint ? { keys } : {}) });
+      cluster = await startCluster({ isManaged: true, nodes: names, ...(isJoint ? { keys } : {}) });
       nodes = await Promise.all(
         names.map(async (name) => startServing(await cluster.configure(name))),
       );

@@ -18,7 +18,7 @@ import type { ShareMessage } from "../../../src/streams/shares.js";
 import type { FakeClient } from "../../node/fake-client.js";
 import {
   nodeNames,
-  startHarness,
+  startManagedHarness,
   spawnNode,
   spawnNodeWith,
   type Harness,
@@ -90,7 +90,7 @@ describe("nonces of elliptic keys", function () {
   const runAll = (): Promise<unknown> => Promise.all(nodeNames.map((name) => run(name)));
 
   before(async () => {
-    harness = await startHarness();
+    harness = await startManagedHarness();
     proxy = await NatsProxy.start(harness.server.url);
     proxy.tap = watch.see;
     const members = await readFile(join(harness.dir, "cluster.toml"), "utf8");

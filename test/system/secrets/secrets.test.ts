@@ -63,6 +63,7 @@ describe("secrets", function () {
         // As talkative as anybody may configure them.
         const configs = ["client/pkcs11d.toml", ...nodes.map((name) => `nodes/${name}/node.toml`)];
         for (const file of configs) appendFileSync(join(dir, file), 'logLevel = "debug"\n');
+        appendFileSync(join(dir, "client/pkcs11d.toml"), "stayUnlocked = false\n");
       },
     });
     socket = await Recorder.start(cluster.path("s"), { path: join(cluster.dir, "pkcs11d.sock") });

@@ -14,7 +14,7 @@ import type { SignRequest } from "../../../src/streams/requests.js";
 import { auditedSource } from "../../audit/audited.js";
 import {
   nodeNames,
-  startHarness,
+  startManagedHarness,
   startServing,
   type Harness,
   type NodeProcess,
@@ -51,7 +51,7 @@ describe("an Ed25519 key", function () {
   const nodes = new Map<string, NodeProcess>();
 
   before(async () => {
-    harness = await startHarness();
+    harness = await startManagedHarness();
     const started = nodeNames.map(async (name) =>
       nodes.set(name, await startServing(await harness.configure(name))),
     );

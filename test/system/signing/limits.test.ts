@@ -22,7 +22,7 @@ import {
   type Algorithm,
 } from "../../keys/limited-requests.js";
 import type { FakeClient } from "../../node/fake-client.js";
-import { nodeNames, startHarness, startServing, type Harness } from "../../node/harness.js";
+import { nodeNames, startManagedHarness, startServing, type Harness } from "../../node/harness.js";
 import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
 import { fixture } from "../../support/steps.js";
@@ -46,7 +46,7 @@ describe("signing limits on a cluster", function () {
   let auditor: StreamReader;
 
   before(async () => {
-    harness = await startHarness();
+    harness = await startManagedHarness();
     await Promise.all(nodeNames.map(async (name) => startServing(await harness.configure(name))));
     client = await connect({ configFile: await harness.clientConfig("alice") });
     session = await client.openSession("zones", "test");

@@ -13,7 +13,7 @@ import { prss } from "../../support/ecdsa.js";
 import { auditedSource } from "../../audit/audited.js";
 import {
   spawnNodeWith,
-  startHarness,
+  startManagedHarness,
   startServing,
   type Harness,
   type NodeProcess,
@@ -59,7 +59,7 @@ describe("a P-256 key", function () {
   }
 
   before(async () => {
-    harness = await startHarness(names);
+    harness = await startManagedHarness(names);
     await Promise.all(names.map((name) => run(name)));
     client = await SchemeClient.open(harness, prss);
   });

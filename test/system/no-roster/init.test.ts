@@ -8,7 +8,6 @@ import { reservePort } from "../../support/ports.js";
 import { promisify } from "node:util";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
-import { changeCluster } from "../../../src/cli/cluster-change.js";
 import { fillDirectory } from "../../../src/deployment/new-directory.js";
 import { initCluster, type InitFlags, type Initialised } from "../../../src/cli/init.js";
 import { provisionCluster, type ProvisionOptions } from "../../../src/cli/provision.js";
@@ -20,6 +19,7 @@ import { connectNats } from "../../../src/streams/connection.js";
 import type { Provisioned } from "../../../src/streams/provision.js";
 import { eventually } from "../../support/eventually.js";
 import { startNatsServer, type NatsServer } from "../../support/nats-server.js";
+import { changeCluster } from "../../../src/cli/no-roster/index.js";
 
 const program = fileURLToPath(new URL("../../../programs/thsm.js", import.meta.url));
 

@@ -52,7 +52,7 @@ describe("thsm audit rotate", function () {
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false, roster: false });
     client = await cluster.client();
     key = await client.generateKey({ token: "dns", label: "one", modulusBits: 1024 });
     session = await client.openSession("dns", "audited program");

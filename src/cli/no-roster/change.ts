@@ -1,13 +1,24 @@
 /** @module `thsm cluster change` in a cluster without a roster: it rewrites the directory, and lists which files to copy where. */
 import { resolve } from "node:path";
-import { HsmError } from "../errors.js";
-import { extendCluster } from "../deployment/cluster-files.js";
-import { readPlan, tokensOf, type TokenPlan } from "../deployment/cluster-plan.js";
-import { majorityOf } from "../util/threshold.js";
-import { requireAuthorities } from "../deployment/workstation.js";
-import { keysIn, type KeysFlags } from "./keys-flags.js";
-import { chooseThreshold } from "./parties.js";
-import { fingerprintOf, readPart, type PublicPart } from "../deployment/public-part.js";
+import { HsmError } from "../../errors.js";
+import { extendCluster } from "./files.js";
+import { readPlan, tokensOf, type TokenPlan } from "../../deployment/cluster-plan.js";
+import { majorityOf } from "../../util/threshold.js";
+import { requireAuthorities } from "../../deployment/workstation.js";
+import { keysIn, type KeysFlags } from "../keys-flags.js";
+import { chooseThreshold } from "../parties.js";
+import { fingerprintOf, readPart, type PublicPart } from "../../deployment/public-part.js";
+
+/** The flags of `thsm cluster change` that need no roster. */
+export const flagsWithoutRoster: readonly string[] = [
+  "--dir",
+  "--retire",
+  "--token",
+  "--threshold",
+  "--dealerless",
+  "--custodians",
+  "--custodian-threshold",
+];
 
 export interface ChangeFlags extends KeysFlags {
   readonly dir: string;

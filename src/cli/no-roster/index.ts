@@ -1,0 +1,7 @@
+/**
+ * @module The adapter for clusters without a roster: all that creates, changes or renews one. Such clusters keep
+ * working, and get no new features. The linter allows other folders to import only this file.
+ */
+export { changeCluster, describeSteps, flagsWithoutRoster, type ChangeFlags } from "./change.js";
+export { assembleCluster, createWholeCluster } from "./files.js";
+export { renewInFolders, stepsAfterCreation } from "./steps.js";
