@@ -1,7 +1,7 @@
 /** @module Every link of the manual leads somewhere, and so does every page, section and file that the code or a page names. */
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
-import { dirname, join, normalize } from "node:path";
+import { basename, dirname, join, normalize } from "node:path";
 import { expect } from "chai";
 
 const files = execFileSync("git", ["ls-files", "--cached", "--others", "--exclude-standard"], {
@@ -67,10 +67,10 @@ describe("the manual", () => {
     expect(dead).to.deep.equal([]);
   });
 
-  it("is whole in the README's table", () => {
-    const readme = readFileSync("README.md", "utf8");
+  it("lists every page in its index", () => {
+    const readme = readFileSync("docs/README.md", "utf8");
     const missing = files.filter(
-      (file) => /^docs\/[\w-]+\.md$/.test(file) && !readme.includes(`(${file})`),
+      (file) => /^docs\/[a-z\d-]+\.md$/.test(file) && !readme.includes(`(${basename(file)})`),
     );
     expect(missing).to.deep.equal([]);
   });

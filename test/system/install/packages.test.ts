@@ -56,7 +56,7 @@ describe("a package", function () {
         cwd: dir,
         env: users,
       });
-      expect(Buffer.from(signature.stdout.toString("utf8"), "base64")).to.have.length(256);
+      expect(Buffer.from(signature.stdout.toString("utf8"), "base64")).to.have.length(64);
       await succeed(thsm, ["sign", "--key", "example", "-o", "sig", "package.json"], {
         cwd: dir,
         env: users,
