@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { eventually } from "./support/eventually.js";
+import { need, skipWithout } from "./support/needs.js";
 
 const conceal = JSON.stringify(new URL("../src/process/conceal.js", import.meta.url));
 const begin = `import { concealProcess } from ${conceal}; concealProcess();`;
@@ -46,7 +47,7 @@ describe("a process with secrets", () => {
       return spawnSync("bash", ["-c", program, process.execPath, code], { cwd }).stderr.toString();
     };
     try {
-      if (!abort("").includes("core dumped")) this.skip();
+      skipWithout(this, need(abort("").includes("core dumped"), "core dumps"));
       expect(abort(begin))
         .to.match(/Aborted/)
         .and.not.include("core dumped");

@@ -12,6 +12,7 @@ import { memoryHistory } from "../audit/audited.js";
 import { HistoryBuilder } from "../audit/history.js";
 import { run } from "../support/run.js";
 import { busyHistory, hostile } from "./report-history.js";
+import { needs, need } from "../support/needs.js";
 
 async function pageOf(history: HistoryBuilder, options: CollectOptions = {}): Promise<string> {
   const report = await collectReport(memoryHistory(history.streams), history.cluster, options);
@@ -157,8 +158,8 @@ describe("thsm audit report", () => {
     .map(findProgram)
     .find((program) => program !== undefined);
   // bin/setup --with-browser installs one.
-  if (chromium !== undefined) {
-    it("opens in a browser without network, scripts and complaints, and prints", async () => {
+  needs(need(chromium !== undefined, "Chromium"))
+    .it("opens in a browser without network, scripts and complaints, and prints", async () => {
       const directory = mkdtempSync(join(tmpdir(), "thsm-report-"));
       const asked: string[] = [];
       const pages: Record<string, string> = {
@@ -177,7 +178,7 @@ describe("thsm audit report", () => {
       const { port } = proxy.address() as AddressInfo;
       const browse = async (...flags: string[]): Promise<{ stdout: string; text: string }> => {
         const { stdout, text } = await run(
-          chromium,
+          chromium!,
           [
             "--headless=new",
             "--no-sandbox",
@@ -233,6 +234,6 @@ describe("thsm audit report", () => {
         proxy.closeAllConnections();
         rmSync(directory, { recursive: true, force: true });
       }
-    }).timeout(240_000);
-  }
+    })
+    .timeout(240_000);
 });

@@ -37,6 +37,7 @@ import { failure } from "../support/errors.js";
 import { stepOf, type Change } from "../support/rosters.js";
 import { run, succeed } from "../support/run.js";
 import { savedVariants } from "../support/saved-variants.js";
+import { needs, root } from "../support/needs.js";
 
 describe("thsm join", function () {
   this.timeout(120_000);
@@ -167,8 +168,9 @@ describe("thsm join", function () {
     }
   });
 
-  if (process.geteuid?.() === 0) {
-    it("lets no service's user read root's files through a link in its directory", async () => {
+  needs(root).it(
+    "lets no service's user read root's files through a link in its directory",
+    async () => {
       await joinOn("alice", first);
       await writeFile(at("secret"), "only for root", { mode: 0o600 });
       await succeed(
@@ -186,8 +188,8 @@ describe("thsm join", function () {
       ]);
       expect(joined.text).to.include("EACCES");
       expect((await files.lstat(at("alice", "pkcs11.conf"))).isSymbolicLink()).to.equal(true);
-    });
-  }
+    },
+  );
 
   it("refuses a damaged line, and a bundle with a path, a second CA or a roster without approvals", async () => {
     const line = partLine(parts[0]!);

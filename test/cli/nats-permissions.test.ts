@@ -16,6 +16,7 @@ import { startNatsServer, type NatsServer } from "../support/nats-server.js";
 import { eventually } from "../support/eventually.js";
 import { exampleInput, keyPairs, members, type Member } from "./example-cluster.js";
 import { hears, hearsNot, may, mayNot } from "./permission-table.js";
+import { needs, installed } from "../support/needs.js";
 
 const kept = { storage: "file", discard: "new", allow_direct: true, max_bytes: 1 << 26 } as const;
 const streams: (Partial<StreamConfig> & { name: string })[] = [
@@ -229,30 +230,28 @@ for (const binary of natsServers) {
       expect(seen).not.to.include("thsm.v1.deal.n1.k2");
     });
 
-    const cli = findProgram("nats");
+    const cli = findProgram("nats") ?? "nats";
     // Only where the nats command line is: bin/setup --with-nats-cli builds it.
-    if (cli !== undefined) {
-      it("serves an auditor's nats command line", async () => {
-        const seed = join(dir, "aud.nk");
-        await writeFile(seed, keys.aud.getSeed(), { mode: 0o600 });
-        const login = ["--server", server.url, "--nkey", seed, "--inbox-prefix", "_INBOX_aud"];
-        const nats = async (...args: string[]): Promise<string> =>
-          (await promisify(execFile)(cli, [...login, ...args])).stdout;
-        await jetstream(of("alice")).publish("thsm.v1.req.alice.cli.r1", "from alice");
+    needs(installed("nats")).it("serves an auditor's nats command line", async () => {
+      const seed = join(dir, "aud.nk");
+      await writeFile(seed, keys.aud.getSeed(), { mode: 0o600 });
+      const login = ["--server", server.url, "--nkey", seed, "--inbox-prefix", "_INBOX_aud"];
+      const nats = async (...args: string[]): Promise<string> =>
+        (await promisify(execFile)(cli, [...login, ...args])).stdout;
+      await jetstream(of("alice")).publish("thsm.v1.req.alice.cli.r1", "from alice");
 
-        expect(await nats("stream", "ls")).to.match(/THSM_REQ.*THSM_SHARE|THSM_SHARE.*THSM_REQ/s);
-        expect(await nats("stream", "info", "THSM_KEY")).to.include("thsm.v1.stored.key.>");
-        expect(await nats("stream", "get", "THSM_REQ", "1")).to.include("Item: THSM_REQ#1");
-        const byName = await nats("stream", "get", "THSM_REQ", "-S", "thsm.v1.req.alice.cli.r1");
-        expect(byName).to.include("from alice");
-        expect(await nats("stream", "subjects", "THSM_REQ")).to.include("thsm.v1.req.alice.cli.r1");
-        expect(await nats("consumer", "report", "THSM_REQ")).to.include("node-n1");
+      expect(await nats("stream", "ls")).to.match(/THSM_REQ.*THSM_SHARE|THSM_SHARE.*THSM_REQ/s);
+      expect(await nats("stream", "info", "THSM_KEY")).to.include("thsm.v1.stored.key.>");
+      expect(await nats("stream", "get", "THSM_REQ", "1")).to.include("Item: THSM_REQ#1");
+      const byName = await nats("stream", "get", "THSM_REQ", "-S", "thsm.v1.req.alice.cli.r1");
+      expect(byName).to.include("from alice");
+      expect(await nats("stream", "subjects", "THSM_REQ")).to.include("thsm.v1.req.alice.cli.r1");
+      expect(await nats("consumer", "report", "THSM_REQ")).to.include("node-n1");
 
-        const heard = nats("sub", "thsm.v1.>", "--count", "1");
-        const beats = setInterval(() => of("n1").publish("thsm.v1.beat.n1", "alive"), 50);
-        expect(await heard.finally(() => clearInterval(beats))).to.include("thsm.v1.beat.n1");
-      });
-    }
+      const heard = nats("sub", "thsm.v1.>", "--count", "1");
+      const beats = setInterval(() => of("n1").publish("thsm.v1.beat.n1", "alive"), 50);
+      expect(await heard.finally(() => clearInterval(beats))).to.include("thsm.v1.beat.n1");
+    });
 
     it("lets the archiver mirror all that is kept into the account AUDIT", async () => {
       await jetstream(of("n1")).publish("thsm.v1.share.n1.alice.s1.mirrored", "share");

@@ -19,8 +19,8 @@ import { limitedProposal, rrset } from "../keys/limited-requests.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { activeKey, clearNodes, ScriptedNode, spoil, type Behaviour } from "./scripted-node.js";
-import { isSlow } from "../support/slow.js";
 import { replacements } from "../support/replace.js";
+import { needs, slow } from "../support/needs.js";
 
 const hourMs = 3_600_000;
 
@@ -266,36 +266,34 @@ describe("a lying node among five", function () {
   });
 
   // Grace, charge and withdrawal take their seconds.
-  if (isSlow) {
-    it("is a suspect no more when its missing shares turn up", async () => {
-      const three = nodeOf(3);
-      three.withheld.length = 0;
-      three.isPastStream = true;
-      const client = await open();
-      try {
-        await eventually(
-          "the charge",
-          async () => {
-            await sign(client, 1);
-            return (await standings("n3"))[0] !== undefined || undefined;
-          },
-          120_000,
-        );
-        for (const message of three.withheld) await three.publisher.publish(message);
-        const lifted = async (): Promise<true | undefined> =>
-          (await standings("n3")).length === 0 || undefined;
-        await eventually("the withdrawal", lifted, 30_000);
-        three.isPastStream = false;
-        three.asked.length = 0;
-        await eventually("it is asked again", async () => {
-          await sign(client, 3);
-          return three.asked.length > 0 || undefined;
-        });
-      } finally {
-        await client.close();
-      }
-    });
-  }
+  needs(slow).it("is a suspect no more when its missing shares turn up", async () => {
+    const three = nodeOf(3);
+    three.withheld.length = 0;
+    three.isPastStream = true;
+    const client = await open();
+    try {
+      await eventually(
+        "the charge",
+        async () => {
+          await sign(client, 1);
+          return (await standings("n3"))[0] !== undefined || undefined;
+        },
+        120_000,
+      );
+      for (const message of three.withheld) await three.publisher.publish(message);
+      const lifted = async (): Promise<true | undefined> =>
+        (await standings("n3")).length === 0 || undefined;
+      await eventually("the withdrawal", lifted, 30_000);
+      three.isPastStream = false;
+      three.asked.length = 0;
+      await eventually("it is asked again", async () => {
+        await sign(client, 3);
+        return three.asked.length > 0 || undefined;
+      });
+    } finally {
+      await client.close();
+    }
+  });
 
   it("is avoided by every client, also by one that starts later, until an operator clears it", async () => {
     const bob = await open("bob");

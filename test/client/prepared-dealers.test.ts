@@ -6,6 +6,7 @@ import { PreparedDealers } from "../../src/client/dealer/prepared-dealers.js";
 import { dealersOf } from "../support/dealing-processes.js";
 import { replacements } from "../support/replace.js";
 import { VirtualClock } from "../support/virtual-clock.js";
+import { root, skipWithout } from "../support/needs.js";
 
 describe("prepared dealers", () => {
   const replace = replacements();
@@ -62,7 +63,7 @@ describe("prepared dealers", () => {
 
   it("are told which arithmetic is wanted, and nothing else of our environment", async function () {
     // Who holds a key shows its environment to root alone.
-    if (process.getuid?.() !== 0) this.skip();
+    skipWithout(this, root);
     neverFind({ THSM_ARITHMETIC: "openssl" });
     dealers.prepare(4096);
     await until(1);

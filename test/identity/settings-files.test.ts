@@ -13,6 +13,7 @@ import { readSettings } from "../../src/identity/settings-file.js";
 import { readNodeConfig } from "../../src/node/config.js";
 import { readDaemonConfig } from "../../src/pkcs11-bridge/config.js";
 import { rejection } from "../support/errors.js";
+import { needs, root } from "../support/needs.js";
 
 const self = process.geteuid?.() ?? 0;
 const nobody = 65534;
@@ -75,8 +76,9 @@ describe("a file with settings", () => {
   });
 
   // Only root can give a file away.
-  if (self === 0) {
-    it("is refused when it belongs to somebody else, and warned of when others are in its group", async () => {
+  needs(root).it(
+    "is refused when it belongs to somebody else, and warned of when others are in its group",
+    async () => {
       chmodSync(above, 0o755);
       chownSync(path, 1, 1);
       process.seteuid?.(nobody);
@@ -91,6 +93,6 @@ describe("a file with settings", () => {
       chmodSync(path, 0o664);
       const [[warning]] = await Promise.all([once(process, "warning"), readSettings(path)]);
       expect(String(warning)).to.contain(`run: chmod g-w ${path}`);
-    });
-  }
+    },
+  );
 });

@@ -17,6 +17,7 @@ import { eventually } from "../support/eventually.js";
 import { FakeClient } from "./fake-client.js";
 import { Bench, buildModule, finished, pin } from "./harness.js";
 import { helloPayload, opNumber, RawModule, type RawReply } from "./raw-module.js";
+import { needs, root } from "../support/needs.js";
 
 const maxConnections = 16;
 const maxConnectionsPerUser = 12;
@@ -162,8 +163,9 @@ describe("the daemon's limits for one application and one user", function () {
   });
 
   // Whoever may become another user, as CI.
-  if (process.geteuid?.() === 0) {
-    it("leave connections and calls to another user, whatever names a program gives itself", async () => {
+  needs(root).it(
+    "leave connections and calls to another user, whatever names a program gives itself",
+    async () => {
       for (let i = 0; i < 2 * maxConnections; i++) {
         expect(await knock(randomBytes(16))).to.equal(i < maxConnectionsPerUser ? 0 : 2);
       }
@@ -189,9 +191,12 @@ describe("the daemon's limits for one application and one user", function () {
       expect((await signing).code).to.equal(ckr.OK);
       expect(client.maxInFlight).to.equal(maxCallsPerUser + 1);
       await Promise.all(busy);
-    });
+    },
+  );
 
-    it("are not a door: another user with the same id is another application", async () => {
+  needs(root).it(
+    "are not a door: another user with the same id is another application",
+    async () => {
       const application = randomBytes(16);
       const own = await RawModule.open(socketPath, application);
       modules.push(own);
@@ -200,8 +205,8 @@ describe("the daemon's limits for one application and one user", function () {
       const other = await asNobody(() => RawModule.open(socketPath, application));
       modules.push(other);
       expect((await sign(other)).code).to.equal(ckr.USER_NOT_LOGGED_IN);
-    });
-  }
+    },
+  );
 
   it("hang up on a user whose connections say nothing", async () => {
     for (let i = 0; i < maxConnectionsPerUser; i++) {

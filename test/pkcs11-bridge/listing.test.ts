@@ -5,6 +5,7 @@ import { rmSync } from "node:fs";
 import { FrameProxy } from "../support/frame-proxy.js";
 import { Bench, buildModule, finished, modulePath, type Outcome } from "./harness.js";
 import { isSlow } from "../support/slow.js";
+import { needs, slow } from "../support/needs.js";
 
 /** Key pairs, and how many bytes of theirs make a round trip. */
 const pairs = isSlow ? 5000 : 300;
@@ -45,22 +46,20 @@ describe(`a list of ${pairs} key pairs`, function () {
     expect(proxy.total).to.be.at.most(fixed + 2 * pairs);
   });
 
-  if (pairs > 300) {
-    it("is read to its end when it has changed, however long that takes", async () => {
-      const child = bench.spawnScenario("late-key");
-      const outcome = finished(child);
-      await once(child.stdout ?? child, "data");
-      const late = ["--keypairgen", "--key-type", "rsa:1024", "--id", "07", "--label", "late"];
-      expect((await bench.pkcs11Tool(...late)).code).to.equal(0);
-      // A daemon that is busy with others as well: longer than the module waits for one that is away.
-      const pause = new Int32Array(new SharedArrayBuffer(4));
-      proxy.hooks = { onReply: () => Atomics.wait(pause, 0, 0, 100) !== "ok" };
-      child.stdin?.write("\n");
-      const { code, stderr } = await outcome;
-      proxy.hooks = {};
-      expect(code, stderr).to.equal(0);
-    });
-  }
+  needs(slow).it("is read to its end when it has changed, however long that takes", async () => {
+    const child = bench.spawnScenario("late-key");
+    const outcome = finished(child);
+    await once(child.stdout ?? child, "data");
+    const late = ["--keypairgen", "--key-type", "rsa:1024", "--id", "07", "--label", "late"];
+    expect((await bench.pkcs11Tool(...late)).code).to.equal(0);
+    // A daemon that is busy with others as well: longer than the module waits for one that is away.
+    const pause = new Int32Array(new SharedArrayBuffer(4));
+    proxy.hooks = { onReply: () => Atomics.wait(pause, 0, 0, 100) !== "ok" };
+    child.stdin?.write("\n");
+    const { code, stderr } = await outcome;
+    proxy.hooks = {};
+    expect(code, stderr).to.equal(0);
+  });
 
   async function list(program: () => Promise<Outcome>, halves: number): Promise<void> {
     proxy.requests.clear();

@@ -30,14 +30,24 @@ export function releasedBuild(commit: string): Need {
 interface Definitions {
   describe(title: string, suite: (this: Mocha.Suite) => void): Mocha.Suite | void;
   it(title: string, test: Mocha.Func | Mocha.AsyncFunc): Mocha.Test;
+  /** For a replacement of `it`, such as a procedure's step. */
+  using<T extends unknown[]>(define: (title: string, ...rest: T) => void): typeof define;
+  /** Counts a skipped test for a part that other tests leave out. */
+  note(title: string): void;
 }
 
 export function needs(...all: readonly Need[]): Definitions {
   const missing = all.filter((one) => one !== false).join(" and ");
-  if (missing === "") return { describe, it };
+  if (missing === "") return { describe, it, using: (define) => define, note: () => undefined };
+  const note = (title: string): void => void it.skip(`${title} [needs ${missing}]`);
   return {
     describe: (title, suite) => describe.skip(`${title} [needs ${missing}]`, suite),
     it: (title, test) => it.skip(`${title} [needs ${missing}]`, test),
+    using:
+      () =>
+      (...[title]) =>
+        note(title),
+    note,
   };
 }
 

@@ -8,13 +8,14 @@ const file = (name: string): string => fileURLToPath(new URL(`../${name}`, impor
 
 describe("a run of the tests", () => {
   // Side by side, mocha looks at each file alone: with `fail-zero` it counted such a file as a failure.
-  it("is good although a file has nothing to test without SLOW=1", async function () {
+  it("succeeds, and counts a suite that needs SLOW=1 as skipped", async function () {
     this.timeout(60_000);
-    const files = [file("system/install/containers.test.js"), file("node/rate-limits.test.js")];
+    const files = [file("system/members/knot-replace.test.js"), file("node/rate-limits.test.js")];
     const { SLOW: _, ...env } = process.env;
     const parameters = [mocha, "--parallel", "--jobs", "2", ...files];
     const { code, text } = await run(process.execPath, parameters, { env });
-    expect(text.trimEnd()).to.match(/\n[1-9]\d* passed, 0 failed, 0 skipped$/);
+    expect(text.trimEnd()).to.match(/\n[1-9]\d* passed, 0 failed, 1 skipped$/);
+    expect(text).to.include("\nskipped 1: needs SLOW=1\n");
     expect(code, text).to.equal(0);
   });
 });

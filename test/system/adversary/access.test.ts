@@ -11,6 +11,7 @@ import { run, succeed, type Outcome } from "../../support/run.js";
 import { nodeProgram, thsmProgram, TestCluster } from "../../support/dev-cluster.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
+import { needs, root } from "../../support/needs.js";
 
 const daemonProgram = fileURLToPath(new URL("../../../programs/thsm-pkcs11d.js", import.meta.url));
 const pinAttemptsMax = 3;
@@ -121,8 +122,9 @@ describe("access", function () {
     });
   });
 
-  if (process.geteuid?.() === 0) {
-    it("a foreign user on the socket is turned away at once, though its permissions let everybody in", async () => {
+  needs(root).it(
+    "a foreign user on the socket is turned away at once, though its permissions let everybody in",
+    async () => {
       for (const directory of [cluster.root, cluster.dir]) chmodSync(directory, 0o755);
       chmodSync(join(cluster.dir, "pkcs11d.sock"), 0o666);
       // The build may lie below a directory that others cannot enter.
@@ -146,8 +148,8 @@ describe("access", function () {
         /uid 65534 \(process \d+\) is not listed under peers/,
       );
       expect((await logIn(cluster.pin)).code).to.equal(0);
-    });
-  }
+    },
+  );
 
   for (const [who, file, parameters] of [
     ["a client", "client/identity.json", [thsmProgram, "sign", "--key", "k", "document"]],

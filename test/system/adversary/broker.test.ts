@@ -24,6 +24,7 @@ import {
   type Aim,
 } from "../../support/lies.js";
 import { isSlow } from "../../support/slow.js";
+import { needs, slow } from "../../support/needs.js";
 
 // All of the table with SLOW=1; without it of each kind one that does no harm and two that do.
 const quickly = new Set(["comes in another order", "is dropped", "comes with another byte"]);
@@ -185,19 +186,17 @@ describe("a lying broker", function () {
     expect(watch.reused).to.deep.equal([]);
   });
 
-  if (isSlow) {
-    scenario(
-      "nodes' questions for requests dropped for longer than they live: asked again",
-      async () => {
-        const count = { told: 0 };
-        place.proxy.lie = lying(pulls, () => [], count);
-        await until("ten pulls are dropped", async () => {
-          await Promise.all(keys.map((key) => attempt(key, "pulls are dropped")));
-          return count.told >= 10;
-        });
-        place.proxy.lie = undefined;
-        await expectRecovery("pulls are dropped");
-      },
-    );
-  }
+  needs(slow).using(scenario)(
+    "nodes' questions for requests dropped for longer than they live: asked again",
+    async () => {
+      const count = { told: 0 };
+      place.proxy.lie = lying(pulls, () => [], count);
+      await until("ten pulls are dropped", async () => {
+        await Promise.all(keys.map((key) => attempt(key, "pulls are dropped")));
+        return count.told >= 10;
+      });
+      place.proxy.lie = undefined;
+      await expectRecovery("pulls are dropped");
+    },
+  );
 });

@@ -11,85 +11,83 @@ import { approveAll } from "../../support/new-nodes.js";
 import { scenarios } from "../../support/scenarios.js";
 import { until } from "../../support/until.js";
 import { nodeNames, startBehindProxy, type BehindProxy } from "./behind-proxy.js";
-import { isSlow } from "../../support/slow.js";
+import { needs, slow } from "../../support/needs.js";
 
 const victims = ["n3", "n4", "n5"];
 
-if (isSlow) {
-  describe("a broker that hides from nodes that their new shares sign", function () {
-    this.timeout(600_000);
-    const { scenario, summary } = scenarios();
-    let place: BehindProxy;
-    let client: HsmClient;
-    let key: KeyInfo;
-    const approving = new AbortController();
+needs(slow).describe("a broker that hides from nodes that their new shares sign", function () {
+  this.timeout(600_000);
+  const { scenario, summary } = scenarios();
+  let place: BehindProxy;
+  let client: HsmClient;
+  let key: KeyInfo;
+  const approving = new AbortController();
 
-    before(async () => {
-      place = await startBehindProxy();
-      client = await place.cluster.client();
-      key = await client.generateKey({ token: "dns", label: "k", modulusBits: 1024 });
-      void approveAll(place.cluster, nodeNames, approving.signal);
-    });
-    after(async () => {
-      approving.abort();
-      await client?.close();
-      await place?.close();
-    });
-
-    const now = async (): Promise<KeyInfo | undefined> =>
-      (await client.keys("dns")).find(({ keyId }) => keyId === key.keyId);
-
-    async function sign(timeoutMs: number): Promise<string> {
-      const session = await client.openSession("dns", "victim");
-      try {
-        const data = createHash("sha256").update("text").digest();
-        const input = { keyId: key.keyId, encoding: "pkcs1v15", hash: "sha256", data } as const;
-        await session.sign(input, { timeoutMs });
-        return "signed";
-      } catch (error) {
-        if (error instanceof HsmError) return error.code;
-        throw error;
-      } finally {
-        await session.close();
-      }
-    }
-
-    const ways = {
-      refreshed: async () => (await client.refreshKeys({ keyIds: [key.keyId] }))[0],
-      redealt: async () => {
-        const wishes = [{ keyId: key.keyId, nodes: nodeNames, threshold: 3 }];
-        return (await client.redealKeys({ wishes, reason: "new shares", timeoutMs: 60_000 }))[0];
-      },
-    };
-    for (const [kind, renew] of Object.entries(ways)) {
-      scenario(`has them sign with the previous shares, when they are ${kind}`, async () => {
-        const before = (await now())?.epoch ?? 0;
-        const hidden = `"type":"${kind}-activated"`;
-        place.proxy.lie = (packet, { member }) =>
-          victims.includes(member) && packet.way === "down" && packet.payload.includes(hidden)
-            ? [gone(packet)]
-            : [packet];
-        const made = await renew();
-        expect(made).to.deep.include({ epoch: before + 1 });
-        expect(made?.pending).to.have.members([...nodeNames]);
-        expect(made?.unconfirmed).to.deep.equal(victims);
-        await until("the shares of before sign", async () => (await now())?.epoch === before);
-        place.proxy.lie = undefined;
-        expect(await sign(30_000)).to.equal("signed");
-        const again = await renew();
-        expect(again).to.deep.include({ pending: [] });
-        expect(again?.failure).to.equal(undefined);
-        expect(await sign(30_000)).to.equal("signed");
-      });
-    }
-
-    summary("leaves a history without a finding", async () => {
-      const { findings } = await auditOf(place.cluster);
-      const wrong = findings.filter(({ severity }) => severity === "finding");
-      expect(wrong.map(({ text }) => text)).to.deep.equal([]);
-    });
+  before(async () => {
+    place = await startBehindProxy();
+    client = await place.cluster.client();
+    key = await client.generateKey({ token: "dns", label: "k", modulusBits: 1024 });
+    void approveAll(place.cluster, nodeNames, approving.signal);
   });
-}
+  after(async () => {
+    approving.abort();
+    await client?.close();
+    await place?.close();
+  });
+
+  const now = async (): Promise<KeyInfo | undefined> =>
+    (await client.keys("dns")).find(({ keyId }) => keyId === key.keyId);
+
+  async function sign(timeoutMs: number): Promise<string> {
+    const session = await client.openSession("dns", "victim");
+    try {
+      const data = createHash("sha256").update("text").digest();
+      const input = { keyId: key.keyId, encoding: "pkcs1v15", hash: "sha256", data } as const;
+      await session.sign(input, { timeoutMs });
+      return "signed";
+    } catch (error) {
+      if (error instanceof HsmError) return error.code;
+      throw error;
+    } finally {
+      await session.close();
+    }
+  }
+
+  const ways = {
+    refreshed: async () => (await client.refreshKeys({ keyIds: [key.keyId] }))[0],
+    redealt: async () => {
+      const wishes = [{ keyId: key.keyId, nodes: nodeNames, threshold: 3 }];
+      return (await client.redealKeys({ wishes, reason: "new shares", timeoutMs: 60_000 }))[0];
+    },
+  };
+  for (const [kind, renew] of Object.entries(ways)) {
+    scenario(`has them sign with the previous shares, when they are ${kind}`, async () => {
+      const before = (await now())?.epoch ?? 0;
+      const hidden = `"type":"${kind}-activated"`;
+      place.proxy.lie = (packet, { member }) =>
+        victims.includes(member) && packet.way === "down" && packet.payload.includes(hidden)
+          ? [gone(packet)]
+          : [packet];
+      const made = await renew();
+      expect(made).to.deep.include({ epoch: before + 1 });
+      expect(made?.pending).to.have.members([...nodeNames]);
+      expect(made?.unconfirmed).to.deep.equal(victims);
+      await until("the shares of before sign", async () => (await now())?.epoch === before);
+      place.proxy.lie = undefined;
+      expect(await sign(30_000)).to.equal("signed");
+      const again = await renew();
+      expect(again).to.deep.include({ pending: [] });
+      expect(again?.failure).to.equal(undefined);
+      expect(await sign(30_000)).to.equal("signed");
+    });
+  }
+
+  summary("leaves a history without a finding", async () => {
+    const { findings } = await auditOf(place.cluster);
+    const wrong = findings.filter(({ severity }) => severity === "finding");
+    expect(wrong.map(({ text }) => text)).to.deep.equal([]);
+  });
+});
 
 /** The server's answer for a message that was deleted. */
 function gone(packet: Packet): Packet {

@@ -18,17 +18,18 @@ import {
   type Behaviour,
 } from "./behaviours.js";
 import { compare, type Pace } from "./ratio.js";
-import { isSlow } from "../../support/slow.js";
+import { needs, slow } from "../../support/needs.js";
 
-if (isSlow) {
-  const goal = 0.8;
-  const untoldMs = 1000;
-  const delegationsToMeasure = 160;
-  for (const [proofs, behaviours] of [
-    ["on-failure", [wrongShares, ...others]],
-    ["always", withProofs],
-  ] as const) {
-    describe(`Knot with a lying node, its key asking for share proofs ${proofs}`, function () {
+const goal = 0.8;
+const untoldMs = 1000;
+const delegationsToMeasure = 160;
+for (const [proofs, behaviours] of [
+  ["on-failure", [wrongShares, ...others]],
+  ["always", withProofs],
+] as const) {
+  needs(slow).describe(
+    `Knot with a lying node, its key asking for share proofs ${proofs}`,
+    function () {
       this.timeout(1_200_000);
       let cluster: TestCluster;
       let knot: Knot;
@@ -118,6 +119,6 @@ if (isSlow) {
         });
       }
       for (const one of behaviours) behave(one);
-    });
-  }
+    },
+  );
 }

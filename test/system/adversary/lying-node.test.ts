@@ -25,6 +25,7 @@ import {
 import { compare, type Pace } from "./ratio.js";
 import { isSlow } from "../../support/slow.js";
 import { smallZone } from "../../support/small-zone.js";
+import { needs, slow } from "../../support/needs.js";
 
 const inFlight = 16;
 const delegations = 40;
@@ -198,16 +199,14 @@ describe("a lying node", function () {
     expect((await cluster.thsm("node", "clear", "n9")).text).to.match(/there is no node n9/);
   });
 
-  if (isSlow) {
-    describe("whose key asks for share proofs", () => {
-      const swapKeys = async (): Promise<void> => {
-        await liar.close();
-        [key, proven] = [proven, key];
-        liar = await Liar.start(cluster, key);
-      };
-      before(swapKeys);
-      after(swapKeys);
-      for (const one of withProofs) behave(one);
-    });
-  }
+  needs(slow).describe("whose key asks for share proofs", () => {
+    const swapKeys = async (): Promise<void> => {
+      await liar.close();
+      [key, proven] = [proven, key];
+      liar = await Liar.start(cluster, key);
+    };
+    before(swapKeys);
+    after(swapKeys);
+    for (const one of withProofs) behave(one);
+  });
 });

@@ -13,8 +13,13 @@ import { fillDisk, serverOnSmallDisk } from "../../support/small-disk.js";
 import { request } from "../../streams/messages.js";
 import { describeReplay } from "../../streams/replay-suite.js";
 import { findNatsServer } from "../../../src/cli/programs.js";
+import { needs, need } from "../../support/needs.js";
 
 // The fast tier covers the first one.
+needs(need(natsServers.length > 2, "bin/setup --with-nats-servers")).note(
+  "the tests on other releases of nats-server",
+);
+
 for (const binary of natsServers.filter((one) => one !== findNatsServer())) describeReplay(binary);
 
 describe("a JetStream API call that a client names as its reply subject", () => {

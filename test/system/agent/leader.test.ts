@@ -17,10 +17,13 @@ import { infoOf } from "../../../src/streams/shrink.js";
 import { AgentCluster } from "../../support/agents.js";
 import { eventually } from "../../support/eventually.js";
 import { natsServers, versionOf } from "../../support/nats-servers.js";
-import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
+import { need, needs, slow } from "../../support/needs.js";
 
-for (const binary of natsServers.filter((one) => canChooseLeader(versionOf(one)))) {
+const capable = natsServers.filter((one) => canChooseLeader(versionOf(one)));
+needs(need(capable.length > 0, "nats-server 2.11 or later")).note("the placement of the leader");
+
+for (const binary of capable) {
   describe(`the leader of THSM_REQ on nats-server ${versionOf(binary)}`, function () {
     this.timeout(300_000);
     const site = new AgentCluster({ servers: 3, binary });
@@ -88,12 +91,10 @@ for (const binary of natsServers.filter((one) => canChooseLeader(versionOf(one))
       expect(await leader()).to.equal(before);
     });
 
-    if (isSlow) {
-      step("stays while the placement is off", async () => {
-        for (let second = 0; second < 45; second++) await Promise.all([sign(), delay(1000)]);
-        expect(handovers()).to.deep.equal([]);
-      });
-    }
+    needs(slow).using(step)("stays while the placement is off", async () => {
+      for (let second = 0; second < 45; second++) await Promise.all([sign(), delay(1000)]);
+      expect(handovers()).to.deep.equal([]);
+    });
 
     step("moves to the client's server, and no signature fails", async () => {
       expect(await set("s2", "--place-leader", "on")).to.match(/^placement +on$/m);

@@ -11,6 +11,7 @@ import { isSlow } from "../../support/slow.js";
 import { until } from "../../support/until.js";
 import { dig, startResolver } from "./resolver.js";
 import { isInstalled, Site, type Algorithm, type Program, type Zone } from "./site.js";
+import { needs, need, slow } from "../../support/needs.js";
 
 const hour = 3600;
 /** The fourth ZSK rollover begins on day 360, and BIND takes up to ten days to replace the signatures. */
@@ -36,6 +37,10 @@ describe(`key ceremonies with ${programs.join(" and ")}`, function () {
     site = await Site.start(cluster);
   });
   after(() => cluster?.close());
+
+  // The tests below run all installed programs side by side.
+  needs(need(isInstalled("BIND"), "bin/setup --with-bind")).note("with BIND");
+  needs(slow, need(isInstalled("Knot 3.4"), "bin/setup --with-knot")).note("with Knot 3.4");
 
   it("keep a zone valid for a resolver through a year of ZSK rollovers and a KSK rollover", async () => {
     // The nodes keep the real time, so the whole year lies ahead of them.

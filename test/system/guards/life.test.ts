@@ -17,7 +17,6 @@ import { silentLogger } from "../../../src/log.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { requestFor } from "../../keys/limited-requests.js";
 import { failure } from "../../support/errors.js";
-import { isSlow } from "../../support/slow.js";
 import { sshSignerOf, type SshSigner } from "../../support/ssh-signer.js";
 import { procedure } from "../../support/steps.js";
 import { auditOf } from "../../support/history.js";
@@ -35,6 +34,7 @@ import {
   type Ceremony,
 } from "./guarded-key.js";
 import { Intruder } from "./intruder.js";
+import { needs, slow } from "../../support/needs.js";
 
 const nodes = ["n1", "n2", "n3"];
 const dora = sshSignerOf("dora");
@@ -187,9 +187,7 @@ describe("the life of a guard", function () {
     expect((await auditOf(cluster)).codes).to.deep.equal([]);
   });
 
-  if (!isSlow) return;
-
-  step(
+  needs(slow).using(step)(
     "an interrupted move from a lost node is repeated under the same guard, and the veto holds on the new node",
     async () => {
       await Promise.all([client.close(), intruder.close(), destroyNode(cluster, "n3")]);

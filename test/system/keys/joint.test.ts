@@ -3,7 +3,6 @@ import { createHash, verify } from "node:crypto";
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { isSlow } from "../../support/slow.js";
 import {
   exportCertificate,
   type KeyCertificate,
@@ -24,6 +23,7 @@ import { nodeNames, retire, startCluster, type TestCluster } from "../../support
 import { run } from "../../support/run.js";
 import { commandsOf } from "../../support/verify-page.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
+import { needs, slow } from "../../support/needs.js";
 
 describe("keys without a dealer", function () {
   this.timeout(180_000);
@@ -102,29 +102,35 @@ describe("keys without a dealer", function () {
 
   for (const algorithm of ["ed25519", "p256", "p384", "rsa"] as const) {
     // joint-backup.test.ts also refreshes and reshares a P-384 key.
-    if (algorithm === "p384" && !isSlow) continue;
-    it(`refreshes a ${algorithm} key, moves it to three nodes and back, and erases the old shares`, async () => {
-      const key = await generate(algorithm);
-      const { keyId } = key;
-      const done = { keyId, pending: [], unconfirmed: [] };
-      expect(key.epoch).to.equal(0);
-      expect(await client.refreshKeys({ keyIds: [keyId] })).to.deep.equal([{ ...done, epoch: 1 }]);
-      const three = ["n5", "n3", "n4"];
-      expect(await redeal(key, three)).to.deep.equal({
-        ...done,
-        epoch: 2,
-        threshold: 3,
-        nodes: three,
-      });
-      expect(await shareCounts(key)).to.deep.equal([0, 0, 1, 1, 1]);
-      expect(await redeal(key, nodeNames)).to.deep.include({ ...done, epoch: 3 });
-      await expectSigning(key);
-      const { exposures = [] } =
-        (await client.keys("other")).find((one) => one.keyId === keyId) ?? {};
-      expect(exposures.map(({ kind }) => kind)).to.deep.equal(algorithm === "rsa" ? ["dealt"] : []);
-      expect((await client.destroyKey(keyId)).pending).to.deep.equal([]);
-      expect(await shareCounts(key)).to.deep.equal([0, 0, 0, 0, 0]);
-    });
+    needs(algorithm === "p384" && slow).it(
+      `refreshes a ${algorithm} key, moves it to three nodes and back, and erases the old shares`,
+      async () => {
+        const key = await generate(algorithm);
+        const { keyId } = key;
+        const done = { keyId, pending: [], unconfirmed: [] };
+        expect(key.epoch).to.equal(0);
+        expect(await client.refreshKeys({ keyIds: [keyId] })).to.deep.equal([
+          { ...done, epoch: 1 },
+        ]);
+        const three = ["n5", "n3", "n4"];
+        expect(await redeal(key, three)).to.deep.equal({
+          ...done,
+          epoch: 2,
+          threshold: 3,
+          nodes: three,
+        });
+        expect(await shareCounts(key)).to.deep.equal([0, 0, 1, 1, 1]);
+        expect(await redeal(key, nodeNames)).to.deep.include({ ...done, epoch: 3 });
+        await expectSigning(key);
+        const { exposures = [] } =
+          (await client.keys("other")).find((one) => one.keyId === keyId) ?? {};
+        expect(exposures.map(({ kind }) => kind)).to.deep.equal(
+          algorithm === "rsa" ? ["dealt"] : [],
+        );
+        expect((await client.destroyKey(keyId)).pending).to.deep.equal([]);
+        expect(await shareCounts(key)).to.deep.equal([0, 0, 0, 0, 0]);
+      },
+    );
   }
 
   it("lets an auditor recombine a reshared RSA key's signature as docs/verify.md says", async () => {

@@ -16,6 +16,7 @@ import { fillDisk, serverOnSmallDisk } from "../../support/small-disk.js";
 import { procedure } from "../../support/steps.js";
 import { thsmProgram } from "../../support/dev-cluster.js";
 import { until } from "../../support/until.js";
+import { need, needs, skipWithout } from "../../support/needs.js";
 
 const allNodes = "nodes: 5 of 5 work, 2 may fail";
 const allServers = "NATS servers: 3 of 3 work, 1 may fail";
@@ -124,8 +125,9 @@ describe("the first line of thsm status, on the oldest and the newest nats-serve
     await Promise.all(["op", "alice"].map((member) => comesTo(site, line, member, printedLine)));
   });
 
-  if (oldestAndNewest.some(outlastsFullDisk)) {
-    onEach("names the disk that is full", async (site) => {
+  needs(need(oldestAndNewest.some(outlastsFullDisk), "nats-server 2.10 or later")).using(onEach)(
+    "names the disk that is full",
+    async (site) => {
       const { binary, cluster, sign } = site;
       if (!outlastsFullDisk(binary)) return;
       await fillDisk(cluster.servers[2]?.pid ?? 0, join(cluster.dir, "store-2"));
@@ -140,8 +142,8 @@ describe("the first line of thsm status, on the oldest and the newest nats-serve
       expect(text).to.match(
         /WARNING NATS server test-2 is running but stores nothing.*restart nats-server/,
       );
-    });
-  }
+    },
+  );
 
   onEach("names a NATS server that is dead, and nodes", async (site) => {
     const { cluster, nodes, sign } = site;
@@ -187,7 +189,7 @@ describe("the first line of thsm status, with a single NATS server", function ()
 
   it("says that its disk is full", async function () {
     const binary = oldestAndNewest.at(-1) ?? "";
-    if (!outlastsFullDisk(binary)) this.skip();
+    skipWithout(this, need(outlastsFullDisk(binary), "nats-server 2.10 or later"));
     const site = await startSite(binary, 1, nodeNames.slice(0, 3), cleanups);
     const { cluster, sign } = site;
     const { pid } = cluster.server;

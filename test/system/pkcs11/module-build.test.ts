@@ -1,25 +1,15 @@
 /** @module What the built module is: its exports, its hardening, and that other compilers take it without a warning. */
 import { expect } from "chai";
 import { execFile } from "node:child_process";
-import { accessSync, constants, mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
+import { join } from "node:path";
 import { promisify } from "node:util";
 import { buildModule, moduleSources, modulePath } from "../../pkcs11-bridge/harness.js";
+import { needs, need, installed } from "../../support/needs.js";
 
 const run = promisify(execFile);
 const exported = ["C_GetFunctionList", "C_GetInterface", "C_GetInterfaceList"];
-
-function isInstalled(program: string): boolean {
-  return (process.env["PATH"] ?? "").split(delimiter).some((directory) => {
-    try {
-      accessSync(join(directory, program), constants.X_OK);
-      return true;
-    } catch {
-      return false;
-    }
-  });
-}
 
 async function output(program: string, ...parameters: string[]): Promise<string> {
   return (await run(program, parameters, { maxBuffer: 1 << 26 })).stdout;
@@ -102,25 +92,27 @@ describe("the PKCS#11 module as it is built", function () {
       library: "libc.so.6",
     },
   ]) {
-    if (!isInstalled(compiler) || (process.arch !== "x64" && compiler !== "clang")) continue;
-    it(`compiles without a warning for ${name}`, async () => {
-      const build = mkdtempSync(join(tmpdir(), "thsm-build-"));
-      try {
-        const make = await run("make", [
-          "-s",
-          "-C",
-          moduleSources,
-          `BUILD=${build}`,
-          ...parameters,
-        ]);
-        expect(make.stderr).to.equal("");
-        const path = join(build, directory, "libthsm-pkcs11.so");
-        expect(await exportsOf(path)).to.deep.equal(exported);
-        expect(await output("readelf", "-h", path)).to.contain(machine);
-        expect(await output("readelf", "-dW", path)).to.contain(`[${library}]`);
-      } finally {
-        rmSync(build, { recursive: true });
-      }
-    });
+    needs(installed(compiler), need(process.arch === "x64" || compiler === "clang", "x86-64")).it(
+      `compiles without a warning for ${name}`,
+      async () => {
+        const build = mkdtempSync(join(tmpdir(), "thsm-build-"));
+        try {
+          const make = await run("make", [
+            "-s",
+            "-C",
+            moduleSources,
+            `BUILD=${build}`,
+            ...parameters,
+          ]);
+          expect(make.stderr).to.equal("");
+          const path = join(build, directory, "libthsm-pkcs11.so");
+          expect(await exportsOf(path)).to.deep.equal(exported);
+          expect(await output("readelf", "-h", path)).to.contain(machine);
+          expect(await output("readelf", "-dW", path)).to.contain(`[${library}]`);
+        } finally {
+          rmSync(build, { recursive: true });
+        }
+      },
+    );
   }
 });

@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { isSlow } from "../../support/slow.js";
+import { needs, need } from "../../support/needs.js";
 
 const run = promisify(execFile);
 const root = fileURLToPath(new URL("../../../../", import.meta.url));
@@ -59,8 +60,7 @@ describe("the PKCS#11 module, fuzzed", function () {
     expect(stdout).to.match(/^\d{2,} allocations, each failing$/m);
   });
 
-  if (!hasLibFuzzer()) return;
-  describe("with libFuzzer", () => {
+  needs(need(hasLibFuzzer(), "libFuzzer")).describe("with libFuzzer", () => {
     let directory: string;
     before(async () => {
       await make("fuzz");

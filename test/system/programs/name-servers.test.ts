@@ -10,6 +10,7 @@ import { until } from "../../support/until.js";
 import type { Guide, Running } from "./guide.js";
 import { startInstallation, type Installation } from "./installation.js";
 import { packaged, row, rowsOf, version } from "./table.js";
+import { need, needs, slow } from "../../support/needs.js";
 
 const bindFiles = fileURLToPath(new URL("../../../../.tools/bind", import.meta.url));
 
@@ -217,91 +218,90 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
     }
 
     row("Knot DNS", knot, "a zone from BIND's key files", () => moveAndRoll(8, "example.org"));
-    for (const algorithm of isSlow ? [5, 7, 10, 13, 15] : [13]) {
-      it(`keeps the KSK of algorithm ${algorithm} through the first rollover`, () =>
-        moveAndRoll(algorithm, `a${algorithm}.example`));
+    for (const algorithm of [5, 7, 10, 13, 15]) {
+      needs(algorithm !== 13 && slow).it(
+        `keeps the KSK of algorithm ${algorithm} through the first rollover`,
+        () => moveAndRoll(algorithm, `a${algorithm}.example`),
+      );
     }
-    if (isSlow) {
-      it("keeps a zone's only key until the parent has its successor", () =>
-        moveAndRoll(13, "csk.example", true));
-    }
+    needs(slow).it("keeps a zone's only key until the parent has its successor", () =>
+      moveAndRoll(13, "csk.example", true),
+    );
   });
 
   // bin/setup --with-bind unpacks it.
-  if (existsSync(bindFiles)) {
-    describe("BIND 9.20", () => {
-      const bind = async (): Promise<string> =>
-        /BIND ([\d.]+)/.exec((await machine.succeed("named", ["-v"])).text)?.[1] ?? "";
-      const zone = "$TTL 1h\n@ SOA ns1 hostmaster 1 1h 15m 1w 1h\n@ NS ns1\nns1 A 192.0.2.1\n";
-      const privateFiles = async (): Promise<string> =>
-        (await machine.run("sh", ["-c", "cat /var/cache/bind/K*.private"])).text;
+  needs(need(existsSync(bindFiles), "bin/setup --with-bind")).describe("BIND 9.20", () => {
+    const bind = async (): Promise<string> =>
+      /BIND ([\d.]+)/.exec((await machine.succeed("named", ["-v"])).text)?.[1] ?? "";
+    const zone = "$TTL 1h\n@ SOA ns1 hostmaster 1 1h 15m 1w 1h\n@ NS ns1\nns1 A 192.0.2.1\n";
+    const privateFiles = async (): Promise<string> =>
+      (await machine.run("sh", ["-c", "cat /var/cache/bind/K*.private"])).text;
 
-      before(async () => {
-        const copy =
-          'cp -R "$1/usr/sbin/named" /usr/sbin/; cp "$1/usr/bin/dnssec-keyfromlabel" /usr/bin/; cp -R "$1/usr/lib" /usr/';
-        await machine.succeed("sh", ["-euc", copy, "sh", bindFiles]);
-      });
-
-      async function serve(
-        algorithm: string,
-        test: (bind: Guide, server: Running) => Promise<void>,
-        sections: readonly string[] = [],
-      ) {
-        const port = await reservePort();
-        const own = guide("bind", {
-          "port 53": `port ${port}`,
-          "-p 53": `-p ${port}`,
-          "rsasha256 2048": algorithm,
-          "chgrp bind": "chgrp root",
-          "chown bind": "chown root",
-        });
-        await machine.succeed("sh", ["-euc", "rm -rf /var/cache/bind; mkdir /var/cache/bind"]);
-        await machine.succeed("tee", ["/var/cache/bind/example.com.zone"], { input: zone });
-        await own.follow("Configure");
-        for (const title of sections) await own.follow(title);
-        const server = await own.start("Start");
-        try {
-          await test(own, server);
-        } catch (cause) {
-          throw new Error(`named logged: ${server.said}`, { cause });
-        } finally {
-          await server.stop();
-        }
-      }
-
-      for (const algorithm of ["rsasha256 2048", "ecdsap256sha256"]) {
-        row("BIND", bind, `a zone signed with ${algorithm}`, () =>
-          serve(algorithm, async (own) => {
-            const isSigned = async (): Promise<boolean> =>
-              (await own.attempt("Verify the signed zone")).text.includes("Zone fully signed");
-            await until("BIND has signed the zone", isSigned, 120_000);
-            const files = await privateFiles();
-            expect(files.match(/^Label:/gm)).to.have.length(2);
-            expect(files).to.not.match(/^(PrivateKey|PrivateExponent):/m);
-          }),
-        );
-      }
-
-      row("BIND", bind, "a zone signed by P-256 keys with signing limits", () =>
-        serve(
-          "ecdsap256sha256",
-          async (own) => {
-            const isSigned = async (): Promise<boolean> =>
-              (await own.attempt("Verify the signed zone")).text.includes("Zone fully signed");
-            await until("BIND has signed the zone", isSigned, 120_000);
-            // BIND has generated no keys of its own.
-            expect((await privateFiles()).match(/^Label:/gm)).to.have.length(2);
-          },
-          ["Use keys with signing limits"],
-        ),
-      );
-
-      it("writes Ed25519 keys to disk, as its guide warns", () =>
-        serve("ed25519", () =>
-          until("a private key is on disk", async () => /^PrivateKey:/m.test(await privateFiles())),
-        ));
+    before(async () => {
+      const copy =
+        'cp -R "$1/usr/sbin/named" /usr/sbin/; cp "$1/usr/bin/dnssec-keyfromlabel" /usr/bin/; cp -R "$1/usr/lib" /usr/';
+      await machine.succeed("sh", ["-euc", copy, "sh", bindFiles]);
     });
-  }
+
+    async function serve(
+      algorithm: string,
+      test: (bind: Guide, server: Running) => Promise<void>,
+      sections: readonly string[] = [],
+    ) {
+      const port = await reservePort();
+      const own = guide("bind", {
+        "port 53": `port ${port}`,
+        "-p 53": `-p ${port}`,
+        "rsasha256 2048": algorithm,
+        "chgrp bind": "chgrp root",
+        "chown bind": "chown root",
+      });
+      await machine.succeed("sh", ["-euc", "rm -rf /var/cache/bind; mkdir /var/cache/bind"]);
+      await machine.succeed("tee", ["/var/cache/bind/example.com.zone"], { input: zone });
+      await own.follow("Configure");
+      for (const title of sections) await own.follow(title);
+      const server = await own.start("Start");
+      try {
+        await test(own, server);
+      } catch (cause) {
+        throw new Error(`named logged: ${server.said}`, { cause });
+      } finally {
+        await server.stop();
+      }
+    }
+
+    for (const algorithm of ["rsasha256 2048", "ecdsap256sha256"]) {
+      row("BIND", bind, `a zone signed with ${algorithm}`, () =>
+        serve(algorithm, async (own) => {
+          const isSigned = async (): Promise<boolean> =>
+            (await own.attempt("Verify the signed zone")).text.includes("Zone fully signed");
+          await until("BIND has signed the zone", isSigned, 120_000);
+          const files = await privateFiles();
+          expect(files.match(/^Label:/gm)).to.have.length(2);
+          expect(files).to.not.match(/^(PrivateKey|PrivateExponent):/m);
+        }),
+      );
+    }
+
+    row("BIND", bind, "a zone signed by P-256 keys with signing limits", () =>
+      serve(
+        "ecdsap256sha256",
+        async (own) => {
+          const isSigned = async (): Promise<boolean> =>
+            (await own.attempt("Verify the signed zone")).text.includes("Zone fully signed");
+          await until("BIND has signed the zone", isSigned, 120_000);
+          // BIND has generated no keys of its own.
+          expect((await privateFiles()).match(/^Label:/gm)).to.have.length(2);
+        },
+        ["Use keys with signing limits"],
+      ),
+    );
+
+    it("writes Ed25519 keys to disk, as its guide warns", () =>
+      serve("ed25519", () =>
+        until("a private key is on disk", async () => /^PrivateKey:/m.test(await privateFiles())),
+      ));
+  });
 
   describe("PowerDNS", () => {
     const step = rowsOf(procedure());
@@ -407,55 +407,53 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
       }
     });
     // A signature that waits in vain takes its half minute, a key of 4096 bits minutes.
-    if (isSlow) {
-      zoneStep(
-        "gives a zone up soon while the cluster is gone, and ends its signer on a SIGTERM",
-        async () => {
-          const pidFile = "/run/opendnssec/signerd.pid";
-          const lives = async (): Promise<boolean> =>
-            (await machine.run("sh", ["-c", `kill -0 $(cat ${pidFile})`])).code === 0;
-          const isIdle = async (): Promise<boolean> =>
-            (await machine.run("timeout", ["2", "ods-signer", "queue"])).text.includes(
-              "will [sign] zone",
-            );
-          // It keeps standard error for as long as it runs.
-          await machine.succeed("sh", ["-c", "ods-signerd >/dev/null 2>&1"]);
-          await until("the signer knows its zone", isIdle, 120_000);
-          // Three hundred names, each with records of its own: they cannot wait one after the other.
-          const names = 'for i in $(seq 300); do echo "h$i A 192.0.2.3"; done';
-          const zone = "/var/lib/opendnssec/unsigned/example.com";
-          await machine.succeed("sh", [
-            "-c",
-            `sed -i 's/ 1 3600/ 2 3600/' ${zone}; (${names}) >>${zone}`,
-          ]);
-          const nats = (await cluster.processes.find("nats")) ?? expect.fail("no nats-server");
-          process.kill(nats, "SIGSTOP");
-          try {
-            // Not only what it has no signatures of. Neither answers while the signer waits.
-            await machine.run("timeout", ["10", "ods-signer", "clear", "example.com"]);
-            await machine.run("timeout", ["10", "ods-signer", "sign", "example.com"]);
-            await until("the signer waits for the token", async () => !(await isIdle()));
-            await until("the zone is given up", isIdle, 120_000);
-            await machine.succeed("sh", ["-c", `kill -TERM $(cat ${pidFile})`]);
-            await until("the signer has ended", async () => !(await lives()), 30_000);
-          } finally {
-            process.kill(nats, "SIGCONT");
-            await killDaemons();
-          }
-        },
-      );
-      row("OpenDNSSEC", opendnssec, "ods-hsmutil test", async () => {
-        const { text } = await guide("opendnssec").attempt("Run the HSM test");
-        for (const bits of [1024, 2048, 4096]) {
-          expect(text).to.match(
-            new RegExp(`${bits}-bit RSA key... OK\nExtr.*OK.*\n(Sign.*OK\n){3}Deleting key... OK`),
+    needs(slow).using(zoneStep)(
+      "gives a zone up soon while the cluster is gone, and ends its signer on a SIGTERM",
+      async () => {
+        const pidFile = "/run/opendnssec/signerd.pid";
+        const lives = async (): Promise<boolean> =>
+          (await machine.run("sh", ["-c", `kill -0 $(cat ${pidFile})`])).code === 0;
+        const isIdle = async (): Promise<boolean> =>
+          (await machine.run("timeout", ["2", "ods-signer", "queue"])).text.includes(
+            "will [sign] zone",
           );
+        // It keeps standard error for as long as it runs.
+        await machine.succeed("sh", ["-c", "ods-signerd >/dev/null 2>&1"]);
+        await until("the signer knows its zone", isIdle, 120_000);
+        // Three hundred names, each with records of its own: they cannot wait one after the other.
+        const names = 'for i in $(seq 300); do echo "h$i A 192.0.2.3"; done';
+        const zone = "/var/lib/opendnssec/unsigned/example.com";
+        await machine.succeed("sh", [
+          "-c",
+          `sed -i 's/ 1 3600/ 2 3600/' ${zone}; (${names}) >>${zone}`,
+        ]);
+        const nats = (await cluster.processes.find("nats")) ?? expect.fail("no nats-server");
+        process.kill(nats, "SIGSTOP");
+        try {
+          // Not only what it has no signatures of. Neither answers while the signer waits.
+          await machine.run("timeout", ["10", "ods-signer", "clear", "example.com"]);
+          await machine.run("timeout", ["10", "ods-signer", "sign", "example.com"]);
+          await until("the signer waits for the token", async () => !(await isIdle()));
+          await until("the zone is given up", isIdle, 120_000);
+          await machine.succeed("sh", ["-c", `kill -TERM $(cat ${pidFile})`]);
+          await until("the signer has ended", async () => !(await lives()), 30_000);
+        } finally {
+          process.kill(nats, "SIGCONT");
+          await killDaemons();
         }
-        expect(text)
-          .to.match(/ECDSA.*P-256.* OK/)
-          .and.to.match(/ED25519.* OK/);
-      });
-    }
+      },
+    );
+    row("OpenDNSSEC", opendnssec, "ods-hsmutil test", async () => {
+      const { text } = await guide("opendnssec").attempt("Run the HSM test");
+      for (const bits of [1024, 2048, 4096]) {
+        expect(text).to.match(
+          new RegExp(`${bits}-bit RSA key... OK\nExtr.*OK.*\n(Sign.*OK\n){3}Deleting key... OK`),
+        );
+      }
+      expect(text)
+        .to.match(/ECDSA.*P-256.* OK/)
+        .and.to.match(/ED25519.* OK/);
+    });
     row("OpenDNSSEC", opendnssec, "ods-hsmutil purge", async () => {
       await cluster.makeKey("to purge", 1024);
       expect(await follow("Empty the token")).to.contain("Purge done");

@@ -14,6 +14,7 @@ import { fixture, procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { startInstallation, type Installation } from "./installation.js";
 import { packaged, row, rowsOf, version } from "./table.js";
+import { installed, needs } from "../../support/needs.js";
 
 describe("programs of Debian", function () {
   this.timeout(300_000);
@@ -241,40 +242,36 @@ UsePAM no
   });
 
   // bin/setup does not install it: the build takes minutes.
-  if (findProgram("step-ca") !== undefined) {
-    describe("step-ca", () => {
-      const stepCa = version(/CA\/([\w.-]+)/, "step-ca", "--version");
+  needs(installed("step-ca")).describe("step-ca", () => {
+    const stepCa = version(/CA\/([\w.-]+)/, "step-ca", "--version");
 
-      row("step-ca", stepCa, "issues a certificate", async () => {
-        const ca = guide("step-ca", { "9000": String(await reservePort()) });
-        await ca.follow("Create the CA");
-        const server = await ca.start("Start");
-        try {
-          await until("step-ca answers", () => server.said.includes("Serving HTTPS"));
-          await ca.follow("Issue a certificate");
-        } finally {
-          await server.stop();
-        }
-      });
+    row("step-ca", stepCa, "issues a certificate", async () => {
+      const ca = guide("step-ca", { "9000": String(await reservePort()) });
+      await ca.follow("Create the CA");
+      const server = await ca.start("Start");
+      try {
+        await until("step-ca answers", () => server.said.includes("Serving HTTPS"));
+        await ca.follow("Issue a certificate");
+      } finally {
+        await server.stop();
+      }
     });
-  }
+  });
 
   // bin/setup installs no JDK.
-  if (findProgram("java") !== undefined) {
-    describe("Java", () => {
-      const java = version(/version "([\w.]+)"/, "java", "-version");
-      const step = rowsOf(procedure());
+  needs(installed("java")).describe("Java", () => {
+    const java = version(/version "([\w.]+)"/, "java", "-version");
+    const step = rowsOf(procedure());
 
-      step("Java SunPKCS11", java, "make a key, sign, verify; RSA and P-256", async () => {
-        const text = await guide("java").follow("Generate a key, sign and verify");
-        expect(text).to.contain("SHA256withRSA true").and.to.contain("SHA512withRSA true");
-        expect(text).to.contain("SHA256withECDSA true").and.to.contain("SHA512withECDSA true");
-        expect(text).to.contain("SHA384withECDSA true");
-      });
-      step("Java SunPKCS11", java, "key store with a certificate", async () => {
-        const text = await guide("java").follow("Use a key from the key store");
-        expect(text).to.contain("java, PrivateKeyEntry").and.to.contain("java-ec, PrivateKeyEntry");
-      });
+    step("Java SunPKCS11", java, "make a key, sign, verify; RSA and P-256", async () => {
+      const text = await guide("java").follow("Generate a key, sign and verify");
+      expect(text).to.contain("SHA256withRSA true").and.to.contain("SHA512withRSA true");
+      expect(text).to.contain("SHA256withECDSA true").and.to.contain("SHA512withECDSA true");
+      expect(text).to.contain("SHA384withECDSA true");
     });
-  }
+    step("Java SunPKCS11", java, "key store with a certificate", async () => {
+      const text = await guide("java").follow("Use a key from the key store");
+      expect(text).to.contain("java, PrivateKeyEntry").and.to.contain("java-ec, PrivateKeyEntry");
+    });
+  });
 });

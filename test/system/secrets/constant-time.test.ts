@@ -15,11 +15,12 @@ import type { SecretArithmetic } from "../../../src/scheme/elliptic/group.js";
 import { integerBytes } from "../../../src/scheme/elliptic/native.js";
 import { nativeEdwards } from "../../../src/scheme/frost/native.js";
 import { must } from "../../scheme/joint-parties.js";
-import { addonSources, helpers, isInstalled, output } from "../../scheme/montgomery/programs.js";
+import { addonSources, helpers, output } from "../../scheme/montgomery/programs.js";
 import { answered, combined, ellipticNames } from "../../scheme/native/signing.js";
 import { toHex } from "../../scheme/support.js";
 import { Chance } from "../../support/random.js";
 import { isSlow } from "../../support/slow.js";
+import { needs, installed } from "../../support/needs.js";
 
 const [sources, own] = [join(addonSources, "elliptic"), join(helpers, "../native")];
 const chance = new Chance("constant time");
@@ -117,28 +118,38 @@ describe("addon/elliptic", function () {
     return program;
   }
 
-  for (const compiler of ["cc", "clang"].filter(isInstalled)) {
-    it(`has no branch and no address that depends on a secret, when ${compiler} builds it`, () => {
-      const asInstalled =
-        "-O2 -fPIC -fvisibility=hidden -fstack-protector-strong -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2";
-      const program = build(
-        compiler,
-        `${asInstalled} -include valgrind/memcheck.h -DDECLASSIFY=VALGRIND_MAKE_MEM_DEFINED`,
-      );
-      const options = ["-q", "--error-exitcode=99", `--suppressions=${own}/openssl.supp`, program];
-      // Seven operations on Ed25519, nine on each other curve, and three without a curve.
-      expect(calls).to.have.length(28);
-      const lines = calls.map(({ printed }) => printed);
-      const found = replay(calls, "valgrind", ...options);
-      expect(found, found.stderr).to.deep.equal({ status: 0, stderr: "", lines });
-      for (const [curve, leak, report] of [
-        ["ed25519", "branch", "Conditional jump"],
-        ["p256", "address", "Use of uninitialised value"],
-      ] as const) {
-        const answer = calls.filter((call) => call.operation === "answer" && call.curve === curve);
-        expect(replay(answer, "valgrind", ...options, leak).stderr).to.contain(report);
-      }
-    });
+  for (const compiler of ["cc", "clang"]) {
+    needs(installed(compiler)).it(
+      `has no branch and no address that depends on a secret, when ${compiler} builds it`,
+      () => {
+        const asInstalled =
+          "-O2 -fPIC -fvisibility=hidden -fstack-protector-strong -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2";
+        const program = build(
+          compiler,
+          `${asInstalled} -include valgrind/memcheck.h -DDECLASSIFY=VALGRIND_MAKE_MEM_DEFINED`,
+        );
+        const options = [
+          "-q",
+          "--error-exitcode=99",
+          `--suppressions=${own}/openssl.supp`,
+          program,
+        ];
+        // Seven operations on Ed25519, nine on each other curve, and three without a curve.
+        expect(calls).to.have.length(28);
+        const lines = calls.map(({ printed }) => printed);
+        const found = replay(calls, "valgrind", ...options);
+        expect(found, found.stderr).to.deep.equal({ status: 0, stderr: "", lines });
+        for (const [curve, leak, report] of [
+          ["ed25519", "branch", "Conditional jump"],
+          ["p256", "address", "Use of uninitialised value"],
+        ] as const) {
+          const answer = calls.filter(
+            (call) => call.operation === "answer" && call.curve === curve,
+          );
+          expect(replay(answer, "valgrind", ...options, leak).stderr).to.contain(report);
+        }
+      },
+    );
   }
 
   it("stays within its buffers, whatever their lengths and contents", () => {

@@ -36,9 +36,10 @@ import {
   type Task,
 } from "../../scheme/montgomery/vectors.js";
 import { isSlow } from "../../support/slow.js";
+import { needs, need, installed } from "../../support/needs.js";
 
 const isX64 = process.arch === "x64";
-const whereIfma = hasIfma ? describe : describe.skip;
+const ifma = need(hasIfma, "a processor with AVX-512 IFMA");
 
 function expectPowers(tasks: readonly Task[], results: readonly bigint[]): void {
   expect(results).to.have.length(tasks.length).and.not.have.length(0);
@@ -121,7 +122,7 @@ describe("addon/montgomery", () => {
     }
   });
 
-  whereIfma("with AVX-512 IFMA", () => {
+  needs(ifma).describe("with AVX-512 IFMA", () => {
     for (const [name, tasks] of Object.entries(vectors)) {
       it(`is right for ${name}`, () => {
         const all = tasks();
@@ -170,7 +171,7 @@ describe("addon/montgomery", () => {
     });
   });
 
-  whereIfma("as machine code, step by step", () => {
+  needs(ifma).describe("as machine code, step by step", () => {
     // A step takes some 15 µs: the shortest modulus for each piece of code, and wide windows with the first.
     const shapes: [length: number, exponentLength: number][] = [
       [7, 9],
@@ -269,7 +270,7 @@ describe("addon/montgomery", () => {
     });
   });
 
-  (isX64 ? describe : describe.skip)("as it is built on x86-64", () => {
+  needs(need(isX64, "x86-64")).describe("as it is built on x86-64", () => {
     it("has newer instructions only in functions that wait for the processor's word", () => {
       const newer = /^(v|k|mulx|s[ah][lr]x|rorx|bzhi|pdep|pext)/;
       const found = instructionsOf(builtAddon).filter(({ text }) => newer.test(text));
@@ -288,8 +289,7 @@ describe("addon/montgomery", () => {
       ["musl-gcc", "X86-64"],
       ["clang", "X86-64"],
     ] as const) {
-      if (!isInstalled(compiler)) continue;
-      it(`compiles without a warning by ${compiler}`, () => {
+      needs(installed(compiler)).it(`compiles without a warning by ${compiler}`, () => {
         const file = buildAddon(join(directory, compiler), compiler);
         expect(output("readelf", "-h", file)).to.contain(machine);
       });

@@ -24,6 +24,7 @@ import { Recorder } from "../../support/recorder.js";
 import { Writer } from "../../../src/pkcs11-bridge/rpc/codec.js";
 import { frame } from "../../../src/pkcs11-bridge/rpc/framing.js";
 import { opNumber, RawModule } from "../../pkcs11-bridge/raw-module.js";
+import { needs, root } from "../../support/needs.js";
 
 const nodes = ["n1", "n2", "n3"];
 /** A key that was made elsewhere, and is imported. */
@@ -404,21 +405,22 @@ describe("secrets", function () {
   });
 
   // Our processes show their memory to root only.
-  if (process.geteuid?.() === 0) {
-    const count = (wanted: Uint8Array | string): number => {
-      const run = readFileSync(join(cluster.dir, "run/pkcs11d.json"), "utf8");
-      return countInMemory((JSON.parse(run) as { pid: number }).pid, Buffer.from(wanted));
-    };
+  const count = (wanted: Uint8Array | string): number => {
+    const run = readFileSync(join(cluster.dir, "run/pkcs11d.json"), "utf8");
+    return countInMemory((JSON.parse(run) as { pid: number }).pid, Buffer.from(wanted));
+  };
 
-    it("are not in the daemon's memory a moment after the last logout", async () => {
-      expect(count("pkcs11d.sock")).to.be.greaterThan(0);
-      for (const wanted of ["pin", "ticket", "seed of c1"]) {
-        const bytes = secrets.find(({ name }) => name === wanted)?.bytes ?? "";
-        await eventually(`${wanted} to be gone`, () => count(bytes) === 0);
-      }
-    });
+  needs(root).it("are not in the daemon's memory a moment after the last logout", async () => {
+    expect(count("pkcs11d.sock")).to.be.greaterThan(0);
+    for (const wanted of ["pin", "ticket", "seed of c1"]) {
+      const bytes = secrets.find(({ name }) => name === wanted)?.bytes ?? "";
+      await eventually(`${wanted} to be gone`, () => count(bytes) === 0);
+    }
+  });
 
-    it("are not in the daemon's memory once a login is answered, not even in freed memory", async () => {
+  needs(root).it(
+    "are not in the daemon's memory once a login is answered, not even in freed memory",
+    async () => {
       const module = await RawModule.open(join(cluster.dir, "pkcs11d.sock"));
       const pin = randomBytes(16).toString("hex");
       await module.login("other", pin.padStart(30_000));
@@ -427,26 +429,25 @@ describe("secrets", function () {
       const found = count(pin);
       module.close();
       expect(found).to.equal(0);
-    });
+    },
+  );
 
-    const request = (op: number, pin: string) =>
-      frame(new Writer().u32(1).u8(op).u32(60_000).text("other").text(pin).finish());
-    const login = (pin: string) => request(opNumber("login"), pin);
-    for (const [kind, bytesWith] of Object.entries({
-      "an unknown operation": (pin: string) => request(255, pin),
-      "a truncated frame": (pin: string) => login(`${pin}.`).subarray(0, -1),
-      "a frame before an invalid one": (pin: string) =>
-        Buffer.concat([login(pin), Buffer.alloc(4)]),
-    })) {
-      it(`are not in the daemon's memory after ${kind}`, async () => {
-        const pin = randomBytes(16).toString("hex");
-        const module = await RawModule.open(join(cluster.dir, "pkcs11d.sock"));
-        module.socket.end(bytesWith(pin));
-        while ((await module.receive()) !== undefined);
-        module.close();
-        await eventually("the PIN to be gone", () => count(pin) === 0);
-      });
-    }
+  const request = (op: number, pin: string) =>
+    frame(new Writer().u32(1).u8(op).u32(60_000).text("other").text(pin).finish());
+  const login = (pin: string) => request(opNumber("login"), pin);
+  for (const [kind, bytesWith] of Object.entries({
+    "an unknown operation": (pin: string) => request(255, pin),
+    "a truncated frame": (pin: string) => login(`${pin}.`).subarray(0, -1),
+    "a frame before an invalid one": (pin: string) => Buffer.concat([login(pin), Buffer.alloc(4)]),
+  })) {
+    needs(root).it(`are not in the daemon's memory after ${kind}`, async () => {
+      const pin = randomBytes(16).toString("hex");
+      const module = await RawModule.open(join(cluster.dir, "pkcs11d.sock"));
+      module.socket.end(bytesWith(pin));
+      while ((await module.receive()) !== undefined);
+      module.close();
+      await eventually("the PIN to be gone", () => count(pin) === 0);
+    });
   }
 
   it("are in nobody's output", () => {
