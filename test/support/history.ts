@@ -20,6 +20,8 @@ import { auditedSource, type Audited } from "../audit/audited.js";
 import type { TestCluster } from "./dev-cluster.js";
 import { keptStreams } from "../../src/streams/subjects.js";
 
+const agent = "agent-nats";
+
 /** Exports instead of, or before, what the streams hold. */
 type Exports = Pick<Parameters<typeof openHistory>[0], "exportDir" | "with">;
 
@@ -133,7 +135,8 @@ export async function republish(
       if (open === undefined) {
         const { role } = members.find((one) => one.name === author) ?? { role: "node" };
         const folder = role === "client" ? "client" : join("nodes", author);
-        const loginFile = join(dir, folder, "login.nk");
+        const loginFile =
+          author === agent ? join(dir, "nats/agent.nk") : join(dir, folder, "login.nk");
         const options = { servers, name: author, loginFile, log: silentLogger, timeoutMs: 30_000 };
         const connection = await connectNats(options);
         const publisher = new Publisher(connection, new StreamReader(connection), author);
@@ -158,6 +161,7 @@ function authorOf(message: StoredMessage): string {
   const [, , kind = "", first = "", second = ""] = message.subject.split(".");
   if (kind === "req" || kind === "share") return first;
   if (kind === "audit") return second;
+  if (first === "receipt") return agent;
   const text = Buffer.from(message.payload).toString("utf8");
   return /"node":"([^"]+)"/.exec(text)?.[1] ?? /"client":"([^"]+)"/.exec(text)?.[1] ?? "";
 }
