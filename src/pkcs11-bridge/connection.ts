@@ -54,6 +54,8 @@ export interface Services {
   /** The algorithms of the keys that the client can generate. */
   readonly algorithms: readonly KeyAlgorithm[];
   readonly allowImport: boolean;
+  /** Whether the service manager opened the socket. */
+  readonly isActivated: boolean;
   /** Fires when the daemon stops waiting for calls in progress. */
   readonly stop: AbortSignal;
   readonly log: Logger;
@@ -169,8 +171,8 @@ export class Connection {
       this.#refuse("busy");
     } else {
       this.#application = applications.attach(hello, this.#user);
-      const { algorithms, allowImport } = this.#services;
-      this.#socket.write(frame(encodeWelcome("welcome", algorithms, allowImport)));
+      const { algorithms, allowImport, isActivated } = this.#services;
+      this.#socket.write(frame(encodeWelcome("welcome", algorithms, allowImport, isActivated)));
     }
   }
 

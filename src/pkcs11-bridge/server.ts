@@ -74,6 +74,7 @@ export class Pkcs11Server {
       client: options.client,
       algorithms: options.algorithms ?? keyAlgorithms.filter(canGenerate),
       allowImport: options.allowImport === true,
+      isActivated: options.inherited !== undefined,
       stop: this.#stop.signal,
       log: options.log,
       countMalformed: () => ++this.#malformed,

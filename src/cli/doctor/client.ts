@@ -2,7 +2,7 @@
 import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { IdentityLock, readClientConfig, type CustodianSet } from "../../client/index.js";
-import { readBackup } from "../../custodians/backup.js";
+import { readBackupFile } from "../../custodians/joint-backup.js";
 import { readCustodian } from "../../custodians/key-file.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError } from "../../errors.js";
@@ -103,7 +103,7 @@ async function checkBackups(run: DoctorRun, { owner }: Member, directory: string
   for (const { name } of entries.filter((one) => one.isFile() && one.name.endsWith(".backup"))) {
     const file = join(directory, name);
     try {
-      readBackup(await readSavedFile(file, "backup"));
+      readBackupFile(await readSavedFile(file, "backup"));
     } catch (error) {
       // Custodians and administrators may have made the files inaccessible on purpose.
       if (!(error instanceof HsmError)) continue;

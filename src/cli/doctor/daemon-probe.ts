@@ -7,7 +7,6 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { HsmError } from "../../errors.js";
-import { loadAddon } from "../../native/kernel.js";
 
 /** The PKCS#11 return values that the doctor tells apart. */
 export const ckr = { OK: 0, PIN_INCORRECT: 0xa0, PIN_LOCKED: 0xa4 } as const;
@@ -15,6 +14,7 @@ export const ckr = { OK: 0, PIN_INCORRECT: 0xa0, PIN_LOCKED: 0xa4 } as const;
 const protocolVersion = 2;
 const ops = { login: 1, keys: 4, pinState: 15 } as const;
 const welcomes = { welcome: 0, busy: 2, refused: 3 } as const;
+const activated = 128;
 const stillWorking = 1;
 /** A reply's id, kind and return value. */
 const replyHeadBytes = 9;
@@ -28,6 +28,7 @@ export class DaemonProbe {
   readonly #socket: Socket;
   readonly #frames: AsyncGenerator<Buffer>;
   #calls = 0;
+  #features = 0;
 
   private constructor(socket: Socket) {
     this.#socket = socket;
@@ -48,7 +49,9 @@ export class DaemonProbe {
       const features = integer(0, 4);
       const caller = [randomBytes(16), integer(process.pid, 4), ...string("thsm-doctor")];
       probe.#send([magic, version, features, ...caller]);
-      requireWelcome(await probe.#next(AbortSignal.timeout(waitMs), waitMs));
+      const welcome = await probe.#next(AbortSignal.timeout(waitMs), waitMs);
+      requireWelcome(welcome);
+      probe.#features = welcome.readUInt32BE(magic.length + 2);
       return probe;
     } catch (error) {
       socket.destroy();
@@ -56,12 +59,9 @@ export class DaemonProbe {
     }
   }
 
-  /** Whether systemd opened the socket. Also true if the listener is in another PID namespace, and so unknown. */
+  /** Whether systemd opened the socket. */
   get isActivated(): boolean {
-    const handle: unknown = Reflect.get(this.#socket, "_handle");
-    const fd: unknown = handle instanceof Object && Reflect.get(handle, "fd");
-    const [pid = 0] = (typeof fd === "number" && loadAddon().peer(fd)) || [];
-    return pid <= 1;
+    return (this.#features & activated) !== 0;
   }
 
   /** Returns the PKCS#11 return value. */

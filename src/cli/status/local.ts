@@ -18,6 +18,7 @@ import {
 } from "../../client/index.js";
 import { codeOf, reasonOf } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
+import { readText } from "../../identity/settings-file.js";
 import { loadAddon } from "../../native/kernel.js";
 import { IsOptional, IsString } from "../../validation/validators.js";
 import { knotConfig } from "../doctor/applications.js";
@@ -45,6 +46,8 @@ const daemonMs = 10_000;
 /** An attempt counts as wrong until it has succeeded, so wait this long for a login in progress. */
 const loginMs = 2000;
 const standardDirectory = "/etc/thsm";
+/** If this exists, Knot prefers it to knot.conf. */
+const knotDatabase = "/var/lib/knot/confdb";
 const enabledUnit = "/etc/systemd/system/sockets.target.wants/thsm-pkcs11d.socket";
 /** These stop every application on the host. The others may stop only some, or none. */
 const certainCodes = new Set(["daemon-away", "pin-locked", "login-impossible"]);
@@ -59,10 +62,12 @@ export async function localFindings(
   user: Owner = currentUser(),
 ): Promise<StatusFinding[]> {
   const file = resolve(configFile);
+  // Root can read knot.conf, but `user` cannot.
+  const checksKnot = dirname(file) === standardDirectory && (await mayKnotUseToken());
   const { findings, tokens } = await asOwner(user, async () => {
     const config = await readClientConfig(file).catch(() => undefined);
     if (config === undefined) return { findings: [] };
-    const checks = [pinFindings(config), daemonFindings(file, config)];
+    const checks = [pinFindings(config), daemonFindings(file, config, checksKnot)];
     const found = (await Promise.all(checks.map((check) => check.catch(() => [])))).flat();
     const module = dirname(file) === standardDirectory ? loadAddon().moduleConfig() : undefined;
     return { findings: found, tokens: module && "tokens" in module ? module.tokens : undefined };
@@ -99,7 +104,11 @@ async function pinFindings(config: ClientConfig): Promise<StatusFinding[]> {
   return [{ code: "pin-wrong", text }];
 }
 
-async function daemonFindings(configFile: string, config: ClientConfig): Promise<StatusFinding[]> {
+async function daemonFindings(
+  configFile: string,
+  config: ClientConfig,
+  checksKnot: boolean,
+): Promise<StatusFinding[]> {
   const directory = dirname(configFile);
   const {
     socket,
@@ -128,13 +137,19 @@ async function daemonFindings(configFile: string, config: ClientConfig): Promise
     const text = `no application on this host can log in, because PIN attempts cannot be counted (${countingError}): ${doctor}`;
     findings.push({ code: "login-impossible", text });
   }
-  const knot = directory === standardDirectory ? userNamed("knot") : undefined;
+  const knot = checksKnot ? userNamed("knot") : undefined;
   const lockout =
     (knot && (await lockoutOf(knotConfig, knot.uid, socket, peers).catch(() => undefined))) ??
     (isActivated === false && peers.length === 0 ? await modeFault(socket, socketMode) : undefined);
   if (lockout !== undefined)
     findings.push({ code: "socket-closed", text: `${lockout}: ${doctor}` });
   return findings;
+}
+
+/** False for a Knot that is installed, but has not been configured for a token yet. */
+async function mayKnotUseToken(): Promise<boolean> {
+  const text = await readText(knotConfig).catch(() => undefined);
+  return text === undefined || /^[^#\n]*(pkcs11|include)/m.test(text) || existsSync(knotDatabase);
 }
 
 /**

@@ -12,6 +12,8 @@ const imports = 32;
 /** A feature of the module. */
 const errorReasons = 1;
 const curves: Readonly<Partial<Record<KeyAlgorithm, number>>> = { p256: 2, ed25519: 4, p384: 64 };
+/** Only the daemon knows this: its listen() makes it the socket's peer, in place of the service manager. */
+const activated = 128;
 const magic: Buffer = Buffer.from("thsm-p11", "ascii");
 const maxProgramBytes = 64;
 
@@ -72,10 +74,15 @@ export function encodeWelcome(
   welcome: Welcome,
   algorithms: readonly KeyAlgorithm[] = [],
   allowImport = false,
+  isActivated = false,
 ): Buffer {
   const features = algorithms.reduce(
     (bits, one) => bits | (curves[one] ?? 0),
-    pairs | undestroyableKeys | templates | (allowImport ? imports : 0),
+    pairs |
+      undestroyableKeys |
+      templates |
+      (allowImport ? imports : 0) |
+      (isActivated ? activated : 0),
   );
   const writer = new Writer().fixed(magic).u16(protocolVersion).u32(features);
   return writer.u8(welcomes[welcome]).finish();

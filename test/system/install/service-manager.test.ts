@@ -6,6 +6,7 @@ import { copyFileSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { DaemonProbe } from "../../../src/cli/doctor/daemon-probe.js";
 import { inheritedSocket } from "../../../src/pkcs11-bridge/service-manager.js";
 import { run } from "../../support/run.js";
 import { RawModule } from "../../pkcs11-bridge/raw-module.js";
@@ -62,6 +63,16 @@ describe("the daemon under systemd", function () {
     expect(await ended).to.deep.equal([0, null]);
     // Who connects while the daemon restarts must find it.
     expect(existsSync(path)).to.equal(true);
+  });
+
+  it("reports the inherited socket on every connection, so that status ignores socketMode", async () => {
+    const path = join(directory, "probed");
+    await activate(path, path);
+    for (const connection of ["that starts the daemon", "to the running daemon"]) {
+      const probe = await DaemonProbe.connect(path);
+      probe.close();
+      expect(probe.isActivated, connection).to.equal(true);
+    }
   });
 
   it("refuses a socket in another place than modules are told", async () => {
