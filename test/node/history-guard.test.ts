@@ -3,6 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setImmediate as turn } from "node:timers/promises";
+import { storeHint } from "../../src/cli/doctor/streams.js";
 import { silentLogger } from "../../src/log.js";
 import { acceptHistory, HistoryGuard } from "../../src/node/storage/history-guard.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
@@ -208,6 +209,20 @@ describe("the guard of history", () => {
     const change = (): void => void (states["THSM_REQ"] = { created: "then", first: 1, last: 4 });
     expect(await breaches(change)).to.deep.equal([text, text]);
   });
+
+  for (const [store, created, last] of [
+    ["an older", "then", 4],
+    ["an older and refilled", "then", 9],
+    ["a foreign", "now", 9],
+  ] as const) {
+    it(`describes ${store} store so that the doctor advises putting the original back`, async () => {
+      const [reason = ""] = await breaches(() => {
+        states["THSM_REQ"] = { created, first: 1, last };
+        requests.set(5, "other");
+      });
+      expect(storeHint(reason), reason).to.include("put back");
+    });
+  }
 
   it("sees that a stream is gone", async () => {
     const change = (): void => void (states["THSM_KEY"] = undefined);

@@ -134,7 +134,10 @@ export function findLostStore(run: DoctorRun, node: string, reason: string): boo
 
 /** Returns a hint to append to a node's reason for refusing to sign, if a wrong NATS store would explain it. */
 export function storeHint(reason: string): string {
-  return /THSM_\w+ (was replaced|ends at|delivered two)/.test(reason)
+  // Nodes of 0.2.0 report a truncation with "ends at".
+  return /THSM_\w+ (was replaced|was truncated|ends at|has changed since|delivered two)/.test(
+    reason,
+  )
     ? `; if NATS was started on an empty, older or foreign store, ${putBack}`
     : "";
 }
