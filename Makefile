@@ -65,6 +65,7 @@ install-nats:
 	@[ -n "$(NATS_SERVER)" ] || { echo "specify the nats-server to install: NATS_SERVER=FILE" >&2; exit 1; }
 	install -D -m 755 "$(NATS_SERVER)" "$(DESTDIR)$(PROGRAMS)/bin/nats-server"
 	$(call install_units,$(NATS_UNITS))
+	install -D -m 644 packaging/nats-server-dropin.conf "$(DESTDIR)$(UNITDIR)/nats-server.service.d/threshold-hsm.conf"
 	install -D -m 644 packaging/sysusers-nats.conf "$(DESTDIR)$(PREFIX)/lib/sysusers.d/threshold-hsm-nats.conf"
 
 # Configuration and data are not removed.
@@ -73,6 +74,7 @@ uninstall:
 	rm -f "$(DESTDIR)$(LIBDIR)/libthsm-pkcs11.so" "$(DESTDIR)$(P11_KIT_MODULES)/threshold-hsm.module"
 	rm -f "$(DESTDIR)$(SYSCONFDIR)/apparmor.d/abstractions/threshold-hsm"
 	rm -f "$(DESTDIR)$(PREFIX)"/lib/sysusers.d/threshold-hsm{,-nats}.conf
+	rm -f "$(DESTDIR)$(UNITDIR)/nats-server.service.d/threshold-hsm.conf"
 	rm -f $(COMMANDS:%="$(DESTDIR)$(PREFIX)/bin/%")
 	rm -f $(foreach unit,$(notdir $(wildcard packaging/systemd/*)),"$(DESTDIR)$(UNITDIR)/$(unit)")
 

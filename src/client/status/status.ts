@@ -28,6 +28,7 @@ import { listen, statusFromHeartbeats, type Heard } from "./heartbeats.js";
 import { deletionNotesOf } from "./deletions.js";
 import type { StatusFinding } from "./findings.js";
 import { exclusionOf, findingsOfMembers } from "./members.js";
+import { nameReplicas } from "./server-names.js";
 import { sharesOf } from "./shares.js";
 import {
   areSubscriptionsLimited,
@@ -166,6 +167,10 @@ async function observe(
       role === "operator" ? agentFindings(member.cluster, connection, greeted) : [],
       settled,
     ]);
+  nameReplicas(
+    streams.views.flatMap(({ info }) => info?.cluster ?? []),
+    greeted,
+  );
   const isLed = (stream: string): boolean =>
     streams.views.some((one) => one.stream === stream && one.isLed);
   const isReadable = lives !== undefined && isLed(streamNames.requests);

@@ -19,6 +19,7 @@ import { nodeConsumer } from "../../streams/settings.js";
 import { keptStreams, sharesTo, streamNames, type KeptStream } from "../../streams/subjects.js";
 import type { StreamCopies } from "./health.js";
 import type { StatusFinding } from "./findings.js";
+import { withoutPlaceholder } from "./server-names.js";
 import type { StreamStatus } from "./types.js";
 
 const answerMs = 3000;
@@ -202,7 +203,7 @@ export function findingsOfStreams(
       .filter(
         ({ code }) => code !== "stream-missing" && (code !== "server-away" || isEveryServerUp),
       )
-      .map(({ code, text }) => ({ code, text })),
+      .map(({ code, text }) => ({ code, text: withoutPlaceholder(text) })),
   ];
 }
 
