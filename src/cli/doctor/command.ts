@@ -76,6 +76,6 @@ Exit codes:
     });
 }
 
-function formatDoctorFinding({ code, text, command }: DoctorFinding): string {
+export function formatDoctorFinding({ code, text, command }: DoctorFinding): string {
   return `${code}  ${oneLine(text)}\n    ${oneLine(command)}`;
 }

@@ -14,6 +14,7 @@ import {
   warnOfUnusedFlag,
   type GlobalOptions,
 } from "../context.js";
+import { installedViewer, isNodeOrServer, printHostStatus } from "./host.js";
 import { statusMetrics, writeMetrics } from "./metrics-file.js";
 import { localFindings, withLocalFaults } from "./local.js";
 import { formatStatus } from "./text.js";
@@ -35,7 +36,7 @@ export function addStatusCommand(program: Command): void {
     )
     .option(
       "--as <file>",
-      "log in with this client.toml, operator.toml or auditor.toml (default: --config, then $THSM_OPERATOR_CONFIG, then the default client.toml)",
+      "log in with this client.toml, operator.toml or auditor.toml (default: --config, then $THSM_OPERATOR_CONFIG, $THSM_CONFIG or this host's own)",
     )
     .option("--metrics <file>", "also write Prometheus metrics to this file (docs/metrics.md)")
     .option("--watch", "repeat until interrupted, even while NATS is unreachable")
@@ -49,10 +50,11 @@ operator cannot see response times. On a terminal, nodes and streams are shown
 as tables. Scripts should prefer --json, which has each key's margin and a code
 for each warning. A client also checks its own daemon, PIN attempts, pkcs11.conf
 and Knot's configuration. Root acts as the configuration's owner, and also checks
-Knot's login, zones and keys. See docs/monitoring.md, “Status”.
+Knot's login, zones and keys. A node or a NATS server cannot see the cluster, and
+shows the findings of 'thsm doctor'. See docs/monitoring.md, “Status”.
 
 Example:
-  thsm status --as /etc/thsm/auditor.toml
+  thsm status --as cluster/workstation/operator.toml
 
 Exit codes: 0 no warnings, 1 usage error, 2 NATS is unreachable or the
 configuration is invalid, 3 there are warnings.`,
@@ -62,9 +64,13 @@ configuration is invalid, 3 there are warnings.`,
       const isChosen = options.config !== undefined;
       if (isChosen && flags.as !== undefined) warnOfUnusedFlag("--config", "with --as");
       const standard = isChosen ? undefined : process.env["THSM_OPERATOR_CONFIG"];
-      const file = flags.as ?? standard ?? configFile(options);
+      const named = flags.as ?? standard ?? options.config ?? process.env["THSM_CONFIG"];
+      const viewer = named ?? installedViewer();
       // Monitoring runs are not interactive, so they can afford the full wait.
       const isQuick = flags.watch !== true && flags.metrics === undefined;
+      if (viewer === undefined && isQuick && isNodeOrServer())
+        return await printHostStatus(options);
+      const file = viewer ?? configFile(options);
       const user = await userFor(file);
       for (;;) {
         try {
