@@ -21,7 +21,7 @@ export const storageOption = (): Option =>
 export const syncAlwaysOption = (): Option =>
   new Option(
     "--no-sync-always",
-    "let NATS acknowledge messages before fsync (required for nats-server older than 2.10)",
+    "let NATS acknowledge messages before fsync (required for nats-server older than 2.10; thsm join makes the packaged server sync)",
   );
 
 export const metricsOption = (): Option =>

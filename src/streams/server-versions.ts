@@ -11,6 +11,7 @@ const fixed: readonly (readonly [major: number, minor: number, patch: number])[]
 
 /** For use in messages. */
 const recommendedServer = "2.15.3 or later (2.14.10 or later in the 2.14 series)";
+export const interimServer = "2.14.10";
 
 /**
  * A warning if this release has known vulnerabilities. Undefined if it has none, or the version cannot be
@@ -25,14 +26,30 @@ export function knownVulnerabilities(version: string): string | undefined {
   const isLater = major > newest[0] || (major === newest[0] && minor > newest[1]);
   const first = fixed.find((one) => one[0] === major && one[1] === minor);
   if (isLater || (first !== undefined && patch >= first[2])) return undefined;
-  // The NATS project's upgrade notes for 2.15 ask to come from 2.14.7 or later.
-  const isFarBehind = major === 2 && (minor < 14 || (minor === 14 && patch < 7));
-  const upgradePath = isFarBehind ? "; upgrade all servers to 2.14.10 before any goes to 2.15" : "";
+  const upgradePath = needsInterimServer(version, newest.join("."))
+    ? `; upgrade all servers to ${interimServer} before any goes to 2.15`
+    : "";
   return `nats-server ${version} has known vulnerabilities: upgrade to ${recommendedServer}${upgradePath}`;
 }
 
 /** Before 2.11, a leader that steps down pauses for 250 ms, and cannot be told its successor. */
 export function canChooseLeader(version: string): boolean {
-  const [major = 0, minor = 0] = version.split(".").map(Number);
-  return major > 2 || (major === 2 && minor >= 11);
+  return isAtLeast(version, 11);
+}
+
+/** Whether the release has `sync_interval: always`. */
+export function canSync(version: string): boolean {
+  return isAtLeast(version, 10);
+}
+
+/** The NATS project's upgrade notes for 2.15 ask to come from 2.14.7 or later. */
+export function needsInterimServer(from: string, to: string): boolean {
+  return !isAtLeast(from, 14, 7) && isAtLeast(to, 15);
+}
+
+/** Compares with a release of version 2. */
+function isAtLeast(version: string, leastMinor: number, leastPatch = 0): boolean {
+  const [major = 0, minor = 0, patch = 0] = version.split(".").map((part) => parseInt(part, 10));
+  if (major !== 2) return major > 2;
+  return minor > leastMinor || (minor === leastMinor && patch >= leastPatch);
 }

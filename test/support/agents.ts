@@ -58,12 +58,12 @@ export class AgentCluster {
   readonly logs: Map<string, string> = new Map();
   readonly keys: Map<string, IdentityKey> = new Map();
   readonly #options: AgentClusterOptions;
-  readonly #binary: string;
+  binary: string;
   readonly #connections: NatsConnection[] = [];
 
   constructor(options: AgentClusterOptions = {}) {
     this.#options = options;
-    this.#binary = options.binary ?? findNatsServer();
+    this.binary = options.binary ?? findNatsServer();
     this.servers = Array.from({ length: options.servers ?? 1 }, (_, i) => `s${i + 1}`);
   }
 
@@ -145,7 +145,7 @@ export class AgentCluster {
   }
 
   startServer(server: string): ChildProcess {
-    return this.#spawn(server, this.#binary, ["-c", this.at(server, "server.conf")]);
+    return this.#spawn(server, this.binary, ["-c", this.at(server, "server.conf")]);
   }
 
   startAgent(server: string, flags: string[] = [], env: NodeJS.ProcessEnv = {}): ChildProcess {
@@ -175,7 +175,7 @@ export class AgentCluster {
   }
 
   thsm(config: string, ...args: string[]): Promise<Outcome> {
-    const env = { ...process.env, THSM_PIN: "1234", THSM_NATS_SERVER: this.#binary };
+    const env = { ...process.env, THSM_PIN: "1234", THSM_NATS_SERVER: this.binary };
     return run(process.execPath, [...programOf("thsm"), "--config", this.at(config), ...args], {
       env,
     });
@@ -288,7 +288,7 @@ export class AgentCluster {
     args: string[],
     more: NodeJS.ProcessEnv = {},
   ): ChildProcess {
-    const env = { ...process.env, THSM_NATS_SERVER: this.#binary, THSM_LOG_LEVEL: "info", ...more };
+    const env = { ...process.env, THSM_NATS_SERVER: this.binary, THSM_LOG_LEVEL: "info", ...more };
     const child = spawn(program, args, { env, stdio: ["ignore", "ignore", "pipe"] });
     child.stderr.on("data", (data: Buffer) =>
       this.logs.set(name, (this.logs.get(name) ?? "") + data.toString()),

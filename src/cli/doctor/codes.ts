@@ -94,6 +94,10 @@ export const doctorCodes = {
     meaning: "A NATS server runs a version with published vulnerabilities.",
     advice: "Upgrade it: see docs/upgrade.md, “nats-server”.",
   },
+  SERVER_UNSYNCED: {
+    meaning: "A NATS server acknowledges messages before they are on its disk.",
+    advice: "Turn syncing on: see docs/troubleshooting.md, “A NATS server does not sync”.",
+  },
   SERVER_REFUSES: {
     meaning: "NATS rejects a member's connection or login.",
     advice:

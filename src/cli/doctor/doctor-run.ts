@@ -18,6 +18,7 @@ const rewrites = /(^|&& |-- )(\$\{EDITOR:-vi\}|cp|sed|tee|echo|install -m) /;
 /** These findings explain no error in a service's log, and keep no service from starting. */
 export const hardeningCodes: ReadonlySet<DoctorCode> = new Set<DoctorCode>([
   "SERVER_OLD",
+  "SERVER_UNSYNCED",
   "SWAP",
   "CORE_DUMPS",
   "DISK_SMALL",

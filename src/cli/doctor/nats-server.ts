@@ -20,7 +20,7 @@ import { checkDirectory, checkContents, roughly } from "./directories.js";
 import { canRead, checkSharedSecret } from "./files.js";
 import { blockingRules } from "./firewall.js";
 import { ServerConfig, settingFaults } from "./nats-settings.js";
-import { checkStore, reservedBytes } from "./nats-store.js";
+import { checkStore, checkSyncing, reservedBytes } from "./nats-store.js";
 import { asOwner, packagedUser, type Owner } from "./owner.js";
 import { reportLeftovers } from "./permissions.js";
 import { runNatsServerCheck } from "./programs.js";
@@ -91,6 +91,7 @@ export async function checkNatsServer(run: DoctorRun, path: string): Promise<voi
   const [first] = service.running;
   if (greeting !== undefined && greeting.absence === undefined) {
     checkVersion(run, greeting);
+    checkSyncing(run, config, greeting.version ?? "", startCommand(service, owner));
     await checkRunning(run, config, service, owner, {
       // A restart on the wrong store would stop signing.
       isValid: isValid && hasStore,

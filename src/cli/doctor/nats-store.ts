@@ -1,10 +1,15 @@
 /** @module Whether the store of a NATS server holds this cluster's streams. */
 import { readdir, readFile } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
+import { agentFiles } from "../../deployment/agent-config.js";
+import { isLoopback } from "../../identity/names.js";
+import { canSync } from "../../streams/server-versions.js";
 import { keptStreams, streamNames } from "../../streams/subjects.js";
 import { readSmallFile } from "../../util/small-file.js";
 import { codeOf } from "../../errors.js";
-import { shellQuote } from "./fix-commands.js";
+import { hasAgent } from "./agent.js";
+import { edit, shellQuote } from "./fix-commands.js";
+import type { ServerConfig } from "./nats-settings.js";
 import { asOwner, type Owner } from "./owner.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { statOf } from "./trust.js";
@@ -57,6 +62,27 @@ export async function checkStore(
       ? `findmnt -T ${shellQuote(store)}; lsblk -f    # stop nats-server, mount or put back the store, then: ${restart}`
       : `mount ${shellQuote(volume)} && ${restart}`;
   run.report("STREAM_MISSING", text, command, store);
+}
+
+/** A release that cannot sync has the finding SERVER_OLD. */
+export function checkSyncing(
+  run: DoctorRun,
+  config: ServerConfig,
+  version: string,
+  restart: string,
+): void {
+  const { path } = config;
+  const host = config.values("listen")[0]?.replace(/:\d+$/, "") ?? "";
+  const isDevelopment = isLoopback(host) && config.values("cert_file").length === 0;
+  const syncs = config.values("sync_interval|sync").includes("always");
+  if (syncs || isDevelopment || !canSync(version)) return;
+  const [file, setting] = hasAgent(path)
+    ? [join(dirname(path), agentFiles.config), "syncAlways = true"]
+    : [path, "sync_interval: always"];
+  const text = `nats-server acknowledges messages before fsync, so a power failure can lose them and make the nodes refuse to sign: set ${setting} in ${file}, and restart one server at a time`;
+  // The agent needs a moment to rewrite server.conf, and a reload does not apply this setting.
+  const command = `${edit(file)}    # a few seconds later: ${restart}`;
+  run.report("SERVER_UNSYNCED", text, command);
 }
 
 /** The sum of the capacities of the cluster's streams in this store. */

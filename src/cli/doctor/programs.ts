@@ -144,7 +144,7 @@ export async function runNatsServerCheck(
   const program =
     hasAgent(configFile) && existsSync(packagedServer)
       ? packagedServer
-      : findProgram("nats-server");
+      : process.env["THSM_NATS_SERVER"] || findProgram("nats-server");
   if (program === undefined) {
     run.note(`did not check the syntax of ${configFile}: nats-server is not on the PATH`);
     return;

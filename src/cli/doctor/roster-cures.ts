@@ -33,6 +33,8 @@ const cures: readonly (readonly [RegExp, string])[] = [
 ];
 
 export function cureWithRoster(code: DoctorCode, command: string): string {
+  // This check knows about agents.
+  if (code === "SERVER_UNSYNCED") return command;
   const cure = cures.find(([pattern]) => pattern.test(`${code} ${command}`))?.[1];
   return (cure ?? command)
     .replace(/; then install the files that it names.*/, "")

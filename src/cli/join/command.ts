@@ -16,6 +16,7 @@ import { examine } from "../doctor/examine.js";
 import { bareFingerprint, integerBetween } from "../parse.js";
 import { findHosts, layouts, type Host } from "./host.js";
 import { install, type InstallOptions } from "./install.js";
+import { prepareTakeover } from "./packaged-server.js";
 import { review, type Review, type ReviewOptions } from "./review.js";
 import { requireServices, startServices } from "./services.js";
 import { asOwner, userWith } from "../doctor/owner.js";
@@ -128,8 +129,14 @@ async function joinAs(host: Host, bundle: Bundle, flags: JoinFlags): Promise<Joi
   const { roster, isFresh } = await asOwner(userWith(uid, gid), async () => {
     const reviewed = await review(host, bundle, flags);
     if (reviewed.lines.length > 0) await confirm(host, reviewed, flags.code);
-    if (reviewed.needsRestart) await writeFileDurably(marker, "", 0o644);
-    return { ...reviewed, roster: await install(host, bundle, reviewed, flags) };
+    const isPackaged = role === "server" && flags.services;
+    const startsSyncing =
+      isPackaged && (await prepareTakeover(host, bundle, reviewed.local.servers));
+    if (startsSyncing)
+      printMessage("turning on syncAlways, which the packaged nats-server supports");
+    if (reviewed.needsRestart || startsSyncing) await writeFileDurably(marker, "", 0o644);
+    const options = { ...flags, startsSyncing };
+    return { ...reviewed, roster: await install(host, bundle, reviewed, options) };
   });
   if (flags.services) await startServices(host, existsSync(marker));
   else if (existsSync(marker) && !isFresh) printMessage(`restart the services of ${name}`);

@@ -24,6 +24,8 @@ import type { Review } from "./review.js";
 export interface InstallOptions {
   readonly state?: string | undefined;
   readonly settings?: boolean;
+  /** The caller must restart the server, which cannot reload this setting. */
+  readonly startsSyncing?: boolean;
   /** In minutes. */
   readonly wait: number;
 }
@@ -161,7 +163,7 @@ async function addTokens(dir: string, tokens: readonly string[]): Promise<void> 
 async function installServer(
   { dir, name }: Host,
   { file, cluster }: Bundle,
-  { state }: InstallOptions,
+  { state, startsSyncing = false }: InstallOptions,
 ): Promise<void> {
   const servers = serversIn(file);
   const config = join(dir, agentFiles.config);
@@ -177,7 +179,7 @@ async function installServer(
       listen,
       port,
       monitorPort,
-      syncAlways,
+      syncAlways: syncAlways || startsSyncing,
       storage,
       provisioner,
       tls: file.authorities.length > 0,

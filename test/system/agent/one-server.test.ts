@@ -33,7 +33,7 @@ describe("an agent", function () {
       findings: { code: string; command: string }[];
     };
     return findings
-      .filter(({ code }) => !/SERVER_OLD|SWAP|CORE/.test(code))
+      .filter(({ code }) => !/SERVER_OLD|SERVER_UNSYNCED|SWAP|CORE/.test(code))
       .map(({ code, command }) => `${code} ${command}`);
   };
   before(async () => {

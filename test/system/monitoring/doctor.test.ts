@@ -25,7 +25,7 @@ import { Authority, createTlsKey } from "../../../src/deployment/tls.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection.js";
 import { greetings } from "../../../src/streams/greetings.js";
-import { knownVulnerabilities } from "../../../src/streams/server-versions.js";
+import { canSync, knownVulnerabilities } from "../../../src/streams/server-versions.js";
 import { keptStreams } from "../../../src/streams/subjects.js";
 import { natsServers, versionOf } from "../../support/nats-servers.js";
 import { reservePort } from "../../support/ports.js";
@@ -50,6 +50,7 @@ interface Site {
 describe("thsm doctor", function () {
   this.timeout(240_000);
   const root = new TestCluster();
+  root.env["THSM_NATS_SERVER"] = newest;
   let copies = 0;
 
   async function doctor(
@@ -104,6 +105,7 @@ describe("thsm doctor", function () {
       socket: at("run", "pkcs11d.sock"),
       pinSource: "pin",
       tls: true,
+      syncAlways: canSync(versionOf(newest)),
     });
     await writeFile(at("client", "pin"), `${pin}\n`, { mode: 0o600 });
     const args = ["-c", at("nats", "server.conf")];

@@ -1,0 +1,38 @@
+import { expect } from "chai";
+import { DoctorRun } from "../../src/cli/doctor/doctor-run.js";
+import { ServerConfig } from "../../src/cli/doctor/nats-settings.js";
+import { checkSyncing } from "../../src/cli/doctor/nats-store.js";
+import { requireUpgradePath } from "../../src/cli/join/packaged-server.js";
+
+describe("the change to the packaged nats-server", () => {
+  const three = ["s1", "s2", "s3"];
+  const change = (names: string[], name: string, version: string) => () =>
+    requireUpgradePath(names, [{ server: "", name, version }, { server: "" }], "2.15.3");
+
+  it("is refused while one of three servers is too old, with the command for the release in between", () => {
+    for (const version of ["2.9.10", "2.12.9", "2.14.6"])
+      expect(change(three, "s2", version)).to.throw(/s2 runs .*go install \S+@v2\.14\.10/);
+  });
+
+  it("is allowed from 2.14.7, for a single server, and beside a server of no cluster", () => {
+    expect(change(three, "s2", "2.14.7")).not.to.throw();
+    expect(change(["s1"], "s1", "2.9.10")).not.to.throw();
+    expect(change(three, "NDEBIAN", "2.9.10")).not.to.throw();
+  });
+});
+
+describe("the doctor's check of syncing", () => {
+  for (const [what, text, version, count] of [
+    ["reports a server that does not sync", "# sync_interval: always", "2.10.0", 1],
+    ["reports one with TLS on loopback", 'listen: "127.0.0.1:1"\ncert_file: "a"', "2.15.3", 1],
+    ["accepts a server that syncs", "sync_interval: always", "2.15.3", 0],
+    ["accepts a development cluster", 'listen: "127.0.0.1:1"', "2.15.3", 0],
+    ["suggests no setting that would keep 2.9 from starting", "", "2.9.10", 0],
+  ] as const) {
+    it(what, () => {
+      const run = new DoctorRun();
+      checkSyncing(run, new ServerConfig("/nonexistent/server.conf", text), version, "restart");
+      expect(run.findings).to.have.lengthOf(count);
+    });
+  }
+});
