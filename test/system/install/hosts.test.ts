@@ -1,188 +1,150 @@
-/**
- * @module The Debian packages and their units, on the simulated hosts of tools/hosts. Installing Debian takes minutes
- * and needs root, so this runs only with SLOW=1 as root.
- */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { fileURLToPath } from "node:url";
+/** @module The Debian packages and their units on simulated hosts. A healthy cluster must be silent after every step. */
 import { expect } from "chai";
-import { eventually } from "../../support/eventually.js";
-import { succeed } from "../../support/run.js";
-import { isSlow } from "../../support/slow.js";
-import { procedure } from "../../support/steps.js";
+import {
+  allHosts,
+  backupDirectory,
+  bootableHosts,
+  Hosts,
+  nodes,
+  renewalUnit,
+} from "../../support/hosts.js";
+import { installed, needs, releasedBuild, slow } from "../../support/needs.js";
+import { procedure, type Step } from "../../support/steps.js";
 
-const cwd = fileURLToPath(new URL("../../../../", import.meta.url));
-const nodes = ["n1", "n2", "n3"];
-const roles: Record<string, string> = {
-  nats: "server --host nats.example.net",
-  ...Object.fromEntries(nodes.map((name) => [name, "node"])),
-  ns: "client --pin-source /root/pin",
-  aud: "auditor",
-};
-const all = [...Object.keys(roles), "admin"];
-const extras: Record<string, string> = {
-  nats: "/packages/threshold-hsm-nats_*.deb nats-server",
-  ns: "/packages/threshold-hsm-module_*.deb knot knot-dnssecutils",
-  n1: "nodejs",
-};
+const previousRelease = "e1007f2";
+const machine = [bootableHosts(), installed("go")];
 const services = [
   ["nats", "thsm-nats"],
   ["nats", "thsm-agent"],
   ["n1", "thsm-node@node"],
   ["ns", "thsm-pkcs11d"],
 ] as const;
-const knotConf = `keystore:
-  - id: hsm
-    backend: pkcs11
-    config: "pkcs11:token=dns;pin-value=12345678 $(echo /usr/lib/*/pkcs11/libthsm-pkcs11.so)"
-policy:
-  - id: hsm
-    keystore: hsm
-    algorithm: ed25519
-zone:
-  - domain: example.com
-    dnssec-signing: on
-    dnssec-policy: hsm`;
 
-if (isSlow && process.geteuid?.() === 0) describe("the packages under systemd", suite);
+let hosts: Hosts;
 
-function suite(this: Mocha.Suite): void {
-  this.timeout(1_200_000);
-  const step = procedure();
-  let dir: string;
-
-  async function hosts(...args: string[]): Promise<string> {
-    const env = { THSM_HOSTS: `test-${process.pid}`, ...process.env, THSM_PACKAGES: `${dir}/deb` };
-    const { stdout } = await succeed("tools/hosts", args, { cwd, env, timeoutMs: 900_000 });
-    return stdout.toString("utf8").trim();
-  }
-  const on = (host: string, script: string): Promise<string> =>
-    hosts("run", host, "bash", "-ec", script);
-  const asAdmin = (script: string): Promise<string> =>
-    on("admin", `cd ~ada; sudo -u ada ${script}`);
-  const until = (host: string, condition: string): Promise<boolean> =>
-    eventually(
-      `${condition} on ${host}`,
-      async () =>
-        (await on(host, `if (${condition}) >&2; then echo yes; else sleep 0.5; fi`)) === "yes",
-      120_000,
-    );
-  const logs = (host: string, unit: string, text: string): Promise<boolean> =>
-    until(
-      host,
-      `journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show -P InvocationID ${unit}) | grep '${text}'`,
-    );
-
-  async function sign(): Promise<void> {
-    await until("ns", "knotc zone-read example.com @ RRSIG");
-    const zone = "/var/lib/knot/example.com.zone";
-    await on("ns", "knotc -b -t 120 zone-sign example.com; knotc -b zone-flush example.com");
-    await on("ns", `kzonecheck -d on -o example.com ${zone}`);
-  }
-
+function onNewHosts(suite: Mocha.Suite): Step {
+  suite.timeout(1_200_000);
   before(async () => {
-    dir = mkdtempSync(join(tmpdir(), "thsm-hosts-"));
-    await succeed("packaging/build-deb", [`${dir}/deb`], { cwd });
-    const released = `mkdir "$0/old"; git archive e811f41 | tar -x -C "$0/old"
-      cp -R .tools/released/e811f41/dist "$0/old"; "$0/old/packaging/build-deb" "$0/deb/old"`;
-    await succeed("bash", ["-ec", released, dir], { cwd });
-    await hosts("up", ...all);
+    hosts = new Hosts();
+    await hosts.boot();
   });
-  after(async () => {
-    // Hosts that were given a name stay, for inspection.
-    if (process.env["THSM_HOSTS"] !== undefined) return;
-    await hosts("down");
-    rmSync(dir, { recursive: true, force: true });
+  after(() => hosts.close());
+  return procedure();
+}
+
+async function expectSilence(): Promise<void> {
+  const complaints = await hosts.complaints();
+  expect(complaints, complaints.join("\n")).to.have.lengthOf(0);
+}
+
+needs(...machine).describe("the packages under systemd", function () {
+  const step = onNewHosts(this);
+  const slowStep: Step = slow === false ? step : (title, body) => needs(slow).it(title, body);
+
+  step("install a cluster with backups on bare hosts", async () => {
+    await hosts.install("/packages");
+    expect(await hosts.on("n2", "command -v node || echo none")).to.equal("none");
+    // The packaged server must sync even so, or the doctor reports it.
+    await hosts.createCluster("--no-sync-always");
+    await hosts.enableBackups();
+    await expectSilence();
   });
 
-  step(
-    "install on bare hosts, over release 0.2.0, and beside Debian's Node.js and nats-server",
+  step("let Knot sign, and back up its keys", async () => {
+    await hosts.configureKnot();
+    await hosts.sign();
+    expect(await hosts.on("ns", `ls ${backupDirectory}/*.backup | wc -l`)).to.equal("2");
+    await expectSilence();
+  });
+
+  step("sign after all hosts have crashed, even with Debian's nats-server installed", async () => {
+    await hosts.on("nats", "apt-get install -y nats-server");
+    await hosts.tool("kill", ...allHosts);
+    await hosts.tool("up", ...allHosts);
+    expect(await hosts.on("nats", "systemctl show -P ExecMainPID nats-server")).to.equal("0");
+    await hosts.started();
+    await hosts.sign();
+    await expectSilence();
+  });
+
+  slowStep(
+    "confine each service, and restart it after a crash, beside Debian's Node.js",
     async () => {
-      await on("ns", "apt-get install -y /packages/old/*.deb");
-      await Promise.all(
-        all.map((host) =>
-          on(
-            host,
-            `apt-get install -y /packages/threshold-hsm_*.deb ${extras[host] ?? ""}; thsm join --help`,
-          ),
-        ),
-      );
-      expect(await on("n1", "node --version")).to.match(/^v18\./);
-      expect(await on("n2", "command -v node || echo none")).to.equal("none");
+      await hosts.on("n1", "apt-get install -y nodejs");
+      expect(await hosts.on("n1", "node --version")).to.match(/^v18\./);
+      for (const [host, unit] of services) {
+        const pid = await hosts.on(host, `systemctl show -P MainPID ${unit}`);
+        expect(
+          await hosts.on(host, `cat /proc/${pid}/status; findmnt -N ${pid} -no OPTIONS /`),
+          unit,
+        )
+          .to.match(/^CapBnd:\s0+$/m)
+          .and.match(/^NoNewPrivs:\s1$/m)
+          .and.match(/^ro,/m);
+        await hosts.on(host, `kill -9 ${pid}`);
+        await hosts.until(host, `systemctl show -P MainPID ${unit} | grep -vx -e 0 -e ${pid}`);
+      }
+      await hosts.started();
+      await hosts.sign();
+      await expectSilence();
     },
   );
 
-  step("join a cluster with two commands for each host", async () => {
-    await on("ns", "umask 077; echo 12345678 >pin");
-    await on("admin", "useradd -m ada; chmod 700 ~ada");
-    const parts = await Promise.all(
-      Object.entries(roles).map(([name, role]) =>
-        on(name, `thsm identity create --name ${name} --role ${role} --line`),
-      ),
-    );
-    const created = await asAdmin(
-      `thsm --json cluster create --out my-cluster --name zones --token dns=ns --storage 2GiB --bundles ${parts.join(" ")}`,
-    );
-    const { code } = JSON.parse(created) as { code: string };
-    for (const name of Object.keys(roles)) {
-      await hosts("copy", "admin:/home/ada/my-cluster/cluster.bundle", `${name}:`);
-      await on(name, `thsm join cluster.bundle --code '${code}'`);
-    }
+  slowStep("archive the audit log", async () => {
+    await hosts.on("aud", "systemctl is-active thsm-archive.timer; systemctl start thsm-archive");
+    expect(await hosts.on("aud", "find /var/lib/thsm-archive -name 'manifest*'")).not.to.equal("");
+    await hosts.on("aud", "runuser -u thsm-auditor -- thsm audit verify");
+    await expectSilence();
   });
 
-  step("let Knot sign", async () => {
-    await on(
-      "ns",
-      `cat >>/etc/knot/knot.conf <<END\n${knotConf}\nEND
-      printf '@ SOA ns1 root 1 1h 15m 1w 1h\\n@ NS ns1\\nns1 A 192.0.2.1\\n' >/var/lib/knot/example.com.zone
-      systemctl restart knot`,
-    );
-    await sign();
-  });
-
-  step("confine each service, and restart it after a crash", async () => {
-    for (const [host, unit] of services) {
-      const pid = await on(host, `systemctl show -P MainPID ${unit}`);
-      expect(await on(host, `cat /proc/${pid}/status; findmnt -N ${pid} -no OPTIONS /`), unit)
-        .to.match(/^CapBnd:\s0+$/m)
-        .and.match(/^NoNewPrivs:\s1$/m)
-        .and.match(/^ro,/m);
-      await on(host, `kill -9 ${pid}`);
-      await until(host, `systemctl show -P MainPID ${unit} | grep -vx -e 0 -e ${pid}`);
-    }
-    await sign();
-  });
-
-  step("sign again after all hosts have crashed", async () => {
-    await hosts("kill", ...all);
-    await hosts("up", ...all);
-    for (const name of nodes) await logs(name, "thsm-node@node", '"serving"');
-    await sign();
-    for (const [host, unit] of services) await on(host, `systemctl is-active ${unit}`);
-  });
-
-  step("archive the audit log", async () => {
-    await on("aud", "systemctl is-active thsm-archive.timer; systemctl start thsm-archive");
-    expect(await on("aud", "find /var/lib/thsm-archive -name 'manifest*'")).not.to.equal("");
-    await on("aud", "runuser -u thsm-auditor -- thsm audit verify");
-  });
-
-  step("renew certificates from a user's home directory, and store them", async () => {
-    const unit = '"thsm-renew@$(systemd-escape --path ~ada/my-cluster)"';
-    await on("admin", `systemctl enable --now ${unit}.timer; systemctl start ${unit}.service`);
+  slowStep("renew certificates from a user's home directory, and store them", async () => {
+    await hosts.on("admin", `systemctl start ${renewalUnit}.service`);
     const files = Object.entries({ n1: "/etc/thsm/cert.pem", nats: "/etc/nats/tls/server.crt" });
-    for (const [host, file] of files) await on(host, `cp ${file} before`);
-    await asAdmin("thsm cluster renew --dir my-cluster");
-    for (const [host, file] of files) await until(host, `! cmp ${file} before`);
+    for (const [host, file] of files) await hosts.on(host, `cp ${file} before`);
+    await hosts.asAdmin("thsm cluster renew --dir my-cluster");
+    for (const [host, file] of files) await hosts.until(host, `! cmp ${file} before`);
+    await expectSilence();
   });
 
-  step("keep the data when they are purged", async () => {
-    await on("nats", "apt-get purge -y threshold-hsm threshold-hsm-nats");
-    expect(await on("nats", "pgrep -a -u nats || :")).to.equal("");
-    await on(
+  step("report a stopped node in the status of its own host", async () => {
+    const status = await hosts.on("n3", "systemctl stop thsm-node@node; thsm status || echo $?");
+    expect(status).to.match(/^FAULTS ON THIS HOST;[^]*\nNODE_AWAY [^]*\n3$/);
+  });
+
+  slowStep("keep the data when they are purged, and let Debian's nats-server start", async () => {
+    await hosts.on("nats", "apt-get purge -y threshold-hsm threshold-hsm-nats");
+    expect(await hosts.on("nats", "pgrep -a -u nats || :")).to.equal("");
+    await hosts.on(
       "nats",
-      "ls /etc/nats/agent.toml /var/lib/nats/jetstream; test ! -e /usr/lib/threshold-hsm",
+      `ls /etc/nats/agent.toml /var/lib/nats/jetstream; test ! -e /usr/lib/threshold-hsm
+      systemctl start nats-server; systemctl is-active nats-server`,
     );
   });
-}
+});
+
+needs(...machine, slow, releasedBuild(previousRelease)).describe(
+  "the packages of the previous release",
+  function () {
+    const step = onNewHosts(this);
+
+    step("are upgraded on a cluster that signs, whose server does not sync", async () => {
+      await hosts.buildRelease(previousRelease);
+      await hosts.install(`/packages/${previousRelease}`);
+      await hosts.createCluster("--no-sync-always");
+      await hosts.enableBackups();
+      await hosts.configureKnot();
+      await hosts.sign();
+      await hosts.install("/packages");
+      await hosts.sign();
+      for (const node of nodes) {
+        await hosts.on(node, "systemctl restart thsm-node@node");
+        await hosts.started();
+      }
+      expect(await hosts.on("nats", "thsm doctor || :")).to.match(/^SERVER_UNSYNCED /);
+      await hosts.join("nats");
+      await hosts.started();
+      await hosts.sign();
+      await expectSilence();
+    });
+  },
+);

@@ -1,0 +1,192 @@
+/** @module A cluster on the simulated hosts of tools/hosts, installed as docs/install.md and docs/backup.md describe. */
+import { spawnSync } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { packageFolder as cwd } from "../../src/package.js";
+import { eventually } from "./eventually.js";
+import { need, type Need } from "./needs.js";
+import { succeed } from "./run.js";
+
+export const nodes: readonly string[] = ["n1", "n2", "n3"];
+const roles: Record<string, string> = {
+  nats: "server --host nats.example.net",
+  ...Object.fromEntries(nodes.map((name) => [name, "node"])),
+  ns: "client --pin-source /root/pin",
+  aud: "auditor",
+};
+export const allHosts: readonly string[] = [...Object.keys(roles), "admin"];
+export const renewalUnit = '"thsm-renew@$(systemd-escape --path ~ada/my-cluster)"';
+export const backupDirectory = "/var/lib/thsm-pkcs11d/backup";
+const extraPackages: Record<string, string> = {
+  nats: "./threshold-hsm-nats_*.deb",
+  ns: "./threshold-hsm-module_*.deb knot knot-dnssecutils",
+};
+const custodians = ["anna", "bert", "carla"];
+const zoneFile = "/var/lib/knot/example.com.zone";
+const knotConf = `keystore:
+  - id: hsm
+    backend: pkcs11
+    config: "pkcs11:token=dns;pin-source=/etc/knot/thsm.pin $(echo /usr/lib/*/pkcs11/libthsm-pkcs11.so)"
+policy:
+  - id: hsm
+    keystore: hsm
+    algorithm: ed25519
+zone:
+  - domain: example.com
+    dnssec-signing: on
+    dnssec-policy: hsm`;
+/** The note on the deletion delay only states a setting. */
+const complaint = /^(WARNING|exit code|note:(?! a destroyed key can be revived for 7 days))/;
+const timeoutMs = 900_000;
+
+export function bootableHosts(): Need {
+  const options = { cwd, encoding: "utf8", timeout: timeoutMs } as const;
+  const { status, stdout, stderr } = spawnSync("tools/hosts", ["missing"], options);
+  if (status !== 0) throw new Error(`tools/hosts missing failed: ${stderr}`);
+  return need(stdout === "", stdout.trim());
+}
+
+export class Hosts {
+  readonly #dir = mkdtempSync(join(tmpdir(), "thsm-hosts-"));
+  #code = "";
+
+  async tool(...args: string[]): Promise<string> {
+    const packages = join(this.#dir, "deb");
+    const env = { THSM_HOSTS: `test-${process.pid}`, ...process.env, THSM_PACKAGES: packages };
+    const { stdout } = await succeed("tools/hosts", args, { cwd, env, timeoutMs });
+    return stdout.toString("utf8").trim();
+  }
+
+  on(host: string, script: string): Promise<string> {
+    return this.tool("run", host, "bash", "-ec", script);
+  }
+
+  asAdmin(command: string): Promise<string> {
+    return this.on("admin", `cd ~ada; sudo -u ada ${command}`);
+  }
+
+  async until(host: string, condition: string): Promise<void> {
+    const script = `if (${condition}) >&2; then echo yes; else sleep 0.5; fi`;
+    const isMet = async (): Promise<boolean> => (await this.on(host, script)) === "yes";
+    await eventually(`${condition} on ${host}`, isMet, 120_000);
+  }
+
+  /** The hosts see this checkout's packages in /packages. */
+  async boot(): Promise<void> {
+    await succeed("packaging/build-deb", [join(this.#dir, "deb")], { cwd, timeoutMs });
+    await this.tool("up", ...allHosts);
+  }
+
+  /** Builds the packages of a release into /packages/COMMIT. */
+  async buildRelease(commit: string): Promise<void> {
+    const script = `mkdir "$0/$1"; git archive $1 | tar -x -C "$0/$1"
+      cp -R .tools/released/$1/dist "$0/$1"; ln -s "$PWD/.tools" "$0/$1"
+      "$0/$1/packaging/build-deb" "$0/deb/$1"`;
+    await succeed("bash", ["-ec", script, this.#dir, commit], { cwd, timeoutMs });
+  }
+
+  async close(): Promise<void> {
+    // Hosts that were given a name stay, for inspection.
+    if (process.env["THSM_HOSTS"] !== undefined) return;
+    await this.tool("down");
+    rmSync(this.#dir, { recursive: true, force: true });
+  }
+
+  async install(directory: string): Promise<void> {
+    const install = `cd ${directory}; apt-get install -y ./threshold-hsm_*.deb`;
+    await Promise.all(
+      allHosts.map((host) => this.on(host, `${install} ${extraPackages[host] ?? ""}`)),
+    );
+  }
+
+  async createCluster(flags = ""): Promise<void> {
+    await this.on("ns", "umask 077; echo 12345678 >pin");
+    await this.on("admin", "useradd -m ada; chmod 700 ~ada");
+    const parts = await Promise.all(
+      Object.entries(roles).map(([name, role]) =>
+        this.on(name, `thsm identity create --name ${name} --role ${role} --line`),
+      ),
+    );
+    await Promise.all(
+      custodians.map((name) => this.asAdmin(`thsm custodian create --name ${name} --out ${name}`)),
+    );
+    const created = await this.asAdmin(
+      `thsm --json cluster create --out my-cluster --name zones --token dns=ns --storage 2GiB ${flags} --bundles ${parts.join(" ")} --custodians */*.custodian.toml`,
+    );
+    this.#code = (JSON.parse(created) as { code: string }).code;
+    await this.join("nats");
+    await Promise.all([...nodes, "ns", "aud"].map((host) => this.join(host)));
+    await this.on("admin", `systemctl enable --now ${renewalUnit}.timer`);
+    await this.started();
+  }
+
+  async join(host: string): Promise<void> {
+    await this.tool("copy", "admin:/home/ada/my-cluster/cluster.bundle", `${host}:`);
+    await this.on(host, `thsm join cluster.bundle --code '${this.#code}'`);
+  }
+
+  async enableBackups(): Promise<void> {
+    for (const name of custodians)
+      await this.tool("copy", `admin:/home/ada/${name}/${name}.custodian.toml`, "ns:/etc/thsm");
+    const files = JSON.stringify(custodians.map((name) => `${name}.custodian.toml`));
+    await this.on(
+      "ns",
+      `printf '%s\\n' 'custodians = ${files}' 'backupDirectory = "${backupDirectory}"' >>/etc/thsm/client.toml
+      systemctl restart thsm-pkcs11d`,
+    );
+    await this.started();
+  }
+
+  async configureKnot(): Promise<void> {
+    await this.on(
+      "ns",
+      `cat >>/etc/knot/knot.conf <<END\n${knotConf}\nEND
+      install -m 640 -g knot pin /etc/knot/thsm.pin
+      printf '@ SOA ns1 root 1 1h 15m 1w 1h\\n@ NS ns1\\nns1 A 192.0.2.1\\n' >${zoneFile}
+      systemctl restart knot`,
+    );
+  }
+
+  /** Knot signs the zone again, and the result must validate. */
+  async sign(): Promise<void> {
+    await this.until("ns", "knotc zone-read example.com @ RRSIG");
+    await this.on("ns", "knotc -b -t 120 zone-sign example.com; knotc -b zone-flush example.com");
+    await this.on("ns", `kzonecheck -d on -o example.com ${zoneFile}`);
+  }
+
+  /** Waits until the current process of each service is ready. */
+  async started(): Promise<void> {
+    const logs = (host: string, unit: string, event: string): Promise<void> =>
+      this.until(
+        host,
+        `journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show -P InvocationID ${unit}) | grep '"${event}"'`,
+      );
+    await logs("nats", "thsm-agent", "server-configured");
+    for (const node of nodes) await logs(node, "thsm-node@node", "serving");
+    await logs("ns", "thsm-pkcs11d", "connected");
+    // A node that outlives its server logs "serving" only once.
+    await this.until("aud", "thsm status --as /etc/thsm-auditor/auditor.toml | grep '3 of 3 work'");
+  }
+
+  /** Every warning, finding, note and failure of `thsm status` and `thsm doctor`, on every host. */
+  async complaints(): Promise<string[]> {
+    const found: string[] = [];
+    for (const host of allHosts) {
+      const thsm = async (command: string, ofAdmin: string): Promise<string[]> => {
+        const end = '2>&1 || echo "exit code $?"';
+        const text = await (host === "admin"
+          ? this.asAdmin(`thsm ${command} ${ofAdmin} ${end}`)
+          : this.on(host, `thsm ${command} ${end}`));
+        return text.split("\n").filter(Boolean);
+      };
+      const status = await thsm("status", "--as my-cluster/workstation/operator.toml");
+      const isGood =
+        /^(SIGNING WORKS|NO FAULT ON THIS HOST);/.test(status[0] ?? "") &&
+        !status.some((line) => complaint.test(line));
+      const doctor = await thsm("doctor", "my-cluster");
+      found.push(...[...(isGood ? [] : status), ...doctor].map((line) => `${host}: ${line}`));
+    }
+    return found;
+  }
+}
