@@ -1,0 +1,14 @@
+import { join } from "node:path";
+import { expect } from "chai";
+import { findProgram } from "../../../src/cli/programs.js";
+import { packageFolder } from "../../../src/package.js";
+import { installed, needs } from "../../support/needs.js";
+import { run } from "../../support/run.js";
+
+needs(installed("actionlint")).describe("the GitHub Actions workflow", () => {
+  it("passes actionlint", async () => {
+    const workflow = join(packageFolder, ".github/workflows/test.yml");
+    const { code, text } = await run(findProgram("actionlint")!, [workflow]);
+    expect(code, text).to.equal(0);
+  });
+});
