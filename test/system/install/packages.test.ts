@@ -8,14 +8,25 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
+import { softwareVersion } from "../../../src/package.js";
+import { installed as has, needs, slow } from "../../support/needs.js";
 import { run, succeed } from "../../support/run.js";
-import { isSlow } from "../../support/slow.js";
 
 const checkout = fileURLToPath(new URL("../../../../", import.meta.url));
 const quick = ["--no-audit", "--no-fund", "--prefer-offline"];
 const configuration = {
   compilerOptions: { strict: true, module: "nodenext", target: "es2023", types: ["node"] },
 };
+
+interface Component {
+  readonly name: string;
+  readonly version: string;
+  readonly components?: readonly Component[];
+}
+
+function contentsOf({ components = [] }: Component): string[] {
+  return components.flatMap((one) => [`${one.name} ${one.version}`, ...contentsOf(one)]);
+}
 
 describe("a package", function () {
   this.timeout(600_000);
@@ -66,6 +77,36 @@ describe("a package", function () {
     }
   });
 
+  needs(has("go"), has("dpkg-deb")).it("is released with checksums and an SBOM", async () => {
+    const build = join(checkout, "packaging/build-release");
+    await inDir(build, "out");
+    const checked = await inDir("sh", "-c", "cd out && LC_ALL=C sha256sum --check SHA256SUMS");
+    expect(checked.match(/\w+(?=: OK)/g)).to.deep.equal(["tgz", "deb", "deb", "deb", "json"]);
+
+    const sbom = JSON.parse(await readFile(join(dir, "out/sbom.cdx.json"), "utf8")) as Component;
+    const contents = contentsOf(sbom).join("\n");
+    const pinned = (file: string): Promise<string> =>
+      inDir("sed", "-n", "s/^[a-z_]*_version=//p", join(checkout, "packaging", file));
+    expect(contents)
+      .to.include(`.tgz ${softwareVersion}\n`)
+      .and.to.include(`\nnode ${await pinned("node.pin")}`)
+      .and.to.include(`/nats-server/v2 ${await pinned("nats-server.pin")}`);
+    // sodium-native is a development dependency whose binaries we ship.
+    for (const name of ["openssl", "stdlib", "golang.org/x/crypto", "pino", "sodium-native"])
+      expect(contents).to.include(`\n${name} `);
+    expect(contents).not.to.include("mocha");
+    expect((await run(build, [join(dir, "out")])).text).to.include("is not empty");
+  });
+
+  it("for Debian is not built with a download that differs from the pinned Node.js", async () => {
+    const script = `cp -R "$0/bin" "$0/packaging" .; . packaging/node.pin
+      install -D "$0/dist/programs/VERSION" dist/programs/VERSION
+      install -D /bin/true ".tools/node/$node_version/node"; packaging/build-deb`;
+    const { code, text } = await run("bash", ["-ec", script, checkout], { cwd: dir });
+    expect(code, text).to.equal(1);
+    expect(text).to.include("differs from packaging/node.pin");
+  });
+
   it("by make is not put anywhere when p11-kit does not say where modules lie", async () => {
     const told = [`DESTDIR=${dir}`, "LIBDIR=", "-C", checkout, "install-module"];
     const { code, text } = await run("make", told);
@@ -91,15 +132,15 @@ describe("a package", function () {
     await inDir("npm", "install", "--global", "--prefix", dir, ...quick, `git+file://${checkout}`);
     const installed = join(dir, "lib/node_modules/threshold-hsm");
     expect(existsSync(join(installed, "dist/module/libthsm-pkcs11.so"))).to.equal(true);
-    expect(await inDir("bin/thsm", "--version")).to.match(/^\d+\.\d+\.\d+/);
+    const commit = (await inDir("git", "-C", checkout, "rev-parse", "HEAD")).slice(0, 8);
+    expect(await inDir("bin/thsm", "--version")).to.include(`-g${commit}\n`);
     const imported = 'import("threshold-hsm").then((all) => console.log(typeof all.connect))';
     const { text } = await succeed(process.execPath, ["-e", imported], { cwd: join(dir, "lib") });
     expect(text.trim()).to.equal("function");
   });
 
   // The global installation runs the same build.
-  if (!isSlow) return;
-  it("from a git URL builds itself", async () => {
+  needs(slow).it("from a git URL builds itself", async () => {
     await inDir("npm", "install", ...quick, `git+file://${checkout}`);
     const installed = join(dir, "node_modules/threshold-hsm");
     expect(existsSync(join(installed, "dist/module/libthsm-pkcs11.so"))).to.equal(true);
