@@ -13,6 +13,7 @@ import type { AgentInput } from "../deployment/agent-permissions.js";
 import { agentNames } from "../deployment/server-conf.js";
 import { syncRosters } from "../keys/roster-tracker.js";
 import type { Logger } from "../log.js";
+import { softwareVersion } from "../package.js";
 import {
   agentBeatMs,
   agentBeatSubject,
@@ -213,6 +214,7 @@ function sendHeartbeat(
     index: config.hosts.indexOf(config.host),
     roster: loaded?.roster ?? "",
     storage: loaded?.config.storage ?? 0,
+    software: softwareVersion,
     warnings: warnings.all,
   };
   if (isConnected(connection))

@@ -55,7 +55,7 @@ function warnOfUnusedConfig(program: Command, action: Command): void {
 /** The global options and the general help, without any command. */
 export function createProgram(): Command {
   return new Command("thsm")
-    .version(softwareVersion)
+    .version(softwareVersion, "-V, --version", "show the version and commit")
     .description(
       "Threshold HSM splits each private key among n nodes, any k of which can sign together",
     )

@@ -23,7 +23,7 @@ export { clearNode, type Cleared } from "./clear-node.js";
 export { withOperator, type Operator } from "../members/operator.js";
 export { followRosters } from "../members/member.js";
 export { RosterWatch, type RosterProgress } from "./status/roster-progress.js";
-export { agentFindings } from "./status/agents.js";
+export { observeAgents } from "./status/agents.js";
 export { clusterStatus, UnseenStatusError, type StatusOptions } from "./status/status.js";
 export type {
   BlameStatus,

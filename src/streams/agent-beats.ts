@@ -10,7 +10,8 @@ import {
   Matches,
   MaxLength,
 } from "../validation/validators.js";
-import { formatVersion, IsName, IsVersion } from "./fields.js";
+import { softwareForm } from "./beats.js";
+import { formatVersion, IsName, IsVersion, MayBeAbsent } from "./fields.js";
 
 export const agentBeatMs = 500;
 
@@ -27,6 +28,8 @@ export class AgentBeat {
   @Matches(/^(\d+ [0-9a-f]{64})?$/) readonly roster!: string;
   /** The storage that the server allows, in bytes. */
   @IsInt() readonly storage!: number;
+  /** The agent's version. Release 0.3.0, the first with agents, neither sends nor reads it. */
+  @MayBeAbsent() @Matches(softwareForm) readonly software?: string;
   @IsArray()
   @ArrayMaxSize(16)
   @IsString({ each: true })

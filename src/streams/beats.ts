@@ -16,7 +16,7 @@ import {
   MayBeAbsent,
 } from "./fields.js";
 
-const softwareForm = /^\d{1,6}\.\d{1,6}\.\d{1,6}(-[0-9A-Za-z.-]{1,32})?$/;
+export const softwareForm: RegExp = /^\d{1,6}\.\d{1,6}\.\d{1,6}(-[0-9A-Za-z.-]{1,32})?$/;
 
 export class Heartbeat {
   @IsVersion() readonly version: number = formatVersion;

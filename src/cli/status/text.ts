@@ -12,11 +12,12 @@ import { dayMs } from "../../util/durations.js";
 
 export function formatStatus(status: ClusterStatus, isTerminal: boolean): string {
   const { standing, nodes, blames, keys, backups, server, seenBy, role, time } = status;
-  const { streams = [], warnings, notes, roster } = status;
+  const { agents = [], streams = [], warnings, notes, roster } = status;
   const counts = Object.entries(keys).map(([state, number]) => `${number} ${state}`);
   const sections = [
     [standing.summary, `${time}, queried as ${role} ${seenBy}; nats-server ${server}`],
     isTerminal ? nodeTable(nodes) : nodes.map(nodeLine),
+    agents.map((agent) => `agent of ${agent.server}: version ${agent.software}`),
     blames.flatMap(({ node, verdict, code, time: since, by, text, evidence, seq }) => [
       `${verdict.toUpperCase()} ${node}, ${code}, since ${since}, reported by client ${by}`,
       `    ${text}`,

@@ -5,16 +5,19 @@ import { agentBeatMs, onAgentBeat, type AgentBeat } from "../../streams/agent-be
 import { addressOf, type Greeting } from "../../streams/greetings.js";
 import { oneLine } from "../../util/one-line.js";
 import type { StatusFinding } from "./findings.js";
+import type { ClusterStatus } from "./types.js";
 
 const listenMs = 6 * agentBeatMs;
 
+export type AgentsSeen = Pick<ClusterStatus, "agents" | "findings">;
+
 /** Listens to the agents of the servers that have greeted. `connection` must be an operator's. */
-export async function agentFindings(
+export async function observeAgents(
   cluster: Cluster,
   connection: NatsConnection,
   greeted: readonly Greeting[],
-): Promise<StatusFinding[]> {
-  if (cluster.roster === undefined) return [];
+): Promise<AgentsSeen> {
+  if (cluster.roster === undefined) return { findings: [] };
   const servers = new Map(
     greeted.flatMap(({ name, server }) => (name === undefined ? [] : [[name, server] as const])),
   );
@@ -33,7 +36,10 @@ export async function agentFindings(
     });
     const timer = setTimeout(end, listenMs);
   });
-  return [...servers].flatMap(([name, server]): StatusFinding[] => {
+  const agents = [...beats.values()]
+    .toSorted((a, b) => a.index - b.index)
+    .map(({ server, software = "0.3.0" }) => ({ server, software }));
+  const findings = [...servers].flatMap(([name, server]): StatusFinding[] => {
     const [beat, who] = [beats.get(name), `NATS server ${oneLine(name)} (${addressOf(server)})`];
     if (beat === undefined) {
       const text = `the agent of ${who} is down, so that server gets no new rosters or certificates: run thsm doctor on its host`;
@@ -47,4 +53,5 @@ export async function agentFindings(
     const text = `${who} has not applied this host's roster ${cluster.roster?.version}${has}: run thsm doctor on its host. A change by hand needs thsm join there`;
     return [{ code: "agent-behind", text }, ...warnings];
   });
+  return { agents, findings };
 }

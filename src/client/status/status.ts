@@ -43,7 +43,7 @@ import {
 } from "./streams.js";
 import type { BlameStatus, ClusterStatus, NodeStatus, OlderShares } from "./types.js";
 import { findingsOf, notesOf } from "./warnings.js";
-import { agentFindings } from "./agents.js";
+import { observeAgents, type AgentsSeen } from "./agents.js";
 import { overdueCertificate } from "../../streams/renewals.js";
 import { findingsOfArchives } from "./archives.js";
 import { approvalsOf, type Approvals } from "./approvals.js";
@@ -143,7 +143,7 @@ interface Observed {
   readonly endings: readonly string[];
   readonly retiredConsumers: readonly string[];
   readonly archives: readonly StatusFinding[];
-  readonly agents: readonly StatusFinding[];
+  readonly agents: AgentsSeen;
   readonly isLimited: boolean;
 }
 
@@ -164,7 +164,7 @@ async function observe(
       certificateWarnings(member),
       notesOnRetiredConsumers(member),
       unlessUnreachable(findingsOfArchives(member.cluster, reader)),
-      role === "operator" ? agentFindings(member.cluster, connection, greeted) : [],
+      role === "operator" ? observeAgents(member.cluster, connection, greeted) : { findings: [] },
       settled,
     ]);
   nameReplicas(
@@ -256,7 +256,7 @@ function judge(
     ...(observed.isLimited ? [subscriptionLimit] : []),
     ...findingsOfStreams(streams, faults, isEveryServerUp),
     ...observed.archives,
-    ...observed.agents,
+    ...observed.agents.findings,
     ...findingsOfMembers(nodes, view, requestMs),
     ...(ownOffsetMs === undefined ? [] : [ownClockFinding(ownOffsetMs)]),
     ...(advised?.findings ?? []),
@@ -331,6 +331,7 @@ async function collectStatus(
     backups: lives?.custody.guards ?? [],
     ...(lives && guardedKeys.length > 0 && { guardedKeys, approvals: lives.approvals.zones }),
     ...found,
+    ...(observed.agents.agents && { agents: observed.agents.agents }),
     warnings: findings.map(({ text }) => text),
     findings,
     notes,

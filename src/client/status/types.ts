@@ -87,6 +87,8 @@ export interface ClusterStatus {
   readonly role: Role;
   readonly server: string;
   readonly nodes: readonly NodeStatus[];
+  /** The version of each agent that was heard. Only an operator of a cluster with a roster hears agents. */
+  readonly agents?: readonly { readonly server: string; readonly software: string }[];
   readonly blames: readonly BlameStatus[];
   /** The number of keys in each state. */
   readonly keys: Readonly<Record<KeyState, number>>;

@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { expect } from "chai";
 import { renewCertificates } from "../../../src/cli/cluster-renew.js";
-import { agentFindings, connect } from "../../../src/client/index.js";
+import { connect, observeAgents } from "../../../src/client/index.js";
 import { isConnected } from "../../../src/streams/connection.js";
 import { greetings } from "../../../src/streams/greetings.js";
 import { limitsFor } from "../../../src/streams/settings.js";
@@ -21,12 +21,12 @@ for (const binary of recent.length > 0 ? recent : natsServers) {
     const site = new AgentCluster({ servers: 3, binary });
     const step = procedure();
     const findings = async (): Promise<string[]> => {
-      const found = await agentFindings(
+      const found = await observeAgents(
         site.cluster,
         await site.connect("op"),
         await greetings(site.cluster.servers, 30_000),
       );
-      return found.map(({ code, text }) => `${code} ${/server (s\d)/.exec(text)?.[1]}`);
+      return found.findings.map(({ code, text }) => `${code} ${/server (s\d)/.exec(text)?.[1]}`);
     };
     after(() => site.close());
 
