@@ -11,20 +11,23 @@ import { addCommands, createProgram } from "../../src/cli/program.js";
 import { succeed } from "../support/run.js";
 
 const dist = fileURLToPath(new URL("../../", import.meta.url));
+const entryPoints = { scheme: "scheme/index", admin: "api/admin", audit: "api/audit" };
 
 /** Returns a test of whether the build still has a line of a release's list. */
 export async function surface(): Promise<(line: string) => boolean> {
   const exported = [...(await namesOf(join(dist, "src/index.d.ts")))];
-  const scheme = [...(await namesOf(join(dist, "src/scheme/index.d.ts")))];
   const program = createProgram();
   await addCommands(program);
   const lines = new Set([
     ...commands(program, "thsm"),
     ...exported.map((name) => `export ${name}`),
-    ...scheme.map((name) => `export scheme ${name}`),
     ...(await functions()),
     ...(await documentedNames()).map((name) => `name ${name}`),
   ]);
+  for (const [entry, file] of Object.entries(entryPoints)) {
+    for (const name of await namesOf(join(dist, `src/${file}.d.ts`)))
+      lines.add(`export ${entry} ${name}`);
+  }
   const types = await declaredTypes();
   const hasMember = (type: string, member: string): boolean =>
     (types.get(type) ?? []).some(

@@ -1,17 +1,17 @@
-/** @module A production cluster that release 0.2.0 has created gets a roster while Knot signs. */
-import { existsSync } from "node:fs";
+/** @module A production cluster of the previous release gets its first roster while Knot signs. */
 import { cp } from "node:fs/promises";
-import { join } from "node:path";
 import { expect } from "chai";
 import { packageFolder } from "../../../src/package.js";
+import { previous, previousBuild } from "../../released/releases.js";
 import type { Knot } from "../../support/knot.js";
+import { needs, releasedBuild } from "../../support/needs.js";
 import { procedure } from "../../support/steps.js";
 import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";
 
-const released = join(packageFolder, ".tools/released/e811f41");
-
-if (existsSync(join(released, "dist/programs/thsm.js")))
-  describe("the migration of a 0.2.0 cluster to a roster", suite);
+needs(releasedBuild(previous.commit)).describe(
+  `the migration of a ${previous.version} cluster to a roster`,
+  suite,
+);
 
 function suite(this: Mocha.Suite): void {
   this.timeout(900_000);
@@ -19,7 +19,7 @@ function suite(this: Mocha.Suite): void {
   let machines: Machines, knot: Knot;
 
   before(async () => {
-    machines = Object.assign(new Machines(), { build: released });
+    machines = Object.assign(new Machines(), { build: previousBuild });
     await machines.create(false);
     for (const name of hosts) {
       await cp(machines.at("admin", name), machines.at(name), { recursive: true });
@@ -48,7 +48,6 @@ function suite(this: Mocha.Suite): void {
   step("fails no signature", async () => {
     machines.build = packageFolder;
     await knot.whileSigning(async () => {
-      for (const name of [...nodes, "client"]) await machines.start(name);
       const { text } = await machines.change("--roster", "--archiving", "aud");
       const code = /^code: (.*)$/m.exec(text)?.[1] ?? expect.fail(text);
       for (const name of hosts) {

@@ -5,20 +5,18 @@
  */
 import { verify } from "node:crypto";
 import { mkdtempSync } from "node:fs";
-import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
+import { releasedFolder, releases, unpack } from "../../released/releases.js";
 import { surface } from "../../released/surface.js";
 import { eventually } from "../../support/eventually.js";
-import { reservePort } from "../../support/ports.js";
 import { run, succeed, type Outcome } from "../../support/run.js";
 import { fixture } from "../../support/steps.js";
 
 const thsm = fileURLToPath(new URL("../../../programs/thsm.js", import.meta.url));
-const folder = fileURLToPath(new URL("../../../../test/released/", import.meta.url));
-const releases = ["0.1.0", "0.2.0"];
 const present = fixture(surface);
 
 /** Every field of a JSON value, as a path. The elements of an array share one path. */
@@ -37,7 +35,9 @@ for (const release of releases) {
 
     it("has all names still", async () => {
       const has = await present();
-      const then = (await readFile(join(folder, `${release}.txt`), "utf8")).trim().split("\n");
+      const then = (await readFile(join(releasedFolder, `${release}.txt`), "utf8"))
+        .trim()
+        .split("\n");
       expect(then).to.have.length.greaterThan(100);
       expect(then.filter((name) => !has(name))).to.deep.equal([]);
     });
@@ -56,19 +56,7 @@ for (const release of releases) {
 
     before(async () => {
       dir = mkdtempSync(join(tmpdir(), "thsm-released-"));
-      await succeed("tar", ["-C", dir, "-xzf", join(folder, `${release}.tar.gz`)]);
-      const settings = await readFile(join(dir, "cluster/client/cluster.toml"), "utf8");
-      const [oldPort = ""] = /(?<=127\.0\.0\.1:)\d+/.exec(settings) ?? [];
-      const port = String(await reservePort());
-      for (const entry of await readdir(dir, { recursive: true, withFileTypes: true })) {
-        if (!entry.isFile() || !/\.(toml|conf|json)$/.test(entry.name)) continue;
-        const file = join(entry.parentPath, entry.name);
-        const text = await readFile(file, "latin1");
-        const moved = text
-          .replaceAll("@DIR@", dir)
-          .replaceAll(new RegExp(`(?<=127\\.0\\.0\\.1:|port ?[:=] )${oldPort}\\b`, "g"), port);
-        if (moved !== text) await writeFile(file, moved, "latin1");
-      }
+      await unpack(release, dir, "cluster/client/cluster.toml");
       const up = ["dev", "up", "--detach", "--parties", "3", "--threshold", "2"];
       const flags = ["--json", ...up, "--dir", join(dir, "cluster")];
       const started = await succeed(process.execPath, [thsm, ...flags]);
@@ -113,7 +101,7 @@ for (const release of releases) {
     });
 
     it("has keys that later versions deal anew, under the same public key", async () => {
-      // The key in the archive of 0.2.0 has changed its shares once before.
+      // In the later archives, the key has changed its shares once before.
       const epoch = release === "0.1.0" ? 1 : 2;
       const redealt = use("key", "redeal", "zsk");
       const nodes = join(dir, "cluster", "nodes");

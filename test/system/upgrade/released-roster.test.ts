@@ -1,0 +1,96 @@
+/** @module A production cluster that release 0.3.0 stored keeps working. Its PIN and keys are examples. */
+import { verify } from "node:crypto";
+import { existsSync } from "node:fs";
+import { readFile, writeFile } from "node:fs/promises";
+import { expect } from "chai";
+import { findNatsServer } from "../../../src/cli/programs.js";
+import { unpack } from "../../released/releases.js";
+import { eventually } from "../../support/eventually.js";
+import { Machines } from "../../support/joined-cluster.js";
+import { succeed } from "../../support/run.js";
+
+const nodes = ["n1", "n2", "n3"];
+
+describe("the cluster with a roster that 0.3.0 stored", function () {
+  this.timeout(300_000);
+  let machines: Machines;
+  const kept = (name: string): string => machines.at("kept", name);
+
+  /** The stored certificates expire in 2029. This keeps their keys, names and extensions. */
+  async function extendCertificates(): Promise<void> {
+    const ca = ["-CA", machines.at("admin/ca/ca.crt"), "-CAkey", machines.at("admin/ca/ca.key")];
+    const members = [...nodes, "ns", "aud", "admin/workstation", "admin/provisioner"];
+    for (const name of ["s1/tls/server.crt", ...members.map((dir) => `${dir}/cert.pem`)]) {
+      const file = machines.at(name);
+      const { stdout } = await succeed("openssl", ["x509", "-in", file, ...ca, "-days", "825"]);
+      await writeFile(file, stdout);
+    }
+  }
+
+  async function expectSigning(key: string, hash: string): Promise<void> {
+    await machines.ok("sign", "--key", key, "--hash", hash, "-o", kept("again"), kept("message"));
+    const [message, pem] = [await readFile(kept("message")), await readFile(kept(`${key}.pem`))];
+    expect(verify(hash, message, pem, await readFile(kept("again"))), key).to.equal(true);
+  }
+
+  before(async () => {
+    machines = new Machines();
+    await unpack("0.3.0-roster", machines.at(), "ns/cluster.toml");
+    await extendCertificates();
+    Object.assign(machines.root.env, {
+      THSM_NATS_SERVER: findNatsServer(),
+      THSM_PIN: "48291673",
+      THSM_CONFIG: machines.at("ns/client.toml"),
+      THSM_AUDITOR_CONFIG: machines.at("aud/auditor.toml"),
+      XDG_STATE_HOME: machines.at("xdg"),
+    });
+    await machines.start("s1");
+    await Promise.all(nodes.map((name) => machines.start(name)));
+  });
+  after(() => machines.root.close());
+
+  it("signs with its keys, also after a refresh", async () => {
+    await expectSigning("p384", "sha384");
+    await machines.ok("key", "refresh", "p256");
+    await expectSigning("p256", "sha256");
+  });
+
+  it("refuses arbitrary data for its guarded, locked and limited keys", async () => {
+    for (const key of ["ksk", "locked", "limited"]) {
+      const { text } = await machines.thsm("sign", "--key", key, kept("message"));
+      expect(text, key).to.include("ERR_REFUSED_BY_POLICY");
+    }
+  });
+
+  it("holds a ceremony under its guard", async () => {
+    const [dir, ksr, skr] = [kept("next"), kept("next.ksr"), kept("next.skr")];
+    const zsk = (await readFile(kept("zsk"), "utf8")).trim();
+    const now = Math.floor(Date.now() / 1000);
+    const bundles = [now, now + 20 * 86_400].map(
+      (time) => `;; KeySigningRequest 1.0 ${time}\nexample.com. 3600 DNSKEY 256 3 15 ${zsk}\n`,
+    );
+    await writeFile(ksr, `${bundles.join("")};; KeySigningRequest 1.0 generated at now\n`);
+    await machines.ok("ceremony", "plan", ksr, "--sign", "ksk", "--dir", dir);
+    for (const approver of ["a1", "a2"])
+      await machines.ok("approver", "approve", dir, "--key", kept(approver), "--yes");
+    await machines.ok("ceremony", "sign", dir, "-o", skr);
+    expect(await readFile(skr, "utf8")).to.match(/RRSIG\s+DNSKEY 15/);
+  });
+
+  it("has a valid certificate of generation", async () => {
+    const trusted = ["--dnskey", kept("p256.dnskey"), "--cluster", machines.at("ns/cluster.toml")];
+    await machines.ok("audit", "key", kept("p256.certificate"), ...trusted);
+  });
+
+  it("adopts a third roster", async () => {
+    const { text } = await machines.change("--token", "third=ns", "--wait", "0");
+    await machines.approve(/^code: (.*)$/m.exec(text)?.[1] ?? expect.fail(text), ["n1", "n2"]);
+    await eventually("the agent's copy", () => existsSync(machines.at("s1/cluster.roster-3.json")));
+  });
+
+  it("verifies and continues its archive", async () => {
+    await machines.ok("audit", "verify", "--offline", machines.at("aud-state"));
+    await machines.ok("audit", "archive", "--now");
+    expect(existsSync(machines.at("aud-state/000002"))).to.equal(true);
+  });
+});
