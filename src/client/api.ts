@@ -921,7 +921,7 @@ export interface HsmClient {
   /**
    * Turns a session key into a permanent key with these names.
    * @throws HsmError `ERR_REFUSED_BY_POLICY` if client.toml requires backups, because a session key
-   *   has none, or if fewer than k of its nodes run a release after 0.2.0; `ERR_KEY_NOT_ACTIVE` if
+   *   has none, or if fewer than k of its nodes run release 0.3.0 or later; `ERR_KEY_NOT_ACTIVE` if
    *   the key ended first
    */
   makeKeyPermanent(keyId: string, names: Names, options?: CallOptions): Promise<void>;

@@ -47,6 +47,6 @@ export async function requireCapability(
 export function unmetNeed({ what }: Need, count: number): HsmError {
   return new HsmError(
     "ERR_UNSUPPORTED_MECHANISM",
-    `${what} needs a release after 0.2.0 on ${count} nodes, and fewer have confirmed that they run one: check thsm status, and upgrade all nodes, clients and auditors`,
+    `${what} needs release 0.3.0 or later on ${count} nodes, and fewer have confirmed that they run it: check thsm status, and upgrade all nodes, clients and auditors`,
   );
 }

@@ -122,7 +122,7 @@ threshold protocol for ECDSA is new and has had no external review. Use RSA or
 Ed25519 for a KSK.
 
 For P-256 and Ed25519 keys, all nodes and auditors need release 0.2.0 or later.
-P-384 keys, signing limits and --locked need a release after 0.2.0.
+P-384 keys, signing limits and --locked need release 0.3.0 or later.
 
 Examples:
   thsm key generate --label zsk --hash sha256 --encoding pkcs1v15 \\

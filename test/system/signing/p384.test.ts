@@ -79,7 +79,7 @@ needs(slow, releasedBuild("e811f41")).describe("a P-384 key and release 0.2.0", 
   step("is refused while too many nodes are old", async () => {
     await Promise.all(["n1", "n2", "n3"].map(upgrade));
     const { text } = await cluster.thsm(...generate);
-    expect(text).to.contain("a P-384 key needs a release after 0.2.0 on 4 nodes");
+    expect(text).to.contain("a P-384 key needs release 0.3.0 or later on 4 nodes");
   });
 
   step("is generated without the last old node", async () => {
