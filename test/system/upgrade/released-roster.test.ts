@@ -16,14 +16,18 @@ describe("the cluster with a roster that 0.3.0 stored", function () {
   let machines: Machines;
   const kept = (name: string): string => machines.at("kept", name);
 
-  /** The stored certificates expire in 2029. This keeps their keys, names and extensions. */
+  /** The stored certificates expire in 2029, and their CA in 2036. This keeps their keys, names and extensions. */
   async function extendCertificates(): Promise<void> {
     const ca = ["-CA", machines.at("admin/ca/ca.crt"), "-CAkey", machines.at("admin/ca/ca.key")];
     const members = [...nodes, "ns", "aud", "admin/workstation", "admin/provisioner"];
     for (const name of ["s1/tls/server.crt", ...members.map((dir) => `${dir}/cert.pem`)]) {
       const file = machines.at(name);
-      const { stdout } = await succeed("openssl", ["x509", "-in", file, ...ca, "-days", "825"]);
-      await writeFile(file, stdout);
+      const key = file.replace(/crt$/, "key").replace(/cert\.pem$/, "key.pem");
+      const x509 = ["x509", "-copy_extensions", "copy"];
+      const request = await succeed("openssl", [...x509, "-x509toreq", "-in", file, "-key", key]);
+      await succeed("openssl", [...x509, "-req", ...ca, "-days", "825", "-out", file], {
+        input: request.stdout,
+      });
     }
   }
 
