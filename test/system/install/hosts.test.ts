@@ -1,5 +1,6 @@
 /** @module The Debian packages and their units on simulated hosts. A healthy cluster must be silent after every step. */
 import { expect } from "chai";
+import { previous } from "../../released/releases.js";
 import {
   allHosts,
   backupDirectory,
@@ -11,7 +12,7 @@ import {
 import { installed, needs, releasedBuild, slow } from "../../support/needs.js";
 import { procedure, type Step } from "../../support/steps.js";
 
-const previousRelease = "e1007f2";
+const previousRelease = previous.commit;
 const machine = [bootableHosts(), installed("go")];
 const services = [
   ["nats", "thsm-nats"],
