@@ -9,7 +9,7 @@ import { HsmError } from "../errors.js";
 import { readIfPresent, syncDirectory, writeFileDurably } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { isConnected } from "../streams/connection.js";
-import { signalReload, testConfiguration } from "./server-process.js";
+import { signalServer, testConfiguration } from "./server-process.js";
 
 /** How long a server gets to start or to reload. */
 const loadMs = 5000;
@@ -20,6 +20,8 @@ export class Reloader {
   readonly #log: Logger;
   /** The configuration that the server has not confirmed yet. */
   #pending: { readonly probe: string; readonly since: number; signalledAt: number } | undefined;
+  /** When the server was last found not to be running. */
+  #absentAt = -Infinity;
 
   constructor(file: string, log: Logger) {
     this.#file = file;
@@ -33,6 +35,7 @@ export class Reloader {
   async apply(
     { text, agent }: ServerConf,
     connection: NatsConnection | undefined,
+    clock: () => number = () => performance.now(),
   ): Promise<boolean> {
     const { probe, pidFile } = agent;
     const isNew = await this.#install(text);
@@ -41,14 +44,21 @@ export class Reloader {
       this.#pending = undefined;
       return true;
     }
-    const now = performance.now();
+    const now = clock();
     if (isNew || this.#pending?.probe !== probe)
       this.#pending = { probe, since: now, signalledAt: -Infinity };
     const isLate = now - this.#pending.since > loadMs;
     // Without a connection, the server may be running with a file that lacks the agent's login.
     if ((isNew || isUp || isLate) && now - this.#pending.signalledAt > repeatMs) {
-      await signalReload(pidFile);
-      this.#pending.signalledAt = now;
+      // A starting server reads the file anyway, and a reload would reject the members that are logging in.
+      const isStarting = !isNew && !isUp && now - this.#absentAt < repeatMs;
+      try {
+        await signalServer(pidFile, isStarting ? 0 : "SIGHUP");
+      } catch (error) {
+        this.#absentAt = now;
+        throw error;
+      }
+      if (!isStarting) this.#pending.signalledAt = now;
     }
     if (!isLate) return false;
     const what = isUp ? `has not loaded ${this.#file}` : "is down, or does not admit its agent";

@@ -31,15 +31,15 @@ export async function testConfiguration(file: string): Promise<void> {
   }
 }
 
-/** @throws HsmError `ERR_BROKER_UNREACHABLE` if the file names no running server */
-export async function signalReload(pidFile: string): Promise<void> {
+/** Signal 0 only checks that it runs. @throws HsmError `ERR_BROKER_UNREACHABLE` if the file names no running server */
+export async function signalServer(pidFile: string, signal: "SIGHUP" | 0): Promise<void> {
   try {
     const pid = Number(await readFile(pidFile, "utf8"));
     // The file outlives the server, and SIGHUP would end most programs that got its id.
     const args = (await readFile(`/proc/${pid}/cmdline`, "utf8")).split("\0");
     if (!args[0]?.includes("nats-server") && args[0] !== natsServerProgram())
       throw new Error(`process ${pid} is another program`);
-    process.kill(pid, "SIGHUP");
+    process.kill(pid, signal);
   } catch (cause) {
     const text = `cannot reload the server that ${pidFile} names (${reasonOf(cause)}): run systemctl restart thsm-nats`;
     throw new HsmError("ERR_BROKER_UNREACHABLE", text, { cause });

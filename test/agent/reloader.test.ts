@@ -1,0 +1,40 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { Reloader } from "../../src/agent/reloader.js";
+import type { ServerConf } from "../../src/deployment/server-conf.js";
+import { silentLogger } from "../../src/log.js";
+
+describe("an agent whose server was down", () => {
+  for (const [what, afterMs, signal] of [
+    ["does not reload it while it starts", 1000, "SIGTERM"],
+    ["reloads it if it still does not admit the agent", 60_000, "SIGHUP"],
+  ] as const) {
+    it(what, async () => {
+      const dir = await mkdtemp(join(tmpdir(), "thsm-reload-"));
+      const [file, pidFile] = [join(dir, "server.conf"), join(dir, "pid")];
+      await writeFile(file, "");
+      const reloader = new Reloader(file, silentLogger);
+      const conf = { text: "", agent: { probe: "probe", pidFile } } as ServerConf;
+      const passAt = (ms: number): Promise<unknown> =>
+        reloader.apply(conf, undefined, () => ms).catch(String);
+      // The first signal ends this process.
+      const server = spawn("bash", ["-c", "echo; read"], { argv0: "nats-server" });
+      const ended = once(server, "exit");
+      try {
+        await once(server.stdout, "data");
+        await passAt(0);
+        expect(await passAt(10_000)).to.include("cannot reload");
+        await writeFile(pidFile, String(server.pid));
+        await passAt(10_000 + afterMs);
+      } finally {
+        server.kill("SIGTERM");
+        await rm(dir, { recursive: true });
+      }
+      expect(await ended).to.deep.equal([null, signal]);
+    });
+  }
+});
