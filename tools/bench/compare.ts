@@ -8,6 +8,7 @@ import { mkdir, rename, rm } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { findNatsServer } from "../../src/cli/programs.js";
 import { packageFolder } from "../../src/package.js";
 import type { TurnResult, Start, Turn } from "./build-process.js";
 
@@ -118,7 +119,9 @@ class BuildProcess {
   readonly #ended: Promise<Answer>;
 
   constructor(build: string) {
-    this.#process = fork(fileURLToPath(new URL("build-process.js", import.meta.url)), [build]);
+    // The other build has no .tools, and would find another nats-server.
+    const env = { ...process.env, THSM_NATS_SERVER: findNatsServer() };
+    this.#process = fork(fileURLToPath(new URL("build-process.js", import.meta.url)), [build], { env });
     this.#ended = new Promise((settle) => {
       this.#process.once("exit", () => settle({ error: "it has ended" }));
     });

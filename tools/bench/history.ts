@@ -102,6 +102,8 @@ async function firstKey(cluster: TestCluster): Promise<{ client: HsmClient; key:
 }
 
 async function fillStreams(cluster: TestCluster, key: KeyInfo, messages: number): Promise<void> {
+  // The auditor would spend the processors on reporting each of these unsigned messages.
+  await cluster.processes.stop("archive");
   const beganMs = performance.now();
   await fill(cluster.dir, key, messages, (done) => {
     const rate = (1000 * done) / (performance.now() - beganMs);

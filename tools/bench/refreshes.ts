@@ -2,10 +2,8 @@
  * @module `npm run bench:refreshes`: start-up times after many refreshes of one key, beside those after ten. The two
  * clusters take turns, so that other load on the machine affects both.
  */
-import { readdir, readFile, truncate, writeFile } from "node:fs/promises";
-import { basename, join } from "node:path";
+import { truncate } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parse, stringify } from "smol-toml";
 import { developmentLimits } from "../../src/streams/settings.js";
 import { TestCluster } from "../../test/support/dev-cluster.js";
 import { until } from "../../test/support/until.js";
@@ -49,7 +47,8 @@ async function measure(many: number, starts: number): Promise<void> {
         parties: 3,
         threshold: 2,
         limits,
-        prepare: removeKeysSection,
+        // `addRefreshes` writes the refresh protocol of a cluster without `[keys]`.
+        dealerless: false,
       });
       clusters.unshift(cluster);
       await refresh(cluster, times);
@@ -70,15 +69,6 @@ async function measure(many: number, starts: number): Promise<void> {
     console.log(tableOf(["median, ms", `${few} refreshes`, `${many} refreshes`, "ratio"], rows));
   } finally {
     for (const cluster of clusters) await cluster.close();
-  }
-}
-
-/** `addRefreshes` writes the refresh protocol of a cluster without `[keys]`. */
-async function removeKeysSection({ dir }: TestCluster): Promise<void> {
-  const names = await readdir(dir, { recursive: true });
-  for (const name of names.filter((one) => basename(one) === "cluster.toml")) {
-    const { keys: _keys, ...rest } = parse(await readFile(join(dir, name), "utf8"));
-    await writeFile(join(dir, name), stringify(rest));
   }
 }
 

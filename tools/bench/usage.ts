@@ -4,18 +4,20 @@ import { processorMs, residentMiB } from "./measure.js";
 
 export type Usage = Readonly<Record<string, { processorMs: number; residentMiB: number }>>;
 
+const isNode = (name: string): boolean => /^n\d+$/.test(name);
+
 export async function usage(dir: string): Promise<Usage> {
   const processes = new Processes(dir);
   const found: Record<string, Usage[string]> = {};
   for (const name of [...(await processes.known()), "client"]) {
     const pid = name === "client" ? process.pid : await processes.find(name);
-    if (pid === undefined || name === "pkcs11d") continue;
+    if (pid === undefined || name === "pkcs11d" || name === "archive") continue;
     found[name] = { processorMs: await processorMs(pid), residentMiB: await residentMiB(pid) };
   }
   return found;
 }
 
-/** Processor time of a signature in ms: nodes together, NATS, and the client with its combining. */
+/** Processor time of a signature in ms: nodes together, NATS with its agent, and the client with its combining. */
 export function perSignature(
   before: Usage,
   after: Usage,
@@ -23,13 +25,13 @@ export function perSignature(
 ): Record<"nodes" | "nats" | "client", number> {
   const spent = { nodes: 0, nats: 0, client: 0 };
   for (const [name, one] of Object.entries(after)) {
-    const group = name === "nats" || name === "client" ? name : "nodes";
+    const group = name === "client" ? name : isNode(name) ? "nodes" : "nats";
     spent[group] += (one.processorMs - (before[name]?.processorMs ?? 0)) / signatures;
   }
   return spent;
 }
 
-export const processKinds: readonly string[] = ["pkcs11d", "nodes", "nats"];
+export const processKinds: readonly string[] = ["pkcs11d", "nodes", "nats", "agent"];
 
 /** Each by the kind of process. */
 export interface KindUsage {
@@ -52,7 +54,7 @@ export async function usageByKind(
   const add = async (name: string): Promise<void> => {
     const pid = others[name] ?? (await processes.find(name));
     if (pid === undefined) return;
-    const kind = /^n\d+$/.test(name) ? "nodes" : name;
+    const kind = isNode(name) ? "nodes" : name;
     const [ms, now, peak] = await Promise.all([
       processorMs(pid),
       residentMiB(pid),
