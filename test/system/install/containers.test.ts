@@ -1,5 +1,5 @@
 /**
- * @module The containers of compose/, from thsm init to a signed zone. Minutes, root, and a Debian to
+ * @module The containers of compose/, from compose/up to a signed zone. Minutes, root, and a Debian to
  * debootstrap: only with SLOW=1 as root. `npm run test:containers` does the same.
  */
 import { spawn } from "node:child_process";
