@@ -121,7 +121,9 @@ class BuildProcess {
   constructor(build: string) {
     // The other build has no .tools, and would find another nats-server.
     const env = { ...process.env, THSM_NATS_SERVER: findNatsServer() };
-    this.#process = fork(fileURLToPath(new URL("build-process.js", import.meta.url)), [build], { env });
+    this.#process = fork(fileURLToPath(new URL("build-process.js", import.meta.url)), [build], {
+      env,
+    });
     this.#ended = new Promise((settle) => {
       this.#process.once("exit", () => settle({ error: "it has ended" }));
     });

@@ -1,36 +1,44 @@
-/** @module Adds many clients to a running cluster, as docs/members.md describes, and generates many keys. */
+/** @module Adds many clients to a running cluster, and generates many keys. */
 import { fork } from "node:child_process";
 import { once } from "node:events";
-import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { changeAtOnce } from "../../src/cli/dev/change.js";
+import { folders } from "../../src/cli/dev/layout.js";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
+import { readAgentState } from "../../src/deployment/agent-state.js";
 import { createMember } from "../../src/deployment/member-files.js";
-import { renderPart } from "../../src/deployment/public-part.js";
 import type { TestCluster } from "../../test/support/dev-cluster.js";
-import { changeCluster } from "../../src/cli/no-roster/index.js";
+import { eventually } from "../../test/support/eventually.js";
 
 const atOnce = 4;
+/** A proposal has a limited length. */
+const perRoster = 50;
 
 /** Returns their client.toml. Nodes have to be started again before they know them. */
 export async function addClients(
-  { dir, processes }: TestCluster,
+  { dir }: TestCluster,
   count: number,
   token: "dns" | "other" = "dns",
 ): Promise<string[]> {
   const names = Array.from({ length: count }, (_, i) => `host${i + 1}`);
-  const files: string[] = [];
-  for (const name of names) {
-    const part = await createMember({ dir: join(dir, name), role: "client", name, tls: false });
-    const file = join(dir, name, `${name}.public.toml`);
-    await writeFile(file, renderPart(part));
-    files.push(file);
+  for (let done = 0; done < count; done += perRoster) {
+    const listed = names.slice(0, done + perRoster);
+    const parts = await Promise.all(
+      listed
+        .slice(done)
+        .map((name) => createMember({ dir: join(dir, name), role: "client", name, tls: false })),
+    );
+    const clients = token === "dns" ? ["c1", ...listed] : listed;
+    const { roster } = await changeAtOnce(parts, {
+      dir,
+      token: [{ name: token, clients }],
+      retire: [],
+    });
+    await eventually(`the agent to apply roster ${roster}`, async () =>
+      (await readAgentState(join(dir, folders.nats)))?.roster.startsWith(`${roster} `),
+    );
   }
-  const clients = token === "dns" ? ["c1", ...names] : names;
-  await changeCluster(files, { dir, token: [{ name: token, clients }], retire: [] });
-  const nats = await processes.find("nats");
-  if (nats === undefined) throw new Error("NATS does not run");
-  process.kill(nats, "SIGHUP");
   return names.map((name) => join(dir, name, "client.toml"));
 }
 
