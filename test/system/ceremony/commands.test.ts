@@ -143,7 +143,7 @@ describe("thsm ceremony", function () {
     const flags = ["--skr", cluster.path("q.skr"), "--out", cluster.path("transcript")];
     const audit = await cluster.thsm("audit", "ceremony", statementId(text), ...flags);
     expect(audit.code, audit.text).to.equal(0);
-    expect(audit.text).to.include("24 RRSIGs").and.include("12 matching RRSIGs");
+    expect(audit.text).to.include("36 RRSIGs").and.include("12 matching RRSIGs");
 
     await writeSignatures(
       dir,
