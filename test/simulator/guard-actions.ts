@@ -10,6 +10,7 @@ import { holderNames } from "../../src/keys/dealing.js";
 import { guardInForce } from "../../src/keys/guard-record.js";
 import { holdersOf, kskOf, originOf } from "../../src/keys/guard-terms.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
+import { successionOf } from "../../src/keys/replacement.js";
 import { sshSignerOf, type SshSigner } from "../support/ssh-signer.js";
 import { pickKey, type Action, type Actions } from "./action.js";
 import { approveGuard } from "./administrator.js";
@@ -71,7 +72,6 @@ class Ceremonies {
     const holders = {
       ...originOf(record),
       ...holdersOf(this.world.cluster, record, move),
-      ...(move && { move: { lost: [] } }),
     };
     return this.#write({ action: "guard", ...this.#head(), ...people, ...holders, ...terms }, by);
   }
@@ -164,27 +164,43 @@ async function submitGuard(key: Ceremonies, dice: Dice, written: Written): Promi
   return `guard ${written.id.slice(0, 6)}, approved on [${administrators.join()}]`;
 }
 
+/** Unless the holders' administrators approve the resharing, only their approvals of a roster can authorise it. */
+async function moveUnderGuard(
+  key: Ceremonies,
+  dice: Dice,
+  sharing: Sharing,
+  lost: string[],
+  isApproved: boolean,
+): Promise<string> {
+  const { world, client } = key;
+  const done = await submitGuard(key, dice, key.guard(approvers, { move: { lost } }, sharing));
+  await world.run();
+  const { record } = key;
+  const holders = holderNames(record.dealing).filter((node) => !lost.includes(node));
+  const move = { ...sharing, base: record.dealing, lost, approvers: isApproved ? holders : [] };
+  world.command(client, () => new Dealer(world, client, record.keyId).redeal(record, move));
+  return `${done}, and its move to [${sharing.parties.join()}] with [${lost.join()}] lost`;
+}
+
 export const guardActions: Actions = {
   guard: onKey((key, dice) => submitGuard(key, dice, key.guard(approvers))),
   "recover the guard": onKey((key, dice) =>
     submitGuard(key, dice, key.guard(approvers, { authority: "administrators" })),
   ),
   "move under a guard": onKey(async (key, dice) => {
-    const { world, client } = key;
+    const { world } = key;
     const { threshold, parties } = key.record.dealing;
-    const everywhere = { threshold, parties: world.nodeNames };
-    const sharing = parties.length < world.nodes.length ? everywhere : pickSharing(world, dice);
-    const done = await submitGuard(key, dice, key.guard(approvers, {}, sharing));
-    await world.run();
-    const { record } = key;
-    const move = {
-      ...sharing,
-      base: record.dealing,
-      lost: [],
-      approvers: holderNames(record.dealing),
-    };
-    world.command(client, () => new Dealer(world, client, record.keyId).redeal(record, move));
-    return `${done}, and its move to [${sharing.parties.join()}]`;
+    const all = world.serving(world.nodes).map(({ name }) => name);
+    const sharing =
+      parties.length < all.length ? { threshold, parties: all } : pickSharing(world, dice);
+    return await moveUnderGuard(key, dice, sharing, [], true);
+  }),
+  "follow under a guard": onKey(async (key, dice) => {
+    const { threshold, parties: before } = key.record.dealing;
+    const parties = successionOf(key.client.bus.cluster, key.record)?.nodes;
+    if (parties === undefined) return undefined;
+    const lost = before.filter((node) => !parties.includes(node) && dice.oneIn(2));
+    return await moveUnderGuard(key, dice, { threshold, parties }, lost, dice.oneIn(2));
   }),
   ceremony: onKey(async (key) => {
     const written = key.sign(honest);

@@ -64,7 +64,7 @@ export class GuardLedger {
         else cause = this.#authority(node, before.guard, guard);
         this.#everStored.add(guard);
         if (cause === undefined) this.#violate(node, "changes its guard without authority");
-        else this.#world.reach(`guard changed ${cause}`);
+        else this.#reach(node, `guard changed ${cause}`);
       }
     }
   }
@@ -80,7 +80,7 @@ export class GuardLedger {
         if (!sharesSigning(node, written).some(isLocked)) continue;
         const isOfGuard = statement.guard === this.storedOn(node, statement.keyId)?.id;
         if (isApproved && isOfGuard && !closedBy.has(node.name))
-          this.#world.reach("approved RRset signed");
+          this.#reach(node, "approved RRset signed");
         else if (!node.disk.isStalled)
           this.#violate(node, `signs under statement ${written.id.slice(0, 6)}`);
       }
@@ -90,7 +90,7 @@ export class GuardLedger {
   onReport(node: SimulatedNode, { type, key, statement = "" }: Body): void {
     const [written, stored] = [this.statements.get(statement), this.storedOn(node, key)];
     if (written === undefined) return;
-    this.#world.reach(type);
+    this.#reach(node, type);
     if (type === "statement-closed") written.closedBy.add(node.name);
     const { closed } = stateOn(node, key);
     const hasShare = [...this.#world.ledger.of(node.name).shares].some(
@@ -118,7 +118,7 @@ export class GuardLedger {
     ) {
       this.#violate(node, "deals in a way that its guard does not describe");
     } else
-      this.#world.reach(parties === undefined ? "guarded key refreshed" : "guarded key reshared");
+      this.#reach(node, parties === undefined ? "guarded key refreshed" : "guarded key reshared");
   }
 
   #authority(
@@ -138,6 +138,12 @@ export class GuardLedger {
       this.#world.clock.nowMs - atMs >= 1000 * guardDelaySeconds && "delay",
     ].filter(Boolean);
     return grounds.length < 2 ? undefined : `by ${grounds.join(" and ")}`;
+  }
+
+  #reach({ name }: SimulatedNode, state: string): void {
+    const world = this.#world;
+    world.reach(state);
+    if (world.rosters?.first.nodes.includes(name) === false) world.reach(`${state} on a new node`);
   }
 
   #violate({ name }: SimulatedNode, text: string): void {

@@ -16,6 +16,12 @@ const pureFunctions: Readonly<Record<string, Readonly<Record<string, Key>>>> = {
   "validation/validate.js": { parseJson: (bytes: Uint8Array) => bytes },
   "identity/console.js": { identityFingerprint: (identity: string) => identity },
   "node/keys/key-log.js": { nameOf: ({ hash }: Hashed) => hash },
+  "ceremony/statement-text.js": { parseStatement: (text: string) => text },
+  "ceremony/ssh-signature.js": {
+    sshSigner: (...texts: string[]) => texts.join("\0"),
+    sshKeyMaterial: (key: string) => key,
+  },
+  "keys/guard-terms.js": { kskOf: (...all: unknown[]) => JSON.stringify(all) },
   "streams/subjects.js": { parseSubject: (text: string) => text },
   "streams/open.js": { readKeyEvent: ({ hash }: Hashed) => hash },
   "streams/entry-line.js": {

@@ -50,6 +50,7 @@ const jointTopics: typeof topics = [
 const firstJointSeed = 1_000_000;
 const firstRosterSeed = 2_000_000;
 const firstGuardSeed = 3_000_000;
+const firstMixedSeed = 4_000_000;
 
 const guardTopics: typeof topics = [
   ["ceremony", "veto", "roll back", "submit again"],
@@ -74,6 +75,23 @@ const rosterTopics: typeof topics = [
   ["withhold", "rival proposals", "roll back", "rival proposals"],
 ];
 
+const mixedTopics: typeof topics = [
+  ["ceremony", "replace a node", "follow under a guard", "ceremony", "veto"],
+  [
+    "replace a node",
+    "follow a replacement",
+    "resharing beyond a replacement",
+    "follow under a guard",
+  ],
+  ["replace a node", "follow under a guard", "replace a node", "follow under a guard"],
+  ["replace a node", "crash at a write", "follow under a guard", "repair", "guard"],
+  ["ceremony", "replace a node", "veto", "follow under a guard", "roll back", "submit again"],
+  ["recover the guard", "replace a node", "wait", "follow under a guard", "hostile statement"],
+  ["ceremony", "change the token by roster", "veto", "hostile roster", "lose the store"],
+  ["two histories", "replace a node", "guard", "move under a guard"],
+  ["replace a node", "restore", "guard", "ceremony"],
+];
+
 export interface Step {
   readonly action: string;
   /** For a step that is none of `actions`. */
@@ -90,18 +108,18 @@ export interface Plan {
 }
 
 export function planOf(seed: number): Plan {
-  if (seed >= firstGuardSeed) return withGuards(planWithoutRoster(seed), new Dice(-seed));
-  return seed < firstRosterSeed
-    ? planWithoutRoster(seed)
-    : withRoster(planWithoutRoster(seed), new Dice(-seed));
+  const [plan, dice] = [planWithoutRoster(seed), new Dice(-seed)];
+  if (seed >= firstMixedSeed)
+    return withTopics(withRoster(withGuards(plan, dice)), 2, mixedTopics, dice);
+  if (seed >= firstGuardSeed) return withTopics(withGuards(plan, dice), 2, guardTopics, dice);
+  return seed >= firstRosterSeed ? withTopics(withRoster(plan), 1, rosterTopics, dice) : plan;
 }
 
-function withRoster({ setup, steps }: Plan, dice: Dice): Plan {
+function withRoster({ setup, steps }: Plan): Plan {
   const byFile = new Set(["change the token's clients", "add or remove [keys]"]);
   const all = steps.map((step) =>
     byFile.has(step.action) ? Object.assign(step, { action: "change the token by roster" }) : step,
   );
-  insertTopics(all, 1, rosterTopics, dice);
   // A quorum is a majority, and copies of q identity keys are a quorum.
   const nodes = 2 * setup.threshold - 1;
   return {
@@ -118,7 +136,6 @@ function withGuards({ setup, steps }: Plan, dice: Dice): Plan {
   }));
   const rest = steps.filter(({ action }) => action !== "generate" && !(action in sessionActions));
   const all = [...opening, ...rest.slice(0, 6)];
-  insertTopics(all, 2, guardTopics, dice);
   // A guard's threshold is a majority of its nodes. Its guarantees assume that honest nodes keep their identity keys.
   return {
     setup: {
@@ -131,7 +148,8 @@ function withGuards({ setup, steps }: Plan, dice: Dice): Plan {
   };
 }
 
-function insertTopics(all: Step[], from: number, choice: typeof topics, dice: Dice): void {
+function withTopics({ setup, steps }: Plan, from: number, choice: typeof topics, dice: Dice): Plan {
+  const all = [...steps];
   let at = from;
   for (const action of dice.some(choice, 1 + dice.below(2)).flat()) {
     at += dice.pick([0, 0, 1, 2]);
@@ -141,6 +159,7 @@ function insertTopics(all: Step[], from: number, choice: typeof topics, dice: Di
       hops: dice.oneIn(4) ? dice.below(12) : Infinity,
     });
   }
+  return { setup, steps: all };
 }
 
 function planWithoutRoster(seed: number): Plan {

@@ -2,6 +2,7 @@
 import { approvalOf } from "../../src/identity/roster.js";
 import { proposalFor, type RosterChange } from "../../src/identity/roster-change.js";
 import { custodianSetFields } from "../../src/keys/backups.js";
+import { guardInForce } from "../../src/keys/guard-record.js";
 import { successionOf } from "../../src/keys/replacement.js";
 import { signClusterEvent, type ClusterEventFields } from "../../src/streams/cluster-events.js";
 import { pickKey, type Actions } from "./action.js";
@@ -52,6 +53,7 @@ export const rosterActions: Actions = {
       const { client, record, name } = pickKey(world, dice, "active") ?? {};
       const parties = client && record && successionOf(client.bus.cluster, record)?.nodes;
       if (client === undefined || record === undefined || parties === undefined) return undefined;
+      if (guardInForce(record) !== undefined) world.reach("replacement without the approvers");
       const late = dice.oneIn(2) ? world.nodeNames : [];
       for (const node of late) approveRoster(world, node, world.rosters!.of(node));
       await seconds(world, 1);

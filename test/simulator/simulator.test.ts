@@ -8,6 +8,7 @@ import type { Summary } from "./seeds.js";
 const main = fileURLToPath(new URL("main.js", import.meta.url));
 const seeds = isSlow ? 100_000 : 200;
 const jointSeeds = isSlow ? 5000 : 50;
+const mixedSeeds = isSlow ? 5000 : 5;
 const purposes = ["generation", "refresh", "redeal"];
 
 /** A simulator that never gets to these states would pass without showing anything. */
@@ -149,6 +150,26 @@ describe("the simulator of the key life cycle", () => {
       "guarded key refreshed",
       "guarded key reshared",
       "history accepted",
+      "guard recovered",
+    );
+  }).timeout(jointSeeds * 4000);
+
+  it("finds no violation with guards and rosters together", async () => {
+    const summary = await simulate("4000000", `${mixedSeeds}`, "--also", "4000009,4000012,4000060");
+    const onNewNode = [
+      "guard changed with a first share",
+      "guard changed by approvers and administrator",
+      "approved RRset signed",
+      "statement-closed",
+      "guarded key refreshed",
+      "guarded key reshared",
+    ];
+    expect(summary.reached).to.include.keys(
+      ...onNewNode.map((state) => `${state} on a new node`),
+      "replacement without the approvers",
+      "resharing beyond a replacement",
+      "hostile roster",
+      "store recovered",
       "guard recovered",
     );
   }).timeout(jointSeeds * 4000);
