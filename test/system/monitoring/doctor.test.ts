@@ -323,6 +323,7 @@ describe("thsm doctor", function () {
     const text = await readFile(conf, "utf8");
     const moved = text
       .replaceAll(at("nats"), folder)
+      .replace("  sync_interval: always\n", "")
       .replace(/^(listen: .*):\d+"$/m, `$1:${port}"`);
     await writeFile(conf, moved);
     const server = root.adopt(spawn(old, ["-c", conf], { stdio: "ignore" }));
