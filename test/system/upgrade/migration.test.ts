@@ -32,7 +32,7 @@ function suite(this: Mocha.Suite): void {
             : "client.toml";
       await machines.edit(
         `${name}/${file}`,
-        /\/var\/lib\/(nats|thsm)/g,
+        /\/var\/lib\/(nats|thsm-pkcs11d|thsm)/g,
         machines.at(`${name}-state`),
       );
       await machines.edit(`${name}/${file}`, /\/etc\/nats/g, machines.at(name));

@@ -192,6 +192,7 @@ for (const release of releases) {
         const printed = await run(process.execPath, [thsm, "--json", ...command.split(" ")], {
           env,
         });
+        expect(printed.stdout.length, printed.text).to.be.greaterThan(0);
         const now = new Set(fieldsOf(JSON.parse(printed.stdout.toString())));
         expect(
           [...new Set(then)].filter((field) => !now.has(field)),
