@@ -52,6 +52,11 @@ export function auditOf(
   );
 }
 
+/** Leaves out the note of each archive's newest receipt, which a healthy cluster has too. */
+export function withoutReceipts<T extends { readonly code: string }>(findings: readonly T[]): T[] {
+  return findings.filter(({ code }) => code !== "AUDIT_ARCHIVED");
+}
+
 /** Waits until all nodes have signed a checkpoint of every request that is stored now, and returns it. */
 export async function fullCheckpoint(place: Pick<TestCluster, "dir">): Promise<string> {
   const { last } = (await withHistory(place, ({ source }) => source.bounds())).THSM_REQ;
@@ -126,6 +131,9 @@ export async function republish(
   messages: readonly StoredMessage[],
 ): Promise<string> {
   const dir = await twin(cluster, name);
+  // The archive would show that the copies were stored at other times.
+  const config = auditorConfigOf(dir);
+  await writeFile(config, (await readFile(config, "utf8")).replace(/^archive = .*$/m, ""));
   const { servers, members } = await readCluster(join(dir, "provisioner/cluster.toml"));
   const publishers = new Map<string, { publisher: Publisher; close: () => Promise<void> }>();
   try {

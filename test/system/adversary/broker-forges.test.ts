@@ -9,7 +9,7 @@ import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { HsmError } from "../../../src/errors.js";
 import { streamNames } from "../../../src/streams/subjects.js";
 import type { Link, Packet } from "../../support/proxy.js";
-import { auditOf, bodyOf, readHistory } from "../../support/history.js";
+import { auditOf, bodyOf, readHistory, withoutReceipts } from "../../support/history.js";
 import { publicKeyOf } from "../../support/sign-loop.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
@@ -67,7 +67,7 @@ describe("a broker that stores nothing and forges everything", function () {
   const codes = async (): Promise<string[]> => {
     const { stdout } = await place.cluster.thsm("--json", "audit", "verify");
     const { findings } = JSON.parse(stdout.toString("utf8")) as { findings: { code: string }[] };
-    return [...new Set(findings.map(({ code }) => code))];
+    return [...new Set(withoutReceipts(findings).map(({ code }) => code))];
   };
 
   const telling = async (pattern: RegExp): Promise<number> => {
@@ -87,7 +87,7 @@ describe("a broker that stores nothing and forges everything", function () {
       expect((await sign()).error).to.equal(undefined);
       return deliveries.size === nodeNames.length;
     });
-    expect((await auditOf(place.cluster)).findings).to.deep.equal([]);
+    expect(withoutReceipts((await auditOf(place.cluster)).findings)).to.deep.equal([]);
     place.proxy.lie = (packet, link) => {
       if (!isRequest(packet)) return [packet];
       newest += 1;

@@ -19,6 +19,7 @@ import { Liar } from "../../support/liar.js";
 import { until } from "../../support/until.js";
 import { smallZone } from "../../support/small-zone.js";
 import { storedBodies } from "../../support/stored-bodies.js";
+import { withoutReceipts } from "../../support/history.js";
 
 const wrong = toBase64url(Buffer.alloc(128, 5));
 
@@ -91,7 +92,7 @@ describe("the audit of a zone that Knot signed", function () {
     ]);
     // The daemon that was killed could not close its sessions; what it had asked for just then has no result.
     const expected = ["AUDIT_SESSION_OPEN", "AUDIT_REQUEST_WITHOUT_RESULT", "AUDIT_NODE_SUSPECT"];
-    for (const { severity, code, node = "n2" } of findings) {
+    for (const { severity, code, node = "n2" } of withoutReceipts(findings)) {
       if (severity === "note")
         expect({ node, code }).to.satisfy(() => node === "n2" && expected.includes(code));
     }

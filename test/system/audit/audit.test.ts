@@ -6,7 +6,7 @@ import type { StoredMessage } from "../../../src/streams/envelope.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import type { AuditReport } from "../../../src/index.js";
 import type { Audited } from "../../audit/audited.js";
-import { auditOf, bodyOf, readHistory, republish } from "../../support/history.js";
+import { auditOf, bodyOf, readHistory, republish, withoutReceipts } from "../../support/history.js";
 import { isSlow } from "../../support/slow.js";
 import { fixture } from "../../support/steps.js";
 import { startNats } from "../../../src/cli/dev/cluster.js";
@@ -73,7 +73,8 @@ describe("thsm audit", function () {
     // Twelve wishes and two keys' tests.
     expect(text).to.contain("14 signatures are valid, 14 were recombined from their shares");
     expect(text).to.match(/\b0 findings/);
-    expect(await report()).to.deep.include({ clean: true, findings: [] });
+    const { clean, findings } = await report();
+    expect([clean, findings.map((one) => one.code)]).to.deep.equal([true, ["AUDIT_ARCHIVED"]]);
   });
 
   it("finds the same in an export", async () => {
@@ -96,7 +97,7 @@ describe("thsm audit", function () {
     it("finds nothing when it is the same", async () => {
       const dir = await republish(cluster, "same", history);
       const { findings, summary } = await auditOf({ dir });
-      expect(findings).to.deep.equal([]);
+      expect(withoutReceipts(findings)).to.deep.equal([]);
       expect(summary).to.include({ signaturesRecombined: 14 });
     });
 

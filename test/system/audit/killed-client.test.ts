@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { KeyInfo } from "../../../src/client/index.js";
 import { until } from "../../support/until.js";
 import { TestCluster } from "../../support/dev-cluster.js";
-import { auditOf, bodyOf, readHistory } from "../../support/history.js";
+import { auditOf, bodyOf, readHistory, withoutReceipts } from "../../support/history.js";
 import { isSlow } from "../../support/slow.js";
 import { testProgram } from "../../support/test-programs.js";
 
@@ -77,7 +77,7 @@ describe("a client that is killed", function () {
     const { findings, summary } = await auditOf(cluster);
     // What was asked for at that instant has no answer; what was tried again may stand behind newer words.
     const expected = ["AUDIT_REQUEST_WITHOUT_RESULT", "AUDIT_CHAIN_ORDER"];
-    const others = findings.filter(({ code }) => !expected.includes(code));
+    const others = withoutReceipts(findings).filter(({ code }) => !expected.includes(code));
     expect(others.map(({ text }) => text)).to.deep.equal([]);
     expect(summary.inFlight).to.equal(0);
     expect(await outboxes()).to.deep.equal([]);

@@ -7,6 +7,7 @@ import { TestCluster } from "../../support/dev-cluster.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { buildApplication } from "../../support/sign-loop.js";
+import { withoutReceipts } from "../../support/history.js";
 
 const nodes = ["n1", "n2", "n3"];
 const dayMs = 86_400_000;
@@ -94,7 +95,10 @@ describe("a KSK on nodes with a deletion delay of seven days", function () {
     expect(await sharesOf(id)).to.equal(3);
     await cluster.thsm(...console, id, "--yes");
     await until("n1 has erased it", async () => (await sharesOf(id)) === 2);
-    const { findings } = await cluster.thsmJson<{ findings: unknown[] }>("audit", "verify");
-    expect(findings).to.deep.equal([]);
+    const { findings } = await cluster.thsmJson<{ findings: { code: string }[] }>(
+      "audit",
+      "verify",
+    );
+    expect(withoutReceipts(findings)).to.deep.equal([]);
   });
 });

@@ -18,6 +18,7 @@ import { addSecondClient, writeSecondConfig } from "../../support/second-client.
 import { signText } from "../../support/sign-text.js";
 import { until } from "../../support/until.js";
 import { storedBodies } from "../../support/stored-bodies.js";
+import { withoutReceipts } from "../../support/history.js";
 
 const data = createHash("sha256").update("what to sign").digest();
 
@@ -83,8 +84,11 @@ describe("a token of two name servers", function () {
     await standby.letKeyGo(keyId, ends);
     await until("the key is destroyed", async () => !(await isThere()));
     expect(Date.now()).to.be.at.least(ends.getTime());
-    const { findings } = await cluster.thsmJson<{ findings: unknown[] }>("audit", "verify");
-    expect(findings).to.deep.equal([]);
+    const { findings } = await cluster.thsmJson<{ findings: { code: string }[] }>(
+      "audit",
+      "verify",
+    );
+    expect(withoutReceipts(findings)).to.deep.equal([]);
   });
 
   it("has new shares of a key only when both follow, and names the one who does not", async () => {
