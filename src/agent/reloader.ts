@@ -48,16 +48,12 @@ export class Reloader {
     if (isNew || this.#pending?.probe !== probe)
       this.#pending = { probe, since: now, signalledAt: -Infinity };
     const isLate = now - this.#pending.since > loadMs;
+    if (!isUp) await signalServer(pidFile, 0).catch(() => (this.#absentAt = now));
     // Without a connection, the server may be running with a file that lacks the agent's login.
     if ((isNew || isUp || isLate) && now - this.#pending.signalledAt > repeatMs) {
       // A starting server reads the file anyway, and a reload would reject the members that are logging in.
       const isStarting = !isNew && !isUp && now - this.#absentAt < repeatMs;
-      try {
-        await signalServer(pidFile, isStarting ? 0 : "SIGHUP");
-      } catch (error) {
-        this.#absentAt = now;
-        throw error;
-      }
+      await signalServer(pidFile, isStarting ? 0 : "SIGHUP");
       if (!isStarting) this.#pending.signalledAt = now;
     }
     if (!isLate) return false;

@@ -9,9 +9,10 @@ import type { ServerConf } from "../../src/deployment/server-conf.js";
 import { silentLogger } from "../../src/log.js";
 
 describe("an agent whose server was down", () => {
-  for (const [what, afterMs, signal] of [
-    ["does not reload it while it starts", 1000, "SIGTERM"],
-    ["reloads it if it still does not admit the agent", 60_000, "SIGHUP"],
+  for (const [what, isLong, afterMs, signal] of [
+    ["does not reload it while it starts", true, 1000, "SIGTERM"],
+    ["does not reload it while it starts after a short outage", false, 1000, "SIGTERM"],
+    ["reloads it if it still does not admit the agent", true, 60_000, "SIGHUP"],
   ] as const) {
     it(what, async () => {
       const dir = await mkdtemp(join(tmpdir(), "thsm-reload-"));
@@ -27,7 +28,7 @@ describe("an agent whose server was down", () => {
       try {
         await once(server.stdout, "data");
         await passAt(0);
-        expect(await passAt(10_000)).to.include("cannot reload");
+        if (isLong) expect(await passAt(10_000)).to.include("cannot reload");
         await writeFile(pidFile, String(server.pid));
         await passAt(10_000 + afterMs);
       } finally {

@@ -156,7 +156,12 @@ export async function startNats(
     accepts({ host: hostname, port: Number(port) }),
   );
   const configFile = join(dir, folders.provisioner, "provisioner.toml");
-  await provisionCluster({ configFile, ...(limits === undefined ? {} : { limits }) });
+  // JetStream does not answer while the agent reloads the server.
+  await provisionCluster({
+    configFile,
+    waitMs: startMs,
+    ...(limits === undefined ? {} : { limits }),
+  });
   return true;
 }
 
