@@ -1,11 +1,12 @@
 import { expect } from "chai";
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { sshKeyMaterial, sshSigner } from "../../src/ceremony/ssh-signature.js";
 import { HsmError } from "../../src/errors.js";
 import { armoured, sshKeyTypes, sshSignerOf, sshStrings } from "../support/ssh-signer.js";
+import { needs, installed } from "../support/needs.js";
 
 const [text, space] = ["thsm statement 1\n", "thsm-approve"];
 
@@ -57,13 +58,12 @@ describe("SSH signatures", () => {
     expect(sshKeyMaterial(`ssh-ed25519 ${asToken}`)).to.equal(undefined);
   });
 
-  describe("and ssh-keygen", () => {
+  needs(installed("ssh-keygen")).describe("and ssh-keygen", () => {
     let cwd: string;
     const keygen = (...words: string[]): string =>
       execFileSync("ssh-keygen", ["-q", ...words], { cwd, input: text, encoding: "utf8" });
-    before(function () {
+    before(() => {
       cwd = mkdtempSync(join(tmpdir(), "thsm-ssh-"));
-      if (spawnSync("ssh-keygen", ["-?"]).error !== undefined) this.skip();
     });
     after(() => rmSync(cwd, { recursive: true }));
 

@@ -16,6 +16,7 @@ import { DoctorRun } from "../../src/cli/doctor/doctor-run.js";
 import { readLog } from "../../src/cli/doctor/service-log.js";
 import { actAs, userFor } from "../../src/cli/status/user.js";
 import { readConfig } from "../../src/client/index.js";
+import { need, skipWithout } from "../support/needs.js";
 
 const [nobody, other] = [65_534, 54_321];
 
@@ -49,7 +50,7 @@ describe("the doctor among untrusted users", function () {
   const at = (path: string): string => join(root, path);
 
   before(function () {
-    if (process.geteuid?.() !== 0) this.skip();
+    skipWithout(this, need(process.geteuid?.() === 0, "root"));
   });
   beforeEach(() => {
     root = fs.mkdtempSync(join(tmpdir(), "thsm-trust-"));

@@ -14,6 +14,7 @@ import { knotFindings, warningOf } from "../../src/cli/status/knot.js";
 import { localFindings, lockoutOf, withLocalFaults } from "../../src/cli/status/local.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";
 import { createWholeCluster } from "../../src/cli/no-roster/index.js";
+import { need, skipWithout } from "../support/needs.js";
 
 const welcome = Buffer.concat([
   Buffer.from([0, 0, 0, 15]),
@@ -110,7 +111,7 @@ describe("the status of a name server", function () {
   });
 
   it("warns root of a directory in which the daemon cannot count PIN attempts", async function () {
-    if (process.geteuid?.() !== 0) this.skip();
+    skipWithout(this, need(process.geteuid?.() === 0, "root"));
     const nobody = userWith(65_534, 65_534);
     const found = async (): Promise<string[]> =>
       (await localFindings(at("client/client.toml"), nobody)).map(({ code }) => code);
@@ -182,7 +183,7 @@ describe("the status of a name server", function () {
   });
 
   it("warns when a Knot that uses the module may not open the socket", async function () {
-    if (process.geteuid?.() !== 0) this.skip();
+    skipWithout(this, need(process.geteuid?.() === 0, "root"));
     const [uid, gid, otherGid] = [54_321, 54_322, 54_323];
     const lockout = (peers: readonly string[] = []): Promise<string | undefined> =>
       lockoutOf(at("knot.conf"), uid, at("socket"), peers);

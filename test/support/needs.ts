@@ -54,6 +54,8 @@ export function needs(...all: readonly Need[]): Definitions {
 /** For what only the running test can find out. */
 export function skipWithout(context: Mocha.Context, missing: Need): void {
   if (missing === false) return;
-  context.runnable().title += ` [needs ${missing}]`;
+  const running = context.runnable();
+  // A hook skips its whole suite, and its own title is not reported.
+  (context.currentTest === undefined ? running : running.parent!).title += ` [needs ${missing}]`;
   context.skip();
 }

@@ -18,7 +18,6 @@ import {
   provisionCluster,
   provisionerConfigOf,
 } from "../../../src/cli/provision.js";
-import { findProgram } from "../../../src/cli/programs.js";
 import type { Processes } from "../../../src/cli/dev/processes.js";
 import type { DoctorFinding } from "../../../src/cli/doctor/doctor-run.js";
 import { Authority, createTlsKey } from "../../../src/deployment/tls.js";
@@ -35,6 +34,7 @@ import { fixture } from "../../support/steps.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { until } from "../../support/until.js";
 import { createWholeCluster } from "../../../src/cli/no-roster/index.js";
+import { need, skipWithout } from "../../support/needs.js";
 
 const isRoot = process.geteuid?.() === 0;
 const newest = natsServers.at(-1) ?? "nats-server";
@@ -266,7 +266,7 @@ describe("thsm doctor", function () {
   });
 
   it("looks with the eyes of a service's user when root runs it", async function () {
-    if (!isRoot) this.skip();
+    skipWithout(this, need(isRoot, "root"));
     const folder = await copyOf("n1");
     await succeed("chown", ["-R", "65534:65534", folder]);
     const outcome = await doctor([folder]);
@@ -277,7 +277,7 @@ describe("thsm doctor", function () {
   });
 
   it("names programs that a service's user cannot read", async function () {
-    if (!isRoot) this.skip();
+    skipWithout(this, need(isRoot, "root"));
     const folder = await copyOf("n1");
     await succeed("chown", ["-R", "65534:65534", folder]);
     const closed = root.path("closed.js");
@@ -301,7 +301,7 @@ describe("thsm doctor", function () {
   });
 
   it("names core dumps of a node that runs", async function () {
-    if (!isRoot) this.skip();
+    skipWithout(this, need(isRoot, "root"));
     const { at, processes } = await healthy();
     const pid = String(await processes.find("n2"));
     await succeed("prlimit", ["--pid", pid, "--core=1000000:unlimited"]);
@@ -314,8 +314,11 @@ describe("thsm doctor", function () {
   });
 
   it("names an old server", async function () {
-    const old = findProgram("nats-server") ?? "";
-    if (knownVulnerabilities(versionOf(old)) === undefined) this.skip();
+    const old = natsServers[0] ?? "";
+    skipWithout(
+      this,
+      need(knownVulnerabilities(versionOf(old)) !== undefined, "an old nats-server"),
+    );
     const { at } = await healthy();
     const folder = await copyOf("nats");
     const conf = join(folder, "server.conf");
@@ -524,7 +527,7 @@ describe("thsm doctor", function () {
   });
 
   it("logs in as Knot does, and keeps its PIN file readable", async function () {
-    if (!isRoot) this.skip();
+    skipWithout(this, need(isRoot, "root"));
     const { at } = await healthy();
     const folder = await copyOf("client");
     const [pin, conf] = [join(folder, "knot.pin"), join(folder, "knot.conf")];
