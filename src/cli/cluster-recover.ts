@@ -136,12 +136,12 @@ export function omissionIn({ omit, since, keep = [] }: RecoverFlags): Pick<Recov
 
 /** The configurations of active members whose login keys are here, operators first. */
 async function loginsIn(dir: string): Promise<string[]> {
-  const folders = await readdir(dir).catch((cause: unknown) => {
+  const entries = await readdir(dir).catch((cause: unknown) => {
     throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${dir}: ${reasonOf(cause)}`, { cause });
   });
   const logins: string[] = [];
   for (const role of ["operator", "client"] as const) {
-    for (const file of folders.toSorted().map((folder) => join(dir, folder, `${role}.toml`))) {
+    for (const file of entries.toSorted().map((folder) => join(dir, folder, `${role}.toml`))) {
       if (!existsSync(file)) continue;
       const { name, loginFile, cluster } = await readConfig(NamedLogin, file, true);
       const isActive = (await readCluster(cluster)).find(role, name)?.retired === false;
