@@ -171,22 +171,22 @@ export class Hosts {
 
   /** Every warning, finding, note and failure of `thsm status` and `thsm doctor`, on every host. */
   async complaints(): Promise<string[]> {
-    return (await Promise.all(allHosts.map((host) => this.#complaintsOn(host)))).flat();
-  }
-
-  async #complaintsOn(host: string): Promise<string[]> {
-    const thsm = async (command: string, ofAdmin: string): Promise<string[]> => {
-      const end = '2>&1 || echo "exit code $?"';
-      const text = await (host === "admin"
-        ? this.asAdmin(`thsm ${command} ${ofAdmin} ${end}`)
-        : this.on(host, `thsm ${command} ${end}`));
-      return text.split("\n").filter(Boolean);
-    };
-    const status = await thsm("status", "--as my-cluster/workstation/operator.toml");
-    const isGood =
-      /^(SIGNING WORKS|NO FAULT ON THIS HOST);/.test(status[0] ?? "") &&
-      !status.some((line) => complaint.test(line));
-    const doctor = await thsm("doctor", "my-cluster");
-    return [...(isGood ? [] : status), ...doctor].map((line) => `${host}: ${line}`);
+    const found: string[] = [];
+    for (const host of allHosts) {
+      const thsm = async (command: string, ofAdmin: string): Promise<string[]> => {
+        const end = '2>&1 || echo "exit code $?"';
+        const text = await (host === "admin"
+          ? this.asAdmin(`thsm ${command} ${ofAdmin} ${end}`)
+          : this.on(host, `thsm ${command} ${end}`));
+        return text.split("\n").filter(Boolean);
+      };
+      const status = await thsm("status", "--as my-cluster/workstation/operator.toml");
+      const isGood =
+        /^(SIGNING WORKS|NO FAULT ON THIS HOST);/.test(status[0] ?? "") &&
+        !status.some((line) => complaint.test(line));
+      const doctor = await thsm("doctor", "my-cluster");
+      found.push(...[...(isGood ? [] : status), ...doctor].map((line) => `${host}: ${line}`));
+    }
+    return found;
   }
 }
