@@ -54,6 +54,15 @@ describe("listening for a status", () => {
     expect(said()).to.include({ beat: 5, sharesPerSecond: 10 });
   });
 
+  it("does not take a delayed heartbeat for a wrong clock", async () => {
+    const { beat, said } = begin(false);
+    beat(one, 4);
+    const { clockMs } = said();
+    await clock.advance(2400);
+    beat(one, 5);
+    expect(said()).to.include({ beat: 5, clockMs });
+  });
+
   it("goes on when a copy answers last, and names it", async () => {
     const { answer, beat, endsSoon, said } = begin(true);
     for (const node of nodes) answer(node);

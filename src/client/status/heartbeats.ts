@@ -19,7 +19,8 @@ export interface Heard {
   /** The first and the last heartbeat of the node's latest boot. */
   readonly first: Heartbeat;
   readonly body: Heartbeat;
-  readonly atMs: number;
+  /** How far the node's clock is ahead. A delay only lowers this value, so the highest one counts. */
+  readonly clockMs: number;
   /**
    * All boots that were heard. `isTwice`: an earlier boot was heard after a later one, which a restart cannot
    * cause.
@@ -73,10 +74,11 @@ function hear(body: Heartbeat, before: Heard | undefined): Heard {
   // A replayed beat of an earlier boot is older than all beats of the current boot. Compare with the first of them:
   // two processes that beat at the same moment can be heard in either order.
   const isNew = before === undefined || body.time > before.first.time;
+  const clockMs = Date.parse(body.time) - Date.now();
   return {
     first: isSameBoot ? first : body,
     body,
-    atMs: Date.now(),
+    clockMs: before !== undefined && isSameBoot ? Math.max(before.clockMs, clockMs) : clockMs,
     boots: new Set([...boots, body.boot]),
     isTwice: isTwice || (!isSameBoot && isNew && boots.has(body.boot)),
     lacks: body.lacks ?? before?.lacks,
@@ -86,7 +88,7 @@ function hear(body: Heartbeat, before: Heard | undefined): Heard {
 export function statusFromHeartbeats({
   first,
   body,
-  atMs,
+  clockMs,
   isTwice,
   lacks,
 }: Heard): Partial<NodeStatus> {
@@ -97,7 +99,7 @@ export function statusFromHeartbeats({
     beat,
     queued,
     activeKeys,
-    clockMs: Date.parse(body.time) - atMs,
+    clockMs,
     ...(isTwice ? { isTwice } : {}),
     ...(software === undefined ? {} : { software }),
     ...(signed === undefined ? {} : { signed }),
