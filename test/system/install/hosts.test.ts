@@ -40,7 +40,7 @@ async function expectSilence(): Promise<void> {
 
 needs(...machine).describe("the packages under systemd", function () {
   const step = onNewHosts(this);
-  const slowStep: Step = slow === false ? step : (title, body) => needs(slow).it(title, body);
+  const slowStep = needs(slow).using(step);
 
   step("install a cluster with backups on bare hosts", async () => {
     await hosts.install("/packages");

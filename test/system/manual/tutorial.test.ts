@@ -28,7 +28,7 @@ describe("the tutorial", function () {
   this.timeout(600_000);
   pasteSections({
     sections,
-    // A reader without Go has Debian's server.
+    // After bin/setup, the reader has Debian's server.
     environment: { THSM_NATS_SERVER: natsServers[0] },
     cleanUp: `cd tutorial || exit
 PATH=$PATH:/usr/sbin knotc -c knot.conf stop
