@@ -587,6 +587,8 @@ export interface StatementOptions extends Pick<
   /** How long to wait for the nodes, and again for the approval of a move. Default: one minute. */
   readonly waitMs?: number;
   readonly onProgress?: (progress: StatementProgress) => void;
+  /** Makes `thsm status` count the statement's bundles only after `reportSkr`. Default: from its submission. */
+  readonly reportsSkr?: boolean;
 }
 
 /** What a statement, or the veto against it, still needs. */
@@ -886,7 +888,7 @@ export interface HsmClient {
   vetoStatement(vetoed: VetoedStatement, options?: StatementOptions): Promise<StatementProgress>;
   /**
    * Reports that the bundles of the statement `text` are signed and saved, as far as they expire by
-   * `expires`. Until then, `thsm status` does not count them.
+   * `expires`. See `StatementOptions.reportsSkr`.
    * @throws HsmError `ERR_CONFLICT` if no such statement approves signatures
    */
   reportSkr(text: string, expires: Date, options?: CallOptions): Promise<void>;

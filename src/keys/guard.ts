@@ -77,7 +77,7 @@ function submit(
     approvedBy,
     confirmed: [],
     bound: [],
-    ...(!isGuard && before.expectsSkrs && { signedUntil: 0 }),
+    ...(!isGuard && before.expectedSkr === id && { signedUntil: 0 }),
   };
   const statements = [...before.statements, added];
   const displaced = statements
@@ -166,7 +166,7 @@ function veto(
 
 /** Only `thsm status` uses these reports. No rule may depend on them, because release 0.3.0 skips them. */
 export function recordSkr(before: KeyRecord, event: StepEvent<"report-skr">): Outcome {
-  if (event.type === "skr-expected") return { ...before, expectsSkrs: true };
+  if (event.type === "skr-expected") return { ...before, expectedSkr: event.statement };
   const known = statementWith(before, event.statement);
   if (known?.statement.action !== "sign") return conflict("no such statement approves signatures");
   return withStatement(before, known.id, {

@@ -16,9 +16,12 @@ export class StatementVetoed extends ClientEvent {
   @IsText(maxSshSignatureLength) readonly veto!: string;
 }
 
-export class SkrWritten extends ClientEvent {
+export class SkrExpected extends ClientEvent {
   /** The statement's id. */
   @IsMessageHash() readonly statement!: string;
+}
+
+export class SkrWritten extends SkrExpected {
   /** The latest expiration of a bundle in the SKR, as a Unix timestamp. */
   @IsCount() readonly signedUntil!: number;
 }

@@ -92,7 +92,7 @@ export const keyEventTypes = {
 
   "statement-submitted": ["key", "deliver", "StatementSubmitted"],
   "statement-vetoed": ["key", "deliver", "StatementVetoed"],
-  "skr-expected": ["key", "report-skr", "ClientEvent"],
+  "skr-expected": ["key", "report-skr", "SkrExpected"],
   "skr-written": ["key", "report-skr", "SkrWritten"],
   "statement-closed": ["key", "receipt", "StatementReceipt"],
   "guard-confirmed": ["key", "receipt", "StatementReceipt"],

@@ -94,6 +94,7 @@ describe("thsm approver", function () {
     for (const [name, text] of Object.entries({
       "veto.txt": veto,
       "Re: quarter.eml": veto.replaceAll(/^/gm, "> "),
+      "mail.eml": `Content-Transfer-Encoding: base64\r\nContent-Disposition: attachment\r\n\r\n${btoa(veto).replaceAll(/.{76}/g, "$&\r\n")}\r\n--end--`,
       ".hidden": veto.replaceAll("-----", "—"),
       bob: veto.replaceAll(/^-.*/gm, ""),
     })) {
@@ -119,6 +120,12 @@ describe("thsm approver", function () {
       expect((await failure(counts(), "ERR_INVALID_ARGUMENT")).message).to.include(name);
       await rm(join(cwd, "q", name));
     }
+  });
+
+  it("does not take a KSR's own signature, or the zone veto.example, for a veto", async () => {
+    await writeFile(join(cwd, "q", "q1.ksr.sig"), sshSignerOf("bob").sign("a KSR", "file"));
+    await writeFile(join(cwd, "q", "veto.example.skr"), "");
+    expect(await counts()).to.deep.equal(["0 for, 0 against"]);
   });
 
   it("delivers no approvals with statement submit --veto", async () => {

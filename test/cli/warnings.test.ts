@@ -1,5 +1,5 @@
 /** @module Commands print a warning or a next step only if it applies to this cluster. */
-import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -86,6 +86,8 @@ describe("the warnings of thsm", () => {
     try {
       expect(stepsAfterRecovery(dir).join()).to.match(/systemctl.*--accept-history/);
       mkdirSync(join(dir, "nodes"));
+      expect(stepsAfterRecovery(dir).join(), "a member named nodes").to.include("systemctl");
+      writeFileSync(join(dir, "pkcs11.conf"), "");
       const steps = stepsAfterRecovery(dir).join();
       expect(steps).to.match(/--accept-history.*thsm dev up/);
       expect(steps).not.to.include("systemctl");

@@ -30,7 +30,13 @@ describe("a client that has many keys to read", () => {
     const members = join(cluster.dir, "cluster.toml");
     const text = await readFile(members, "utf8");
     await writeFile(members, text.replace(cluster.server.url, `nats://127.0.0.1:${proxy.port}`));
-    proxy.lie = (packet) => (packet.payload.toString() === '{"seq":2}' ? [] : [packet]);
+    // As an old server does, the proxy answers a request for a batch with its first message.
+    proxy.lie = (packet) => {
+      const query = packet.payload.toString();
+      if (query === '{"seq":1,"batch":2}')
+        return [{ ...packet, payload: Buffer.from('{"seq":1}') }];
+      return query === '{"seq":2}' ? [] : [packet];
+    };
 
     const configFile = await cluster.clientConfig("alice");
     const client = await connect({ configFile, log: silentLogger });

@@ -92,8 +92,12 @@ describe("thsm status on guarded keys", () => {
   it("counts only the bundles that a ceremony has written to an SKR", () => {
     history.guard();
     history.submit(history.signText([0]));
-    history.clientKeyEvent("skr-expected", { proposal: history.record.hash });
-    const text = history.submit(history.signText([10, 30, 50]));
+    const text = history.signText([10, 30, 50]);
+    history.clientKeyEvent("skr-expected", {
+      proposal: history.record.hash,
+      statement: statementId(text),
+    });
+    history.submit(text);
     expect(on(16)).to.include({ end: 21, warns: true });
     report(text, 51);
     expect(on(16)).to.include({ end: 51, warns: false });
@@ -106,6 +110,11 @@ describe("thsm status on guarded keys", () => {
 
   it("counts the bundles that a ceremony of release 0.3.0 could sign", () => {
     history.guard(history.nodes, { lookAhead: 50 * day });
+    // Another name server already has this release.
+    history.clientKeyEvent("skr-expected", {
+      proposal: history.record.hash,
+      statement: statementId(history.signText([5])),
+    });
     history.submit(history.signText([0, 20, 40]));
     expect(on(1).end).to.equal(41);
     expect(on(1).notes).to.include("run thsm ceremony sign");

@@ -96,6 +96,11 @@ class Ceremonies {
       this.#say({ type: "statement-vetoed", text, veto: one.sign(text, "thsm-veto") });
   }
 
+  /** Seeds without a roster have programs for release 0.3.0, which report no SKRs. */
+  report({ id }: Written, fields: object): void {
+    if (this.world.cluster.roster !== undefined) this.#say({ ...fields, statement: id });
+  }
+
   #say(fields: object, then?: (hash: string) => void): void {
     const { client, record } = this;
     this.world.command(client, () =>
@@ -204,7 +209,12 @@ export const guardActions: Actions = {
   }),
   ceremony: onKey(async (key) => {
     const written = key.sign(honest);
+    key.report(written, { type: "skr-expected" });
     await key.submit(written);
+    key.report(written, {
+      type: "skr-written",
+      signedUntil: Math.floor(Date.now() / 1000) + 86_400,
+    });
     return `statement ${written.id.slice(0, 6)} is approved`;
   }),
   veto: onKey(async (key, dice) => {

@@ -166,6 +166,8 @@ describe("the simulator of the key life cycle", () => {
     ];
     expect(summary.reached).to.include.keys(
       ...onNewNode.map((state) => `${state} on a new node`),
+      "skr-expected",
+      "skr-written",
       "replacement without the approvers",
       "resharing beyond a replacement",
       "hostile roster",

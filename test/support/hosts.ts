@@ -121,9 +121,9 @@ export class Hosts {
     await this.started();
   }
 
-  async join(host: string): Promise<void> {
+  async join(host: string, flags = ""): Promise<void> {
     await this.tool("copy", "admin:/home/ada/my-cluster/cluster.bundle", `${host}:`);
-    await this.on(host, `thsm join cluster.bundle --code '${this.#code}'`);
+    await this.on(host, `thsm join cluster.bundle ${flags} --code '${this.#code}'`);
   }
 
   async enableBackups(): Promise<void> {

@@ -216,7 +216,7 @@ function describe(admitted: Admitted, names: TailContext): Description {
     case "statement-vetoed":
       return { type, text: `delivers a veto of statement ${statementId(body.text)}` };
     case "skr-expected":
-      return { type, text: "will report the SKRs that it writes" };
+      return { type, text: `will report the SKR of statement ${body.statement}` };
     case "skr-written":
       return { type, text: `has written an SKR under statement ${body.statement}` };
     case "statement-closed":

@@ -8,7 +8,7 @@ import { basename, dirname, join } from "node:path";
 import { approvalNamespace, sshSigner, vetoNamespace } from "../../ceremony/ssh-signature.js";
 import { parseStatement, statementId } from "../../ceremony/statement-text.js";
 import type { Statement } from "../../ceremony/statement.js";
-import { HsmError, unlessRefused } from "../../errors.js";
+import { HsmError, reasonOf, unlessRefused } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { fileProblem } from "../../identity/settings-file.js";
 import { oneLine } from "../../util/one-line.js";
@@ -33,6 +33,8 @@ const statementName = /^statement.*\.txt$/i;
 /** Mail programs append `.txt`. Names with a leading dot are macOS's metadata. */
 const signatureName = /^[^.].*\.sig(\.txt)?$/i;
 const vetoName = /^(?!\.)(.*[^a-z])?veto(es)?([^a-z]|$)/i;
+/** A KSR or SKR, or its detached signature. */
+const keyFileName = /\.(ksr|skr)(\.(sig|asc))?$/i;
 const [begin, end] = ["-----BEGIN SSH SIGNATURE-----", "-----END SSH SIGNATURE-----"];
 const maxFileBytes = 1 << 20;
 const maxMailBytes = 16 << 20;
@@ -60,16 +62,28 @@ export async function writeSignatures(
   return file;
 }
 
+export interface StatementDirectory {
+  readonly statements: SignedStatement[];
+  /** One sentence for each file that may be a veto that does not count. */
+  readonly doubts: readonly string[];
+}
+
 /**
  * The statements with their signatures. Warns of each file whose approvals are of no use.
- * @throws HsmError `ERR_INVALID_ARGUMENT` if the directory or a statement cannot be read, or if a file may be a veto that
- * does not count
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if the directory or a statement cannot be read
  */
-export async function readStatements(dir: string): Promise<SignedStatement[]> {
+export async function readDirectory(dir: string): Promise<StatementDirectory> {
   const statements = await readStatementFiles(dir);
   const files = new Map<string, string[]>();
+  const doubts: string[] = [];
   for (const file of await filesIn(dir, (name) => !isStatementName(name))) {
-    files.set(file, await readSignatures(file));
+    try {
+      files.set(file, await readSignatures(file));
+    } catch (error) {
+      // Another user's editor leaves an unreadable swap file.
+      if (basename(file).startsWith(".")) printMessage(`warning: ${oneLine(reasonOf(error))}`);
+      else doubts.push(reasonOf(error));
+    }
   }
   const used = new Set<string>();
   const validFor = (text: string, namespace: string): string[] => {
@@ -88,37 +102,53 @@ export async function readStatements(dir: string): Promise<SignedStatement[]> {
     vetoes: validFor(one.text, vetoNamespace),
   }));
   for (const [file, signatures] of files) {
-    requireNoLostVeto(file, signatures, used);
+    const doubt = doubtAbout(basename(file), signatures, used);
+    if (doubt !== undefined) doubts.push(`${file} ${doubt}`);
     if (signatures.length === 0 || signatures.some((one) => used.has(one))) continue;
     printMessage(
       `warning: ignoring ${oneLine(file)}: it has no valid signature for a statement in this directory`,
     );
   }
-  return signed;
+  return { statements: signed, doubts };
 }
 
-/** A skipped approval shows as a missing one. A skipped veto would let the statement come into force. */
-function requireNoLostVeto(
-  file: string,
+/** @throws HsmError as `readDirectory` and `requireNoDoubts` */
+export async function readStatements(dir: string): Promise<SignedStatement[]> {
+  const { statements, doubts } = await readDirectory(dir);
+  requireNoDoubts(doubts);
+  return statements;
+}
+
+/**
+ * A skipped approval shows as a missing one. A skipped veto would let the statement come into force.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
+export function requireNoDoubts(doubts: readonly string[]): void {
+  if (doubts.length === 0) return;
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `no approval was delivered: ${doubts.map((one) => oneLine(one)).join("; ")}. If such a file is meant as a veto, ask its sender for the .sig file and the statement. Otherwise move it out of the directory`,
+  );
+}
+
+function doubtAbout(
+  name: string,
   signatures: readonly string[],
   valid: ReadonlySet<string>,
-): void {
-  const others = signatures.filter((one) => !claimsApproval(one));
-  const refuse = (fault: string): never => {
-    throw new HsmError(
-      "ERR_INVALID_ARGUMENT",
-      `nothing was delivered, because ${oneLine(file)} ${fault}. If it is meant as a veto, ask its sender for the .sig file and the statement. Otherwise move it out of the directory`,
-    );
-  };
+): string | undefined {
+  if (keyFileName.test(name) && !signatures.some((one) => claims(one, vetoNamespace)))
+    return undefined;
+  const others = signatures.filter((one) => !claims(one, approvalNamespace));
   if (others.some((one) => !valid.has(one)))
-    refuse("has a signature that is damaged, or is for no statement in this directory");
-  if (others.length === 0 && vetoName.test(basename(file))) refuse("has no readable veto");
-  if (signatures.length === 0 && signatureName.test(basename(file)))
-    refuse("has no readable signature");
+    return "has a signature that is damaged, or is for no statement in this directory";
+  if (others.length === 0 && vetoName.test(name)) return "has no readable veto";
+  return signatures.length === 0 && signatureName.test(name)
+    ? "has no readable signature"
+    : undefined;
 }
 
-function claimsApproval(signature: string): boolean {
-  return Buffer.from(signature.slice(begin.length), "base64").includes(approvalNamespace);
+function claims(signature: string, namespace: string): boolean {
+  return Buffer.from(signature.slice(begin.length), "base64").includes(namespace);
 }
 
 function isStatementName(name: string): boolean {
@@ -182,15 +212,24 @@ function notRegular(file: string): HsmError {
 async function readSignatures(file: string): Promise<string[]> {
   // An editor's lock is a dangling link.
   const found = await stat(file).catch(() => undefined);
-  if (found?.isFile() === true && found.size <= maxMailBytes)
-    return signaturesIn(
-      decodeText(await withFileName(file, () => readSmallFile(file, maxMailBytes))),
-    );
+  if (found?.isFile() === true && found.size <= maxMailBytes) {
+    const text = decodeText(await withFileName(file, () => readSmallFile(file, maxMailBytes)));
+    return [text, ...attachmentsOf(text)].flatMap(signaturesIn);
+  }
   if (!basename(file).startsWith("."))
     printMessage(
       `warning: not searching ${oneLine(file)} for signatures: it is too large, or not a regular file`,
     );
   return [];
+}
+
+/** The base64 parts of a saved mail. Each follows its headers after an empty line, and a boundary starts with hyphens. */
+function attachmentsOf(mail: string): string[] {
+  const [, ...parts] = mail.split(/^Content-Transfer-Encoding: *base64/im);
+  return parts.map((part) => {
+    const [, body = ""] = /\n\r?\n([^-]*)/.exec(part) ?? [];
+    return Buffer.from(body, "base64").toString("latin1");
+  });
 }
 
 /** Also finds signatures that were pasted into a mail, and quoted, wrapped or cut short there. */

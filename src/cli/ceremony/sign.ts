@@ -73,7 +73,7 @@ ${exitCodes}`,
         const { due, later } = dueBlocks(plan, signers, Date.now() / 1000);
         await login(options, client);
         for (const { text, approvals } of approved)
-          await client.submitStatement({ text, approvals });
+          await client.submitStatement({ text, approvals }, { reportsSkr: true });
         const blocks = await signBlocks(client, plan.zone, due, signers);
         await writePublicFile(
           output,

@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import type { HsmClient, StatementOptions, StatementProgress } from "../../client/index.js";
 import { describeError, HsmError } from "../../errors.js";
 import { oneLine } from "../../util/one-line.js";
-import { readStatements, type SignedStatement } from "../ceremony/directory.js";
+import { readDirectory, requireNoDoubts, type SignedStatement } from "../ceremony/directory.js";
 import {
   login,
   print,
@@ -53,6 +53,7 @@ the command waits until every node has stored it. After a guard, it
 also refreshes or moves the key if necessary. If the directory has a veto
 against a statement, the approvals of that statement are not delivered.
 Signatures count in files of any name, but not in archives or subdirectories.
+If a file may be a damaged veto, the command delivers only the valid vetoes.
 
 The nodes' wait goes on without this command. Stop it with Ctrl-C or use
 --wait 0, and repeat it until it succeeds. See docs/guards.md.
@@ -64,15 +65,18 @@ Exit codes: 0 complete, 1 usage error, 2 failure, 3 delivered but not complete.`
     )
     .action(async (dir: string, { veto = false, wait, without }: Flags) => {
       const options = program.opts<GlobalOptions>();
-      const all = await readStatements(dir);
+      const { statements: all, doubts } = await readDirectory(dir);
       if (all.length === 0) {
         throw new HsmError(
           "ERR_INVALID_ARGUMENT",
           `${dir} has no file statement-ID.txt: specify the directory that the approvers have signed`,
         );
       }
-      const statements = veto ? all.filter(({ vetoes }) => vetoes.length > 0) : all;
+      // A doubtful file holds back the approvals, but must not delay a valid veto.
+      const statements =
+        veto || doubts.length > 0 ? all.filter(({ vetoes }) => vetoes.length > 0) : all;
       if (statements.length === 0) {
+        requireNoDoubts(doubts);
         throw new HsmError(
           "ERR_INVALID_ARGUMENT",
           `nothing was delivered, because ${dir} has no veto: copy the approver's .sig file into it`,
@@ -91,6 +95,7 @@ Exit codes: 0 complete, 1 usage error, 2 failure, 3 delivered but not complete.`
             [...results].map(([signed, one]) => describeResult(signed, one)).join("\n"),
           );
       });
+      requireNoDoubts(doubts);
     });
 }
 
@@ -100,7 +105,12 @@ function deliveriesOf(client: HsmClient, statements: readonly SignedStatement[])
     .toSorted((one, other) => other.vetoes.length - one.vetoes.length)
     .flatMap((signed): Delivery[] =>
       signed.vetoes.length === 0
-        ? [{ signed, send: (options) => client.submitStatement(signed, options) }]
+        ? [
+            {
+              signed,
+              send: (options) => client.submitStatement(signed, { ...options, reportsSkr: true }),
+            },
+          ]
         : signed.vetoes.map((veto) => ({
             signed,
             send: (options) => client.vetoStatement({ text: signed.text, veto }, options),

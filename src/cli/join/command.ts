@@ -131,7 +131,7 @@ async function joinAs(host: Host, bundle: Bundle, flags: JoinFlags): Promise<Joi
     if (reviewed.lines.length > 0) await confirm(host, reviewed, flags.code);
     const isPackaged = role === "server" && flags.services;
     const startsSyncing =
-      isPackaged && (await prepareTakeover(host, bundle, reviewed.local.servers));
+      isPackaged && (await prepareTakeover(host, bundle, reviewed.local.servers, flags.settings));
     if (startsSyncing)
       printMessage("turning on syncAlways, which the packaged nats-server supports");
     if (reviewed.needsRestart || startsSyncing) await writeFileDurably(marker, "", 0o644);

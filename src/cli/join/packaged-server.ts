@@ -13,13 +13,15 @@ import type { Host } from "./host.js";
 const greetMs = 3000;
 
 /**
- * Returns whether to turn syncing on, which a cluster that began on nats-server 2.9 lacks.
+ * Returns whether to turn syncing on, which a cluster that began on nats-server 2.9 lacks. That needs a restart, so a mere
+ * repetition of `thsm join` leaves it off.
  * @throws HsmError `ERR_CONFLICT` if the running servers are too old
  */
 export async function prepareTakeover(
   { dir }: Host,
   { file }: Bundle,
   addresses: readonly string[],
+  takesSettings: boolean = false,
 ): Promise<boolean> {
   const { out } = await runProgram(packagedServer, ["--version"]);
   const [version = ""] = /\d+\.\d+\.\d+/.exec(out) ?? [];
@@ -29,7 +31,7 @@ export async function prepareTakeover(
   const { code } = await runProgram("systemctl", ["is-enabled", "thsm-nats.service"]);
   if (code !== 0) requireUpgradePath(names, await greetings(addresses, greetMs), version);
   const { syncAlways } = existsSync(config) ? await readAgentConfig(config) : file.nats;
-  return !syncAlways && canSync(version);
+  return (code !== 0 || takesSettings) && !syncAlways && canSync(version);
 }
 
 /** A single server can skip releases, because it replicates nothing. @throws HsmError `ERR_CONFLICT` */

@@ -28,6 +28,6 @@ export async function printHostStatus(options: GlobalOptions): Promise<void> {
     `${findings.length === 0 ? "NO FAULT" : "FAULTS"} ON THIS HOST; to see whether signing works, run thsm status on a name server`,
     ...findings.map(formatDoctorFinding),
   ];
-  print(options, { version: 1, findings }, lines.join("\n"));
+  print(options, { version: 1, scope: "host", findings }, lines.join("\n"));
   process.exitCode = findings.length === 0 ? 0 : 3;
 }

@@ -27,6 +27,7 @@ export async function deliverApprovals(
   context: ChangeContext,
   record: KeyRecord,
   { text, approvals: given }: ApprovedStatement,
+  reportsSkr: boolean,
   signal: AbortSignal,
 ): Promise<void> {
   const [statement, id] = [parseStatement(text), statementId(text)];
@@ -51,8 +52,8 @@ export async function deliverApprovals(
     await requireCapability(context.bus.health, need, { nodes, count: nodes.length }, { signal });
   }
   // It comes first, so that no failure leaves a statement that status would count as signed.
-  if (statement.action === "sign" && record.expectsSkrs !== true)
-    await decide(context, record, { type: "skr-expected" }, signal);
+  if (statement.action === "sign" && reportsSkr)
+    await decide(context, record, { type: "skr-expected", statement: id }, signal);
   await publish(context, record, delivery, signal);
 }
 

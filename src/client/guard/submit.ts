@@ -35,7 +35,7 @@ export async function submitStatement(
     if (statementWith(current(), id) === undefined) throw notRecorded(id);
     return progressOf(context.cluster, current(), id);
   };
-  await deliverApprovals(context, record, approved, signal);
+  await deliverApprovals(context, record, approved, options.reportsSkr === true, signal);
   const progress = await awaitNodes(context, look, options, signal);
   const { awaits } = progress;
   // A move may need approvals, for which a request without a lifetime leaves no time.

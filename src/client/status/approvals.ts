@@ -96,7 +96,7 @@ function stockOf(
     return { bundles };
   return {
     bundles,
-    note: `${name} was submitted by an earlier release, and its bundles count as signed. If you have no SKR with them, repeat the ceremony`,
+    note: `${name} was submitted by a program that reports no SKRs, and its bundles count as signed. If you have no SKR with them, repeat the ceremony`,
   };
 }
 

@@ -1,6 +1,6 @@
 /** @module The commands of docs/guards.md, with keys and signatures from ssh-keygen, in a cluster without `[keys]`. */
 import { generateKeyPairSync } from "node:crypto";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { expect } from "chai";
 import {
   readStatementFiles,
@@ -188,6 +188,11 @@ describe("the commands for guards", function () {
     const [, id] = /^(\w+) .* pending/m.exec(await thsm(0, "statement list")) ?? [];
     await thsm(0, `statement fetch ${id} --dir v`);
     await thsm(0, "approver veto v --key cleo --yes");
+    writeFileSync(cluster.path("v/veto-reason.txt"), "Nobody ordered this guard.");
+    expect(await thsm(2, "statement submit v"))
+      .to.match(/veto against guard \w+ is complete/)
+      .and.include("veto-reason.txt has no readable veto");
+    rmSync(cluster.path("v/veto-reason.txt"));
     expect(await thsm(0, "statement submit v")).to.match(/veto against guard \w+ is complete/);
     expect(await thsm(2, "statement submit weak")).to.include("vetoed by cleo");
   });

@@ -141,8 +141,9 @@ needs(...machine, slow, releasedBuild(previousRelease)).describe(
         await hosts.on(node, "systemctl restart thsm-node@node");
         await hosts.started();
       }
-      expect(await hosts.on("nats", "thsm doctor || :")).to.match(/^SERVER_UNSYNCED /);
       await hosts.join("nats");
+      expect(await hosts.on("nats", "thsm doctor || :")).to.match(/^SERVER_UNSYNCED /);
+      await hosts.join("nats", "--settings");
       await hosts.started();
       await hosts.sign();
       await expectSilence();
