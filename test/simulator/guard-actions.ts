@@ -97,8 +97,9 @@ class Ceremonies {
   }
 
   /** Seeds without a roster have programs for release 0.3.0, which report no SKRs. */
-  report({ id }: Written, fields: object): void {
-    if (this.world.cluster.roster !== undefined) this.#say({ ...fields, statement: id });
+  report({ id }: Written, fields: { type: string; signedUntil?: number }): void {
+    if (this.world.rosters === undefined) return;
+    this.#say({ ...fields, statement: id }, () => this.world.reach(fields.type));
   }
 
   #say(fields: object, then?: (hash: string) => void): void {

@@ -210,10 +210,15 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
 }
 
 /** What cluster.toml says once these nodes are retired. */
-export async function retire({ dir }: TestCluster, ...nodes: readonly string[]): Promise<Cluster> {
+export async function retire(
+  { dir, cluster }: TestCluster,
+  ...nodes: readonly string[]
+): Promise<Cluster> {
   const file = join(dir, "cluster.toml");
   const names = new RegExp(`^name = "(${nodes.join("|")})"$`, "gm");
-  return parseCluster((await readFile(file, "utf8")).replace(names, "$&\nretired = true"), file);
+  const text = (await readFile(file, "utf8")).replace(names, "$&\nretired = true");
+  const quorum = majorityOf(cluster.parties.length - nodes.length);
+  return parseCluster(text.replace(/^quorum = .*$/m, `quorum = ${quorum}`), file);
 }
 
 async function makeWriteOnce(connection: NatsConnection, limits: StreamLimits): Promise<void> {

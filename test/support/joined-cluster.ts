@@ -221,7 +221,9 @@ export class Machines {
       pattern.test(
         ({ text } = await this.thsm("status", "--as", this.at("aud", "auditor.toml"))).text,
       );
-    await eventually("the status", matches, 120_000).catch(() => expect(text).to.match(pattern));
+    await eventually("the status", matches, 120_000).catch(() =>
+      expect(text, text).to.match(pattern),
+    );
   }
 
   #joining(name: string): string[] {

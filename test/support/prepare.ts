@@ -1,5 +1,5 @@
 /** @module Changes to a cluster's files, for the `prepare` option of `TestCluster`. */
-import { readFile, readdir, writeFile } from "node:fs/promises";
+import { appendFile, readFile, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { TestCluster } from "./dev-cluster.js";
 
@@ -8,6 +8,10 @@ export async function checkpointEverySecond({ dir }: TestCluster): Promise<void>
     const file = join(dir, "nodes", node, "node.toml");
     await writeFile(file, `checkpointSeconds = 1\n${await readFile(file, "utf8")}`);
   }
+}
+
+export function lockAfterLogout({ dir }: TestCluster): Promise<void> {
+  return appendFile(join(dir, "client/pkcs11d.toml"), "stayUnlocked = false\n");
 }
 
 /** Adds a user with all permissions to the account THSM. The cluster must run without its agent. */

@@ -262,7 +262,7 @@ export async function startDaemon(
 ): Promise<void> {
   const config = join(dir, folders.client, "pkcs11d.toml");
   // thsm join writes this setting to the file. Here scripts add it themselves, and TOML allows no second line.
-  const flags = (await currentMembers(dir)).roster === undefined ? [] : ["--stay-unlocked"];
+  const flags = existsSync(join(dir, folders.nats, agentFiles.config)) ? ["--stay-unlocked"] : [];
   await startProgram(processes, "pkcs11d", ["thsm-pkcs11d", "--config", config, ...flags]);
   const path = join(dir, socketName);
   await waitFor("the PKCS#11 daemon", processes, "pkcs11d", () => accepts({ path }));

@@ -79,7 +79,8 @@ needs(installed("nats")).describe("the nats command line", () => {
       commands.map(async (words) => {
         const { code, text } = await call(env, "permitted", words);
         expect(code, `nats ${words.join(" ")}: ${text}`).to.equal(0);
-        expect(text).to.not.include("ermissions");
+        // nats/README.md mentions this one refusal.
+        expect(text.replace(/^.*"\$SYS\.REQ\.USER\.INFO"$/m, "")).to.not.include("ermissions");
         expect(text.length).to.be.greaterThan(20);
       }),
     );
@@ -107,7 +108,9 @@ needs(installed("nats")).describe("the nats command line", () => {
   it("writes nothing, as auditor or operator", async () => {
     const state = async (): Promise<string> => {
       const words = ["stream", "state", "THSM_REQ", "--json"];
-      return (await call(environment("auditor"), "permitted", words)).stdout.toString("utf8");
+      const { stdout } = await call(environment("auditor"), "permitted", words);
+      // Since 2.10, the answer has the server's time.
+      return stdout.toString("utf8").replace(/"ts": .*/, "");
     };
     const before = await state();
     await Promise.all(

@@ -12,6 +12,7 @@ import { until } from "../../support/until.js";
 import { isSlow } from "../../support/slow.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { proxyDaemon } from "../../support/watched-module.js";
+import { lockAfterLogout } from "../../support/prepare.js";
 
 describe("an application of the PKCS#11 module", function () {
   this.timeout(isSlow ? 1_800_000 : 400_000);
@@ -23,7 +24,7 @@ describe("an application of the PKCS#11 module", function () {
   let client: HsmClient;
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, prepare: lockAfterLogout });
     // Longer than a busy machine takes to start a daemon.
     cluster.env["THSM_PKCS11_TIMEOUT"] = "120";
     ({ proxy, env: throughProxy } = await proxyDaemon(cluster));

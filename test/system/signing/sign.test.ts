@@ -374,10 +374,10 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
 
     step("leaves no process behind", async () => {
       // A dealer that has finished may still be exiting.
-      await until("seven processes run", async () => (await cluster.survivors()).length === 7);
+      await until("nine processes run", async () => (await cluster.survivors()).length === 9);
       expect(await cluster.thsm("dev", "down")).to.include({
         code: 0,
-        text: "stopped n1, n2, n3, n4, n5, nats, pkcs11d\n",
+        text: "stopped agent, archive, n1, n2, n3, n4, n5, nats, pkcs11d\n",
       });
       expect(await cluster.survivors()).to.deep.equal([]);
       const again = await cluster.thsm("dev", "down", "--dir", cluster.dir);

@@ -27,13 +27,13 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
     const { stdout } = await machines.thsm("--json", "status", ...asOperator());
     return JSON.parse(stdout.toString()) as ClusterStatus;
   };
-  const upgrade = (...names: string[]): Promise<void> =>
-    knot.whileSigning(async () => {
-      for (const name of names) {
-        await machines.start(name);
-        if (servers.includes(name)) await machines.status(/^SIGNING WORKS.*servers: 3 of 3/);
-      }
-    });
+  const upgrade = async (...names: string[]): Promise<void> => {
+    for (const name of names) {
+      await knot.whileSigning(() => machines.start(name));
+      // On a busy machine, a replica that is being written to can always be a few entries behind.
+      if (servers.includes(name)) await machines.status(/^SIGNING WORKS.*servers: 3 of 3/);
+    }
+  };
 
   before(async () => {
     machines = Object.assign(new Machines(), { build: previousBuild });
