@@ -3,6 +3,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { connect as startTls } from "node:tls";
 import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
 import { Authority } from "../../src/deployment/tls.js";
@@ -30,6 +31,11 @@ describe("a NATS server with TLS that has reached max_connections", function () 
     const holder = connect(Number(new URL(server.url).port), "127.0.0.1");
     try {
       await once(holder, "data");
+      // The server greets before it counts a connection, and starts TLS after that.
+      await once(
+        startTls({ socket: holder, rejectUnauthorized: false }).on("error", () => undefined),
+        "secureConnect",
+      );
       expect((await limitErrorOf(server.url, 30_000))?.message).to.match(/maximum connections/);
       const tls = { caFile: certFile, certFile, keyFile };
       const options = { servers: [server.url], name: "op", loginFile, tls, log: silentLogger };

@@ -1,4 +1,3 @@
-import { setImmediate as turn } from "node:timers/promises";
 import { expect } from "chai";
 import { headers, type NatsConnection } from "nats";
 import { silentLogger } from "../../src/log.js";
@@ -226,11 +225,12 @@ describe("reading a stream", () => {
     await publish(300);
     const applied: string[] = [];
     const follower = follow(applied);
-    const waiting = follower.catchUp();
-    // It asks for the 300 in several turns.
-    while (applied.length === 0) await turn();
-    await follower.close();
-    await failure(waiting, "ERR_ABORTED");
+    // With batches, all 300 can arrive in one turn, so the first message closes it.
+    applied.push = () => {
+      void follower.close();
+      return 0;
+    };
+    await failure(follower.catchUp(), "ERR_ABORTED");
   });
 
   it("says that a closed connection does not answer", async () => {
