@@ -77,7 +77,7 @@ function submit(
     approvedBy,
     confirmed: [],
     bound: [],
-    ...(!isGuard && before.expectedSkr === id && { signedUntil: 0 }),
+    ...(!isGuard && before.expectedSkrs?.includes(id) && { signedUntil: 0 }),
   };
   const statements = [...before.statements, added];
   const displaced = statements
@@ -164,9 +164,16 @@ function veto(
   return isFinal ? withStatement(after, id, { state: "vetoed" }) : after;
 }
 
+/** Several submissions for one key can be under way at once. */
+const maxExpectedSkrs = 16;
+
 /** Only `thsm status` uses these reports. No rule may depend on them, because release 0.3.0 skips them. */
 export function recordSkr(before: KeyRecord, event: StepEvent<"report-skr">): Outcome {
-  if (event.type === "skr-expected") return { ...before, expectedSkr: event.statement };
+  if (event.type === "skr-expected")
+    return {
+      ...before,
+      expectedSkrs: [...(before.expectedSkrs ?? []), event.statement].slice(-maxExpectedSkrs),
+    };
   const known = statementWith(before, event.statement);
   if (known?.statement.action !== "sign") return conflict("no such statement approves signatures");
   return withStatement(before, known.id, {

@@ -68,8 +68,8 @@ export interface KeyRecord {
   /** What a statement must name: the id of the guard in force, or else the hash of the restore that locked the key, or `hash`. */
   readonly guardId: string;
   readonly wasGuarded: boolean;
-  /** The latest statement whose submitter has promised to report its SKR. Programs for release 0.3.0 do not. */
-  readonly expectedSkr?: string;
+  /** The latest statements whose submitters have promised to report their SKRs. Programs for release 0.3.0 do not. */
+  readonly expectedSkrs?: readonly string[];
   /** In order of submission, including ended ones. */
   readonly statements: readonly StatementRecord[];
   readonly vetoes: readonly VetoRecord[];

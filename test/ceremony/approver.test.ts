@@ -95,6 +95,7 @@ describe("thsm approver", function () {
       "veto.txt": veto,
       "Re: quarter.eml": veto.replaceAll(/^/gm, "> "),
       "mail.eml": `Content-Transfer-Encoding: base64\r\nContent-Disposition: attachment\r\n\r\n${btoa(veto).replaceAll(/.{76}/g, "$&\r\n")}\r\n--end--`,
+      "utf16.eml": `Content-Transfer-Encoding: base64\n\n${Buffer.from(`\uFEFF${veto}`, "utf16le").toString("base64")}`,
       ".hidden": veto.replaceAll("-----", "—"),
       bob: veto.replaceAll(/^-.*/gm, ""),
     })) {
@@ -113,6 +114,7 @@ describe("thsm approver", function () {
       "other.sig": bob.sign("another statement", "thsm-veto"),
       "misspelt.sig": bob.sign(statement, "veto"),
       "empty.sig": "",
+      "veto-q1.ksr.sig": "",
       "Bob's veto.zip": "PK",
       "veto.sig": bob.sign(statement),
     })) {

@@ -97,6 +97,11 @@ describe("thsm status on guarded keys", () => {
       proposal: history.record.hash,
       statement: statementId(text),
     });
+    const concurrent = statementId(history.signText([11]));
+    history.clientKeyEvent("skr-expected", {
+      proposal: history.record.hash,
+      statement: concurrent,
+    });
     history.submit(text);
     expect(on(16)).to.include({ end: 21, warns: true });
     report(text, 51);

@@ -33,8 +33,8 @@ const statementName = /^statement.*\.txt$/i;
 /** Mail programs append `.txt`. Names with a leading dot are macOS's metadata. */
 const signatureName = /^[^.].*\.sig(\.txt)?$/i;
 const vetoName = /^(?!\.)(.*[^a-z])?veto(es)?([^a-z]|$)/i;
-/** A KSR or SKR, or its detached signature. */
-const keyFileName = /\.(ksr|skr)(\.(sig|asc))?$/i;
+/** A KSR or SKR, or a detached signature of one that is not named as a veto. */
+const keyFileName = /\.(ksr|skr)$|^(?!.*veto).*\.(ksr|skr)\.(sig|asc)$/i;
 const [begin, end] = ["-----BEGIN SSH SIGNATURE-----", "-----END SSH SIGNATURE-----"];
 const maxFileBytes = 1 << 20;
 const maxMailBytes = 16 << 20;
@@ -228,7 +228,7 @@ function attachmentsOf(mail: string): string[] {
   const [, ...parts] = mail.split(/^Content-Transfer-Encoding: *base64/im);
   return parts.map((part) => {
     const [, body = ""] = /\n\r?\n([^-]*)/.exec(part) ?? [];
-    return Buffer.from(body, "base64").toString("latin1");
+    return decodeText(Buffer.from(body, "base64"));
   });
 }
 
