@@ -164,7 +164,7 @@ function veto(
   return isFinal ? withStatement(after, id, { state: "vetoed" }) : after;
 }
 
-/** Several submissions for one key can be under way at once. */
+/** Several submissions for one key can be concurrent. */
 const maxExpectedSkrs = 16;
 
 /** Only `thsm status` uses these reports. No rule may depend on them, because release 0.3.0 skips them. */

@@ -70,7 +70,7 @@ export interface TestClusterOptions {
   readonly isWriteOnce?: boolean;
   /** The lines of the section `[keys]`. Default: no such section. */
   readonly keys?: readonly string[];
-  /** With a roster, an agent for each server, and an archive, as every system test needs. */
+  /** With a roster, an agent for each server, and an archive, for system tests. */
   readonly isManaged?: boolean;
   /** Leave the streams out. */
   readonly isBare?: boolean;
