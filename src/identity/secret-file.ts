@@ -143,7 +143,7 @@ export async function writeFileDurably(
   mode: number,
   like?: string,
 ): Promise<void> {
-  const temporary = `${path}.${randomBytes(6).toString("hex")}.tmp`;
+  const temporary = draftOf(path);
   const file = await open(temporary, "wx", mode);
   try {
     if (like !== undefined && process.geteuid?.() === 0) {
@@ -169,18 +169,28 @@ export async function writeFileDurably(
   await syncDirectory(dirname(path));
 }
 
+function draftOf(path: string): string {
+  return `${path}.${randomBytes(6).toString("hex")}.tmp`;
+}
+
 /**
- * Erases the temporary files that an interrupted `writeFileDurably` left, for `name` or for all files. The
- * caller must ensure that no other process is writing them.
+ * Erases the temporary files that an interrupted `writeFileDurably` left, for `name` or for all files. If
+ * another process is still writing one of them, its write either fails or is complete.
  */
 export async function eraseDrafts(directory: string, name?: string): Promise<void> {
   for (const entry of await readdir(directory, { withFileTypes: true })) {
     const [, of] = /^(.+)\.[0-9a-f]+\.tmp$/.exec(entry.name) ?? [];
     if (of === undefined || of !== (name ?? of)) continue;
-    const path = join(directory, entry.name);
     // In another user's directory, only unlink: through a link, that user could make root overwrite any file.
     const isOwn = (await stat(directory)).uid === process.geteuid?.();
-    await (isOwn && entry.isFile() ? eraseFile(path) : unlink(path));
+    const path = draftOf(join(directory, of));
+    try {
+      // Under its old name, its writer could make it the file while it is being overwritten.
+      await rename(join(directory, entry.name), path);
+      await (isOwn && entry.isFile() ? eraseFile(path) : unlink(path));
+    } catch (error) {
+      if (!isMissing(error)) throw error;
+    }
   }
 }
 

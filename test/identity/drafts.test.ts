@@ -1,0 +1,41 @@
+import { existsSync, renameSync } from "node:fs";
+import { mkdtemp, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { eraseDrafts } from "../../src/identity/secret-file.js";
+
+describe("the erasure of drafts", () => {
+  let dir: string, file: string, draft: string;
+  beforeEach(async () => {
+    dir = await mkdtemp(join(tmpdir(), "thsm-drafts-"));
+    file = join(dir, "keys.snapshot");
+    draft = `${file}.0a1b.tmp`;
+  });
+  afterEach(() => rm(dir, { recursive: true }));
+
+  /** Runs `rival` at each step of an erasure in turn. */
+  async function race(rival: () => unknown): Promise<void> {
+    for (let steps = 0; steps < 12; steps++) {
+      await Promise.all([file, draft].map((path) => writeFile(path, "content")));
+      const later = async (): Promise<void> => {
+        for (let i = 0; i < steps; i++) await stat(dir);
+        await rival();
+      };
+      await Promise.all([eraseDrafts(dir), later()]);
+      expect(await readFile(file, "utf8")).to.equal("content");
+      expect(await readdir(dir)).to.deep.equal(["keys.snapshot"]);
+    }
+  }
+
+  it("never damages a draft that its writer has just made the file", () =>
+    race(() => {
+      try {
+        renameSync(draft, file);
+      } catch {
+        expect(existsSync(draft)).to.equal(false);
+      }
+    }));
+
+  it("succeeds beside another erasure", () => race(() => eraseDrafts(dir)));
+});
