@@ -4,6 +4,7 @@
  */
 import type { PeerInfo } from "@nats-io/jetstream";
 import { dayMs } from "../util/durations.js";
+import { keepsUp } from "../streams/replicas.js";
 
 /** What an agent sees in one pass, about once a second. */
 export interface Observation {
@@ -46,9 +47,6 @@ const minStablePasses = 30;
 const sampleCount = { min: 20, max: 300 };
 /** Far above half, so that two servers do not both claim the leadership. */
 const localFraction = 0.9;
-/** Under load, the more distant follower always lacks the entries that are in transit. */
-const maxLag = 100;
-const maxSilenceNanos = 3e9;
 const firstPauseMs = 10 * 60_000;
 
 /** `seen` is undefined for a pass that observed nothing. The back-off counts every attempt, whether or not it succeeds. */
@@ -84,11 +82,7 @@ function couldMove(
     !mayHaveDiverged &&
     followers.length >= 2 &&
     followers.some(({ name }) => name === server) &&
-    // NATS omits a lag of 0, and reports an `active` of 0 for a follower that has never answered.
-    followers.every(
-      ({ offline, active, lag }) =>
-        !offline && active > 0 && active < maxSilenceNanos && (lag ?? 0) <= maxLag,
-    )
+    followers.every(keepsUp)
   );
 }
 

@@ -30,15 +30,13 @@ import {
 } from "../streams/shrink.js";
 import { critical, filling, planTrim } from "./trim-plan.js";
 import { admitReceipt, isReply } from "./trim-receipts.js";
+import { keepsUp } from "../streams/replicas.js";
 
 const passMs = 1000;
 /** A failure that persists is logged this often. */
 const repeatMs = 60_000;
 /** The agent beside a stream's leader trims it. That agent may be down, so the others do from this usage on. */
 const takeOver = 0.75;
-/** A replica answers its leader every second. Under load, it is often a few entries behind. */
-const silenceNanos = 3e9;
-const maxLag = 100;
 
 export interface TrimmerOptions {
   /** The caller keeps its roster up to date. */
@@ -293,12 +291,6 @@ function usageOf({ config, state }: StreamInfo): number {
   return config.max_bytes > 0 ? state.bytes / config.max_bytes : 0;
 }
 
-/** `active` is 0 for a server that the leader has never heard. */
 function absentServers({ cluster }: StreamInfo): string[] {
-  return (cluster?.replicas ?? [])
-    .filter(
-      ({ offline, active, lag }) =>
-        offline || active === 0 || active > silenceNanos || lag > maxLag,
-    )
-    .map(({ name }) => name);
+  return (cluster?.replicas ?? []).filter((one) => !keepsUp(one)).map(({ name }) => name);
 }

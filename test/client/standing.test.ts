@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import { healthOf, type Facts, type StreamCopies } from "../../src/client/status/health.js";
+import { copiesOf } from "../../src/client/status/streams.js";
 
 const node = (name: string, changes: object = {}): Facts["nodes"][number] =>
   Object.assign({ node: name, alive: true, refuses: false }, changes);
@@ -170,4 +171,21 @@ describe("the standing of a cluster", () => {
   for (const [what, facts, summary] of cases) {
     it(what, () => expect(healthOf({ ...well, ...facts }).summary).to.equal(summary));
   }
+});
+
+describe("a replica that NATS does not call current", () => {
+  function isCurrent(changes: object): boolean | undefined {
+    const replica = { name: "s2", current: false, offline: false, active: 5e6, lag: 2, ...changes };
+    const info = { cluster: { leader: "s1", replicas: [replica] } };
+    return copiesOf({ stream: "THSM_REQ", isLed: true, info } as never, []).replicas[0]?.current;
+  }
+
+  it("works if it lacks only entries that are in transit", () => {
+    expect(isCurrent({})).to.equal(true);
+  });
+
+  it("does not work if it is catching up, is silent, or has never answered", () => {
+    for (const changes of [{ lag: 5000 }, { active: 4e9 }, { active: 0 }, { offline: true }])
+      expect(isCurrent(changes), JSON.stringify(changes)).to.equal(false);
+  });
 });

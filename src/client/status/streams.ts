@@ -21,6 +21,7 @@ import type { StreamCopies } from "./health.js";
 import type { StatusFinding } from "./findings.js";
 import { withoutPlaceholder } from "./server-names.js";
 import type { StreamStatus } from "./types.js";
+import { keepsUp } from "../../streams/replicas.js";
 
 const answerMs = 3000;
 /** A client asks several times, because a stream may be electing its leader, or a frozen server may get the question. */
@@ -177,11 +178,11 @@ export function copiesOf(view: StreamView, faults: readonly Fault[]): StreamCopi
     isMissing: view.isMissing || (!isLed && has("stream-missing")),
     isLed,
     leader: info?.cluster?.leader,
-    replicas: (info?.cluster?.replicas ?? []).map(({ name, current, offline, active }) => ({
-      name,
-      current,
-      offline,
-      silentMs: active / nanosInMs,
+    replicas: (info?.cluster?.replicas ?? []).map((replica) => ({
+      name: replica.name,
+      current: replica.current || keepsUp(replica),
+      offline: replica.offline,
+      silentMs: replica.active / nanosInMs,
     })),
     isFull: has("stream-full"),
     isMisconfigured: has("stream-misconfigured"),

@@ -29,9 +29,10 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
   };
   const upgrade = async (...names: string[]): Promise<void> => {
     for (const name of names) {
-      await knot.whileSigning(() => machines.start(name));
-      // On a busy machine, a replica that is being written to can always be a few entries behind.
-      if (servers.includes(name)) await machines.status(/^SIGNING WORKS.*servers: 3 of 3/);
+      await knot.whileSigning(async () => {
+        await machines.start(name);
+        if (servers.includes(name)) await machines.status(/^SIGNING WORKS.*servers: 3 of 3/);
+      });
     }
   };
 

@@ -1,0 +1,19 @@
+/** @module Judges a stream's replica by what its leader reports. */
+import type { PeerInfo } from "@nats-io/jetstream";
+
+/** A replica answers its leader every second. */
+const maxSilenceNanos = 3e9;
+const maxLag = 100;
+
+/**
+ * Whether the replica lacks at most the entries that are in transit. NATS's own field `current` cannot tell: under load,
+ * nats-server 2.15 clears it for whichever follower was not part of the last quorum.
+ */
+export function keepsUp({
+  offline,
+  active,
+  lag,
+}: Pick<PeerInfo, "offline" | "active" | "lag">): boolean {
+  // NATS omits a lag of 0, and reports an `active` of 0 for a follower that has never answered.
+  return !offline && active > 0 && active < maxSilenceNanos && (lag ?? 0) <= maxLag;
+}
