@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { formatStatement, statementId } from "../../src/ceremony/statement-text.js";
 import type { SignStatement } from "../../src/ceremony/statement.js";
-import { readStatements, writeStatement } from "../../src/cli/ceremony/directory.js";
+import { readDirectory, readStatements, writeStatement } from "../../src/cli/ceremony/directory.js";
 import { grouped } from "../../src/cli/ceremony/format.js";
 import { keyTagOf } from "../../src/dns/dnskey.js";
 import { compile } from "../support/compile.js";
@@ -93,6 +93,7 @@ describe("thsm approver", function () {
     const veto = sshSignerOf("bob").sign(formatStatement(quarter), "thsm-veto");
     for (const [name, text] of Object.entries({
       "veto.txt": veto,
+      "statement-refused.txt": veto,
       "Re: quarter.eml": veto.replaceAll(/^/gm, "> "),
       "mail.eml": `Content-Transfer-Encoding: base64\r\nContent-Disposition: attachment\r\n\r\n${btoa(veto).replaceAll(/.{76}/g, "$&\r\n")}\r\n--end--`,
       "utf16.eml": `Content-Transfer-Encoding: base64\n\n${Buffer.from(`\uFEFF${veto}`, "utf16le").toString("base64")}`,
@@ -105,11 +106,21 @@ describe("thsm approver", function () {
     }
   });
 
+  it("finds a veto beside a damaged statement", async () => {
+    const statement = formatStatement(quarter);
+    await writeFile(join(cwd, "q", "bob.sig"), sshSignerOf("bob").sign(statement, "thsm-veto"));
+    await writeFile(join(cwd, "q", "statement-copy.txt"), statement.slice(0, 40));
+    const { statements, doubts } = await readDirectory(join(cwd, "q"));
+    expect(statements.map(({ vetoes }) => vetoes.length)).to.deep.equal([1]);
+    expect(doubts.join()).to.include("statement-copy.txt");
+  });
+
   it("refuses a directory with a file that may be a veto, but does not count as one", async () => {
     const [bob, statement] = [sshSignerOf("bob"), formatStatement(quarter)];
     const cut = bob.sign(statement, "thsm-veto").slice(0, 200);
     for (const [name, text] of Object.entries({
       "cut.txt": cut,
+      "statement-cut.txt": cut,
       "thread.txt": bob.sign(statement) + cut,
       "other.sig": bob.sign("another statement", "thsm-veto"),
       "misspelt.sig": bob.sign(statement, "veto"),

@@ -70,13 +70,20 @@ export interface StatementDirectory {
 
 /**
  * The statements with their signatures. Warns of each file whose approvals are of no use.
- * @throws HsmError `ERR_INVALID_ARGUMENT` if the directory or a statement cannot be read
+ * @throws HsmError `ERR_INVALID_ARGUMENT` if the directory cannot be read
  */
 export async function readDirectory(dir: string): Promise<StatementDirectory> {
-  const statements = await readStatementFiles(dir);
+  // A file that is named like a statement may be a veto, and must not keep other vetoes from being read.
+  const unparsed = new Map<string, string>();
+  const statements = await readStatementFiles(dir, (file, error) =>
+    unparsed.set(file, reasonOf(error)),
+  );
   const files = new Map<string, string[]>();
   const doubts: string[] = [];
-  for (const file of await filesIn(dir, (name) => !isStatementName(name))) {
+  for (const file of [
+    ...(await filesIn(dir, (name) => !isStatementName(name))),
+    ...unparsed.keys(),
+  ]) {
     try {
       files.set(file, await readSignatures(file));
     } catch (error) {
@@ -102,6 +109,14 @@ export async function readDirectory(dir: string): Promise<StatementDirectory> {
     vetoes: validFor(one.text, vetoNamespace),
   }));
   for (const [file, signatures] of files) {
+    const failure = unparsed.get(file);
+    if (
+      failure !== undefined &&
+      (signatures.length === 0 || signatures.some((one) => !used.has(one)))
+    ) {
+      doubts.push(failure);
+      continue;
+    }
     const doubt = doubtAbout(basename(file), signatures, used);
     if (doubt !== undefined) doubts.push(`${file} ${doubt}`);
     if (signatures.length === 0 || signatures.some((one) => used.has(one))) continue;
@@ -155,12 +170,20 @@ function isStatementName(name: string): boolean {
   return statementName.test(name) && !signatureName.test(name);
 }
 
-/** `readStatements` without the signatures. */
-export async function readStatementFiles(dir: string): Promise<StatementFile[]> {
+/** `readStatements` without the signatures. Without `onFailure`, a file that is not a statement is an error. */
+export async function readStatementFiles(
+  dir: string,
+  onFailure?: (file: string, error: unknown) => void,
+): Promise<StatementFile[]> {
   const byId = new Map<string, StatementFile>();
   for (const file of await filesIn(dir, isStatementName)) {
-    const one = await readStatementFile(file);
-    byId.set(one.id, one);
+    try {
+      const one = await readStatementFile(file);
+      byId.set(one.id, one);
+    } catch (error) {
+      if (onFailure === undefined) throw error;
+      onFailure(file, error);
+    }
   }
   return [...byId.values()];
 }

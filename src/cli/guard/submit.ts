@@ -67,6 +67,7 @@ Exit codes: 0 complete, 1 usage error, 2 failure, 3 delivered but not complete.`
       const options = program.opts<GlobalOptions>();
       const { statements: all, doubts } = await readDirectory(dir);
       if (all.length === 0) {
+        requireNoDoubts(doubts);
         throw new HsmError(
           "ERR_INVALID_ARGUMENT",
           `${dir} has no file statement-ID.txt: specify the directory that the approvers have signed`,

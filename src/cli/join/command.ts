@@ -20,6 +20,7 @@ import { prepareTakeover } from "./packaged-server.js";
 import { review, type Review, type ReviewOptions } from "./review.js";
 import { requireServices, startServices } from "./services.js";
 import { asOwner, userWith } from "../doctor/owner.js";
+import { formatDoctorFinding } from "../doctor/command.js";
 
 interface JoinFlags extends InstallOptions, ReviewOptions {
   readonly dir?: string;
@@ -99,9 +100,7 @@ Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
           ({ role, name, roster, fingerprint, units }) =>
             `${role} ${name} has roster ${roster}, fingerprint ${fingerprint}${units.length > 0 ? `; started ${units.join(", ")}` : ""}`,
         ),
-        ...local.map(
-          ({ code, text, command }) => `${code}  ${oneLine(text)}\n    ${oneLine(command)}`,
-        ),
+        ...local.map(formatDoctorFinding),
         ...(others.size === 0
           ? []
           : [
