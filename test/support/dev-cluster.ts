@@ -256,13 +256,7 @@ export class TestCluster {
     living.delete(this);
     delete process.env[mark];
     for (const child of this.#adopted) child.kill("SIGKILL");
-    for (const name of namesIn(join(this.dir, "run"))) {
-      const { pid, startTime } = JSON.parse(readFileSync(join(this.dir, "run", name), "utf8")) as {
-        pid: number;
-        startTime: string;
-      };
-      if (startTimeOf(pid) === startTime) process.kill(pid, "SIGKILL");
-    }
+    for (const dir of [this.dir, ...this.#scratch]) killRecorded(join(dir, "run"));
     rmSync(this.root, { recursive: true, force: true });
   }
 
@@ -274,6 +268,17 @@ export class TestCluster {
     const isOurs = environment.split("\0").includes(`${mark}=${this.root}`);
     if (!isOurs && !command.includes(this.root)) return undefined;
     return command === "" ? undefined : `${pid} ${command.replaceAll("\0", " ")}`;
+  }
+}
+
+/** Each process leads a group, which includes what it supervises. */
+function killRecorded(records: string): void {
+  for (const name of namesIn(records)) {
+    const { pid, startTime } = JSON.parse(readFileSync(join(records, name), "utf8")) as {
+      pid: number;
+      startTime: string;
+    };
+    if (startTimeOf(pid) === startTime) process.kill(-pid, "SIGKILL");
   }
 }
 

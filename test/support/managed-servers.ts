@@ -2,12 +2,12 @@
 import { spawn, type ChildProcess } from "node:child_process";
 import { copyFile, mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { asInstalled, findNatsServer } from "../../src/cli/programs.js";
+import { findNatsServer } from "../../src/cli/programs.js";
 import { installAgent } from "../../src/deployment/agent-files.js";
-import { packageFolder } from "../../src/package.js";
 import { startNatsServer, type NatsServer } from "./nats-server.js";
 import { reservePorts } from "./ports.js";
 import { succeed } from "./run.js";
+import { programOf } from "./agents.js";
 
 export interface ManagedServers {
   readonly urls: readonly string[];
@@ -17,9 +17,6 @@ export interface ManagedServers {
   startAgents(auditorConfig: string): Promise<void>;
   stopAgents(): void;
 }
-
-const programOf = (name: string): string[] =>
-  asInstalled(join(packageFolder, `dist/programs/${name}.js`));
 
 export async function planManagedServers(
   dir: string,

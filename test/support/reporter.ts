@@ -17,7 +17,9 @@ class PlainTotals extends Mocha.reporters.Spec {
   constructor(runner: Mocha.Runner, options: Mocha.MochaOptions) {
     super(runner, options);
     const add = (one: Mocha.Runnable): void => {
-      const [suite = ""] = one.titlePath();
+      const [suite = "", title] = one.titlePath();
+      // A root hook belongs to no suite.
+      if (title === undefined) return;
       this.#milliseconds.set(suite, (this.#milliseconds.get(suite) ?? 0) + (one.duration ?? 0));
     };
     runner.on("test end", add);
