@@ -5,7 +5,7 @@ import { HsmError } from "../errors.js";
 import { oneLine } from "../util/one-line.js";
 import { inboxPrefixOf, diagnoseConnection, onPublishDenied } from "./connection.js";
 import { linkOf, type LeaderRequests } from "./link.js";
-import { isTransient } from "./replies.js";
+import { isLeaderless, isTransient } from "./replies.js";
 
 const tryMs = 2000;
 /**
@@ -97,7 +97,7 @@ export class JetStreamRequests {
       const reply = await this.#attempt(subject, payload);
       if (reply === "denied") throw new ReadDenied(subject);
       if (reply !== "silence" && !isTransient(reply)) {
-        leaderRequests?.answered();
+        if (leaderRequests !== undefined && !isLeaderless(reply)) leaderRequests.answered();
         return reply;
       }
       if (performance.now() >= deadline || this.#connection.isClosed()) {

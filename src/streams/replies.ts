@@ -46,6 +46,16 @@ export function isTransient(reply: Msg): boolean {
   }
 }
 
+/** Whether this is a stream's info from a server that knows no leader. Such a server answers from its own replica. */
+export function isLeaderless(reply: Msg): boolean {
+  try {
+    const { cluster } = reply.json<{ cluster?: { leader?: string } }>();
+    return cluster !== undefined && !cluster.leader;
+  } catch {
+    return false;
+  }
+}
+
 /** Undefined for a malformed reply. */
 export function parseState(reply: Msg): StreamState | "none" | undefined {
   interface Info {

@@ -74,12 +74,12 @@ describe("a connection to one of three servers", function () {
   const publish = (body = {}): Promise<unknown> =>
     publisher.publish(request(cluster.key("alice"), body));
 
-  async function connectTo(servers: readonly string[]): Promise<void> {
-    const loginFile = join(cluster.dir, "alice.nk");
-    const options = { name: "alice", loginFile, log: silentLogger, timeoutMs: 20_000 };
+  async function connectTo(servers: readonly string[], name = "alice"): Promise<void> {
+    const loginFile = join(cluster.dir, `${name}.nk`);
+    const options = { name, loginFile, log: silentLogger, timeoutMs: 20_000 };
     connection = await connectNats({ ...options, servers });
-    publisher = new Publisher(connection, new StreamReader(connection), "alice");
-    await publish();
+    publisher = new Publisher(connection, new StreamReader(connection), name);
+    if (name === "alice") await publish();
   }
 
   /** Publishes while the present server is silent for three seconds, and then the next ones that are dialled. */
@@ -172,6 +172,28 @@ describe("a connection to one of three servers", function () {
       reopen(...gates);
       await published;
       expect(present()).to.not.equal(undefined);
+    } finally {
+      isolated.close();
+    }
+  });
+
+  it("leaves one that describes its streams without a leader, although it publishes nothing", async () => {
+    const isolated = await NatsProxy.start(cluster.server.url);
+    try {
+      shut(...gates);
+      await pastSilentServers(connectTo([...urls(), `nats://127.0.0.1:${isolated.port}`], "n1"));
+      reopen(...gates);
+      isolated.lie = (packet) => {
+        if (!packet.payload.includes("stream_info_response")) return [packet];
+        const info = { ...JSON.parse(packet.payload.toString()), cluster: { name: "zones" } };
+        return [{ ...packet, payload: Buffer.from(JSON.stringify(info)) }];
+      };
+      const reader = new StreamReader(connection);
+      for (let ms = 0; ms < 3000; ms += 500) {
+        await reader.state("THSM_KEY");
+        await clock.advance(500);
+      }
+      await clock.until("another server", () => present() !== undefined && isConnected(connection));
     } finally {
       isolated.close();
     }
