@@ -1,4 +1,5 @@
 /** @module Each rule of a joint dealing, against a member that breaks it. test/scheme has the rules of the arithmetic. */
+import { rename } from "node:fs/promises";
 import { expect } from "chai";
 import { openReceipts } from "../../src/client/changes/receipts.js";
 import { KeyMaker } from "../../src/client/keygen/key-maker.js";
@@ -306,6 +307,18 @@ describe("the rules of joint dealings", () => {
       expect(rig.shareCounts).to.deep.equal([3, 3, 3]);
       rig.tamper = (body) => body;
       await rig.complete([1, 2]);
+      expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
+    });
+
+    it("a node confirms its share only once its secret is on disk again", async () => {
+      const secret = `${rig.dataDir("n3")}/secret`;
+      await rig.attempt([1, 2]);
+      await rig.recordDealing();
+      await rename(secret, `${secret}.aside`);
+      await rig.activate();
+      expect(rig.shareCounts).to.deep.equal([2, 2, 2]);
+      await rename(`${secret}.aside`, secret);
+      for (let ticks = 0; ticks < 30; ticks++) await rig.settle();
       expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
     });
 

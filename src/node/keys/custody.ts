@@ -47,6 +47,9 @@ interface DueWork {
   resends: boolean;
 }
 
+/** Each failure is logged, so a step is not repeated on every tick. */
+const retryTicks = 30;
+
 export class Custody {
   readonly guardChecks: GuardChecks;
   readonly #options: CustodyOptions;
@@ -66,6 +69,9 @@ export class Custody {
   readonly #proposed = new Set<KeyEntry>();
   /** Keys that had an open request at the last tick, or have received one since. */
   readonly #changing = new Set<string>();
+  /** Dealings whose last step failed. The cause may be repaired without any further event. */
+  readonly #failed = new Set<KeyEntry>();
+  #ticks = 0;
   #announced: { readonly tokens: readonly Token[]; readonly done: Promise<void> } | undefined;
   #isPolling = false;
 
@@ -186,6 +192,7 @@ export class Custody {
   /** Call this every second. Its tasks do not wait for each other, because some wait for NATS. It never rejects. */
   async tick(): Promise<void> {
     const { log } = this.#options;
+    if (++this.#ticks % retryTicks === 0) for (const entry of this.#failed) this.consider(entry);
     for (const entry of this.#proposed) {
       const isWaiting = this.#refreshes.isWaiting(entry) || this.#joints.isWaiting(entry);
       if (isWaiting || this.#intake.isOver(entry)) this.consider(entry);
@@ -255,7 +262,7 @@ export class Custody {
     void this.#enqueue(key, async () => {
       this.#due.delete(key);
       // Dealings come first, so that a request cannot hold up a suspension or an erasure.
-      for (const entry of due.entries) await this.#logged(key, this.#dealings.advance(entry));
+      for (const entry of due.entries) await this.#logged(key, this.#advanceDealing(entry));
       await this.#logged(key, this.#advanceGuard(key));
       await this.#refreshes.advance(key, due.resends);
       await this.#redeals.advance(key, due.resends);
@@ -275,6 +282,14 @@ export class Custody {
         { event: "a-step-of-a-key-s-custody-failed", key, error: describeError(error) },
         "cannot process a change to a key",
       );
+    });
+  }
+
+  async #advanceDealing(entry: KeyEntry): Promise<void> {
+    this.#failed.delete(entry);
+    await this.#dealings.advance(entry).catch((error: unknown) => {
+      this.#failed.add(entry);
+      throw error;
     });
   }
 

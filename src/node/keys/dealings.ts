@@ -104,6 +104,7 @@ export class Dealings {
    */
   async #confirm(entry: KeyEntry): Promise<void> {
     if (entry.published.has("confirm")) return;
+    await this.#requireSecret();
     const { binding, dealing, party } = entry;
     const share = await this.#options.store.load(binding);
     let proof: string | undefined;
@@ -120,6 +121,12 @@ export class Dealings {
       share.fill(0);
     }
     await this.#events.publish(entry, "confirm", { proof });
+  }
+
+  /** The store works with the secret in memory, but the next start needs the one on disk. */
+  async #requireSecret(): Promise<void> {
+    const fault = await this.#options.store.secretFault();
+    if (fault !== undefined) throw new HsmError("ERR_INVALID_CONFIG", fault);
   }
 
   /**
@@ -157,6 +164,7 @@ export class Dealings {
       share = await (entry.dealing.protocol === "joint" ? joints : refreshes).renew(entry);
       if (share === undefined) return false;
       this.#intake.requireAcceptable(entry);
+      await this.#requireSecret();
       await this.#options.guardChecks.admitShare(entry);
       await store.save(entry.binding, share);
     } catch (error) {
@@ -188,6 +196,7 @@ export class Dealings {
     const oneTime = this.#intake.takeSealingKey(sealed);
     let plain: Uint8Array;
     try {
+      await this.#requireSecret();
       await this.#options.guardChecks.admitShare(entry);
       plain = await openShare(entry, oneTime, sealed);
     } catch (error) {

@@ -114,7 +114,8 @@ export class KeyStore {
   /** Why the secret on disk would not open the shares after a restart. Undefined if it would. */
   async secretFault(): Promise<string | undefined> {
     const path = join(this.#directory, "..", "secret");
-    const advice = "the node loses all its shares if it restarts before you repair this file";
+    const advice =
+      "until you repair this file, the node accepts no new share, and a restart loses all its shares";
     try {
       const onDisk = await readSecretFile(path);
       const isSame = onDisk.length === secretLength && timingSafeEqual(onDisk, this.#secret);
