@@ -174,14 +174,18 @@ describe("the standing of a cluster", () => {
 });
 
 describe("a replica that NATS does not call current", () => {
-  function isCurrent(changes: object): boolean | undefined {
-    const replica = { name: "s2", current: false, offline: false, active: 5e6, lag: 2, ...changes };
-    const info = { cluster: { leader: "s1", replicas: [replica] } };
-    return copiesOf({ stream: "THSM_REQ", isLed: true, info } as never, []).replicas[0]?.current;
+  function isCurrent(changes: object, stream = "THSM_REQ"): boolean | undefined {
+    const peer = { name: "s2", current: false, offline: false, active: 5e6, lag: 2, ...changes };
+    const info = { cluster: { leader: "s1", replicas: [peer] } };
+    return copiesOf({ stream, isLed: true, info } as never, []).replicas[0]?.current;
   }
 
   it("works if it lacks only entries that are in transit", () => {
     expect(isCurrent({})).to.equal(true);
+  });
+
+  it("does not work if it lacks any key event", () => {
+    expect(isCurrent({}, "THSM_KEY")).to.equal(false);
   });
 
   it("does not work if it is catching up, is silent, or has never answered", () => {

@@ -180,7 +180,8 @@ export function copiesOf(view: StreamView, faults: readonly Fault[]): StreamCopi
     leader: info?.cluster?.leader,
     replicas: (info?.cluster?.replicas ?? []).map((replica) => ({
       name: replica.name,
-      current: replica.current || keepsUp(replica),
+      // Signing does not write to THSM_KEY, and a few missing entries may be all that it has.
+      current: replica.current || (stream !== streamNames.keys && keepsUp(replica)),
       offline: replica.offline,
       silentMs: replica.active / nanosInMs,
     })),
