@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 const sampleMs = 2000;
 const leastIdleCores = 0.4;
-const longestWaitMs = 3_600_000;
+const longestWaitMs = 900_000;
 
 /** One of Mocha's workers for each core never waits, so that a run also advances on a machine that others keep busy. */
 async function awaitIdleProcessor(): Promise<void> {
