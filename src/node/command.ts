@@ -25,6 +25,7 @@ import { verifyJournal } from "./storage/journal.js";
 import { nodeMetrics } from "./monitoring/metrics.js";
 import { startNode, type RunningNode } from "./service.js";
 import { sendFullDiskHeartbeats } from "./monitoring/full-disk-heartbeat.js";
+import { listSegments } from "./storage/journal-segments.js";
 
 const help =
   (): string => `thsm-node: a signing node of Threshold HSM. It holds one share of each key and signs with it.
@@ -145,9 +146,13 @@ async function check({ config, cluster, key }: Loaded, isFullCheck: boolean): Pr
         "Run thsm status, which shows whether to redeal or to restore each key",
     );
   }
-  const journal = isFullCheck
-    ? `, ${await verifyJournal(join(dataDir, "journal"), key, cluster)} journal messages verified`
-    : "";
+  const directory = join(dataDir, "journal");
+  let journal = "";
+  if (isFullCheck) {
+    journal = `, ${await verifyJournal(directory, key, cluster)} journal messages verified`;
+    const deleted = ((await listSegments(directory))[0]?.first ?? 1) - 1;
+    if (deleted > 0) journal += `, ${deleted} older ones deleted`;
+  }
   const others = unverified === 0 ? "" : `, ${unverified} not in use or without a record`;
   process.stdout.write(`${config.name}: configuration is valid${journal}\n`);
   process.stdout.write(`${config.name}: ${verified} key shares verified${others}\n`);

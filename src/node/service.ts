@@ -32,12 +32,12 @@ import { snapshotOf, type NodeSnapshot } from "./monitoring/snapshot.js";
 import { checkMs, Health } from "./monitoring/health.js";
 import { HistoryGuard, rememberedRequests } from "./storage/history-guard.js";
 import { IgnoredMessages } from "./monitoring/ignored.js";
-import { allOf, Journal } from "./storage/journal.js";
-import type { WrittenEntry } from "./storage/journal-segments.js";
+import { Journal } from "./storage/journal.js";
+import { readBacklog, type Backlog } from "./storage/backlog.js";
 import { KeyDirectory, type KeyEntry } from "./keys/key-directory.js";
 import { KeyLog } from "./keys/key-log.js";
 import { KeyStore } from "./keys/key-store.js";
-import { NodeOutbox, readMarker } from "./storage/outbox.js";
+import { NodeOutbox } from "./storage/outbox.js";
 import { PathWatch } from "./monitoring/path-watch.js";
 import { beatMs } from "./monitoring/heartbeats.js";
 import { EarlyRequests } from "./signing/early-requests.js";
@@ -106,7 +106,7 @@ interface KeyEventListeners {
   custody?: Custody;
 }
 
-interface Files {
+interface Files extends Backlog {
   readonly rosterFiles: RosterKeeper;
   readonly store: KeyStore;
   readonly keyLog: KeyLog;
@@ -114,11 +114,7 @@ interface Files {
   readonly journal: Journal;
   readonly answers: Answers;
   readonly checkpoints: Checkpoints;
-  /** The journal is published up to this message number, which the file at `markerPath` records. */
-  readonly published: number;
   readonly markerPath: string;
-  /** The later journal entries, until they are queued for publishing again. */
-  readonly unpublished: WrittenEntry[];
 }
 
 /** Opens the state that earlier runs have left on disk. */
@@ -135,11 +131,10 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   undo.push(() => keyLog.close());
   const rates = await RateLimits.open(dataDir, now);
   const markerPath = join(dataDir, "published");
-  const published = await readMarker(markerPath);
   const directory = join(dataDir, "journal");
   const journal = await Journal.open({ directory, key, cluster, log, onFailure });
   undo.push(() => journal.close());
-  const unpublished = await allOf(journal, { from: () => published + 1 });
+  const backlog = await readBacklog(journal, markerPath, log);
   const answers = new Answers();
   await answers.restore(journal, now(), answerLifetimeMs);
   const checkpoints = await Checkpoints.open({
@@ -161,9 +156,8 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
     journal,
     answers,
     checkpoints,
-    published,
     markerPath,
-    unpublished,
+    ...backlog,
   };
 }
 
@@ -279,14 +273,14 @@ async function readHistory(
  */
 async function republishPending(
   options: NodeOptions,
-  { journal, unpublished }: Files,
+  { journal, unpublished, isMarkerLost }: Files,
   { reader, outbox }: NatsParts,
   { directory }: History,
 ): Promise<() => Promise<void>> {
   const { config, cluster, log } = options;
-  const compare = async (): Promise<void> => {
+  const compare = async (isThorough = false): Promise<void> => {
     const lastKeyEvent = directory.lastOwn;
-    const own = { node: config.name, cluster, reader, journal, outbox, lastKeyEvent };
+    const own = { node: config.name, cluster, reader, journal, outbox, lastKeyEvent, isThorough };
     const again = await reconcile(own);
     for (const { message } of again) directory.noteJournaled(message);
     const messages = again.length;
@@ -296,7 +290,7 @@ async function republishPending(
         "the broker had lost messages; published again",
       );
   };
-  await retryWhileUnreachable(options, compare);
+  await retryWhileUnreachable(options, () => compare(isMarkerLost));
   for (const entry of unpublished.splice(0)) {
     void outbox.publish(entry);
     directory.noteJournaled(entry.message);

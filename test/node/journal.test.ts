@@ -241,10 +241,25 @@ describe("the journal", () => {
     }
   }).timeout(120_000);
 
+  it("continues its chain after its oldest files were deleted", async () => {
+    const before = await write(5, 1);
+    for (const path of (await segments()).slice(0, -1)) await rm(path);
+    const { journal, recent } = await open(1);
+    expect(recent.map(({ n }) => n)).to.deep.equal([5]);
+    expect(await speak(journal, "next")).to.include({ n: 6, prev: before[4]?.message.hash });
+    await journal.close();
+    expect(await verifyJournal(directory, keys.n1, cluster)).to.equal(2);
+  });
+
+  it("does not start a second chain if only an empty file is left", async () => {
+    await writeFile(join(directory, "000000000000003.ndjson"), "");
+    expect(await codeOf(open())).to.equal("ERR_JOURNAL");
+  });
+
   it("refuses when a file or a line is missing", async () => {
     await write(20, 1000);
     const paths = await segments();
-    for (const at of [0, paths.length - 2]) {
+    for (const at of [1, paths.length - 2]) {
       const copy = `${directory}/copy${at}`;
       await mkdir(copy);
       for (const [i, path] of paths.entries()) {

@@ -34,7 +34,7 @@ export interface ProgramResult {
   readonly error: string;
 }
 
-/** With `verifiesJournal`, also verifies the journal and returns its number of messages. */
+/** With `verifiesJournal`, also verifies the journal and returns the number of its last message. */
 export async function runNodeCheck(
   run: DoctorRun,
   configFile: string,
@@ -46,8 +46,9 @@ export async function runNodeCheck(
   if (!(await canRead(run, "thsm-node.js"))) return undefined;
   const args = [join(programs, "thsm-node.js"), flag, "--config", configFile];
   const { code, out, error } = await runProgram(process.execPath, args);
-  const [, count] = /(\d+) journal messages/.exec(out) ?? [];
-  if (code === 0) return count === undefined ? undefined : Number(count);
+  const [, count, deleted = 0] =
+    /(\d+) journal messages verified(?:, (\d+) older)?/.exec(out) ?? [];
+  if (code === 0) return count === undefined ? undefined : Number(count) + Number(deleted);
   const [last = ""] = error.trim().split("\n").slice(-1);
   const text = last.replace(/^thsm-node: /, "");
   if (code === null) {

@@ -96,7 +96,7 @@ export class JournalChunk {
 
 /**
  * Yields the journal of the identity `keyId`, newest chunk first. Checks that the hash chain continues across
- * chunks, and that each file starts with the number in its name.
+ * chunks, and that each file starts with the number in its name. The oldest files may have been deleted.
  * @throws HsmError `ERR_JOURNAL`
  */
 export async function* chunksBefore(
@@ -105,10 +105,6 @@ export async function* chunksBefore(
   end: JournalEnd,
 ): AsyncGenerator<JournalChunk> {
   const segments = (await listSegments(directory)).filter(({ path }) => path <= end.path);
-  const [oldest] = segments;
-  if (oldest !== undefined && oldest.first !== 1) {
-    throw damaged(directory, `messages 1 to ${oldest.first - 1} are missing`);
-  }
   let next: Successor | undefined;
   for (const { path, first: named } of segments.toReversed()) {
     for await (const lines of linesBefore(path, path === end.path ? end.size : undefined)) {
@@ -125,6 +121,10 @@ export async function* chunksBefore(
     // Only the newest file may be empty, after a crash between its creation and its first line.
     next ??= { path, n: named };
     if (next.path !== path) throw damaged(path, "the file is empty");
+  }
+  // The chain cannot continue without its last message.
+  if (next !== undefined && next.prev === undefined && next.n > 1) {
+    throw damaged(directory, `messages 1 to ${next.n - 1} are missing`);
   }
 }
 

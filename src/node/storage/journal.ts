@@ -195,7 +195,7 @@ export async function verifyJournal(
   let count = 0;
   for await (const chunk of chunksBefore(directory, key.publicKey.keyId, { path, size })) {
     for (const entry of chunk.entries()) requireSigned(cluster, entry);
-    count = Math.max(count, chunk.last.n);
+    count += chunk.last.n - chunk.first.n + 1;
   }
   return count;
 }

@@ -4,7 +4,6 @@
  * deduplicate.
  */
 import { setMaxListeners } from "node:events";
-import { readFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
@@ -54,18 +53,11 @@ export interface NodeOutboxOptions {
   readonly journal: Journal;
   readonly publisher: Pick<Publisher, "publish">;
   readonly markerPath: string;
-  /** The result of `readMarker`. */
+  /** As `readBacklog` returns it. */
   readonly published: number;
   readonly log: Logger;
   /** Must resolve before the node confirms a dealing. If it rejects, no confirmation is journaled. */
   readonly beforeConfirming?: () => Promise<void>;
-}
-
-/** A message number up to which everything was published before the last stop. */
-export async function readMarker(path: string): Promise<number> {
-  const text = await readFile(path, "utf8").catch(() => "0");
-  // A damaged marker only means that more is published again.
-  return /^\d{1,15}$/.test(text) ? Number(text) : 0;
 }
 
 export class NodeOutbox {
@@ -81,6 +73,7 @@ export class NodeOutbox {
   #published: number;
   #marked: number;
   #marking: Promise<void> = Promise.resolve();
+  #isMarkerHeld = false;
   #unwritten = 0;
   #written = 0;
 
@@ -146,6 +139,12 @@ export class NodeOutbox {
     stored.catch(() => undefined);
     this.#pump(lane);
     return stored;
+  }
+
+  /** Writes no marker until `stored` resolves. */
+  holdMarker(stored: Promise<unknown>): void {
+    this.#isMarkerHeld = true;
+    stored.then(() => (this.#isMarkerHeld = false)).catch(() => undefined);
   }
 
   /** Abandons the unpublished messages. They are in the journal, so the next start publishes them. */
@@ -216,7 +215,7 @@ export class NodeOutbox {
   async #writeMarker(): Promise<void> {
     const { markerPath, log } = this.#options;
     const published = this.#published;
-    if (published === this.#marked) return;
+    if (this.#isMarkerHeld || published === this.#marked) return;
     this.#marked = published;
     try {
       await writeFileDurably(markerPath, String(published), 0o600);

@@ -6,7 +6,7 @@
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { verifyMessage, type SignedMessage } from "../../streams/envelope.js";
-import type { StreamReader } from "../../streams/read.js";
+import type { StreamReader, StreamState } from "../../streams/read.js";
 import { formatSubject, streamNames, type StreamName } from "../../streams/subjects.js";
 import { parseJson } from "../../validation/validate.js";
 import { allOf, type Journal } from "./journal.js";
@@ -24,6 +24,8 @@ export interface ReconcileOptions {
   readonly outbox: NodeOutbox;
   /** This node's newest message on THSM_KEY, as the replay has found it. */
   readonly lastKeyEvent: SignedMessage | undefined;
+  /** Also looks for older messages, which the node may never have published. */
+  readonly isThorough?: boolean;
 }
 
 /**
@@ -77,11 +79,37 @@ export async function reconcile(options: ReconcileOptions): Promise<readonly Jou
     if (state !== undefined && state.first > 1)
       starts.set(stream, Date.parse(state.usage?.since ?? ""));
   }
-  const lost = absent.filter(
+  const recent = absent.filter(
     ({ time, message }) => !(Date.parse(time) <= (starts.get(message.stream) ?? NaN)),
   );
-  for (const entry of lost) void outbox.publish(entry);
+  const all = options.isThorough === true ? await allAbsent(options, behind) : [];
+  const lost = [...all.filter(({ time }) => time < since), ...recent];
+  const stored = lost.map((entry) => outbox.publish(entry));
+  // A new marker would tell the next start that these are published.
+  if (all.length > 0) outbox.holdMarker(Promise.all(stored));
   return lost;
+}
+
+/** The entries after the node's newest message in each stream, but none from before the time that the stream covers. */
+async function allAbsent(
+  { reader, journal }: ReconcileOptions,
+  behind: (stream: string) => number,
+): Promise<JournalEntry[]> {
+  const found: JournalEntry[][] = [];
+  for (const stream of [streamNames.shares, streamNames.audit, streamNames.keys]) {
+    const startMs = startOf(await reader.state(stream));
+    if (Number.isNaN(startMs)) continue;
+    const from = (one: string): number => (one === stream ? behind(stream) : Infinity);
+    found.push(await allOf(journal, { from, since: new Date(startMs).toISOString() }));
+  }
+  return found.flat();
+}
+
+/** NaN if it is unknown, as for a stream that was emptied. */
+function startOf(state: StreamState | undefined): number {
+  if (state === undefined) return NaN;
+  if (state.first <= 1) return Date.parse(state.created);
+  return state.first > state.last ? NaN : Date.parse(state.usage?.since ?? "");
 }
 
 function isOwn(cluster: Cluster, node: string, message: SignedMessage): boolean {

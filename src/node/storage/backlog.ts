@@ -1,0 +1,30 @@
+/** @module Finds the journal entries that the node's last run may not have published. */
+import { readFile } from "node:fs/promises";
+import type { Logger } from "../../log.js";
+import type { WrittenEntry } from "./journal-segments.js";
+import { allOf, type Journal } from "./journal.js";
+
+export interface Backlog {
+  /** The journal counts as published up to this message number. */
+  readonly published: number;
+  /** The later journal entries, until they are queued for publishing again. */
+  readonly unpublished: WrittenEntry[];
+  /** Only the streams can tell what they lack. Publishing the whole journal again could fill them. */
+  readonly isMarkerLost: boolean;
+}
+
+/** @throws HsmError `ERR_JOURNAL` */
+export async function readBacklog(journal: Journal, path: string, log: Logger): Promise<Backlog> {
+  const last = journal.last?.n ?? 0;
+  const text = await readFile(path, "utf8").catch(() => "");
+  const isMarkerLost = last > 0 && !(/^\d{1,15}$/.test(text) && Number(text) <= last);
+  if (isMarkerLost) {
+    log.warn(
+      { event: "marker-lost", path },
+      "the number of the last published message is lost; comparing the journal with the streams",
+    );
+  }
+  const unpublished = isMarkerLost ? [] : await allOf(journal, { from: () => Number(text) + 1 });
+  // This is not the marker's number if the entries after it were in a file that has been deleted.
+  return { published: last - unpublished.length, unpublished, isMarkerLost };
+}
