@@ -153,7 +153,8 @@ describe("enrolment with faults", function () {
     // What was seen after SIGKILL: the stream starts anew behind its consumer.
     await harness.server.kill();
     const messages = join(harness.dir, "store-0/jetstream/THSM/streams/THSM_DEAL/msgs");
-    expect(await readdir(messages)).to.include("1.blk");
+    // nats-server 2.15 starts a new block when the queue becomes empty, which depends on the node's acknowledgement.
+    expect((await readdir(messages)).join()).to.match(/\d\.blk/);
     await rm(messages, { recursive: true });
     await harness.server.restart();
     await alice.establish(dealt, ["n1"]);
