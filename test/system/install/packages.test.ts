@@ -128,7 +128,8 @@ describe("a package", function () {
     });
   }
 
-  it("from a git URL installs globally", async () => {
+  // Each of these installs all build tools, and builds the project again.
+  needs(slow).it("from a git URL installs globally", async () => {
     await inDir("npm", "install", "--global", "--prefix", dir, ...quick, `git+file://${checkout}`);
     const installed = join(dir, "lib/node_modules/threshold-hsm");
     expect(existsSync(join(installed, "dist/module/libthsm-pkcs11.so"))).to.equal(true);
@@ -139,7 +140,6 @@ describe("a package", function () {
     expect(text.trim()).to.equal("function");
   });
 
-  // The global installation runs the same build.
   needs(slow).it("from a git URL builds itself", async () => {
     await inDir("npm", "install", ...quick, `git+file://${checkout}`);
     const installed = join(dir, "node_modules/threshold-hsm");

@@ -34,6 +34,7 @@ import { run } from "../../support/run.js";
 import { nodeNames, startCluster, type TestCluster } from "../../support/cluster.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { sayAt } from "../../support/new-nodes.js";
+import { needs, slow } from "../../support/needs.js";
 
 describe("backups without a dealer", function () {
   this.timeout(180_000);
@@ -164,18 +165,22 @@ describe("backups without a dealer", function () {
   }
 
   for (const algorithm of ["ed25519", "p256", "p384"] as const) {
-    it(`restores a generated ${algorithm} key after a refresh and a resharing, and as a new key`, async () => {
-      const key = await withProcesses(0, () => generate(algorithm));
-      expect((await read(pathOf(key))).envelopes).to.have.length(5);
-      await refresh(key);
-      succeeded(await redeal(key, {}, ["n5", "n3", "n4"]));
-      expect(succeeded(await withProcesses(1, () => restore(pathOf(key)))).epoch).to.equal(3);
-      await refresh(key);
-      const made = await restoreAsNew(key, pathOf(key));
-      await refresh(made);
-      const next = succeeded(await redeal(made, { backup: backup() }));
-      expect((await read(pathOf(next))).requires).to.deep.equal(["dealerless", "resharing"]);
-    });
+    // P-384 differs from P-256 only in its arithmetic.
+    needs(algorithm === "p384" && slow).it(
+      `restores a generated ${algorithm} key after a refresh and a resharing, and as a new key`,
+      async () => {
+        const key = await withProcesses(0, () => generate(algorithm));
+        expect((await read(pathOf(key))).envelopes).to.have.length(5);
+        await refresh(key);
+        succeeded(await redeal(key, {}, ["n5", "n3", "n4"]));
+        expect(succeeded(await withProcesses(1, () => restore(pathOf(key)))).epoch).to.equal(3);
+        await refresh(key);
+        const made = await restoreAsNew(key, pathOf(key));
+        await refresh(made);
+        const next = succeeded(await redeal(made, { backup: backup() }));
+        expect((await read(pathOf(next))).requires).to.deep.equal(["dealerless", "resharing"]);
+      },
+    );
   }
 
   for (const algorithm of ["ed25519", "p256", "rsa"] as const) {
