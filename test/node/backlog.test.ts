@@ -10,6 +10,7 @@ import { reconcile } from "../../src/node/storage/reconcile.js";
 import type { SignedMessage } from "../../src/streams/envelope.js";
 import { memoryCluster } from "./memory-cluster.js";
 import { NodeOutbox } from "../../src/node/storage/outbox.js";
+import { ReadDenied } from "../../src/streams/questions.js";
 
 const { cluster, keys } = memoryCluster();
 const day = (n: number): string => new Date(Date.UTC(2026, 0, n)).toISOString();
@@ -37,7 +38,16 @@ describe("the backlog of a journal with one message a day", () => {
     const { published, unpublished, isMarkerLost } = await readBacklog(journal, marker, log);
     const reader = {
       last: (stream: string) => (stream === "THSM_AUDIT" ? messages[head] : undefined),
-      state: () => ({ created: day(1), first: 1, last: 50, usage: { since: day(5) }, ...state }),
+      state: () =>
+        state instanceof Error
+          ? Promise.reject(state)
+          : Promise.resolve({
+              created: day(1),
+              first: 1,
+              last: 50,
+              usage: { since: day(5) },
+              ...state,
+            }),
     };
     const outbox = { published, publish: () => undefined, holdMarker: () => undefined };
     const options = { node: "n1", cluster, journal, reader, outbox, isThorough: isMarkerLost };
@@ -63,7 +73,14 @@ describe("the backlog of a journal with one message a day", () => {
     expect(await republished(0, { first: 51 })).to.deep.equal([6]);
   });
 
+  it("is also found under an old server.conf, which hides a stream's state", async () => {
+    expect(await republished(2, new ReadDenied("info"))).to.deep.equal([3, 4, 5, 6]);
+    expect(await republished(0, new ReadDenied("info"))).to.deep.equal([6]);
+  });
+
   it("keeps a lost marker lost until the streams have what they lacked", async () => {
+    await writeFile(marker, "7");
+    await readBacklog(journal, marker, log);
     const publish = ({ stream }: SignedMessage) =>
       stream === "THSM_AUDIT" ? Promise.reject(new Error("full")) : Promise.resolve({ seq: 1 });
     const outbox = new NodeOutbox({
@@ -73,7 +90,10 @@ describe("the backlog of a journal with one message a day", () => {
       published: 6,
       log,
     });
-    const reader = { last: () => undefined, state: () => ({ created: day(1), first: 0, last: 0 }) };
+    const reader = {
+      last: () => undefined,
+      state: () => Promise.resolve({ created: day(1), first: 0, last: 0 }),
+    };
     await reconcile({ node: "n1", cluster, journal, reader, outbox, isThorough: true } as never);
     const { stored } = await outbox.append("THSM_SHARE", "share", { time: day(7) });
     await stored;

@@ -1,5 +1,5 @@
 /** @module Finds the journal entries that the node's last run may not have published. */
-import { readFile } from "node:fs/promises";
+import { readFile, rm } from "node:fs/promises";
 import type { Logger } from "../../log.js";
 import type { WrittenEntry } from "./journal-segments.js";
 import { allOf, type Journal } from "./journal.js";
@@ -23,6 +23,8 @@ export async function readBacklog(journal: Journal, path: string, log: Logger): 
       { event: "marker-lost", path },
       "the number of the last published message is lost; comparing the journal with the streams",
     );
+    // A number that is too high would pass for valid once the journal has grown. The outbox reports an unwritable file.
+    await rm(path, { force: true }).catch(() => undefined);
   }
   const unpublished = isMarkerLost ? [] : await allOf(journal, { from: () => Number(text) + 1 });
   // This is not the marker's number if the entries after it were in a file that has been deleted.

@@ -12,6 +12,7 @@ import { parseJson } from "../../validation/validate.js";
 import { allOf, type Journal } from "./journal.js";
 import { damaged, type JournalEntry } from "./journal-segments.js";
 import type { NodeOutbox } from "./outbox.js";
+import { ReadDenied } from "../../streams/questions.js";
 
 /** NATS servers sync their files at least every two minutes, so messages older than this are safe. */
 const lossWindowMs = 600_000;
@@ -97,7 +98,11 @@ async function allAbsent(
 ): Promise<JournalEntry[]> {
   const found: JournalEntry[][] = [];
   for (const stream of [streamNames.shares, streamNames.audit, streamNames.keys]) {
-    const startMs = startOf(await reader.state(stream));
+    const startMs = await reader.state(stream).then(startOf, (error: unknown) => {
+      // A server.conf from before 0.3.0 denies this. Only a message of this node then bounds the search.
+      if (!(error instanceof ReadDenied)) throw error;
+      return behind(stream) > 1 ? 0 : NaN;
+    });
     if (Number.isNaN(startMs)) continue;
     const from = (one: string): number => (one === stream ? behind(stream) : Infinity);
     found.push(await allOf(journal, { from, since: new Date(startMs).toISOString() }));
