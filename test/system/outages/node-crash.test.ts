@@ -1,5 +1,5 @@
 import { randomInt } from "node:crypto";
-import { cp, readdir, rename, rm } from "node:fs/promises";
+import { cp, readdir, readFile, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
@@ -93,7 +93,13 @@ describe("a node that crashes", function () {
     const body = { ...event, time: timeFromNow() };
     const { message } = await harness.journal("n1", streamNames.audit, subject, body);
     node = await startServing(config);
-    await alice.ask(key.id);
+    const { share } = await alice.ask(key.id);
+    // The node publishes to each stream independently.
+    const marker = join(harness.dataDir("n1"), "published");
+    await eventually(
+      "the earlier messages",
+      async () => Number(await readFile(marker, "utf8")) >= share.n,
+    );
     const chain = await harness.chainOf("n1");
     expectContiguous(chain);
     expect(chain.map((one) => one.message.hash)).to.contain(message.hash);

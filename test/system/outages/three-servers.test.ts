@@ -17,6 +17,7 @@ import { oldestAndNewest } from "../../support/nats-servers.js";
 import { nodeNames, startCluster, type TestCluster } from "../../support/cluster.js";
 import { isSlow } from "../../support/slow.js";
 import { until } from "../../support/until.js";
+import { keepsUp } from "../../../src/streams/replicas.js";
 
 const keys = isSlow ? 10 : 3;
 
@@ -84,7 +85,7 @@ for (const release of ["oldest", "newest"] as const) {
           const name = `test-${index}`;
           const isReplaced = ({ leader = name }: ClusterInfo): boolean => leader !== name;
           const hasCaughtUp = ({ leader, replicas = [] }: ClusterInfo): boolean =>
-            leader !== undefined && replicas.every(({ current }) => current);
+            leader !== undefined && replicas.every(keepsUp);
           // The server stays frozen until signing has recovered, so recovery cannot depend on its return.
           process.kill(pid, "SIGSTOP");
           await signDuring(untilAllGroups(cluster, index, isReplaced)).finally(() =>
