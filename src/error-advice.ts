@@ -201,7 +201,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     causes:
       "The data directory is empty, copied or restored from a backup, the disk is failing, or the streams lost the node's messages.",
     advice:
-      "Do not keep restarting the node. See docs/troubleshooting.md, “A node that does not start”.",
+      "Put the current data back if it exists. Otherwise run `thsm node confirm` on the node. See docs/troubleshooting.md, “A node has lost files”.",
   },
   ERR_AUDIT_MISMATCH: {
     meaning: "The audit log does not match what was read, exported or signed earlier.",

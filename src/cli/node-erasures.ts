@@ -2,6 +2,7 @@
 import type { Command } from "commander";
 import { oneLine, quoted } from "../client/index.js";
 import { HsmError } from "../errors.js";
+import { ConfirmationConsole, confirmCommand } from "../identity/confirmation-console.js";
 import {
   ErasureConsole,
   type ErasureCause,
@@ -45,6 +46,13 @@ export function addErasureCommands(node: Command, program: Command): void {
       if (shares.length === 0) {
         const text = `this node has no unused share of key ${quoted(key)}, and never erases an active share. To list the key ids, run thsm node ${action} without a key`;
         throw new HsmError("ERR_UNKNOWN_KEY", text);
+      }
+      if (
+        action === "erase" &&
+        (await new ConfirmationConsole(dataDir).read("report"))?.lost.length
+      ) {
+        const text = `this node has lost state, and erases nothing until you run ${confirmCommand}`;
+        throw new HsmError("ERR_JOURNAL", text);
       }
       if (action === "erase" && !yes) await confirm(shares);
       await console.order(key, { action, shares });

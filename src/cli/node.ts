@@ -8,6 +8,7 @@ import { clearNode } from "../client/index.js";
 import { operatorConfigOf, print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { addConsoleCommands } from "./node-console.js";
+import { addConfirmCommand } from "./node-confirm.js";
 import { addErasureCommands } from "./node-erasures.js";
 import { addNodeReplace } from "./key/redeal.js";
 
@@ -24,6 +25,7 @@ export function addNodeCommands(program: Command): void {
   addNodeReplace(command, program);
   addConsoleCommands(command, program);
   addErasureCommands(command, program);
+  addConfirmCommand(command, program);
   command
     .command("clear")
     .description("clear a culprit or suspect, so that clients use the node again")

@@ -9,13 +9,14 @@ import {
   fchmodSync,
   fsyncSync,
   openSync,
+  readFileSync,
   renameSync,
   rmSync,
   writeFileSync,
 } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { describeError, HsmError, reasonOf } from "../errors.js";
+import { describeError, HsmError, reasonOf, unlessRefused } from "../errors.js";
 import type { Logger } from "../log.js";
 import { parseJson, validated } from "../validation/validate.js";
 import { RosterStep, type Roster } from "./roster.js";
@@ -52,24 +53,29 @@ export async function loadRosters(
   for (const version of versions.toSorted((one, other) => one - other)) {
     const path = pathOf(clusterFile, version);
     try {
-      const step = validated(
-        RosterStep,
-        parseJson(Buffer.from(await read(path))),
-        "ERR_INVALID_CONFIG",
-      );
-      continueWith(cluster, step, clusterFile);
+      const step = stepIn(await read(path));
+      // NATS delivers a damaged or deleted roster again, with those that follow it. A node notices if it does not.
+      if (step !== undefined) continueWith(cluster, step, clusterFile);
     } catch (cause) {
       throw settingsError(path, cause);
     }
   }
 }
 
+/** Undefined for a damaged file. */
+function stepIn(text: string): RosterStep | undefined {
+  return unlessRefused(() =>
+    validated(RosterStep, parseJson(Buffer.from(text)), "ERR_INVALID_CONFIG"),
+  );
+}
+
 function continueWith(cluster: Rosters, step: RosterStep, clusterFile: string): void {
-  const { version, predecessor } = parseProposal(step.proposal);
+  const { version, predecessor, byHand = false } = parseProposal(step.proposal);
   const [hash, newest] = [proposalHash(step.proposal), cluster.rosters.at(-1)];
   const isCovered = (one: Roster): boolean =>
     one.hash === hash || (one.change?.byHand === true && one.version > version);
-  if (cluster.rosters.some(isCovered)) return;
+  const followsGap = !byHand && newest !== undefined && version > newest.version + 1;
+  if (followsGap || cluster.rosters.some(isCovered)) return;
   if (predecessor !== newest?.hash) {
     throw new HsmError(
       "ERR_INVALID_CONFIG",
@@ -80,14 +86,15 @@ function continueWith(cluster: Rosters, step: RosterStep, clusterFile: string): 
 }
 
 /**
- * Writes the rosters that are not stored yet. It is synchronous, so that the process cannot act on a roster before.
+ * Writes the rosters that are not stored yet, or whose files are damaged. It is synchronous, so that the process cannot act on a roster before.
  * @throws HsmError `ERR_INVALID_CONFIG`
  */
 export function storeRosters({ rosters }: Rosters, clusterFile: string): void {
   for (const { version, step } of rosters) {
     const path = pathOf(clusterFile, version);
-    if (step === undefined || existsSync(path)) continue;
+    if (step === undefined) continue;
     try {
+      if (existsSync(path) && stepIn(readFileSync(path, "utf8")) !== undefined) continue;
       writePublicFile(path, `${JSON.stringify(step)}\n`);
     } catch (cause) {
       const text = `cannot write ${path}: ${reasonOf(cause)}; let this user write to that directory`;

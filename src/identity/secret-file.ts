@@ -136,11 +136,14 @@ export async function writeSecretFile(
   await writeFileDurably(path, bytes, 0o600, like);
 }
 
-/** Writes `bytes` to `path` under another name, syncs, renames, and syncs the directory. */
+/**
+ * The one way to replace a file: writes `bytes` under another name, syncs, renames, and syncs the directory. Without
+ * `mode`, the umask decides.
+ */
 export async function writeFileDurably(
   path: string,
   bytes: Uint8Array | string,
-  mode: number,
+  mode?: number,
   like?: string,
 ): Promise<void> {
   const temporary = draftOf(path);
@@ -152,7 +155,7 @@ export async function writeFileDurably(
     }
     // The umask may have restricted it. A chmod by path would follow a link that replaces the file.
     // Removable media may refuse modes. The file is then no more open than `mode`.
-    await file.chmod(mode).catch(() => undefined);
+    if (mode !== undefined) await file.chmod(mode).catch(() => undefined);
     await file.writeFile(bytes);
     await file.sync();
     await rename(temporary, path);

@@ -6,14 +6,10 @@ import type { Cluster } from "../identity/cluster.js";
 import { isMissing } from "../identity/secret-file.js";
 import type { KeyRecord } from "../keys/key-record.js";
 import { KeyTracker } from "../keys/key-tracker.js";
-import { silentLogger } from "../log.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";
 import { keyLogName, readKeyLog } from "../streams/key-log.js";
-import { checkpointFiles, readCheckpointState } from "./storage/checkpoint-state.js";
-import { ErasureState } from "./keys/erasure-state.js";
-import { HistoryGuard } from "./storage/history-guard.js";
 import { KeyStore } from "./keys/key-store.js";
-import { GuardState } from "./keys/guard-state.js";
+import { Inventory } from "./keys/inventory.js";
 
 export interface UnusableShare {
   readonly keyId: string;
@@ -73,7 +69,7 @@ export async function checkShares(
 }
 
 /**
- * Checks the other files that a node reads at its start, and that it can write its directories.
+ * Checks that a node can write its directories, and has not recorded a loss of its state.
  * @throws HsmError `ERR_JOURNAL`, `ERR_INVALID_CONFIG`
  */
 export async function checkStateFiles(dataDir: string): Promise<void> {
@@ -92,10 +88,8 @@ export async function checkStateFiles(dataDir: string): Promise<void> {
       throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
     });
   }
-  await HistoryGuard.open({ dataDir, log: silentLogger });
-  await readCheckpointState(checkpointFiles(dataDir).state);
-  await ErasureState.check(dataDir);
-  await GuardState.read(dataDir);
+  const { refusal } = await Inventory.read(dataDir);
+  if (refusal !== undefined) throw new HsmError("ERR_JOURNAL", refusal);
 }
 
 /**

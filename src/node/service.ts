@@ -26,6 +26,9 @@ import {
 } from "./broker.js";
 import { CheckpointResume } from "./storage/checkpoint-resume.js";
 import { Checkpoints } from "./storage/checkpoints.js";
+import { continueChain } from "./storage/continue-chain.js";
+import { requireConfirmedRollback } from "./keys/state-confirmation.js";
+import { publishRecovery } from "./monitoring/recovery-event.js";
 import { Custody } from "./keys/custody.js";
 import { Denials } from "./monitoring/denials.js";
 import { snapshotOf, type NodeSnapshot } from "./monitoring/snapshot.js";
@@ -89,13 +92,14 @@ type Undo = (() => Promise<void> | void)[];
 /** Each start-up step adds its cleanup to `undo`. */
 async function start(options: NodeOptions, undo: Undo): Promise<RunningNode> {
   const files = await openFiles(options, undo);
-  const nats = await connectToNats(options, files, undo);
+  const link = await connectToNats(options, undo);
   const listeners: KeyEventListeners = {};
   undo.push(options.cluster.onRoster(() => listeners.custody?.applyRoster()));
-  const history = await readHistory(options, files, nats, listeners, undo);
+  const history = await readHistory(options, files, link, listeners, undo);
   for await (const { seq, hash } of files.checkpoints.newestRequests(rememberedRequests)) {
     if (hash !== "") history.guard.recall(seq, hash);
   }
+  const nats = { ...link, ...(await resumeJournal(options, files, link, history, undo)) };
   const compare = await republishPending(options, files, nats, history);
   const signer = await makeSigner(options, files, nats, history, listeners, undo);
   return await serve(options, { ...files, ...nats, ...history, ...signer, compare }, undo);
@@ -106,22 +110,19 @@ interface KeyEventListeners {
   custody?: Custody;
 }
 
-interface Files extends Backlog {
+interface Files {
   readonly rosterFiles: RosterKeeper;
   readonly store: KeyStore;
   readonly keyLog: KeyLog;
   readonly rates: RateLimits;
   readonly journal: Journal;
-  readonly answers: Answers;
   readonly checkpoints: Checkpoints;
-  readonly markerPath: string;
 }
 
 /** Opens the state that earlier runs have left on disk. */
 async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   const { config, cluster, key, log, onFailure, now = Date.now } = options;
   const { name: node, dataDir, checkpointSeconds } = config;
-  const answerLifetimeMs = config.maxRequestLifetimeMs + config.clockToleranceMs;
   const rosterFiles = keepRosters(cluster, config.cluster, log);
   undo.push(() => rosterFiles.close());
   const store = await KeyStore.open(dataDir);
@@ -130,13 +131,9 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   keyLog.isHistoryIntact = () => false;
   undo.push(() => keyLog.close());
   const rates = await RateLimits.open(dataDir, now);
-  const markerPath = join(dataDir, "published");
   const directory = join(dataDir, "journal");
   const journal = await Journal.open({ directory, key, cluster, log, onFailure });
   undo.push(() => journal.close());
-  const backlog = await readBacklog(journal, markerPath, log);
-  const answers = new Answers();
-  await answers.restore(journal, now(), answerLifetimeMs);
   const checkpoints = await Checkpoints.open({
     dataDir,
     node,
@@ -148,37 +145,50 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
     intervalMs: checkpointSeconds * 1000,
   });
   undo.push(() => checkpoints.close());
-  return {
-    rosterFiles,
-    store,
-    keyLog,
-    rates,
-    journal,
-    answers,
-    checkpoints,
-    markerPath,
-    ...backlog,
-  };
+  return { rosterFiles, store, keyLog, rates, journal, checkpoints };
 }
 
-interface NatsParts {
+interface Link {
   readonly connection: NatsConnection;
   readonly reader: StreamReader;
-  readonly outbox: NodeOutbox;
   readonly denials: Denials;
 }
 
-async function connectToNats(
-  options: NodeOptions,
-  { journal, keyLog, checkpoints, markerPath, published }: Files,
-  undo: Undo,
-): Promise<NatsParts> {
-  const { config, log } = options;
+async function connectToNats(options: NodeOptions, undo: Undo): Promise<Link> {
   const connection = await connectUnlessStopped(options);
   undo.push(() => connection.close());
-  const denials = new Denials(connection, config.name);
-  const reader = new StreamReader(connection);
-  const publisher = new Publisher(connection, reader, config.name);
+  const denials = new Denials(connection, options.config.name);
+  return { connection, reader: new StreamReader(connection), denials };
+}
+
+interface Outgoing extends Backlog {
+  readonly outbox: NodeOutbox;
+  readonly answers: Answers;
+}
+
+type NatsParts = Link & Outgoing;
+
+/** Finds the end of the node's hash chain. The node publishes nothing before. */
+async function resumeJournal(
+  options: NodeOptions,
+  { journal, keyLog, checkpoints }: Files,
+  { connection, reader }: Link,
+  { directory }: History,
+  undo: Undo,
+): Promise<Outgoing> {
+  const { config, cluster, log, now = Date.now } = options;
+  const { name: node, dataDir } = config;
+  const markerPath = join(dataDir, "published");
+  const own = { node, cluster, reader, journal, directory, dataDir, markerPath };
+  const onRollback = (newest: number, evidence: string): Promise<void> =>
+    requireConfirmedRollback(own, newest, evidence);
+  await retryWhileUnreachable(options, () =>
+    continueChain({ ...own, lastKeyEvent: directory.lastOwn, onRollback }),
+  );
+  const backlog = await readBacklog(journal, markerPath, log);
+  const answers = new Answers();
+  await answers.restore(journal, now(), config.maxRequestLifetimeMs + config.clockToleranceMs);
+  const publisher = new Publisher(connection, reader, node);
   undo.push(() => publisher.close());
   // After a confirmation the other nodes erase their earlier shares, so the dealing's record must be on this disk.
   const beforeConfirming = (): Promise<void> => keyLog.sync();
@@ -186,13 +196,13 @@ async function connectToNats(
     journal,
     publisher,
     markerPath,
-    published,
+    published: backlog.published,
     log,
     beforeConfirming,
   });
   undo.push(() => outbox.close());
   checkpoints.publishVia(outbox);
-  return { connection, reader, outbox, denials };
+  return { ...backlog, outbox, answers };
 }
 
 interface History {
@@ -210,7 +220,7 @@ interface History {
 async function readHistory(
   options: NodeOptions,
   { keyLog }: Files,
-  { connection, reader }: NatsParts,
+  { connection, reader }: Link,
   listeners: KeyEventListeners,
   undo: Undo,
 ): Promise<History> {
@@ -273,8 +283,8 @@ async function readHistory(
  */
 async function republishPending(
   options: NodeOptions,
-  { journal, unpublished, isMarkerLost }: Files,
-  { reader, outbox }: NatsParts,
+  { journal }: Files,
+  { reader, outbox, unpublished, isMarkerLost }: NatsParts,
   { directory }: History,
 ): Promise<() => Promise<void>> {
   const { config, cluster, log } = options;
@@ -312,8 +322,8 @@ interface Signer {
 /** Creates the parts that store, redeal and refresh shares, and sign with them. */
 async function makeSigner(
   { config, cluster, key, log, now = Date.now }: NodeOptions,
-  { store, keyLog, rates, answers, checkpoints }: Files,
-  { connection, reader, outbox }: NatsParts,
+  { store, keyLog, rates, checkpoints }: Files,
+  { connection, reader, outbox, answers }: NatsParts,
   { requestsBefore, ...history }: History,
   listeners: KeyEventListeners,
   undo: Undo,
@@ -398,6 +408,8 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     now,
   });
   await announcements.publishStarted();
+  const { damage } = parts.journal;
+  if (damage !== undefined) await publishRecovery({ node, outbox, now }, damage);
   const logFailure = (error: unknown): void => {
     log.error(
       { event: "a-periodic-task-failed", error: describeError(error) },
@@ -409,6 +421,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     setInterval(() => announcements.beat(), beatMs),
     setInterval(() => void health.check(), checkMs),
     setInterval(() => void custody.tick(), beatMs),
+    setInterval(() => void custody.checkState().catch(logFailure), beatMs),
     setInterval(() => checkpoints.tick(), beatMs),
     // `checkpoints.tick` logs the missing request, and the next call tries again.
     setInterval(() => void resume.tick().catch(() => undefined), beatMs),
@@ -443,7 +456,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     async stop() {
       stopping.abort();
       const drained = Promise.all([...consumers, handler.idle(), custody.idle()])
-        .then(() => announcements.publishIgnored())
+        .then(() => Promise.all([announcements.publishIgnored(), custody.checkState()]))
         .catch(logFailure);
       await Promise.race([drained, delay(drainMs, undefined, { ref: false })]);
       await unwind(undo);
@@ -458,7 +471,7 @@ async function watchHealth(
   requests: UndeliveredRequests,
 ): Promise<Health> {
   const { name: node, maxRequestLifetimeMs } = config;
-  const { connection, directory, store, keys, pool, outbox } = parts;
+  const { connection, directory, store, keys, pool, outbox, custody } = parts;
   const isLoaded = (entry: KeyEntry): boolean => keys.isLoaded(entry);
   const shares = new ShareWatch({ node, directory, store, isLoaded, log });
   await shares.check();
@@ -475,6 +488,8 @@ async function watchHealth(
     maxRequestLifetimeMs,
     shares,
     path,
+    inventory: custody.inventory,
+    damageable: [parts.journal, parts.guard, parts.checkpoints, custody.inventory],
     certFile: config.tls?.certFile,
     log,
   });

@@ -101,6 +101,12 @@ export class NodeStarted extends NodeEvent {
   @IsRandomId() readonly boot!: string;
 }
 
+/** A node continues although it has lost its journal or other state. */
+export class NodeRecovered extends NodeEvent {
+  @Equals("node-recovered") readonly type = "node-recovered";
+  @IsReason() readonly reason!: string;
+}
+
 /** Messages that a node ignored since the last such event, counted by code. */
 export class NodeIgnored extends NodeEvent {
   @Equals("ignored") readonly type = "ignored";
@@ -188,6 +194,7 @@ export type AuditEvent =
   | SigningResult
   | SigningFailure
   | NodeStarted
+  | NodeRecovered
   | NodeIgnored
   | Misbehaviour
   | NodeCleared
@@ -203,6 +210,7 @@ export const auditEvents: {
   result: SigningResult,
   failure: SigningFailure,
   "node-started": NodeStarted,
+  "node-recovered": NodeRecovered,
   ignored: NodeIgnored,
   misbehaviour: Misbehaviour,
   "node-cleared": NodeCleared,

@@ -183,13 +183,18 @@ describe("the rosters on a member's disk", () => {
     }
   });
 
-  it("are refused if one is missing or damaged", async () => {
-    await writeFile(join(dir, "cluster.roster-2.json"), "{");
-    expect((await failure(readCluster(file), "ERR_INVALID_CONFIG")).message).to.include(
-      "roster-2.json",
-    );
-    await rm(join(dir, "cluster.roster-2.json"));
-    await failure(readCluster(file), "ERR_INVALID_CONFIG");
+  it("end before one that is missing or damaged, until NATS has delivered it again", async () => {
+    const [whole, second] = [await readCluster(file), join(dir, "cluster.roster-2.json")];
+    for (const damage of [
+      () => writeFile(second, "{"),
+      () => writeFile(second, ""),
+      () => rm(second),
+    ]) {
+      await damage();
+      expect((await readCluster(file)).roster?.version).to.equal(1);
+      storeRosters(whole, file);
+      expect((await readCluster(file)).roster?.version).to.equal(3);
+    }
   });
 
   it("yield to a change by hand with a higher version, which an old file cannot undo", async () => {

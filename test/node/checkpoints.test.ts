@@ -301,8 +301,11 @@ describe("a node's checkpoints", () => {
         (_, kept: string) => `${kept}${text.includes(`${kept}0`) ? 1 : 0}`,
       ),
     );
-    await failure(start(), "ERR_JOURNAL");
-    await writeFile(path, "{}");
-    await failure(start(), "ERR_JOURNAL");
+    for (let round = 0; round < 2; round++) {
+      const again = await start();
+      expect(again.damage).to.include("checkpoints.json was damaged");
+      await again.close();
+      await writeFile(path, "{}");
+    }
   });
 });

@@ -208,9 +208,10 @@ describe("enrolment", function () {
   });
 });
 
+/** Without the drafts, which the running node renames at any moment. */
 async function allFiles(directory: string): Promise<string[]> {
   const entries = await readdir(directory, { recursive: true, withFileTypes: true });
   return entries
-    .filter((entry) => entry.isFile())
+    .filter((entry) => entry.isFile() && !entry.name.endsWith(".tmp"))
     .map((entry) => join(entry.parentPath, entry.name));
 }

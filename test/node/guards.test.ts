@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { rename, rm, writeFile } from "node:fs/promises";
+import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { statementId } from "../../src/ceremony/statement-text.js";
 import { validFor } from "../../src/client/keys/decisions.js";
@@ -337,11 +337,9 @@ describe("guards on nodes", function () {
       expect([people.signers(vetoed), await signersOfNew()]).to.deep.equal([[], nodes]);
     });
 
-    it("lock a share whose guard file is lost, until the administrator approves the guard again", async () => {
+    it("lock a share whose guard file and inventory are lost, until the administrator approves the guard again", async () => {
       await rig.complete([1, 2], guarded());
       const file = join(rig.dataDir("n1"), "guards", `${keyId}.state`);
-      await writeFile(file, "{}");
-      await failure(rig.restart("n1", {}), "ERR_JOURNAL");
       await rm(file);
       await rig.restart("n1", {});
       expect(await signersOfNew()).to.deep.equal(["n2", "n3"]);

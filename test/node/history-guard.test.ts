@@ -350,13 +350,12 @@ describe("the guard of history", () => {
     expect(most).to.equal(1);
   });
 
-  it("waits for streams that were never there, and refuses a damaged memory", async () => {
+  it("waits for streams that were never there, and reports a damaged memory", async () => {
     states = {};
     await failure((await open()).compare(reader, undefined), "ERR_BROKER_UNREACHABLE");
     for (const text of ["", "[]x", '{"THSM_REQ":{"created":1}}', "null"]) {
       writeFileSync(join(dataDir, "seen"), text);
-      const error = await failure(open(), "ERR_JOURNAL");
-      expect(error.message).to.include("--accept-history");
+      expect((await open()).damage).to.include("seen was damaged");
     }
   });
 });

@@ -54,6 +54,12 @@ describe("the journal", () => {
     await journal.close();
     return entries;
   };
+  /** What a start reports. It must not fail. */
+  const damageAt = async (...args: Parameters<typeof open>): Promise<string | undefined> => {
+    const { journal } = await open(...args);
+    await journal.close();
+    return journal.damage;
+  };
   const segments = async (): Promise<string[]> =>
     (await readdir(directory)).toSorted().map((name) => join(directory, name));
   it("chains what is said, signs it, and has it on disk before it resolves", async () => {
@@ -120,7 +126,9 @@ describe("the journal", () => {
     expect(await numbers({ from, also: [0, 7, 5000] })).to.deep.equal([7, 2001, 4001, 5000, 6001]);
     const since = new Date(4000_000).toISOString();
     expect(await numbers({ from, also: [7], since })).to.deep.equal([4001, 6001]);
-    expect(await codeOf(numbers({ from, also: [3000] }))).to.equal("ERR_JOURNAL");
+    expect(journal.damage).to.equal(undefined);
+    expect(await numbers({ from, also: [3000] })).to.deep.equal([4001, 6001]);
+    expect(journal.damage).to.include("the hash chain is broken");
     await journal.close();
     expect(await codeOf(verifyJournal(directory, keys.n1, cluster))).to.equal("ERR_JOURNAL");
   });
@@ -149,7 +157,7 @@ describe("the journal", () => {
     const seam = all.findIndex(({ place }) => place.offset > whole.length - (32 << 10));
     for (let gone = seam - 2; gone <= seam + 2; gone++) {
       await writeFile(path, `${lines.toSpliced(gone, 1).join("\n")}\n`);
-      expect(await codeOf(open()), `line ${gone}`).to.equal("ERR_JOURNAL");
+      expect(await damageAt(), `line ${gone}`).to.include(directory);
     }
   });
 
@@ -228,7 +236,7 @@ describe("the journal", () => {
     expect(await verifyJournal(directory, keys.n1, cluster)).to.equal(3);
   });
 
-  it("refuses a change of any byte of a line that was finished", async () => {
+  it("reports a change of any byte of a line that was finished", async () => {
     await write(3);
     const [path = ""] = await segments();
     const whole = await readFile(path);
@@ -237,7 +245,7 @@ describe("the journal", () => {
       const damaged = Buffer.from(whole);
       damaged[at] = (damaged[at] ?? 0) ^ 1;
       await writeFile(path, damaged);
-      expect(await codeOf(open()), `byte ${at}`).to.equal("ERR_JOURNAL");
+      expect(await damageAt(), `byte ${at}`).to.include(directory);
     }
   }).timeout(120_000);
 
@@ -251,12 +259,12 @@ describe("the journal", () => {
     expect(await verifyJournal(directory, keys.n1, cluster)).to.equal(2);
   });
 
-  it("does not start a second chain if only an empty file is left", async () => {
+  it("reports that only an empty file is left", async () => {
     await writeFile(join(directory, "000000000000003.ndjson"), "");
-    expect(await codeOf(open())).to.equal("ERR_JOURNAL");
+    expect(await damageAt()).to.include(directory);
   });
 
-  it("refuses when a file or a line is missing", async () => {
+  it("reports that a file or a line is missing", async () => {
     await write(20, 1000);
     const paths = await segments();
     for (const at of [1, paths.length - 2]) {
@@ -265,19 +273,28 @@ describe("the journal", () => {
       for (const [i, path] of paths.entries()) {
         if (i !== at) await cp(path, join(copy, path.slice(directory.length)));
       }
-      const opening = open(1000, 1, undefined, copy);
-      expect(await codeOf(opening)).to.equal("ERR_JOURNAL");
+      expect(await damageAt(1000, 1, undefined, copy)).to.include(copy);
     }
     const newest = paths.at(-1) ?? "";
     const lines = (await readFile(newest, "utf8")).split("\n");
     await writeFile(newest, lines.slice(1).join("\n"));
-    expect(await codeOf(open(1000))).to.equal("ERR_JOURNAL");
+    expect(await damageAt(1000)).to.include(directory);
   });
 
-  it("refuses an empty file that does not follow the last message", async () => {
+  it("reports an empty file that does not follow the last message", async () => {
     await write(2, 1);
     await writeFile(join(directory, "000000000000004.ndjson"), "");
-    expect(await codeOf(open())).to.equal("ERR_JOURNAL");
+    expect(await damageAt()).to.include(directory);
+  });
+
+  it("continues after a message that it lacks, and keeps its old files", async () => {
+    await write(3, 1);
+    const { journal } = await open();
+    await journal.restartAt({ n: 7, hash: "a".repeat(64) });
+    expect(await speak(journal, "next")).to.include({ n: 8, prev: "a".repeat(64) });
+    await journal.close();
+    expect(await verifyJournal(directory, keys.n1, cluster)).to.equal(1);
+    expect(await verifyJournal((await segments())[1]!, keys.n1, cluster)).to.equal(3);
   });
 
   it("refuses another identity's journal", async () => {
@@ -287,11 +304,11 @@ describe("the journal", () => {
     expect(await codeOf(opening)).to.equal("ERR_JOURNAL");
   });
 
-  it("refuses lines of nobody's", async () => {
+  it("reports lines of nobody's", async () => {
     await write(1);
     const [path = ""] = await segments();
     await appendFile(path, "{}\n");
-    expect(await codeOf(open())).to.equal("ERR_JOURNAL");
+    expect(await damageAt()).to.include(directory);
   });
 
   it("says nothing more, and tells it once, when the disk fails", async () => {

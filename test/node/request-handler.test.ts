@@ -30,6 +30,7 @@ import { signRequest } from "../support/requests.js";
 import { memoryCluster, storedMessage } from "./memory-cluster.js";
 import { eventually } from "../support/eventually.js";
 import { GuardChecks } from "../../src/node/keys/guard-checks.js";
+import { Inventory } from "../../src/node/keys/inventory.js";
 import { GuardState } from "../../src/node/keys/guard-state.js";
 
 const { cluster, keys } = memoryCluster();
@@ -143,6 +144,7 @@ describe("the request handler", () => {
       directory,
       store,
       guardChecks: new GuardChecks(await GuardState.read(dataDir), {
+        inventory: await Inventory.read(dataDir),
         store,
         clockToleranceMs: 0,
         now: () => now,

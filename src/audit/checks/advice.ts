@@ -237,6 +237,10 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "An operator cleared the reports against a node with `thsm node clear`.",
     nothing,
   ),
+  AUDIT_NODE_RECOVERED: of(
+    "A node has lost its journal and continued its hash chain, or its administrator has run `thsm node confirm`.",
+    "Ask the node's administrator what happened. If the node was reverted to a snapshot or a backup, have that copy erased, and refresh the keys.",
+  ),
   AUDIT_KEY_EVENT_ILLEGAL: of(
     "An event in a key's life cycle is out of order, comes from an unauthorised member, or has impossible values.",
     "The event has no effect. If the events of several nodes are reported, an earlier event was removed from `THSM_KEY`: follow docs/incidents.md, “The audit log was altered”. Otherwise investigate the sender.",

@@ -394,6 +394,15 @@ export class Audit {
           text: `node ${body.node} stopped signing checkpoints at ${body.time}: ${body.reason}`,
         });
         return;
+      case "node-recovered":
+        this.#report({
+          code: "AUDIT_NODE_RECOVERED",
+          stream: "THSM_AUDIT",
+          seq: [message.seq],
+          node: body.node,
+          text: `node ${body.node} recovered at ${body.time}: ${body.reason}`,
+        });
+        return;
       case "rotated":
         for (const stream of keptStreams) this.#sequences[stream].rotated(body);
         this.#report({

@@ -66,6 +66,7 @@ export const severities = {
   AUDIT_NODE_SUSPECT: "note",
   AUDIT_FALSE_BLAME: "finding",
   AUDIT_NODE_CLEARED: "note",
+  AUDIT_NODE_RECOVERED: "note",
   AUDIT_ROTATED: "note",
   AUDIT_ARCHIVED: "note",
   AUDIT_TRIMMED: "note",

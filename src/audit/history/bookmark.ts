@@ -3,8 +3,8 @@
  * signature. An attacker who can edit the file but lacks the auditor's identity key cannot make a later audit
  * skip anything.
  */
-import { rename, unlink, writeFile } from "node:fs/promises";
 import { codeOf, HsmError } from "../../errors.js";
+import { writeFileDurably } from "../../identity/secret-file.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { fromBase64url, toBase64url } from "../../util/encoding.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
@@ -131,12 +131,9 @@ export async function writeBookmark(
   const head = { version: 1, cluster: cluster.name, auditor };
   const line = JSON.stringify({ ...head, time, recombined, streams, again });
   const signature = toBase64url(key.sign(signedBytes(line)));
-  const draft = `${path}.${process.pid}`;
   try {
-    await writeFile(draft, `${line}\n${signature}\n`, { flush: true });
-    await rename(draft, path);
+    await writeFileDurably(path, `${line}\n${signature}\n`);
   } catch (cause) {
-    await unlink(draft).catch(() => undefined);
     throw new HsmError("ERR_INVALID_ARGUMENT", `cannot write the bookmark ${path}`, { cause });
   }
 }

@@ -5,13 +5,13 @@
  */
 import { createHash, hash } from "node:crypto";
 import { createReadStream, createWriteStream } from "node:fs";
-import { access, mkdir, rename, rm, truncate, writeFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { access, mkdir, rename, rm, truncate } from "node:fs/promises";
+import { join } from "node:path";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { createGzip } from "node:zlib";
 import { HsmError, reasonOf } from "../../errors.js";
-import { syncDirectory } from "../../identity/secret-file.js";
+import { writeFileDurably } from "../../identity/secret-file.js";
 import { parseJson, validated } from "../../validation/validate.js";
 import type { Entry } from "../../streams/read.js";
 import { formatEntry, parseEntry } from "../../streams/entry-line.js";
@@ -67,7 +67,7 @@ export async function writeHistory(
   const boundsFile = join(directory, "bounds.json");
   if (!(await exists(boundsFile))) {
     const found = await source.bounds();
-    await writeAtomically(boundsFile, `${JSON.stringify(found, undefined, 2)}\n`);
+    await writeFileDurably(boundsFile, `${JSON.stringify(found, undefined, 2)}\n`);
   }
   const bounds = await readBounds(boundsFile);
   const total = keptStreams.reduce((sum, stream) => sum + bounds[stream].last, 0);
@@ -106,11 +106,11 @@ export async function importHistory(directory: string, target: string): Promise<
     }
     await rename(part, fileOf(target, stream));
   }
-  await writeAtomically(
+  await writeFileDurably(
     join(target, "bounds.json"),
     await readExported(join(directory, "bounds.json")),
   );
-  await writeAtomically(manifestOf(target), await readExported(manifestOf(directory)));
+  await writeFileDurably(manifestOf(target), await readExported(manifestOf(directory)));
   return manifest;
 }
 
@@ -248,7 +248,7 @@ async function writeManifest(directory: string): Promise<void> {
     streams[stream] = await digestOf(openLines(directory, stream).input);
   }
   const text = JSON.stringify({ version: 1, streams }, undefined, 2);
-  await writeAtomically(manifestOf(directory), `${text}\n`);
+  await writeFileDurably(manifestOf(directory), `${text}\n`);
 }
 
 async function digestOf(input: AsyncIterable<Buffer>): Promise<StreamDigest> {
@@ -309,15 +309,6 @@ class LineDigest {
   digest(): StreamDigest {
     return { entries: this.entries, sha256: this.#hash.digest("hex") };
   }
-}
-
-/** Writes a small file atomically. */
-async function writeAtomically(file: string, content: string | Uint8Array): Promise<void> {
-  const part = `${file}.part`;
-  await writeFile(part, content, { flush: true });
-  await rename(part, file);
-  // A rotation purges the streams once the manifest is written.
-  await syncDirectory(dirname(file));
 }
 
 function manifestOf(directory: string): string {

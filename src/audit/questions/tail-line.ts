@@ -174,6 +174,8 @@ function describe(admitted: Admitted, names: TailContext): Description {
       };
     case "rotated":
       return { type, text: `purged by operator ${body.operator}: ${describePurge(body)}` };
+    case "node-recovered":
+      return { type, text: `RECOVERED: ${body.reason}`, isFailure: true };
     case "ignored":
       return { type, text: `IGNORED ${body.counts.join(", ")}`, isFailure: true };
     case "inconsistent":

@@ -3,11 +3,10 @@
  *
  * @module
  */
-import { rename, rm, writeFile } from "node:fs/promises";
-import { resolve } from "node:path";
 import type { Command } from "commander";
 import { auditExitCode, auditReport } from "../../audit/index.js";
 import { HsmError, reasonOf } from "../../errors.js";
+import { writeFileDurably } from "../../identity/secret-file.js";
 import {
   jobsOf,
   scopeOf,
@@ -74,7 +73,7 @@ Exit codes:
           onProgress: showVerifyProgress(progress),
         });
         const { summary, statistics, findings, operations, exposures, transcripts } = report;
-        if (flags.html !== undefined) await writeAtomically(flags.html, renderPage(report));
+        if (flags.html !== undefined) await writePage(flags.html, renderPage(report));
         progress.end(
           summary.findings === 0 ? "the audit log is clean" : "the audit log is NOT clean",
         );
@@ -96,14 +95,10 @@ function describeScope({ since, until, session, key }: ScopeFlags): string[] {
   );
 }
 
-/** Writes through a temporary file, so that a reader never sees a partial page. */
-async function writeAtomically(file: string, text: string): Promise<void> {
-  const part = `${resolve(file)}.${process.pid}.part`;
+async function writePage(file: string, text: string): Promise<void> {
   try {
-    await writeFile(part, text, { flush: true });
-    await rename(part, resolve(file));
+    await writeFileDurably(file, text);
   } catch (cause) {
-    await rm(part, { force: true });
     const why = reasonOf(cause);
     throw new HsmError("ERR_INVALID_ARGUMENT", `cannot write ${file}: ${why}`, { cause });
   }

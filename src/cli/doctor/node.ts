@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import type { NatsConnection } from "nats";
 import { unlessRefused } from "../../errors.js";
+import { confirmCommand } from "../../identity/confirmation-console.js";
 import { isLocked } from "../../identity/process-lock.js";
 import { verifyMessage } from "../../streams/envelope.js";
 import { StreamReader } from "../../streams/read.js";
@@ -12,7 +13,7 @@ import { checkDirectory, checkContents } from "./directories.js";
 import { checkLogin, type Member } from "./member.js";
 import { asOwner } from "./owner.js";
 import { findLockHolder } from "./processes.js";
-import { runNodeCheck, replaceCommand } from "./programs.js";
+import { runNodeCheck } from "./programs.js";
 import type { DoctorRun } from "./doctor-run.js";
 import type { Login } from "./servers.js";
 import { eventsOf, noteProblems, readLog } from "./service-log.js";
@@ -73,21 +74,12 @@ export async function checkNode(
   });
   const failure = await lastFailureOf(service, owner);
   const isBehind = journaled !== undefined && published > journaled;
-  // If the journal could be compared with the streams, it may have been repaired since that failure.
-  // That comparison covers only the journal's length, so it cannot rule out a message that differs.
-  const isJournalBad =
-    isWritable &&
-    failure?.endsWith("(ERR_JOURNAL)") === true &&
-    (published === 0 || failure.includes(" differs between "));
   if (run.has("NODE_DATA", path)) return;
-  if (isBehind || isJournalBad) {
+  if (isBehind) {
     // An old copy also lacks the newer shares, and a redeal would not fix the cause.
     run.withdraw("KEY_SHARES", path);
-    const why = isBehind
-      ? `the streams have its message ${published}, but the journal in ${dataDir} ends at message ${journaled}, so the directory is empty, restored from a copy, or not mounted`
-      : `its last error was: ${failure}`;
-    const text = `node ${name} cannot start: ${why}. Do not keep restarting it. Put the original disk back, or replace the node (docs/troubleshooting.md, “A node that does not start”)`;
-    run.report("NODE_DATA", text, replaceCommand(name), path);
+    const text = `node ${name} is behind: the streams have its message ${published}, but the journal in ${dataDir} ends at message ${journaled}. If the directory is restored from a copy or not mounted, put the original disk back. Otherwise start the node, and confirm its state if it asks for that (docs/troubleshooting.md, “A node has lost files”)`;
+    run.report("NODE_DATA", text, `${confirmCommand} --config ${shellQuote(path)}`, path);
   } else if (!isRunning || (failure !== undefined && service.running.length > 0)) {
     const state = `node ${name} ${isRunning ? "exits after each start" : "is not running"}`;
     reportDown(run, service, owner, state, failure, !isValid || isBlocked, name);

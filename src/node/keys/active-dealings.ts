@@ -10,6 +10,8 @@ import { syncDirectory } from "../../identity/secret-file.js";
 import { GroupCommit } from "../storage/group-commit.js";
 
 export class ActiveDealings {
+  /** How many lines the file has. It never shrinks. */
+  lines: number = 0;
   /** Hashes of their proposals. */
   readonly #known: Set<string>;
   readonly #commits: GroupCommit<string, HsmError | undefined>;
@@ -29,6 +31,7 @@ export class ActiveDealings {
         // A removal may have reached the disk despite the failure, so a later `add` must write its line again.
         for (const line of lines)
           if (failure === undefined || line.startsWith("-")) apply(known, line);
+        if (failure === undefined) this.lines += lines.length;
         return lines.map(() => failure);
       },
       onFailure: () => undefined,
@@ -40,8 +43,9 @@ export class ActiveDealings {
     await append(path, "");
     await syncDirectory(dataDir);
     const known = new Set<string>();
-    for (const line of (await readFile(path, "utf8")).split("\n")) apply(known, line);
-    return new ActiveDealings(path, known);
+    const lines = (await readFile(path, "utf8")).match(/^-?[0-9a-f]{64}$/gm) ?? [];
+    for (const line of lines) apply(known, line);
+    return Object.assign(new ActiveDealings(path, known), { lines: lines.length });
   }
 
   has(hash: string): boolean {

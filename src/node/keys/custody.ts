@@ -20,6 +20,7 @@ import { Erasures, type ErasuresOptions } from "./erasures.js";
 import { GuardChecks } from "./guard-checks.js";
 import { GuardState } from "./guard-state.js";
 import { Guards } from "./guards.js";
+import { Inventory } from "./inventory.js";
 import { JointDealings } from "./joint-dealings.js";
 import type { KeyEntry } from "./key-directory.js";
 import type { KeyLog } from "./key-log.js";
@@ -28,10 +29,14 @@ import { Redeals, type RedealsOptions } from "./redeals.js";
 import { Refreshes, type RefreshesOptions } from "./refreshes.js";
 import { announceSettings } from "./settings-announcement.js";
 import { ShareIntake } from "./share-intake.js";
+import { StateConfirmation } from "./state-confirmation.js";
 import { Rosters } from "./rosters.js";
 import type { Token } from "../../identity/cluster.js";
 
-export type CustodyOptions = Omit<ErasuresOptions, "active" | "state" | "guardChecks"> &
+export type CustodyOptions = Omit<
+  ErasuresOptions,
+  "active" | "state" | "guardChecks" | "inventory"
+> &
   Omit<RefreshesOptions, "onProgress" | "guardChecks"> &
   Omit<RedealsOptions, "rosters" | "guardChecks"> & {
     readonly keyLog: Pick<KeyLog, "sync" | "resume">;
@@ -52,8 +57,10 @@ const retryTicks = 30;
 
 export class Custody {
   readonly guardChecks: GuardChecks;
+  readonly inventory: Inventory;
   readonly #options: CustodyOptions;
-  readonly #queues = new KeyQueues();
+  readonly #queues: KeyQueues;
+  readonly #confirmation: StateConfirmation;
   readonly #intake: ShareIntake;
   readonly #erasures: Erasures;
   readonly #dealings: Dealings;
@@ -76,12 +83,16 @@ export class Custody {
   #isPolling = false;
 
   private constructor(
-    options: CustodyOptions & ErasuresOptions,
+    options: CustodyOptions & ErasuresOptions & { inventory: Inventory; queues: KeyQueues },
     redeals: Redeals,
     rosters: Rosters,
     guards: Guards,
+    confirmation: StateConfirmation,
   ) {
     this.guardChecks = options.guardChecks;
+    this.inventory = options.inventory;
+    this.#queues = options.queues;
+    this.#confirmation = confirmation;
     this.#guards = guards;
     this.#rosters = rosters;
     this.#options = options;
@@ -131,20 +142,19 @@ export class Custody {
    * Does what is missing for every known key, and resolves when the erasures that are due are done. Call this once
    * THSM_KEY is read. The directory must pass its changes to `listeners.custody`, which is set when they can be handled.
    */
-  static async start(options: CustodyOptions, listeners: { custody?: Custody }): Promise<Custody> {
-    const { dataDir, directory } = options;
+  static async start(given: CustodyOptions, listeners: { custody?: Custody }): Promise<Custody> {
+    const { dataDir, directory } = given;
     const [active, state] = [await ActiveDealings.open(dataDir), await ErasureState.open(dataDir)];
+    const [guardState, inventory] = [await GuardState.read(dataDir), await Inventory.read(dataDir)];
+    const guardChecks = new GuardChecks(guardState, { ...given, inventory });
+    const parts = { active, state, guardState, guardChecks, inventory, queues: new KeyQueues() };
+    const confirmation = new StateConfirmation({ ...given, ...parts });
+    await confirmation.start();
+    const options = { ...given, ...parts, guard: inDoubtWhileLost(given.guard, inventory) };
     const rosters = new Rosters(options);
-    const guardState = await GuardState.read(dataDir);
     const guards = await Guards.open(guardState, options);
-    const guardChecks = new GuardChecks(guardState, options);
-    const redeals = await Redeals.open({ ...options, rosters, guardChecks });
-    const custody = new Custody(
-      { ...options, active, state, guardChecks },
-      redeals,
-      rosters,
-      guards,
-    );
+    const redeals = await Redeals.open({ ...options, rosters });
+    const custody = new Custody(options, redeals, rosters, guards, confirmation);
     await rosters.tick();
     await custody.#announce();
     await custody.#erasures.start();
@@ -212,6 +222,11 @@ export class Custody {
         "a periodic task failed",
       );
     await Promise.all(tasks.map((task) => task.catch(logFailure)));
+  }
+
+  /** Updates the inventory, and answers `thsm node confirm`. Call this every second, and when the node stops. */
+  async checkState(): Promise<void> {
+    if (await this.#confirmation.tick()) this.applyRoster();
   }
 
   /** Handles a sealed share from the work queue. Acknowledges it unless a retry could help. */
@@ -375,6 +390,27 @@ export class Custody {
       logFailure(error);
     }
   }
+}
+
+/** A node that has lost its own records cannot tell whether the history is intact, and takes no step that depends on it. */
+function inDoubtWhileLost(
+  guard: CustodyOptions["guard"],
+  inventory: Inventory,
+): CustodyOptions["guard"] {
+  return {
+    get isIntact() {
+      return guard.isIntact && inventory.refusal === undefined;
+    },
+    get breach() {
+      const { refusal } = inventory;
+      return (
+        guard.breach ?? (refusal === undefined ? undefined : new HsmError("ERR_JOURNAL", refusal))
+      );
+    },
+    require() {
+      if (this.breach !== undefined) throw this.breach;
+    },
+  };
 }
 
 function isSendersFault(code: HsmErrorCode): boolean {

@@ -1,20 +1,19 @@
 /** @module What protects a node's shares, on its own disk: running delays, cancelled causes and undestroyable keys. */
-import { mkdir, readdir, readFile, rm } from "node:fs/promises";
+import { mkdir, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError } from "../../errors.js";
 import { erasuresDirectory, keptSharesFile } from "../../identity/erasure-console.js";
 import {
   eraseDrafts,
   eraseFile,
-  isMissing,
   readIfPresent,
   syncDirectory,
   writeSecretFile,
 } from "../../identity/secret-file.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { validated } from "../../validation/validate.js";
 import { IsBoolean, Matches } from "../../validation/validators.js";
+import { KeyFiles } from "./key-files.js";
 
-class KeyState {
+export class KeyState {
   /** Also set by `thsm node keep`. */
   @IsBoolean() readonly isUndestroyable: boolean = false;
   /** Causes for which this node never erases a share. */
@@ -23,7 +22,6 @@ class KeyState {
   @Matches(/^[0-9a-f]{64} [0-9a-f]{64} \d{1,15}$/, { each: true }) readonly delays: string[] = [];
 }
 
-const stateFile = /^([0-9a-f]{32})\.state$/;
 const none = new KeyState();
 
 /** Calls for one key must not overlap. */
@@ -31,22 +29,21 @@ export class ErasureState {
   /** The time that has counted towards delays, over all runs of the node. One counter serves all keys. */
   countedMs: number;
   readonly #directory: string;
-  readonly #keys: Map<string, KeyState>;
+  readonly files: KeyFiles<KeyState>;
 
-  private constructor(directory: string, keys: Map<string, KeyState>, countedMs: number) {
+  private constructor(directory: string, files: KeyFiles<KeyState>, countedMs: number) {
     this.#directory = directory;
-    this.#keys = keys;
+    this.files = files;
     this.countedMs = countedMs;
   }
 
-  /** @throws HsmError `ERR_JOURNAL` for a damaged file */
   static async open(dataDir: string): Promise<ErasureState> {
     const directory = erasuresDirectory(dataDir);
     await mkdir(directory, { recursive: true, mode: 0o700 });
-    const keys = new Map<string, KeyState>();
+    const files = await KeyFiles.read(directory, (plain) =>
+      validated(KeyState, plain, "ERR_JOURNAL"),
+    );
     for (const name of await readdir(directory)) {
-      const [, key] = stateFile.exec(name) ?? [];
-      if (key !== undefined) keys.set(key, await readState(join(directory, name)));
       // The administrator may be writing an order just now.
       const [, draftOf] = /^(.+\.state|counted)\.[0-9a-f]+\.tmp$/.exec(name) ?? [];
       if (draftOf !== undefined) await eraseFile(join(directory, name));
@@ -56,23 +53,11 @@ export class ErasureState {
     await syncDirectory(directory);
     const counted = (await readIfPresent(join(directory, "counted")))?.toString("utf8") ?? "";
     // A lost counter only lengthens the delays.
-    return new ErasureState(directory, keys, /^\d{1,15}$/.test(counted) ? Number(counted) : 0);
-  }
-
-  /** Reads the state files and changes nothing. @throws as `open` */
-  static async check(dataDir: string): Promise<void> {
-    const directory = erasuresDirectory(dataDir);
-    try {
-      for (const name of await readdir(directory)) {
-        if (stateFile.test(name)) await readState(join(directory, name));
-      }
-    } catch (error) {
-      if (!isMissing(error)) throw error;
-    }
+    return new ErasureState(directory, files, /^\d{1,15}$/.test(counted) ? Number(counted) : 0);
   }
 
   has(key: string): boolean {
-    return this.#keys.has(key);
+    return this.files.states.has(key);
   }
 
   isUndestroyable(key: string): boolean {
@@ -110,7 +95,7 @@ export class ErasureState {
   }
 
   async discardDelays(isGone: (dealing: string) => boolean): Promise<void> {
-    for (const [key, { delays }] of this.#keys) {
+    for (const [key, { delays }] of this.files.states) {
       const dealings = delays.map((one) => one.split(" ")[0] ?? "");
       for (const dealing of dealings.filter(isGone)) await this.setDelay(key, dealing);
     }
@@ -118,8 +103,7 @@ export class ErasureState {
 
   /** Call this when the node holds no share of the key any more. */
   async forget(key: string): Promise<void> {
-    await rm(join(this.#directory, `${key}.state`), { force: true });
-    this.#keys.delete(key);
+    await this.files.remove(key);
   }
 
   async saveCounted(): Promise<void> {
@@ -127,23 +111,12 @@ export class ErasureState {
   }
 
   #of(key: string): KeyState {
-    return this.#keys.get(key) ?? none;
+    return this.files.states.get(key) ?? none;
   }
 
   async #update(key: string, change: Partial<KeyState>): Promise<void> {
     const { isUndestroyable, closed, delays } = this.#of(key);
     const next = { isUndestroyable, closed, delays, ...change };
-    await writeSecretFile(join(this.#directory, `${key}.state`), JSON.stringify(next));
-    this.#keys.set(key, next);
-  }
-}
-
-async function readState(path: string): Promise<KeyState> {
-  const bytes = await readFile(path);
-  try {
-    return validated(KeyState, parseJson(bytes), "ERR_JOURNAL");
-  } catch (cause) {
-    const text = `${path} is damaged: remove it. The node then rebuilds it from THSM_KEY and restarts the key's deletion delay`;
-    throw new HsmError("ERR_JOURNAL", text, { cause });
+    await this.files.write(key, JSON.stringify(next), next);
   }
 }

@@ -22,6 +22,7 @@ import type { ActiveDealings } from "./active-dealings.js";
 import { erasureOf, isShownActive, type Erasure, type PendingErasure } from "./erasure-rule.js";
 import type { ErasureState } from "./erasure-state.js";
 import type { GuardChecks } from "./guard-checks.js";
+import type { Inventory } from "./inventory.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { KeyStore, StoredShare } from "./key-store.js";
 import { KeyEventPublisher, type KeyEventPublisherOptions } from "./event-publisher.js";
@@ -42,6 +43,7 @@ export interface ErasuresOptions extends KeyEventPublisherOptions, WaitOptions {
   /** The maximum lifetime of a request. */
   readonly dealLifetimeMs: number;
   readonly guardChecks: GuardChecks;
+  readonly inventory: Pick<Inventory, "refusal">;
   /** This share must not sign for now: remove it from memory. */
   readonly onSuspended: (entry: KeyEntry) => Promise<void>;
   /** This share is about to be erased. */
@@ -360,7 +362,9 @@ export class Erasures {
 
   /** An order applies only to the shares and causes that the administrator saw. */
   async #executeOrder({ action, shares }: ErasureOrder): Promise<void> {
-    const { directory, state, store, log } = this.#options;
+    const { directory, state, store, inventory, log } = this.#options;
+    // The order may be older than the loss, and part of what was reverted.
+    if (action === "erase" && inventory.refusal !== undefined) return;
     for (const { key, dealing, cause, id } of shares) {
       const entry = directory.entryOf(dealing);
       const step = async (): Promise<void> => {

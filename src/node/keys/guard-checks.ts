@@ -1,9 +1,11 @@
 /** @module Applies a node's stored guard to requests for signatures, to changes of shares, and to new shares. */
 import { formatStatement } from "../../ceremony/statement-text.js";
 import { HsmError } from "../../errors.js";
+import { confirmCommand } from "../../identity/confirmation-console.js";
 import { guardViolation, lockedReason } from "../../keys/guard-policy.js";
 import {
   guardInForce,
+  guardsOf,
   needsGuard,
   requiresGuard,
   signStatementsOf,
@@ -13,11 +15,13 @@ import { jointBehind, type Change, type KeyRecord } from "../../keys/key-record.
 import { isExpired } from "../../keys/redeal.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { GuardState } from "./guard-state.js";
+import type { Inventory } from "./inventory.js";
 import type { KeyEntry } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";
 
 export interface GuardChecksOptions {
   readonly store: Pick<KeyStore, "hasShareOf">;
+  readonly inventory: Pick<Inventory, "refusal" | "locks">;
   readonly clockToleranceMs: number;
   readonly now: () => number;
 }
@@ -53,10 +57,37 @@ export class GuardChecks {
       : "this node has not accepted the key's guard yet: its administrator must run thsm node approve";
   }
 
+  /** Whether THSM_KEY shows the stored guard, and every veto that this node has stored. */
+  agreesWith(record: KeyRecord): boolean {
+    const guards = guardsOf(record).flatMap(({ id, statement }) => [id, statement.guard]);
+    const shown = new Set([record.hash, ...guards, ...record.vetoes.map(({ id }) => id)]);
+    const { closed } = this.#state.of(record.keyId);
+    return this.disagreement(record) === undefined && closed.every((id) => shown.has(id));
+  }
+
+  /** Stores the guard in force without a wait, once another node has attested to it. Call this within the key's queue. */
+  async adopt(record: KeyRecord): Promise<void> {
+    const { bound, closed, guard } = this.#state.of(record.keyId);
+    const named = guardInForce(record);
+    // The disk outranks THSM_KEY if it knows a guard that THSM_KEY lacks.
+    const isAhead = guard !== undefined && !guardsOf(record).some(({ id }) => id === guard.id);
+    if (!needsGuard(record) || isAhead || closed.includes(record.guardId)) return;
+    const isNew = named !== undefined && !bound.includes(named.id);
+    await this.#state.update(record.keyId, {
+      needsGuard: true,
+      ...(isNew && {
+        text: formatStatement(named.statement),
+        bound: [...bound, named.id],
+        waited: [],
+      }),
+    });
+  }
+
   /** @throws HsmError `ERR_REFUSED_BY_POLICY` */
   requireApproved(request: SignRequest, entry: KeyEntry): void {
+    const { now, clockToleranceMs: toleranceMs, inventory } = this.#options;
+    if (inventory.locks(entry.life.record.keyId)) refuseFor(inventory.refusal);
     if (request.kind === "test" || !this.appliesTo(entry)) return;
-    const { now, clockToleranceMs: toleranceMs } = this.#options;
     const { record } = entry.life;
     const { guard, closed, restored } = this.#state.of(record.keyId);
     // The rules have verified the approvals against a guard with the same id, and so with the same text.
@@ -83,9 +114,11 @@ export class GuardChecks {
       (isReplay ? "the request has expired" : undefined) ??
       (isRestore ? undefined : isFromRestored ? lockedReason : this.disagreement(record)) ??
       changeViolation(guard, change);
-    return reason !== undefined && this.#options.store.hasShareOf(record.keyId)
-      ? reason
-      : undefined;
+    const { inventory, store } = this.#options;
+    return (
+      inventory.refusal ??
+      (reason !== undefined && store.hasShareOf(record.keyId) ? reason : undefined)
+    );
   }
 
   /**
@@ -93,6 +126,7 @@ export class GuardChecks {
    * @throws HsmError `ERR_REFUSED_BY_POLICY`
    */
   async admitShare(entry: KeyEntry): Promise<void> {
+    refuseFor(this.#options.inventory.refusal);
     if (!this.appliesTo(entry) && !this.#state.has(entry.binding.key)) return;
     const {
       life: { record },
@@ -126,7 +160,7 @@ export class GuardChecks {
 }
 
 function outdatedReason(key: string): string {
-  return `THSM_KEY lacks a guard or veto that this node has seen: run thsm cluster recover. If the key never had a guard, remove guards/${key}.state from the node's data, and restart it`;
+  return `THSM_KEY lacks a guard or veto that this node has seen: run thsm cluster recover. If the key never had a guard, remove guards/${key}.state from the node's data, restart it, and run ${confirmCommand}`;
 }
 
 function refuseFor(reason: string | undefined): void {

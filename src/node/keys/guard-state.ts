@@ -2,15 +2,13 @@
  * @module The guards and vetoes on a node's own disk. They outrank THSM_KEY, and neither `--accept-history` nor a recovery
  * of the streams changes them.
  */
-import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parseStatement, statementId } from "../../ceremony/statement-text.js";
 import type { GuardStatement } from "../../ceremony/statement.js";
-import { HsmError } from "../../errors.js";
 import { guardsFolder } from "../../identity/guard-console.js";
-import { isMissing, writeSecretFile } from "../../identity/secret-file.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { validated } from "../../validation/validate.js";
 import { IsArray, IsBoolean, IsString, Matches } from "../../validation/validators.js";
+import { KeyFiles } from "./key-files.js";
 
 const hex64 = /^[0-9a-f]{64}$/;
 
@@ -33,7 +31,6 @@ export interface StoredGuard extends Readonly<StateFile> {
   readonly guard: { readonly id: string; readonly statement: GuardStatement } | undefined;
 }
 
-const stateFile = /^([0-9a-f]{32})\.state$/;
 const none: StoredGuard = {
   needsGuard: false,
   text: "",
@@ -46,37 +43,27 @@ const none: StoredGuard = {
 
 /** Updates of one key must not overlap. */
 export class GuardState {
-  readonly #directory: string;
-  readonly #keys = new Map<string, StoredGuard>();
+  readonly files: KeyFiles<StoredGuard>;
 
-  private constructor(directory: string) {
-    this.#directory = directory;
+  private constructor(files: KeyFiles<StoredGuard>) {
+    this.files = files;
   }
 
-  /** Changes no file. @throws HsmError `ERR_JOURNAL` for a damaged one */
+  /** Changes no file. */
   static async read(dataDir: string): Promise<GuardState> {
-    const state = new GuardState(join(dataDir, guardsFolder));
-    const names = await readdir(state.#directory).catch((error: unknown) => {
-      if (isMissing(error)) return [];
-      throw error;
-    });
-    for (const name of names) {
-      const [, key] = stateFile.exec(name) ?? [];
-      if (key !== undefined) state.#keys.set(key, await readState(join(state.#directory, name)));
-    }
-    return state;
+    return new GuardState(await KeyFiles.read(join(dataDir, guardsFolder), parseState));
   }
 
   get keys(): string[] {
-    return [...this.#keys.keys()];
+    return [...this.files.states.keys()];
   }
 
   has(key: string): boolean {
-    return this.#keys.has(key);
+    return this.files.states.has(key);
   }
 
   of(key: string): StoredGuard {
-    return this.#keys.get(key) ?? none;
+    return this.files.states.get(key) ?? none;
   }
 
   /** Resolves when the change is on disk. */
@@ -85,8 +72,7 @@ export class GuardState {
     const next = { ...before, ...change };
     const content = JSON.stringify(next);
     if (content === JSON.stringify(before)) return;
-    await writeSecretFile(join(this.#directory, `${key}.state`), content);
-    this.#keys.set(key, { ...next, guard: guardIn(next.text) });
+    await this.files.write(key, content, { ...next, guard: guardIn(next.text) });
   }
 }
 
@@ -95,13 +81,7 @@ function guardIn(text: string): StoredGuard["guard"] {
   return statement?.action === "guard" ? { id: statementId(text), statement } : undefined;
 }
 
-async function readState(path: string): Promise<StoredGuard> {
-  const bytes = await readFile(path);
-  try {
-    const file = validated(StateFile, parseJson(bytes), "ERR_JOURNAL");
-    return Object.assign(file, { guard: guardIn(file.text) });
-  } catch (cause) {
-    const text = `${path} is damaged: remove it, start the node, and approve the key's guard again with thsm node approve`;
-    throw new HsmError("ERR_JOURNAL", text, { cause });
-  }
+function parseState(plain: unknown): StoredGuard {
+  const file = validated(StateFile, plain, "ERR_JOURNAL");
+  return Object.assign(file, { guard: guardIn(file.text) });
 }

@@ -81,16 +81,17 @@ export class KeyStore {
     const directory = join(dataDir, "keys");
     const present = await sharesIn(directory);
     const path = join(dataDir, "secret");
+    const advice = `restore it. If it is lost, run rm -rf ${path} ${directory}, start the node, and let thsm status guide the repair of its shares`;
     if (await stat(path).then(() => false, isMissing)) {
       if (present.size === 0) return new KeyStore(directory, Buffer.alloc(0), present);
-      throw new HsmError(
-        "ERR_INVALID_CONFIG",
-        `${path} is missing: restore it, or remove ${directory} and replace the node with one that has a new name`,
-      );
+      throw new HsmError("ERR_INVALID_CONFIG", `${path} is missing: ${advice}`);
     }
     const secret = await readSecretFile(path);
     if (secret.length !== secretLength) {
-      throw new HsmError("ERR_INVALID_CONFIG", `${path}: expected ${secretLength} bytes`);
+      throw new HsmError(
+        "ERR_INVALID_CONFIG",
+        `${path}: expected ${secretLength} bytes: ${advice}`,
+      );
     }
     await KeyStore.check(dataDir);
     return new KeyStore(directory, secret, present);

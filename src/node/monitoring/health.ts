@@ -7,6 +7,7 @@ import { formatFault, isClusterFault, mostFaults, type Fault } from "../../strea
 import { overdueCertificate } from "../../streams/renewals.js";
 import { streamNames } from "../../streams/subjects.js";
 import type { Denials } from "./denials.js";
+import type { Inventory } from "../keys/inventory.js";
 import type { KeyLog } from "../keys/key-log.js";
 import type { LaneFailure, NodeOutbox } from "../storage/outbox.js";
 import type { PathWatch } from "./path-watch.js";
@@ -30,6 +31,9 @@ export interface HealthParts extends ShareGapParts {
   readonly outbox: Pick<NodeOutbox, "failures">;
   readonly keyLog: Pick<KeyLog, "writeFailure">;
   readonly rosterFiles: Pick<RosterKeeper, "failure">;
+  readonly inventory: Pick<Inventory, "refusal" | "locksAll">;
+  /** The parts that continue after they have found one of their files damaged. */
+  readonly damageable: readonly { readonly damage: string | undefined }[];
   readonly certFile: string | undefined;
   readonly log: Logger;
 }
@@ -64,11 +68,19 @@ export class Health {
   }
 
   get faults(): Fault[] {
-    const { path, denials, outbox, shares, keyLog, rosterFiles } = this.#parts;
-    const files = [shares.secretFault, keyLog.writeFailure, rosterFiles.failure].filter(
+    const { path, denials, outbox, shares, keyLog, rosterFiles, inventory } = this.#parts;
+    const { refusal, locksAll } = inventory;
+    const damage = this.#parts.damageable.map(
+      (one) =>
+        one.damage &&
+        `${one.damage}. The node still signs. Check its disk, and restart it to end this warning`,
+    );
+    const files = [shares.secretFault, keyLog.writeFailure, rosterFiles.failure, ...damage].filter(
       (text) => text !== undefined,
     );
+    const stops = locksAll ? "signing" : "nothing";
     return [
+      ...(refusal === undefined ? [] : [{ code: "node-files", stops, text: refusal } as const]),
       ...denials.faults.filter(({ stops }) => stops !== "rounds" || this.#hasRounds),
       ...path.faults,
       ...outbox.failures.flatMap(faultsOfLane),

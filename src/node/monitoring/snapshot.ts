@@ -70,7 +70,7 @@ export interface NodeParts {
   readonly guard: Pick<HistoryGuard, "breach" | "usage" | "isWriteOnce">;
   readonly custody: Pick<Custody, "keptCounts" | "pendingGuards">;
   readonly pool: Pick<SigningPool, "waiting" | "signed" | "signing">;
-  readonly journal: Pick<Journal, "last">;
+  readonly journal: Pick<Journal, "end">;
   readonly outbox: Pick<NodeOutbox, "published" | "isStuck" | "writing" | "publishing">;
   readonly handler: Pick<RequestHandler, "answers">;
   readonly health: Health;
@@ -94,7 +94,7 @@ export function snapshotOf(parts: NodeParts): NodeSnapshot {
     pendingGuards: parts.custody.pendingGuards,
     answers: handler.answers.all,
     ignored: ignored.total.all,
-    unpublished: (journal.last?.n ?? 0) - outbox.published,
+    unpublished: journal.end.n - outbox.published,
     cannotPublish: outbox.isStuck,
     stages: { sign: pool.signing, journal: outbox.writing, publish: outbox.publishing },
     streams: guard.usage,

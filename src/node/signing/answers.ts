@@ -32,6 +32,8 @@ export function requestName({ client, session, rid }: Named): string {
 
 /** Keyed by `requestName`. */
 export class Answers {
+  /** Whether the journal may lack answers of earlier runs. */
+  hasGaps: boolean = false;
   readonly #answers = new Map<string, RememberedAnswer>();
   /** The names in `#answers` whose requests exceed the maximum lifetime, oldest first. */
   readonly #far = new Set<string>();
@@ -52,6 +54,7 @@ export class Answers {
       if (this.#answers.has(name)) continue;
       this.set(name, { request: body.request, entry: place, until: Date.parse(time) + lifetimeMs });
     }
+    this.hasGaps = journal.damage !== undefined || journal.end.n !== (journal.last?.n ?? 0);
   }
 
   get(name: string): RememberedAnswer | undefined {

@@ -4,7 +4,7 @@
  */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../errors.js";
 import {
   eraseDrafts,
   eraseFile,
@@ -140,8 +140,11 @@ export class RateLimits {
   async #load(key: string, limit: number, periodSeconds: number): Promise<Bucket> {
     const bucket = { limit, periodMs: periodSeconds * 1000, left: limit, reserved: 0 };
     const bytes = await readIfPresent(this.#path(key));
-    if (bytes === undefined) return { ...bucket, atMs: performance.now() };
-    const { left, time } = validated(SavedBucket, parseJson(bytes), "ERR_INVALID_CONFIG");
+    const saved =
+      bytes && unlessRefused(() => validated(SavedBucket, parseJson(bytes), "ERR_JOURNAL"));
+    // A damaged file must not stop the key. Like a deleted one, it refills the bucket once.
+    if (saved === undefined) return { ...bucket, atMs: performance.now() };
+    const { left, time } = saved;
     // A clock that was set back adds nothing. One that was set forward fills the bucket at most once.
     const agoMs = Math.max(0, this.#now() - Date.parse(time));
     return { ...bucket, left, atMs: performance.now() - agoMs };

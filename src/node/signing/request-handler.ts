@@ -244,6 +244,11 @@ export class RequestHandler {
       ignored.count("ERR_EXPIRED", `the request expired at ${request.expires}`);
       return undefined;
     }
+    if (!isNew && this.#options.answers.hasGaps) {
+      // A second answer would count as misbehaviour.
+      ignored.count("ERR_JOURNAL", `the lost journal may have an answer to request ${message.seq}`);
+      return undefined;
+    }
     key.lastRequestMs = performance.now();
     const content = await this.#decide(message, request, key, isNew);
     this.answers.add(content.code ?? content.kind);

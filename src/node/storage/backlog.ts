@@ -13,11 +13,16 @@ export interface Backlog {
   readonly isMarkerLost: boolean;
 }
 
-/** @throws HsmError `ERR_JOURNAL` */
-export async function readBacklog(journal: Journal, path: string, log: Logger): Promise<Backlog> {
-  const last = journal.last?.n ?? 0;
+/** Undefined if the marker is missing or damaged. */
+export async function readMarker(path: string): Promise<number | undefined> {
   const text = await readFile(path, "utf8").catch(() => "");
-  const isMarkerLost = last > 0 && !(/^\d{1,15}$/.test(text) && Number(text) <= last);
+  return /^\d{1,15}$/.test(text) ? Number(text) : undefined;
+}
+
+export async function readBacklog(journal: Journal, path: string, log: Logger): Promise<Backlog> {
+  const last = journal.end.n;
+  const marked = await readMarker(path);
+  const isMarkerLost = last > 0 && (marked === undefined || marked > last);
   if (isMarkerLost) {
     log.warn(
       { event: "marker-lost", path },
@@ -26,7 +31,7 @@ export async function readBacklog(journal: Journal, path: string, log: Logger): 
     // A number that is too high would pass for valid once the journal has grown. The outbox reports an unwritable file.
     await rm(path, { force: true }).catch(() => undefined);
   }
-  const unpublished = isMarkerLost ? [] : await allOf(journal, { from: () => Number(text) + 1 });
+  const unpublished = isMarkerLost ? [] : await allOf(journal, { from: () => (marked ?? 0) + 1 });
   // This is not the marker's number if the entries after it were in a file that has been deleted.
   return { published: last - unpublished.length, unpublished, isMarkerLost };
 }

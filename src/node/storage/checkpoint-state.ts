@@ -5,7 +5,7 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { GrowingTree } from "../../checkpoint/merkle.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { reasonOf } from "../../errors.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import { parseJson, validated } from "../../validation/validate.js";
 import {
@@ -32,6 +32,7 @@ export interface CheckpointState {
   readonly signed: readonly SignedHead[];
   /** Why this node has stopped signing checkpoints, or "" if it has not. */
   readonly conflict: string;
+  readonly damage?: string;
 }
 
 class StateFile {
@@ -53,10 +54,11 @@ export async function forgetCheckpoints(dataDir: string): Promise<void> {
   for (const path of Object.values(checkpointFiles(dataDir))) await rm(path, { force: true });
 }
 
-/** @throws HsmError `ERR_JOURNAL` when the file is not as it was written */
+/** A damaged file counts as absent, because the tree can be rebuilt from the request hashes. */
 export async function readCheckpointState(path: string): Promise<CheckpointState> {
   const bytes = await readIfPresent(path);
-  if (bytes === undefined) return { tree: new GrowingTree(), signed: [], conflict: "" };
+  const empty = { tree: new GrowingTree(), signed: [], conflict: "" };
+  if (bytes === undefined) return empty;
   try {
     const file = validated(StateFile, parseJson(bytes), "ERR_JOURNAL");
     const tree = new GrowingTree(
@@ -72,11 +74,7 @@ export async function readCheckpointState(path: string): Promise<CheckpointState
     if (!isWhole) throw new Error("the Merkle tree does not match the last signed checkpoint");
     return { tree, signed, conflict: file.conflict };
   } catch (cause) {
-    throw new HsmError(
-      "ERR_JOURNAL",
-      `${path}: ${reasonOf(cause)}; restore the most recent state of the data directory`,
-      { cause },
-    );
+    return { ...empty, damage: `${path} was damaged (${reasonOf(cause)})` };
   }
 }
 

@@ -54,6 +54,7 @@ export interface CheckpointsOptions {
 }
 
 export class Checkpoints {
+  readonly damage: string | undefined;
   readonly #options: CheckpointsOptions;
   readonly #noteKey: NoteKey;
   readonly #origin: string;
@@ -74,8 +75,9 @@ export class Checkpoints {
   private constructor(
     options: CheckpointsOptions,
     path: string,
-    { tree, signed, conflict }: CheckpointState,
+    { tree, signed, conflict, damage }: CheckpointState,
   ) {
+    this.damage = damage;
     this.#options = options;
     this.#path = path;
     this.#signed = signed;

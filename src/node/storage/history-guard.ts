@@ -4,12 +4,12 @@
  * or until the administrator runs `thsm-node --accept-history`. A server that rejoins the cluster can briefly
  * show stale data, so the node rechecks a mismatch, and delays its answers meanwhile.
  */
-import { readFile, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { codeOf, describeError, HsmError } from "../../errors.js";
+import { describeError, HsmError, unlessRefused } from "../../errors.js";
 import { forgetCheckpoints } from "./checkpoint-state.js";
-import { writeFileDurably } from "../../identity/secret-file.js";
+import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import type { Logger } from "../../log.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import { IsCount, IsText } from "../../streams/fields.js";
@@ -17,7 +17,7 @@ import { ReadDenied } from "../../streams/questions.js";
 import type { StreamReader, StreamState } from "../../streams/read.js";
 import type { StreamUsage } from "../../streams/stream-usage.js";
 import { streamNames, type StreamName } from "../../streams/subjects.js";
-import { validated } from "../../validation/validate.js";
+import { parseJson, validated } from "../../validation/validate.js";
 import { Matches } from "../../validation/validators.js";
 
 /** How many of the newest requests are remembered in memory. It exceeds the number of remembered answers. */
@@ -64,6 +64,7 @@ export class HistoryGuard {
   readonly usage: Map<string, StreamUsage> = new Map<string, StreamUsage>();
   /** Whether THSM_REQ allows only one message per subject. */
   isWriteOnce: boolean = true;
+  damage: string | undefined;
   readonly #options: HistoryGuardOptions;
   readonly #marks: Map<StreamName, Mark>;
   readonly #requests = new Map<number, string>();
@@ -96,21 +97,17 @@ export class HistoryGuard {
   }
 
   /**
-   * Loads the positions that an earlier run has saved.
-   * @throws HsmError `ERR_JOURNAL` for a damaged file
+   * Loads the positions that an earlier run has saved. A damaged file counts as absent, and is reported in `damage`.
+   * @throws what reading throws
    */
   static async open(options: HistoryGuardOptions): Promise<HistoryGuard> {
     const path = fileIn(options.dataDir);
-    let text;
-    try {
-      text = await readFile(path, "utf8");
-    } catch (error) {
-      const isAbsent = codeOf(error) === "ENOENT";
-      if (!isAbsent) throw new HsmError("ERR_JOURNAL", `cannot read ${path}`, { cause: error });
-      return new HistoryGuard(options, new Map());
-    }
-    const guard = new HistoryGuard(options, parseMarks(text, path));
-    guard.#written = text;
+    const bytes = await readIfPresent(path);
+    const marks = bytes && unlessRefused(() => parseMarks(bytes));
+    const guard = new HistoryGuard(options, marks ?? new Map());
+    guard.#written = bytes?.toString("utf8") ?? "";
+    if (bytes !== undefined && marks === undefined)
+      guard.damage = `${path} was damaged, so a rollback of the streams before this start could go unnoticed`;
     return guard;
   }
 
@@ -413,18 +410,13 @@ function mismatch(what: string): HsmError {
   return new HsmError("ERR_AUDIT_MISMATCH", what);
 }
 
-function parseMarks(text: string, path: string): Map<StreamName, Mark> {
-  try {
-    const all: unknown = JSON.parse(text);
-    const marks = new Map<StreamName, Mark>();
-    if (typeof all !== "object" || all === null) throw new Error("not an object");
-    for (const [name, plain] of Object.entries(all)) {
-      const stream = guarded.find((one) => one === name);
-      if (stream !== undefined) marks.set(stream, validated(Mark, plain, "ERR_JOURNAL"));
-    }
-    return marks;
-  } catch (cause) {
-    const what = `${path} is damaged: stop the node and run thsm-node with --accept-history`;
-    throw new HsmError("ERR_JOURNAL", what, { cause });
+function parseMarks(bytes: Uint8Array): Map<StreamName, Mark> | undefined {
+  const all = parseJson(bytes);
+  if (typeof all !== "object" || all === null) return undefined;
+  const marks = new Map<StreamName, Mark>();
+  for (const [name, plain] of Object.entries(all)) {
+    const stream = guarded.find((one) => one === name);
+    if (stream !== undefined) marks.set(stream, validated(Mark, plain, "ERR_JOURNAL"));
   }
+  return marks;
 }

@@ -102,12 +102,17 @@ export async function readEntry({ path, offset, length }: JournalLocation): Prom
 }
 
 export function damaged(where: string, what: string, cause?: unknown): HsmError {
-  return new HsmError(
-    "ERR_JOURNAL",
-    `${where}: ${what}; the node refuses to run, because it could contradict its earlier messages. Restore the ` +
-      "most recent state of the data directory, or retire the node and replace it with one that has a new name",
-    { cause },
-  );
+  return new HsmError("ERR_JOURNAL", `${where}: ${what}`, { cause });
+}
+
+/** A line names another identity than the journal's. `keyId` may itself be damaged. */
+export class ForeignLine extends HsmError {
+  readonly keyId: string;
+
+  constructor(path: string, { n, message }: JournalEntry) {
+    super("ERR_JOURNAL", `${path}: message ${n} is not signed by this node's identity`);
+    this.keyId = message.signature.split(" ")[1] ?? "";
+  }
 }
 
 function strings(value: unknown): Record<"stream" | "subject" | "payload" | "signature", string> {

@@ -8,6 +8,7 @@ import {
   beginningOf,
   continues,
   damaged,
+  ForeignLine,
   listSegments,
   parseLine,
   type WrittenEntry,
@@ -87,9 +88,8 @@ export class JournalChunk {
     const to = bytes.indexOf(newline, from);
     const entry = parseLine(bytes.toString("utf8", from, to), path);
     // The one part of a line that no hash covers.
-    if (!entry.message.signature.startsWith(`ed25519 ${this.#keyId} `)) {
-      throw damaged(path, `message ${entry.n} is not signed by this node's identity`);
-    }
+    if (!entry.message.signature.startsWith(`ed25519 ${this.#keyId} `))
+      throw new ForeignLine(path, entry);
     return { ...entry, place: { path, offset: offset + from, length: to - from } };
   }
 }

@@ -1,10 +1,11 @@
 /**
  * @module A write-ahead log of every message that this node publishes to a stream. NATS therefore cannot lose,
  * reorder or deny those messages unnoticed, and after a crash the node continues its hash chain instead of
- * forking it.
+ * forking it. No share depends on the journal, so damage is reported and never stops the node.
  */
-import { mkdir } from "node:fs/promises";
-import type { HsmError } from "../../errors.js";
+import { mkdir, rename } from "node:fs/promises";
+import { basename, join } from "node:path";
+import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { syncDirectory } from "../../identity/secret-file.js";
@@ -14,6 +15,7 @@ import { streamNames, type StreamName } from "../../streams/subjects.js";
 import { GroupCommit } from "./group-commit.js";
 import {
   damaged,
+  ForeignLine,
   formatLine,
   listSegments,
   segmentPath,
@@ -50,21 +52,25 @@ interface PendingLine {
   readonly line: Buffer;
 }
 
+/** The number and hash of a node's newest message. Number 0 means none. */
+export interface ChainEnd {
+  readonly n: number;
+  readonly hash: string;
+}
+
 export class Journal {
+  /** The first damage that this process has found. */
+  damage: string | undefined;
   readonly #options: JournalOptions;
   #segment: SegmentFile | undefined;
   /** The last message appended, which may not be on disk yet. */
   #last: JournalEntry | undefined;
+  /** Where the chain continues while there is no last message. */
+  #start: ChainEnd = { n: 0, hash: chainStart };
   readonly #commits: GroupCommit<PendingLine, WrittenEntry>;
 
-  private constructor(
-    options: JournalOptions,
-    last: JournalEntry | undefined,
-    segment: SegmentFile | undefined,
-  ) {
+  private constructor(options: JournalOptions) {
     this.#options = options;
-    this.#last = last;
-    this.#segment = segment;
     this.#commits = new GroupCommit({
       what: "the journal",
       gatherMs: 0,
@@ -75,14 +81,15 @@ export class Journal {
 
   /**
    * Opens the journal for appending. Removes a torn last line, and checks the hash chain of the two newest
-   * chunks.
-   * @throws HsmError `ERR_JOURNAL`
+   * chunks. If they are damaged, the journal looks empty: call `restartAt` before the first `append`.
+   * @throws HsmError `ERR_JOURNAL` for another node's journal
    */
   static async open(options: JournalOptions): Promise<Journal> {
-    const { directory, log } = options;
+    const { directory, cluster, log } = options;
     await mkdir(directory, { recursive: true, mode: 0o700 });
+    const journal = new Journal(options);
     const newest = (await listSegments(directory)).at(-1);
-    if (newest === undefined) return new Journal(options, undefined, undefined);
+    if (newest === undefined) return journal;
     const cut = await cutUnfinished(newest.path);
     if (cut > 0)
       log.warn(
@@ -91,11 +98,40 @@ export class Journal {
       );
     const segment = await SegmentFile.open(newest.path);
     try {
-      return new Journal(options, await lastOf(options, segment), segment);
+      journal.#last = await lastOf(options, segment);
+      journal.#segment = segment;
     } catch (error) {
       await segment.close();
-      throw error;
+      const signer = error instanceof ForeignLine ? error.keyId : undefined;
+      const owner = cluster.nodes.find(({ identity }) => identity.keyId === signer);
+      if (owner !== undefined)
+        throw damaged(
+          directory,
+          `this journal belongs to ${owner.name}: correct dataDir in node.toml`,
+        );
+      journal.#noteDamage(error);
     }
+    return journal;
+  }
+
+  get end(): ChainEnd {
+    return this.#last === undefined
+      ? this.#start
+      : { n: this.#last.n, hash: this.#last.message.hash };
+  }
+
+  /** Continues the chain after a message that the journal lacks. The present files move to a folder, as evidence. */
+  async restartAt(end: ChainEnd): Promise<void> {
+    const { directory } = this.#options;
+    await this.#segment?.close();
+    const folder = join(directory, `replaced-${Date.now()}`);
+    for (const { path } of await listSegments(directory)) {
+      await mkdir(folder, { recursive: true, mode: 0o700 });
+      await rename(path, join(folder, basename(path)));
+      await syncDirectory(folder);
+    }
+    await syncDirectory(directory);
+    [this.#segment, this.#last, this.#start] = [undefined, undefined, end];
   }
 
   /** The last message appended, if any. */
@@ -111,19 +147,28 @@ export class Journal {
   append(stream: StreamName, subject: string, body: { time: string }): Promise<WrittenEntry> {
     const { failure } = this.#commits;
     if (failure !== undefined) return Promise.reject(failure);
-    const n = (this.#last?.n ?? 0) + 1;
-    const prev = this.#last?.message.hash ?? chainStart;
+    const [n, prev] = [this.end.n + 1, this.end.hash];
     const message = signMessage(this.#options.key, stream, subject, { ...body, n, prev });
     const entry = { n, prev, time: body.time, message };
     this.#last = entry;
     return this.#commits.add({ entry, line: Buffer.from(formatLine(message)) });
   }
 
-  /**
-   * Yields the matching entries that are on disk, newest first.
-   * @throws HsmError `ERR_JOURNAL`
-   */
-  async *read({ from, also = [], since = "" }: JournalQuery): AsyncGenerator<WrittenEntry> {
+  /** Yields the matching entries that are on disk, newest first. It ends at a damaged part, as if the rest were deleted. */
+  async *read(query: JournalQuery): AsyncGenerator<WrittenEntry> {
+    try {
+      yield* this.#read(query);
+    } catch (error) {
+      this.#noteDamage(error);
+    }
+  }
+
+  #noteDamage(error: unknown): void {
+    if (!(error instanceof HsmError)) throw error;
+    this.damage ??= error.message;
+  }
+
+  async *#read({ from, also = [], since = "" }: JournalQuery): AsyncGenerator<WrittenEntry> {
     if (this.#segment === undefined) return;
     const { directory, key } = this.#options;
     const { path, size } = this.#segment;
@@ -171,7 +216,7 @@ export class Journal {
   }
 }
 
-/** Oldest first. @throws HsmError `ERR_JOURNAL` */
+/** Oldest first. */
 export async function allOf(journal: Journal, wanted: JournalQuery): Promise<WrittenEntry[]> {
   const entries: WrittenEntry[] = [];
   for await (const entry of journal.read(wanted)) entries.push(entry);

@@ -74,6 +74,7 @@ export class NodeOutbox {
   #marked: number;
   #marking: Promise<void> = Promise.resolve();
   #isMarkerHeld = false;
+  #hasMarkerFailed = false;
   #unwritten = 0;
   #written = 0;
 
@@ -216,10 +217,12 @@ export class NodeOutbox {
     const { markerPath, log } = this.#options;
     const published = this.#published;
     if (this.#isMarkerHeld || published === this.#marked) return;
-    this.#marked = published;
     try {
       await writeFileDurably(markerPath, String(published), 0o600);
+      [this.#marked, this.#hasMarkerFailed] = [published, false];
     } catch (error) {
+      if (this.#hasMarkerFailed) return;
+      this.#hasMarkerFailed = true;
       log.warn(
         { event: "cannot-write-the-marker-of-what-is-published", error: describeError(error) },
         "cannot save the number of the last published journal message",

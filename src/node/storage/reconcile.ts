@@ -9,24 +9,75 @@ import { verifyMessage, type SignedMessage } from "../../streams/envelope.js";
 import type { StreamReader, StreamState } from "../../streams/read.js";
 import { formatSubject, streamNames, type StreamName } from "../../streams/subjects.js";
 import { parseJson } from "../../validation/validate.js";
-import { allOf, type Journal } from "./journal.js";
-import { damaged, type JournalEntry } from "./journal-segments.js";
+import { allOf, type ChainEnd, type Journal } from "./journal.js";
+import type { JournalEntry } from "./journal-segments.js";
 import type { NodeOutbox } from "./outbox.js";
 import { ReadDenied } from "../../streams/questions.js";
 
 /** NATS servers sync their files at least every two minutes, so messages older than this are safe. */
 const lossWindowMs = 600_000;
+const ownStreams = [streamNames.shares, streamNames.audit, streamNames.keys];
 
-export interface ReconcileOptions {
+export interface ChainSources {
   readonly node: string;
   readonly cluster: Cluster;
   readonly reader: StreamReader;
   readonly journal: Journal;
-  readonly outbox: NodeOutbox;
   /** This node's newest message on THSM_KEY, as the replay has found it. */
   readonly lastKeyEvent: SignedMessage | undefined;
+}
+
+export interface ReconcileOptions extends ChainSources {
+  readonly outbox: NodeOutbox;
   /** Also looks for older messages, which the node may never have published. */
   readonly isThorough?: boolean;
+}
+
+/** This node's newest message on a stream or subject. */
+export interface Head extends ChainEnd {
+  readonly stream: StreamName;
+}
+
+/** Omits the subjects without a message of this node. @throws what reading throws */
+export async function headsOf({
+  node,
+  cluster,
+  reader,
+  lastKeyEvent,
+}: ChainSources): Promise<Head[]> {
+  // Use exact subjects where possible: for a wildcard without a match, the server scans the whole stream.
+  const checkpoints = formatSubject({ kind: "node-checkpoint", node });
+  const newest: [StreamName, SignedMessage | undefined][] = [
+    [streamNames.shares, await reader.last(streamNames.shares, `thsm.v1.share.${node}.>`)],
+    [streamNames.audit, await reader.last(streamNames.audit, `thsm.v1.audit.node.${node}`)],
+    [streamNames.audit, await reader.last(streamNames.audit, checkpoints)],
+    [streamNames.keys, lastKeyEvent],
+  ];
+  return newest.flatMap(([stream, message]) => {
+    // A message that another sender put on this node's subject does not show what was lost.
+    const n = message !== undefined && isOwn(cluster, node, message) ? numberOf(message) : 0;
+    return message === undefined || n < 1 ? [] : { stream, n, hash: message.hash };
+  });
+}
+
+/** How the streams show that this node has signed a message that its journal lacks, if they do. */
+export async function contradictionOf(
+  journal: Journal,
+  heads: readonly Head[],
+): Promise<string | undefined> {
+  const also = heads.map(({ n }) => n);
+  const entries = await allOf(journal, { from: () => Infinity, also, since: windowOf(journal) });
+  for (const { stream, n, hash } of heads) {
+    if (n > journal.end.n)
+      return `${stream} has message ${n} of this node, but the journal ends at message ${journal.end.n}`;
+    if (entries.some((entry) => entry.n === n && entry.message.hash !== hash))
+      return `message ${n} of this node differs between ${stream} and the journal`;
+  }
+  return undefined;
+}
+
+function windowOf({ last }: Journal): string {
+  return new Date(Date.parse(last?.time ?? "") - lossWindowMs || 0).toISOString();
 }
 
 /**
@@ -34,44 +85,20 @@ export interface ReconcileOptions {
  * @throws HsmError `ERR_JOURNAL` when a stream and the journal contradict each other, and what reading throws
  */
 export async function reconcile(options: ReconcileOptions): Promise<readonly JournalEntry[]> {
-  const { node, cluster, reader, journal, outbox } = options;
-  // Use exact subjects where possible: for a wildcard without a match, the server scans the whole stream.
-  const checkpoints = formatSubject({ kind: "node-checkpoint", node });
-  const newest: [StreamName, SignedMessage | undefined][] = [
-    [streamNames.shares, await reader.last(streamNames.shares, `thsm.v1.share.${node}.>`)],
-    [streamNames.audit, await reader.last(streamNames.audit, `thsm.v1.audit.node.${node}`)],
-    [streamNames.audit, await reader.last(streamNames.audit, checkpoints)],
-    [streamNames.keys, options.lastKeyEvent],
-  ];
-  const last = journal.last;
-  const heads = newest.map(([stream, message]) => {
-    // A message that another sender put on this node's subject does not show what was lost.
-    const own = message !== undefined && isOwn(cluster, node, message) ? message : undefined;
-    return { stream, hash: own?.hash, n: own === undefined ? 0 : numberOf(own) };
-  });
-  const since = new Date(Date.parse(last?.time ?? "") - lossWindowMs || 0).toISOString();
-  const behind = (stream: string): number => {
-    const numbers = heads.filter((head) => head.stream === stream).map(({ n }) => n);
-    return numbers.length === 0 ? Infinity : Math.max(...numbers) + 1;
-  };
-  // Asking for message 0 would search a whole file.
-  const also = heads.map(({ n }) => n).filter((n) => n > 0);
-  const entries = await allOf(journal, { from: behind, also, since });
-  for (const { stream, n, hash } of heads) {
-    if (n > (last?.n ?? 0)) {
-      throw damaged(
-        stream,
-        `the stream has message ${n} of this node, but the journal ends at message ${last?.n ?? 0}`,
-      );
-    }
-    const same = entries.find((entry) => entry.n === n);
-    if (same !== undefined && same.message.hash !== hash) {
-      throw damaged(stream, `message ${n} of this node differs between the stream and the journal`);
-    }
+  const { cluster, reader, journal, outbox } = options;
+  const heads = await headsOf(options);
+  const contradiction = await contradictionOf(journal, heads);
+  if (contradiction !== undefined) {
+    const advice = "stop any copy of this node, and then start the node again";
+    throw new HsmError("ERR_JOURNAL", `${contradiction}: ${advice}`);
   }
-  const absent = entries.filter(
-    ({ n, message }) => n >= behind(message.stream) && n <= outbox.published,
-  );
+  const since = windowOf(journal);
+  const behind = (stream: string): number =>
+    ownStreams.some((one) => one === stream)
+      ? Math.max(0, ...heads.filter((head) => head.stream === stream).map(({ n }) => n)) + 1
+      : Infinity;
+  const entries = await allOf(journal, { from: behind, since });
+  const absent = entries.filter(({ n }) => n <= outbox.published);
   // A stream that has an earlier message of this node cannot have trimmed the later ones.
   const starts = new Map<string, number>();
   for (const stream of [streamNames.shares, streamNames.audit]) {
@@ -97,7 +124,7 @@ async function allAbsent(
   behind: (stream: string) => number,
 ): Promise<JournalEntry[]> {
   const found: JournalEntry[][] = [];
-  for (const stream of [streamNames.shares, streamNames.audit, streamNames.keys]) {
+  for (const stream of ownStreams) {
     const startMs = await reader.state(stream).then(startOf, (error: unknown) => {
       // A server.conf from before 0.3.0 denies this. Only a message of this node then bounds the search.
       if (!(error instanceof ReadDenied)) throw error;

@@ -575,7 +575,7 @@ describe("thsm doctor", function () {
     });
     await processes.stop("n1");
     await rm(at("n1", "data"), { recursive: true });
-    const wiped = /^NODE_DATA node n1 cannot start: .* ends at message 0.* → thsm cluster change /;
+    const wiped = /^NODE_DATA node n1 is behind: .* ends at message 0.* → thsm node confirm /;
     expectAll(await findingsOf([at("n1")]), wiped);
     await run(process.execPath, [nodeProgram, "--config", at("n1", "node.toml")]);
     const saved = await readFile(at("n1", "data", "thsm-node.last-error"), "utf8");

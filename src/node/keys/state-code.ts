@@ -1,0 +1,63 @@
+/**
+ * @module A node's state code: a digest of the facts in THSM_KEY that protect shares. Administrators compare it by phone,
+ * because NATS could show a node that has lost its files a history without a guard, a veto or a roster.
+ */
+import { hash } from "node:crypto";
+import type { Cluster } from "../../identity/cluster.js";
+import type { StateReport } from "../../identity/confirmation-console.js";
+import { codeOfHash } from "../../identity/roster-change.js";
+import { guardInForce, needsGuard } from "../../keys/guard-record.js";
+import type { KeyRecord } from "../../keys/key-record.js";
+import type { Inventory } from "./inventory.js";
+import type { KeyDirectory } from "./key-directory.js";
+
+export interface StateSources {
+  readonly node: string;
+  readonly cluster: Cluster;
+  readonly directory: Pick<KeyDirectory, "records">;
+  readonly inventory: Inventory;
+}
+
+/** The state at one instant. */
+export class StateView {
+  readonly records: readonly KeyRecord[];
+  readonly #sources: StateSources;
+  readonly #digest: string;
+
+  constructor(sources: StateSources) {
+    const { cluster, directory } = sources;
+    this.#sources = sources;
+    this.records = [...directory.records];
+    const keys = this.records.map(factsOf).toSorted();
+    this.#digest = hash("sha256", JSON.stringify([cluster.name, cluster.roster?.hash, keys]));
+  }
+
+  get report(): StateReport {
+    const { node, inventory } = this.#sources;
+    const guards = this.records.flatMap((record) => {
+      const guard = inventory.locks(record.keyId) ? guardInForce(record) : undefined;
+      return guard === undefined ? [] : `${record.keyId} ${guard.id}`;
+    });
+    return { lost: inventory.lost, code: this.#codeOf(node), objection: "", guards };
+  }
+
+  /** The other node whose code the order has, if the order covers exactly the present losses. */
+  witnessOf({ code, lost }: StateReport): string | undefined {
+    const { node, cluster, inventory } = this.#sources;
+    if (lost.length === 0 || lost.join() !== inventory.lost.join()) return undefined;
+    const others = cluster.parties.map(({ name }) => name).filter((name) => name !== node);
+    return (others.length === 0 ? [node] : others).find((name) => this.#codeOf(name) === code);
+  }
+
+  /** The name keeps an administrator from copying the code from their own screen. */
+  #codeOf(node: string): string {
+    return codeOfHash(hash("sha256", `thsm/v1 state code\0${node}\0${this.#digest}`));
+  }
+}
+
+function factsOf(record: KeyRecord): string {
+  const { keyId, state, dealing, guardId, isUndestroyable, destructions, vetoes } = record;
+  const vetoed = vetoes.flatMap((one) => (one.hash === undefined ? [] : one.id)).toSorted();
+  const guard = [needsGuard(record), guardId, vetoed];
+  return JSON.stringify([keyId, state, dealing.hash, guard, isUndestroyable, destructions]);
+}

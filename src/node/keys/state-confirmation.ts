@@ -1,0 +1,176 @@
+/**
+ * @module What a node does when it has lost state that protects its shares. It keeps the inventory, and records each loss
+ * there. Once its administrator has entered another node's state code, it rebuilds the lost state from THSM_KEY.
+ */
+import { HsmError } from "../../errors.js";
+import { ConfirmationConsole } from "../../identity/confirmation-console.js";
+import type { KeyRecord } from "../../keys/key-record.js";
+import type { Logger } from "../../log.js";
+import { publishRecovery } from "../monitoring/recovery-event.js";
+import type { NodeOutbox } from "../storage/outbox.js";
+import type { ActiveDealings } from "./active-dealings.js";
+import type { ErasureState } from "./erasure-state.js";
+import type { GuardChecks } from "./guard-checks.js";
+import type { GuardState } from "./guard-state.js";
+import { Inventory } from "./inventory.js";
+import type { KeyDirectory } from "./key-directory.js";
+import type { KeyQueues } from "./key-queues.js";
+import type { KeyStore } from "./key-store.js";
+import { StateView, type StateSources } from "./state-code.js";
+import { isCurrent, type WaitOptions } from "./waits.js";
+
+export interface StateConfirmationOptions extends StateSources, WaitOptions {
+  readonly dataDir: string;
+  readonly directory: KeyDirectory;
+  readonly store: Pick<KeyStore, "hasShareOf">;
+  readonly active: ActiveDealings;
+  readonly state: ErasureState;
+  readonly guardState: GuardState;
+  readonly guardChecks: GuardChecks;
+  readonly queues: KeyQueues;
+  readonly outbox: NodeOutbox;
+  readonly log: Logger;
+  readonly now: () => number;
+}
+
+/**
+ * Call this before a reverted node publishes anything. The order stays for `StateConfirmation`, which carries it out.
+ * @throws HsmError `ERR_JOURNAL` unless the administrator has entered another node's code
+ */
+export async function requireConfirmedRollback(
+  sources: Omit<StateSources, "inventory"> & { readonly dataDir: string },
+  newest: number,
+  evidence: string,
+): Promise<void> {
+  const inventory = await Inventory.read(sources.dataDir);
+  // While a copy of this node keeps publishing, the number changes, and no order matches.
+  await inventory.addLosses([`rollback-${newest}`]);
+  const console = new ConfirmationConsole(sources.dataDir);
+  const [order, view] = [await console.read("order"), new StateView({ ...sources, inventory })];
+  if (order !== undefined && view.witnessOf(order) !== undefined) return;
+  await console.answer(view.report);
+  const refused = order?.code ? "the code that was entered does not match, and " : "";
+  throw new HsmError(
+    "ERR_JOURNAL",
+    `${evidence}, so ${sources.dataDir} is reverted, empty or a copy. Put the current data back if it exists. Otherwise ${refused}${inventory.refusal}`,
+  );
+}
+
+export class StateConfirmation {
+  readonly #options: StateConfirmationOptions;
+  readonly #console: ConfirmationConsole;
+  /** Changes whenever a count may have changed. */
+  #savedStamp = "";
+  #ticking: Promise<boolean> | undefined;
+
+  constructor(options: StateConfirmationOptions) {
+    this.#options = options;
+    this.#console = new ConfirmationConsole(options.dataDir);
+  }
+
+  /** Compares the files with the inventory. Call this once THSM_KEY is read, and before any of the files changes. */
+  async start(): Promise<void> {
+    const { inventory, guardState, state, store, log } = this.#options;
+    const counts = this.#counts();
+    // The node removes a key's erasure state with its last share.
+    const isNeeded = (name: string): boolean =>
+      !name.startsWith("erasures/") || store.hasShareOf(name.slice("erasures/".length));
+    const lost = [
+      ...inventory.counts.flatMap(([name, count]) => ((counts.get(name) ?? 0) < count ? name : [])),
+      ...guardState.files.damaged.map((key) => `guards/${key}`),
+      ...state.files.damaged.map((key) => `erasures/${key}`),
+    ];
+    await inventory.addLosses(lost.filter(isNeeded));
+    for (const { files } of [guardState, state]) await files.removeDamaged();
+    if (inventory.refusal === undefined) return;
+    await this.#console.write("report", new StateView(this.#options).report);
+    log.error(
+      { event: "state-lost", error: inventory.refusal },
+      "the node erases and deals nothing, and locks the affected keys, until its state is confirmed",
+    );
+  }
+
+  /** Call this every second, and when the node stops. Resolves with true if the administrator has ended the losses. */
+  tick(): Promise<boolean> {
+    return (this.#ticking ??= this.#tick().finally(() => (this.#ticking = undefined)));
+  }
+
+  async #tick(): Promise<boolean> {
+    const { inventory, cluster, active, guardState, state } = this.#options;
+    const stamp = [
+      cluster.roster?.version,
+      active.lines,
+      guardState.files.changes,
+      state.files.changes,
+    ].join();
+    if (stamp !== this.#savedStamp) await inventory.save(this.#counts());
+    this.#savedStamp = stamp;
+    const order = await this.#console.read("order");
+    if (order === undefined) return false;
+    const isRead = await isCurrent(this.#options);
+    const view = new StateView(this.#options);
+    const witness = isRead ? view.witnessOf(order) : undefined;
+    if (witness !== undefined) await this.#rebuild(view.records, witness);
+    const objection = isRead
+      ? this.#objection()
+      : "it cannot read THSM_KEY, or has found the audit log altered: run thsm status";
+    await this.#console.answer({ ...view.report, ...(objection && { code: "", objection }) });
+    return witness !== undefined;
+  }
+
+  #counts(): Map<string, number> {
+    const { cluster, active, guardState, state } = this.#options;
+    const counts = new Map([
+      ["roster", cluster.roster?.version ?? 0],
+      ["active", active.lines],
+    ]);
+    for (const [key, { needsGuard, bound, closed }] of guardState.files.states)
+      counts.set(`guards/${key}`, Number(needsGuard) + bound.length + closed.length);
+    // A lost delay only starts again.
+    for (const [key, { isUndestroyable, closed }] of state.files.states)
+      if (isUndestroyable || closed.length > 0)
+        counts.set(`erasures/${key}`, Number(isUndestroyable) + closed.length);
+    return counts;
+  }
+
+  /** A code attests to THSM_KEY, so this node gives none while its own files know more. */
+  #objection(): string | undefined {
+    const { guardState, guardChecks, directory, inventory, store } = this.#options;
+    const hidden = guardState.keys.find((key) => {
+      const record = directory.find(key)?.life.record;
+      if (inventory.locks(key) || !store.hasShareOf(key)) return false;
+      return record === undefined || !guardChecks.agreesWith(record);
+    });
+    return (
+      hidden &&
+      `THSM_KEY and this node differ on the guard or the vetoes of key ${hidden}: run thsm status`
+    );
+  }
+
+  async #rebuild(records: readonly KeyRecord[], witness: string): Promise<void> {
+    const { inventory, queues, guardChecks, state, store, directory, log } = this.#options;
+    for (const record of records.filter(({ keyId }) => inventory.locks(keyId))) {
+      const { keyId, destructions, dealing, others } = record;
+      // The node's own receipts show what its administrator has ordered it to keep.
+      const causes = [...destructions, ...[dealing, ...others].map(({ hash }) => hash)];
+      await queues.run(keyId, async () => {
+        if (!store.hasShareOf(keyId)) return;
+        await guardChecks.adopt(record);
+        await state.close(
+          keyId,
+          causes.filter((id) => directory.hasPublished("closed", id)),
+        );
+      });
+    }
+    const lost = inventory.lost.join(", ");
+    await publishRecovery(
+      this.#options,
+      `its administrator confirmed its state against ${witness} after the loss of ${lost}`,
+    );
+    await inventory.save(this.#counts(), true);
+    log.warn(
+      { event: "state-confirmed", witness },
+      "the administrator has confirmed the node's state",
+    );
+  }
+}

@@ -1,0 +1,26 @@
+/** @module Puts on record that a node continues after it has lost some of its files. */
+import { cutReason, formatVersion } from "../../streams/fields.js";
+import { formatSubject, streamNames } from "../../streams/subjects.js";
+import type { NodeOutbox } from "../storage/outbox.js";
+
+interface Sender {
+  readonly node: string;
+  readonly outbox: NodeOutbox;
+  readonly now: () => number;
+}
+
+/** Resolves when the event is in the journal. */
+export async function publishRecovery(
+  { node, outbox, now }: Sender,
+  reason: string,
+): Promise<void> {
+  const time = new Date(now()).toISOString();
+  const event = {
+    version: formatVersion,
+    node,
+    time,
+    type: "node-recovered",
+    reason: cutReason(reason),
+  };
+  await outbox.append(streamNames.audit, formatSubject({ kind: "node-audit", node }), event);
+}

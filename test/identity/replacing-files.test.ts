@@ -1,0 +1,30 @@
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect } from "chai";
+import { packageFolder } from "../../src/package.js";
+
+/** A rename without a sync leaves an empty file after a power cut on XFS. */
+const mayRename = {
+  "identity/secret-file.ts": "writeFileDurably itself",
+  "identity/roster-files.ts": "its synchronous twin",
+  "identity/process-file.ts": "names a new file while it is locked",
+  "identity/process-lock.ts": "a lock has no content that must last",
+  "node/keys/key-store.ts": "takes a share's name away before erasing it",
+  "node/storage/journal.ts": "moves damaged files aside",
+  "agent/reloader.ts": "tests a durable draft before it installs it",
+  "audit/history/export.ts": "completes a large file that it has synced",
+  "audit/archive/append.ts": "completes a directory that it has synced",
+  "cli/roster-change.ts": "moves a directory aside",
+};
+
+describe("the source", () => {
+  it("replaces files only with writeFileDurably", () => {
+    const source = join(packageFolder, "src");
+    const importsRename = /import \{[^}]*\brename(Sync)?\b[^}]*\} from "node:fs/;
+    const renaming = readdirSync(source, { recursive: true, encoding: "utf8" }).filter(
+      (file) =>
+        file.endsWith(".ts") && importsRename.test(readFileSync(join(source, file), "utf8")),
+    );
+    expect(renaming).to.have.members(Object.keys(mayRename));
+  });
+});

@@ -1,0 +1,164 @@
+import { cp, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import { ConfirmationConsole, type StateReport } from "../../src/identity/confirmation-console.js";
+import { requireConfirmedRollback } from "../../src/node/keys/state-confirmation.js";
+import { failure } from "../support/errors.js";
+import { GuardRig } from "./guard-rig.js";
+import { JointRig, keyId, nodes } from "./joint-rig.js";
+import { memoryCluster } from "./memory-cluster.js";
+
+describe("a node that has lost state", function () {
+  this.timeout(60_000);
+  let rig: JointRig, people: GuardRig;
+  const fileOf = (node: string, name: string): string => join(rig.dataDir(node), name);
+  const guardFile = `guards/${keyId}.state`;
+  const custodyOf = (node: string) => rig.running.get(node)!.custody;
+  const signersOfNew = async (): Promise<string[]> =>
+    people.signers(await people.submit(people.signText()));
+
+  async function ask(node: string, order: Partial<StateReport> = {}): Promise<StateReport> {
+    const console = new ConfirmationConsole(rig.dataDir(node));
+    await console.write("order", order);
+    await custodyOf(node).checkState();
+    await rig.settle();
+    return (await console.read("report"))!;
+  }
+
+  /** Returns the losses that remain. */
+  async function confirm(node: string, witness: string): Promise<readonly string[]> {
+    const [{ lost }, { code }] = [await ask(node), await ask(witness)];
+    return (await ask(node, { lost, code })).lost;
+  }
+
+  async function takeInventory(): Promise<void> {
+    for (const node of nodes) await custodyOf(node).checkState();
+  }
+
+  beforeEach(async () => {
+    rig = await JointRig.start();
+    people = new GuardRig(rig);
+    await rig.deal(nodes);
+  });
+  afterEach(() => rig.close());
+
+  describe("of a guarded key", () => {
+    beforeEach(async () => {
+      await people.decide(await people.submit(people.guardText()));
+      await takeInventory();
+    });
+
+    for (const [how, damage] of Object.entries({
+      deleted: (file: string) => rm(file),
+      emptied: (file: string) => writeFile(file, ""),
+    })) {
+      it(`locks the key if its guard file is ${how}, until another node's code confirms the guard`, async () => {
+        await damage(fileOf("n1", guardFile));
+        for (let starts = 0; starts < 2; starts++) await rig.restart("n1", {});
+        expect(custodyOf("n1").inventory.refusal).to.include("thsm node confirm");
+        expect(await signersOfNew()).to.deep.equal(["n2", "n3"]);
+        expect(await confirm("n1", "n1")).to.deep.equal([`guards/${keyId}`]);
+        expect(await confirm("n1", "n2")).to.deep.equal([]);
+        await rig.restart("n1", {});
+        expect(await signersOfNew()).to.deep.equal(nodes);
+        expect(people.signers(people.signText())).to.deep.equal([]);
+        expect(rig.bodies.find(({ type }) => type === "node-recovered")?.["reason"]).to.include(
+          "against n2",
+        );
+      });
+    }
+
+    it("does not shed the guard if NATS hides it, and gets no code from a node that knows it", async () => {
+      await rm(fileOf("n1", guardFile));
+      await rig.rewrite(({ type }) => !/^(statement|guard)-/.test(type));
+      expect(people.signers(people.signText())).to.deep.equal([]);
+      expect(await ask("n2")).to.include({ code: "" });
+      expect(await confirm("n1", "n2")).to.have.length(1);
+    });
+
+    it("notices a file from before a veto, and gets no code while NATS hides the veto", async () => {
+      await cp(fileOf("n1", guardFile), fileOf("n1", "older"));
+      const vetoed = await people.submit(people.signText());
+      await people.veto(vetoed);
+      await takeInventory();
+      await cp(fileOf("n1", "older"), fileOf("n1", guardFile));
+      await rig.rewrite(({ type }) => type !== "statement-vetoed");
+      expect(await confirm("n1", "n2")).to.have.length(1);
+      expect(people.signers(vetoed)).to.deep.equal([]);
+    });
+
+    it("refuses a code from before a veto", async () => {
+      const { code } = await ask("n2");
+      await people.veto(await people.submit(people.signText()));
+      await rm(fileOf("n1", guardFile));
+      await rig.restart("n1", {});
+      const { lost } = await ask("n1");
+      expect((await ask("n1", { lost, code })).lost)
+        .to.deep.equal(lost)
+        .and.have.length(1);
+    });
+  });
+
+  it("deals nothing without its record of active dealings, but signs", async () => {
+    await takeInventory();
+    await writeFile(fileOf("n1", "active"), "");
+    await rig.restart("n1", {});
+    expect(people.signers(people.signText())).to.deep.equal(nodes);
+    await rig.attempt([1, 2]);
+    expect(rig.senders("joint-dealt")).to.not.include("n1");
+    expect(JSON.stringify(rig.bodies)).to.include("thsm node confirm");
+    expect(await confirm("n1", "n3")).to.deep.equal([]);
+    await rig.complete([1, 2]);
+    expect(rig.senders("joint-confirmed")).to.have.members([...nodes]);
+  });
+
+  it("erases nothing until it is confirmed", async () => {
+    await writeFile(fileOf("n1", `erasures/${keyId}.state`), "{");
+    await rig.restart("n1", {});
+    await rig.publish("alice", { type: "destroyed", proposal: rig.record.hash });
+    expect(rig.shareCounts).to.deep.equal([1, 0, 0]);
+    expect(await confirm("n1", "n2")).to.deep.equal([]);
+    expect(rig.shareCounts).to.deep.equal([0, 0, 0]);
+  });
+
+  it("reports a damaged inventory, and needs no confirmation for it", async () => {
+    await writeFile(fileOf("n1", "inventory"), "");
+    await rig.restart("n1", {});
+    expect(custodyOf("n1").inventory).to.deep.include({ lost: [] });
+    expect(custodyOf("n1").inventory.damage).to.include("inventory");
+  });
+
+  it("locks every key if its rosters are gone", async () => {
+    await writeFile(fileOf("n1", "inventory"), JSON.stringify({ counts: ["roster 2"] }));
+    await rig.restart("n1", {});
+    expect(people.signers(people.signText())).to.deep.equal(["n2", "n3"]);
+  });
+
+  it("starts after a rollback only with a code for the chain's present end", async () => {
+    const dataDir = rig.dataDir("n1");
+    const { directory } = rig.running.get("n1")!;
+    const start = (newest: number): Promise<void> =>
+      requireConfirmedRollback(
+        { node: "n1", cluster: memoryCluster().cluster, directory, dataDir },
+        newest,
+        "behind",
+      );
+    const enter = async (): Promise<void> => {
+      const console = new ConfirmationConsole(dataDir);
+      await console.write("order", {
+        lost: (await console.read("report"))!.lost,
+        code: (await ask("n2")).code,
+      });
+    };
+    expect((await failure(start(9), "ERR_JOURNAL")).message).to.include("thsm node confirm");
+    await enter();
+    // The original is still running.
+    await failure(start(10), "ERR_JOURNAL");
+    await enter();
+    await start(10);
+    await rig.restart("n1", {});
+    expect(people.signers(people.signText())).to.deep.equal(["n2", "n3"]);
+    await custodyOf("n1").checkState();
+    expect(people.signers(people.signText())).to.deep.equal(nodes);
+  });
+});
