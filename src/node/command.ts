@@ -1,7 +1,8 @@
 /** @module The command `thsm-node`: runs one node of a cluster, or checks its files. */
 import { once } from "node:events";
+import { existsSync } from "node:fs";
 import { mkdir } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
 import { codeOf, describeError, HsmError, reasonOf } from "../errors.js";
 import { collectSooner, limitHeapGrowth } from "../process/heap.js";
@@ -110,8 +111,10 @@ async function main(): Promise<number> {
 }
 
 async function load(path: string): Promise<Loaded> {
-  const config = await readNodeConfig(path);
-  const cluster = await readCluster(config.cluster);
+  const config = await readNodeConfig(path).catch((error: unknown) => adviseJoin(path, error));
+  const cluster = await readCluster(config.cluster).catch((error: unknown) =>
+    adviseJoin(config.cluster, error),
+  );
   const member = cluster.find("node", config.name);
   if (member === undefined) {
     throw new HsmError("ERR_INVALID_CONFIG", `${config.cluster}: no node is named ${config.name}`);
@@ -124,6 +127,19 @@ async function load(path: string): Promise<Loaded> {
     );
   }
   return { config, cluster, key };
+}
+
+/** `thsm join` keeps a copy of the bundle, from which it writes a missing file again. */
+function adviseJoin(path: string, cause: unknown): never {
+  const bundle = join(dirname(path), "cluster.bundle");
+  if (!(cause instanceof HsmError) || cause.code !== "ERR_INVALID_CONFIG" || !existsSync(bundle))
+    throw cause;
+  const command = `rm -f ${path} && thsm join ${bundle}`;
+  throw new HsmError(
+    cause.code,
+    `${cause.message}. If the file is lost or damaged, run: ${command}`,
+    { cause },
+  );
 }
 
 async function check({ config, cluster, key }: Loaded, isFullCheck: boolean): Promise<void> {

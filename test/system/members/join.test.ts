@@ -1,9 +1,11 @@
 /** @module Installs a cluster with `thsm join`, and replaces its machines while Knot signs. */
-import { rename, rm } from "node:fs/promises";
+import { rename, rm, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import type { KeyInfo } from "../../../src/client/index.js";
 import type { Knot } from "../../support/knot.js";
 import { readPart } from "../../../src/deployment/public-part.js";
+import { nodeProgram } from "../../support/dev-cluster.js";
+import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { hosts, Machines, servers } from "../../support/joined-cluster.js";
 
@@ -28,6 +30,28 @@ describe("a cluster whose machines have joined", function () {
       await Promise.all(hosts.map((name) => machines.start(name)));
       await machines.status(/nodes: 5 of 5 work/);
       knot = await machines.startKnot();
+    },
+  );
+
+  step(
+    "installs a node's lost configuration again, with the command that the node prints",
+    async () => {
+      for (const file of ["cluster.toml", "node.toml"]) {
+        await machines.stop("n1");
+        await writeFile(machines.at("n1", file), "");
+        const { text } = await run(process.execPath, [
+          nodeProgram,
+          "--config",
+          machines.at("n1", "node.toml"),
+        ]);
+        expect(text).to.include(
+          `rm -f ${machines.at("n1", file)} && thsm join ${machines.at("n1", "cluster.bundle")}`,
+        );
+        await rm(machines.at("n1", file));
+        await machines.join("n1", (await machines.codeOn("n1")) ?? "");
+        await machines.start("n1");
+      }
+      await machines.status(/nodes: 5 of 5 work/);
     },
   );
 
