@@ -111,6 +111,7 @@ function signLines({ dnskeys, bundles }: SignStatement): string[] {
 function guardLines(guard: GuardStatement): string[] {
   const { authority, born, dealers, maxValidity, lookAhead, delay, quorum, approvers, move } =
     guard;
+  const { repair } = move ?? {};
   return [
     `authority ${authority}`,
     `born ${born} dealers ${nameList(dealers)}`,
@@ -119,6 +120,8 @@ function guardLines(guard: GuardStatement): string[] {
     ...sorted(approvers.map(({ name, key }) => `approver ${name} ${key}`)),
     ...holderLines(guard),
     ...(move === undefined ? [] : [`move lost ${nameList(move.lost)}`]),
+    ...(move?.survivors === undefined ? [] : [`survivors ${nameList(move.survivors)}`]),
+    ...(repair === undefined ? [] : [`repair ${nameList(repair.nodes)} epoch ${repair.epoch}`]),
   ];
 }
 
@@ -190,6 +193,12 @@ function parseGuard(lines: Lines, head: StatementHead): GuardStatement {
     .all("backup NUMBER FINGERPRINTS")
     .map(([opening, list]) => ({ opening: Number(opening), fingerprints: itemsOf(list) }));
   const [move] = lines.all("move lost NAMES");
+  const [survivors] = lines.all("survivors NAMES");
+  const [repair] = lines.all("repair NAMES epoch NUMBER");
+  const losses = {
+    ...(survivors && { survivors: itemsOf(survivors[0]) }),
+    ...(repair && { repair: { nodes: itemsOf(repair[0]), epoch: Number(repair[1]) } }),
+  };
   return {
     action: "guard",
     ...head,
@@ -205,7 +214,7 @@ function parseGuard(lines: Lines, head: StatementHead): GuardStatement {
     tolerates,
     nodes,
     backups,
-    ...(move === undefined ? {} : { move: { lost: itemsOf(move[0]) } }),
+    ...(move === undefined ? {} : { move: { lost: itemsOf(move[0]), ...losses } }),
   };
 }
 

@@ -93,7 +93,13 @@ export interface GuardStatement extends StatementHead, GuardHolders {
   readonly quorum: number;
   readonly approvers: readonly Approver[];
   /** If present, the holders are those to which the key may move. */
-  readonly move?: { readonly lost: readonly string[] };
+  readonly move?: {
+    readonly lost: readonly string[];
+    /** All other holders, if they are fewer than k. Their confirmations then bring the guard into force. */
+    readonly survivors?: readonly string[] | undefined;
+    /** Holders that may get a new share without proving that of this epoch. */
+    readonly repair?: { readonly nodes: readonly string[]; readonly epoch: number } | undefined;
+  };
 }
 
 export type Statement = SignStatement | GuardStatement;

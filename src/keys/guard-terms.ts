@@ -15,6 +15,7 @@ import { identityFingerprint } from "../identity/console.js";
 import { custodianFingerprint } from "../identity/custodian.js";
 import { jointSchemeOf } from "../scheme/schemes.js";
 import type { Proposal } from "../streams/key-event.js";
+import type { DealingRecord } from "./dealing.js";
 import { exposuresOf } from "./exposure.js";
 import {
   isImportedProposal,
@@ -22,7 +23,7 @@ import {
   thresholdKeyOf,
   toleratedCompromises,
 } from "./group-key.js";
-import { requiresGuard } from "./guard-record.js";
+import { guardInForce, requiresGuard } from "./guard-record.js";
 import {
   dealingsOf,
   type Change,
@@ -33,7 +34,7 @@ import {
 } from "./key-record.js";
 import { allowsType, mechanismOf } from "./limits.js";
 import { dnskeyOf, publicKeyObject } from "./public-key.js";
-import { optionsOf } from "./redeal.js";
+import { optionsOf, repairedHolders } from "./redeal.js";
 
 /** The key as the KSK of a zone, by default with its usual DNSSEC algorithm. Undefined if it cannot have that algorithm. */
 export function kskOf(
@@ -207,6 +208,20 @@ export function moveViolation(
   return isDescribed
     ? undefined
     : "the key's guard describes other nodes, custodians or another threshold: its approvers must approve the move first";
+}
+
+/** A node that proves no share is as good as a new one, so the approvers must agree, and only for one dealing. */
+export function repairViolation(
+  record: KeyRecord,
+  base: DealingRecord,
+  absent: readonly string[] | undefined,
+): string | undefined {
+  const guard = guardInForce(record)?.statement;
+  const { nodes = [], epoch } = guard?.move?.repair ?? {};
+  const other = repairedHolders(base, absent).find(
+    (node) => epoch !== base.epoch || !nodes.includes(node),
+  );
+  return guard && other && `the key's approvers must first approve a new share for ${other}`;
 }
 
 function isListed({ backups }: GuardStatement, set: CustodianSet): boolean {

@@ -12,13 +12,14 @@ import {
 } from "../ceremony/statement.js";
 import { HsmError } from "../errors.js";
 import type { KeyEvent, StepEvent } from "../streams/keys.js";
-import { holderNames, wasActivated } from "./dealing.js";
+import { holderNames, wasActivated, type DealingRecord } from "./dealing.js";
 import { endChanges } from "./epochs.js";
 import { guardInForce, guardsOf, needsGuard, statementWith, vetoOf } from "./guard-record.js";
 import { changeViolation, guardMismatch } from "./guard-terms.js";
 import { dealingsOf, type KeyRecord, type Members, type Outcome } from "./key-record.js";
 import { conflict, unauthorised } from "./refusal.js";
 import type { StatementRecord, StatementState, VetoRecord } from "./statement-record.js";
+import { survivorsFault } from "./survivors.js";
 
 /** Any client can ask the administrators for a guard. It displaces only its own earlier requests. */
 const maxRequestsPerClient = 4;
@@ -213,13 +214,25 @@ export function recordReceipt(
   if (guardMismatch(members, before, guard.statement) !== undefined)
     return withStatement(before, id, { state: "outdated" });
   const confirmed = [...guard.confirmed, node];
-  if (holders.filter((one) => confirmed.includes(one)).length < before.dealing.threshold) {
+  if (!areEnough(before.dealing, guard.statement, confirmed)) {
     return withStatement(before, id, { confirmed });
   }
   const guarded = { ...withGuardId(before, id), wasGuarded: true, isUndestroyable: true };
   return endChanges(
     withStatement(guarded, id, { confirmed, state: "in-force" }),
     () => "the key got a new guard",
+  );
+}
+
+/** Survivors count only under the approvers' authority, or fewer than k administrators could recover the guard. */
+function areEnough(dealing: DealingRecord, guard: GuardStatement, confirmed: string[]): boolean {
+  const holders = holderNames(dealing).filter((node) => confirmed.includes(node));
+  if (holders.length >= dealing.threshold) return true;
+  const { survivors = [], lost = [] } = guard.move ?? {};
+  return (
+    guard.authority === "approvers" &&
+    survivorsFault(dealing, survivors, lost) === undefined &&
+    survivors.every((node) => holders.includes(node))
   );
 }
 

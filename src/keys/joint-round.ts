@@ -6,7 +6,7 @@ import { jointSchemeOf } from "../scheme/schemes.js";
 import type { JointDealt, JointReady } from "../streams/joint.js";
 import type { Proposal } from "../streams/key-event.js";
 import { fromBase64url, fromHex } from "../util/encoding.js";
-import { neverHolders, type DealingRecord } from "./dealing.js";
+import type { DealingRecord } from "./dealing.js";
 import { followsFrom, thresholdKeyOf } from "./group-key.js";
 import { hashOf } from "./joint.js";
 import {
@@ -21,13 +21,12 @@ export type Announcement = Pick<JointReady, "sealingKey" | "subsetKeys" | "commi
 
 /**
  * The nodes that must prove their share of a dealing to receive the next one. A receipt for an erasure exempts no node,
- * because a copy of its identity key could have signed it. An absence must also be in the approved request, because NATS
- * can hide a late acceptance after the approval.
+ * because a copy of its identity key could have signed it. Nor does a missing acceptance, which NATS can hide. Only the
+ * approved request does.
  */
 export function provingNodes(base: DealingRecord, request?: RedealRequest): string[] {
   const { absent = [] } = request?.type === "reshare-proposed" ? request : {};
-  const exempt = neverHolders(base).filter((node) => absent.includes(node));
-  return base.parties.filter((node) => !exempt.includes(node));
+  return base.parties.filter((node) => !absent.includes(node));
 }
 
 /** The methods take the attempt's latest record, which has its events only while it is open. */

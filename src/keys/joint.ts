@@ -41,8 +41,10 @@ export function openJoint(before: KeyRecord, base: DealingRecord, start: Start):
   const dealers = ascending(request.dealers).flatMap((party) => parties[party - 1] ?? []);
   if (dealers.length < request.dealers.length) return conflict("a dealer is no party of the key");
   const isNew = isBlank(base.proposal);
-  if (!isNew && (dealers.length !== threshold || request.custodians !== undefined)) {
-    return conflict(`it must name ${threshold} dealers, and no custodians`);
+  const redeal = redealsOf(before).find(({ hash }) => hash === request.redeal);
+  const count = (redeal && optionsOf(redeal.request).survivors?.length) ?? threshold;
+  if (!isNew && (dealers.length !== count || request.custodians !== undefined)) {
+    return conflict(`it must name ${count} dealers, and no custodians`);
   }
   const termsOf = isNew ? generation : request.redeal === undefined ? refresh : resharing;
   const terms = termsOf(before, start, dealers);

@@ -113,7 +113,7 @@ export interface RedealRecord extends ChangeOf<"redeal", RedealRequest> {
   readonly backup: BackupRecord | undefined;
   /**
    * How many holders must approve. This is k, or all holders if the request lowers the threshold or names
-   * custodians or clients. It is 0 for a restore.
+   * custodians or clients, or all its survivors. It is 0 for a restore.
    */
   readonly needed: number;
   /** Nodes and clients that have acknowledged the request. */

@@ -2,7 +2,13 @@
 import { custodianApprovalBytes, hasSigned } from "../identity/custodian.js";
 import { isValidThreshold } from "../util/threshold.js";
 import { custodianSetFault, isFinished, namedCustodianSet } from "./backups.js";
-import { holderNames, nodesWithShare, wasActivated, type DealingRecord } from "./dealing.js";
+import {
+  holderNames,
+  neverHolders,
+  nodesWithShare,
+  wasActivated,
+  type DealingRecord,
+} from "./dealing.js";
 import { withChange } from "./epochs.js";
 import {
   dealingWith,
@@ -15,6 +21,7 @@ import {
   type Support,
 } from "./key-record.js";
 import { conflict, unauthorised } from "./refusal.js";
+import { survivorsFault } from "./survivors.js";
 
 /** The dealing that a request starts from, whose holders must approve. */
 export function baseOf(record: KeyRecord, { proposal }: RedealRequest): DealingRecord {
@@ -28,6 +35,11 @@ export function baseOf(record: KeyRecord, { proposal }: RedealRequest): DealingR
 export function askedHolders(record: KeyRecord, request: RedealRequest): string[] {
   const { lost = [] } = request;
   return holderNames(baseOf(record, request)).filter((node) => !lost.includes(node));
+}
+
+/** The holders that the request gives a new share although they prove no present one. */
+export function repairedHolders(base: DealingRecord, absent: readonly string[] = []): string[] {
+  return absent.filter((node) => !neverHolders(base).includes(node));
 }
 
 /** The longest lifetime of a redeal request, so that an approval does not stay usable indefinitely. */
@@ -57,7 +69,7 @@ export function openRedeal(
   if (other !== undefined) {
     return conflict(`${other} cannot be declared lost: it holds no share, or is a new holder`);
   }
-  const { restores, custodians, clients } = optionsOf(start.request);
+  const { restores, custodians, clients, survivors } = optionsOf(start.request);
   const fault = custodians && custodianSetFault(custodians);
   if (fault !== undefined) return conflict(fault);
   const changesClientsOrCustodians = custodians !== undefined || clients !== undefined;
@@ -66,17 +78,25 @@ export function openRedeal(
   if (restores !== undefined && (backup === undefined || changesClientsOrCustodians)) {
     return conflict("it restores from an unknown backup, or changes the custodians or clients too");
   }
+  if (survivors !== undefined && base === dealing) {
+    const reason =
+      changesClientsOrCustodians || threshold !== base.threshold
+        ? "survivors cannot change the threshold, the clients or the custodians"
+        : survivorsFault(base, survivors, lost);
+    if (reason !== undefined) return conflict(reason);
+  }
+  const usual = approvalsFor(base, dealing, threshold, changesClientsOrCustodians);
+  const mayBeEarlier = backup === undefined && survivors === undefined;
   const redeal: RedealRecord = {
     ...start,
     kind: "redeal",
     backup,
-    needed:
-      backup === undefined ? approvalsFor(base, dealing, threshold, changesClientsOrCustodians) : 0,
+    needed: backup === undefined ? (survivors?.length ?? usual) : 0,
     seen: new Set(),
     approved: new Set(),
     released: new Set(),
     custodianApprovals: new Set(),
-    end: backup === undefined && canRedealFromEarlier(before, base, lost) ? undefined : start.end,
+    end: mayBeEarlier && canRedealFromEarlier(before, base, lost) ? undefined : start.end,
   };
   return { ...before, changes: [...changes, redeal] };
 }
@@ -120,12 +140,16 @@ export interface RequestOptions {
   readonly custodians?: CustodianSet | undefined;
   /** The clients that may sign afterwards, if they change. */
   readonly clients?: string[] | undefined;
+  readonly absent?: string[] | undefined;
+  readonly survivors?: string[] | undefined;
 }
 
 export function optionsOf(request: RedealRequest): RequestOptions {
   if (request.type === "redeal-proposed") return {};
   const restores = request.type === "redeal-wished" ? request.restores : undefined;
-  return { restores, clients: request.clients, custodians: namedCustodianSet(request) };
+  const { absent, survivors } = request.type === "reshare-proposed" ? request : {};
+  const { clients } = request;
+  return { restores, clients, custodians: namedCustodianSet(request), absent, survivors };
 }
 
 export function supportRedeal(before: KeyRecord, redeal: RedealRecord, event: Support): Outcome {

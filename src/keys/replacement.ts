@@ -3,6 +3,7 @@ import type { Cluster } from "../identity/cluster.js";
 import type { Roster } from "../identity/roster.js";
 import type { KeyRecord, RedealRequest } from "./key-record.js";
 import { guardInForce } from "./guard-record.js";
+import { repairedHolders } from "./redeal.js";
 import { isAtRiskInResharing, usesResharing } from "./resharing.js";
 
 /** Where a key's shares belong, and the rosters whose replacements lead there. */
@@ -43,6 +44,7 @@ export function isApprovedReplacement(
     request.proposal === record.dealing.hash &&
     request.parties.toSorted().join() === succession.nodes.toSorted().join() &&
     request.threshold === record.dealing.threshold &&
+    repairedHolders(record.dealing, request.absent).length === 0 &&
     request.custodians === undefined &&
     request.clients === undefined
   );

@@ -2,6 +2,7 @@
 import type { Cluster } from "../identity/cluster.js";
 import type { Proposal } from "../streams/key-event.js";
 import { majorityOf } from "../util/threshold.js";
+import { holderNames, type DealingRecord } from "./dealing.js";
 import { toleratedCompromises } from "./group-key.js";
 import type { KeyRecord } from "./key-record.js";
 import { usesResharing } from "./resharing.js";
@@ -25,4 +26,35 @@ export function sharesToRecover(
   const { proposal, threshold, everHolders } = record.dealing;
   const isPossible = cluster.roster !== undefined && usesResharing(cluster, record);
   return isPossible ? fewestSurvivors(proposal, everHolders.length) : threshold;
+}
+
+/** Why these nodes cannot act in place of k holders, after the loss of the others. Undefined if they can. */
+export function survivorsFault(
+  dealing: DealingRecord,
+  survivors: readonly string[],
+  lost: readonly string[],
+): string | undefined {
+  const remaining = holderNames(dealing).filter((node) => !lost.includes(node));
+  if (remaining.toSorted().join() !== survivors.toSorted().join())
+    return "the survivors must be all holders that are not lost";
+  // A forged receipt can remove a holder, and must not lower the majority.
+  const fewest = fewestSurvivors(dealing.proposal, dealing.everHolders.length);
+  if (survivors.length < fewest) return `at least ${fewest} holders must survive`;
+  return survivors.length < dealing.threshold ? undefined : "a quorum of holders is left";
+}
+
+/** Why the survivors must wait for a change of the roster. Each dealer asks its own newest roster, which a replay need not know. */
+export function whyNotRetired(
+  { roster }: Pick<Cluster, "roster">,
+  { parties, everHolders }: DealingRecord,
+  survivors: readonly string[],
+): string | undefined {
+  if (roster === undefined) return "without a roster, a resharing needs a quorum of shares";
+  const serving = parties
+    .filter((node, i) => everHolders.includes(i + 1) && !survivors.includes(node))
+    .find((node) => roster.find("node", node)?.retired !== true);
+  return (
+    serving &&
+    `${survivors.join(", ")} can reshare it only after the roster has retired ${serving}: run thsm cluster change --replace ${serving} --lost (docs/members.md, “Replace a node”)`
+  );
 }

@@ -5,8 +5,8 @@ import type { JointPlan, JointScheme } from "./joint.js";
 import { framedHash } from "./math/bytes.js";
 import type { ThresholdKey } from "./scheme.js";
 
-/** Why no scheme can carry out the plan. */
-export function planFault(plan: JointPlan): string | undefined {
+/** Why no scheme can carry out the plan. `determining` shares determine the base's key, if that takes fewer than k. */
+export function planFault(plan: JointPlan, determining?: number): string | undefined {
   const { purpose, base, parties, threshold, dealers, receivers } = plan;
   if (!isValidThreshold(threshold, parties)) {
     return `the threshold must be a majority of the nodes, not ${threshold} of ${parties}`;
@@ -21,7 +21,9 @@ export function planFault(plan: JointPlan): string | undefined {
     if (receivers.length < threshold) return `a generation needs at least ${threshold} nodes`;
     return String(dealers) === String(receivers) ? undefined : "every receiver must also deal";
   }
-  if (dealers.length !== base.threshold) return `exactly ${base.threshold} holders must deal`;
+  const fewest = (purpose === "redeal" ? determining : undefined) ?? base.threshold;
+  if (dealers.length < fewest) return `at least ${fewest} holders must deal`;
+  if (dealers.length > base.threshold) return `at most ${base.threshold} holders may deal`;
   if (receivers.length !== parties) return `all ${parties} nodes must receive a share`;
   if (purpose !== "refresh") return undefined;
   if (parties !== base.parties || threshold !== base.threshold) {

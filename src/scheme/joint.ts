@@ -13,7 +13,7 @@ export interface JointPlan {
   /** n and k of the new dealing. */
   readonly parties: number;
   readonly threshold: number;
-  /** k parties of the base. In a generation, the receivers. */
+  /** k parties of the base, or at least t+1 in an ECDSA resharing. In a generation, the receivers. */
   readonly dealers: readonly number[];
   /** Parties of the new dealing. Only a generation may leave some out. */
   readonly receivers: readonly number[];

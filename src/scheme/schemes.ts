@@ -1,5 +1,6 @@
 /** @module The registry of schemes, by the names in a key's proposal. Add new schemes here. */
 import { HsmError } from "../errors.js";
+import { isValidThreshold, majorityOf } from "../util/threshold.js";
 import { frost } from "./frost/frost.js";
 import type { PublicRecord, Scheme, SchemeName, ThresholdKey } from "./scheme.js";
 import { frostJoint } from "./frost/joint.js";
@@ -52,6 +53,12 @@ const newKeys: Readonly<Record<KeyAlgorithm, string>> = {
 /** The scheme for a new key. Undefined if this version cannot generate the algorithm. */
 export function schemeOfNew(algorithm: KeyAlgorithm): Scheme | undefined {
   return schemeOf({ algorithm, scheme: newKeys[algorithm] });
+}
+
+/** The threshold after a redeal that names none: the present one if it is valid for the new nodes, or else a majority. */
+export function usualThreshold(scheme: Scheme | undefined, present: number, nodes: number): number {
+  if (isValidThreshold(present, nodes)) return present;
+  return scheme?.thresholdFor?.(majorityOf(nodes)) ?? majorityOf(nodes);
 }
 
 /** Registers a scheme in the current thread only. */

@@ -54,8 +54,10 @@ class RequestWithOptions extends RedealRequestEvent {
 
 export class ReshareProposed extends RequestWithOptions {
   @Equals("reshare-proposed") readonly type = "reshare-proposed";
-  /** Parties of the present dealing that never had a share of it. */
+  /** Parties that never had a share of the present dealing, or have lost it. Nodes of release 0.3.0 refuse the latter. */
   @MayBeAbsent() @IsNameList() readonly absent?: string[];
+  /** All holders that are not lost, if they are fewer than k. They all approve and deal. Release 0.3.0 refuses the field. */
+  @MayBeAbsent() @IsNameList() readonly survivors?: string[];
 }
 
 export class RedealWished extends RequestWithOptions {

@@ -213,6 +213,10 @@ export function guardWarnings(
       "The key may MOVE to the nodes and custodians above. Confirm each fingerprint with its owner.",
     lost.length > 0 &&
       `These nodes are declared lost, and will not erase their shares: ${lost.join(", ")}.`,
+    move?.survivors &&
+      `Only ${move.survivors.join(", ")} are left to accept this guard and to reshare the key.`,
+    move?.repair &&
+      `Anyone with the identity key of ${move.repair.nodes.join(" or ")} can receive a NEW SHARE. Confirm the loss of the old one with its administrator.`,
     delay < day &&
       `The delay is only ${lengthOf(delay)}, which leaves little time to veto a change of this guard.`,
     quorum === 1 && "One approver alone can approve anything.",

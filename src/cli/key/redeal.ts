@@ -18,6 +18,7 @@ import {
 import { HsmError } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { memberName } from "../../identity/names.js";
+import { schemeOfNew, usualThreshold } from "../../scheme/schemes.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { newBackupWarnings } from "./backup-margin.js";
 import {
@@ -48,6 +49,7 @@ interface KeyRedealFlags extends RedealFlags, BackupFlags {
   readonly client: readonly string[];
   readonly nodes?: readonly string[];
   readonly lost: readonly string[];
+  readonly repair: readonly string[];
 }
 
 const procedureHelp = `
@@ -88,9 +90,10 @@ export function addKeyRedeal(key: Command, program: Command): void {
         "the nodes that will hold the keys, such as n1,n2,n3 (default: all nodes)",
         parseNames,
       )
+      .option("--lost <node>", "a node that is permanently gone (repeatable)", collect, [])
       .option(
-        "--lost <node>",
-        "a node that is permanently gone, or has lost its share (repeatable)",
+        "--repair <node>",
+        "a node whose share is missing or damaged (repeatable)",
         collect,
         [],
       ),
@@ -106,6 +109,7 @@ Examples:
   # Redeal all keys to all current nodes
   thsm key redeal --all
   thsm key redeal zsk --nodes n1,n2,n3 --threshold 2
+  thsm key redeal zsk --repair n2
   thsm key redeal ksk --custodians *.custodian.toml \\
     --backup /var/lib/thsm-pkcs11d/backup
 
@@ -124,7 +128,7 @@ ${redealExitCodes}`,
         const all = await servingNodes(program);
         const nodes = flags.nodes ?? all;
         const clients = flags.client.length === 0 ? {} : { clients: [...new Set(flags.client)] };
-        const terms = { nodes, ...thresholdIn(flags), ...clients };
+        const terms = { nodes, repair: flags.repair, ...thresholdIn(flags), ...clients };
         return keys.map(({ keyId }) => Object.assign({ keyId }, terms));
       };
       await redeal(program, flags, requestsOf, backup);
@@ -223,6 +227,8 @@ async function redeal(
     const deferred: RedealResult[] = [];
     for (const request of requests) {
       const key = keys.find(({ keyId }) => keyId === request.keyId);
+      const warning = key && spareWarning(key, request);
+      if (warning !== undefined) printMessage(oneLine(warning));
       const failure =
         key &&
         (await prepareMove(client, key, { ...request, lost, usesDealer, ...backup }, flags.dir));
@@ -246,6 +252,16 @@ async function redeal(
     }
     return [...results, ...deferred];
   });
+}
+
+/** Undefined unless the redeal takes away the key's last spare share. */
+export function spareWarning(
+  key: Pick<KeyInfo, "label" | "algorithm" | "threshold" | "parties">,
+  { nodes: { length }, threshold }: Omit<RedealWish, "keyId">,
+): string | undefined {
+  const next = threshold ?? usualThreshold(schemeOfNew(key.algorithm), key.threshold, length);
+  if (next !== length || key.threshold === key.parties.length) return undefined;
+  return `warning: key ${JSON.stringify(key.label)} goes from ${key.threshold} of ${key.parties.length} to ${next} of ${length}, and will have no spare share: one failed node stops its signing, and one lost disk may destroy it. To avoid that, press Ctrl-C, and choose more --nodes or a lower --threshold`;
 }
 
 /** `keys` are those that the nodes can reshare. A backup from the same resharing is no help, because it holds the new shares. */
@@ -420,7 +436,7 @@ function describePending({ pending, unconfirmed, retaining }: OpenReceipts): str
   if (unconfirmed.length === 0 && retaining !== undefined)
     return `older shares are left on ${pending.join(", ")}: the administrators of ${retaining.join(", ")} must run thsm node erase`;
   return unconfirmed.length === 0
-    ? `these nodes will erase their older shares when they are running: ${pending.join(", ")}`
+    ? `these nodes will erase their older shares when they are running: ${pending.join(", ")}. Only a damaged file needs thsm node erase`
     : `older shares are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;
 }
 

@@ -8,6 +8,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import { guardInForce, guardsOf } from "../../keys/guard-record.js";
 import { guardMismatch, holdersOf, kskOf, originOf } from "../../keys/guard-terms.js";
 import type { KeyRecord } from "../../keys/key-record.js";
+import { repairedHolders } from "../../keys/redeal.js";
 import { isAtRiskInResharing } from "../../keys/resharing.js";
 import type { GuardTerms, MoveTerms } from "../api.js";
 import { custodianSetOf } from "../changes/backup.js";
@@ -60,11 +61,21 @@ export function draftGuard(
     quorum,
     approvers,
     ...holdersOf(cluster, record, move && { ...move, parties: move.nodes }),
-    ...(move && { move: { lost: move.lost } }),
+    ...(move && { move: lossesOf(move) }),
   };
   const mismatch = guardMismatch(cluster, record, guard);
   if (mismatch !== undefined) refuse(record, `this guard does not fit: ${mismatch}`);
   return formatStatement(guard);
+}
+
+function lossesOf(plan: RedealPlan): NonNullable<GuardStatement["move"]> {
+  const { lost, survivors, absent, record } = plan;
+  const nodes = repairedHolders(record.dealing, absent);
+  return {
+    lost,
+    survivors,
+    ...(nodes.length > 0 && { repair: { nodes, epoch: record.dealing.epoch } }),
+  };
 }
 
 /** @throws HsmError as `HsmClient.draftMove` */

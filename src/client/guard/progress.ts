@@ -70,6 +70,7 @@ function dealingStep(cluster: Cluster, record: KeyRecord, guard: GuardStatement)
     return { awaits: "backup", nodes };
   // This includes a node that missed the key's generation, which no refresh gives a share.
   const isThere =
+    guard.move?.repair?.epoch !== dealing.epoch &&
     guard.threshold === dealing.threshold &&
     dealing.parties.length === nodes.length &&
     nodes.every((node) => holderNames(dealing).includes(node));

@@ -99,8 +99,9 @@ async function replaceShares(
   if (awaits === "refresh")
     return (await refreshKeys(context, { keyIds: [keyId], without }, signal))[0]?.failure;
   const { threshold = dealing.threshold, move } = guardInForce(record)?.statement ?? {};
+  const repair = move?.repair?.epoch === dealing.epoch ? move.repair.nodes : [];
   const request = {
-    wishes: [{ keyId, nodes, threshold }],
+    wishes: [{ keyId, nodes, threshold, repair }],
     lost: move?.lost ?? [],
     reason: "the move that the key's guard describes",
   };

@@ -10,15 +10,15 @@ import {
 } from "../../keys/key-record.js";
 import { thresholdKeyOf } from "../../keys/group-key.js";
 import { guardInForce } from "../../keys/guard-record.js";
-import { moveViolation } from "../../keys/guard-terms.js";
+import { moveViolation, repairViolation } from "../../keys/guard-terms.js";
 import { approvalsFor, canRedealFromEarlier } from "../../keys/redeal.js";
 import { holderNames, neverHolders } from "../../keys/dealing.js";
 import { usesResharing, whyNoDealer } from "../../keys/resharing.js";
-import { jointSchemeOf } from "../../scheme/schemes.js";
+import { sharesToRecover, whyNotRetired } from "../../keys/survivors.js";
+import { jointSchemeOf, usualThreshold } from "../../scheme/schemes.js";
 import { isValidThreshold, schemeOf } from "../../scheme/index.js";
 import { formatVersion } from "../../streams/fields.js";
 import { RedealProposed, RedealWished, ReshareProposed } from "../../streams/redeals.js";
-import { majorityOf } from "../../util/threshold.js";
 import { validated } from "../../validation/validate.js";
 import type { RedealOptions, RedealWish } from "../api.js";
 import { validFor } from "../keys/decisions.js";
@@ -34,8 +34,10 @@ interface RedealTerms {
   readonly clients?: readonly string[] | undefined;
   /** The custodians of a new backup. */
   readonly custodians?: CustodianSet | undefined;
-  /** For a resharing: parties that missed the key's generation. */
+  /** For a resharing: parties that missed the key's generation, or have lost their shares. */
   readonly absent?: readonly string[];
+  /** For a resharing: the remaining holders, if they are fewer than k. */
+  readonly survivors?: readonly string[] | undefined;
   /** SHA-256 of the backup to restore from. */
   readonly restores?: string;
 }
@@ -75,11 +77,7 @@ export function planSharing(
   if (unknown !== undefined)
     refuse(record, `cluster.toml has no node ${unknown}, or it is retired`);
   if (new Set(nodes).size !== nodes.length) refuse(record, "a node is listed twice");
-  const thresholdFor = (requested: number): number => scheme.thresholdFor?.(requested) ?? requested;
-  const usual = isValidThreshold(dealing.threshold, nodes.length)
-    ? dealing.threshold
-    : thresholdFor(majorityOf(nodes.length));
-  const { threshold = usual } = request;
+  const { threshold = usualThreshold(scheme, dealing.threshold, nodes.length) } = request;
   if (nodes.length < 2 || !isValidThreshold(threshold, nodes.length)) {
     refuse(
       record,
@@ -87,7 +85,7 @@ export function planSharing(
     );
   }
   const { maxParties = nodes.length } = scheme;
-  const signing = thresholdFor(threshold);
+  const signing = scheme.thresholdFor?.(threshold) ?? threshold;
   if (signing !== threshold || nodes.length > maxParties) {
     const text = `${proposal.algorithm} keys support at most ${maxParties} nodes, and the nearest supported threshold is ${signing}`;
     refuse(record, `${threshold} of ${nodes.length}: ${text}`);
@@ -107,7 +105,10 @@ export function planSharing(
   );
   const back = lost.find((node) => nodes.includes(node));
   if (back !== undefined)
-    refuse(record, `${back} is lost and cannot receive a new share: leave it out of --nodes`);
+    refuse(
+      record,
+      `${back} is lost and cannot receive a new share: leave it out of --nodes, or use --repair if only its share is lost`,
+    );
   const holders = holderNames(dealing).filter((node) => !lost.includes(node));
   return { nodes, threshold, lost, clients, record, holders };
 }
@@ -129,7 +130,13 @@ export function planRedeal(
     present.others.findLast((one) => canRedealFromEarlier(present, one, gone)) ?? present.dealing;
   const record = recordIn(present, dealing);
   const sharing = planSharing(cluster, present, record, request, declaredLost);
-  const { holders, lost, threshold, clients } = sharing;
+  const { lost, threshold, clients } = sharing;
+  const { repair = [] } = request;
+  const leaving = repair.find((node) => !request.nodes.includes(node));
+  if (leaving !== undefined)
+    refuse(record, `--repair names ${leaving}, which gets no share: check --nodes`);
+  const holders = sharing.holders.filter((node) => !repair.includes(node));
+  const survivors = holders.length < dealing.threshold ? holders : undefined;
   const changesClientsOrCustodians = custodians !== undefined || clients !== undefined;
   const needed = approvalsFor(dealing, present.dealing, threshold, changesClientsOrCustodians);
   if (dealing !== present.dealing && holders.length < needed) {
@@ -138,13 +145,17 @@ export function planRedeal(
       `${needed} holders of its earlier shares must approve, but only ${holders.length} remain`,
     );
   }
-  if (holders.length < dealing.threshold) {
-    refuse(
-      record,
-      `a redeal needs ${dealing.threshold} shares, but only ${holders.length} nodes have one`,
-    );
-  }
-  if (holders.length < needed) {
+  if (survivors !== undefined) {
+    const lack = `a redeal needs ${dealing.threshold} shares, but only ${holders.length} nodes have one`;
+    if (holders.length < sharesToRecover(cluster, record)) refuse(record, lack);
+    const isUnchanged = threshold === dealing.threshold && !changesClientsOrCustodians;
+    const obstacle =
+      whyNotRetired(cluster, dealing, survivors) ??
+      (isUnchanged && !usesDealer
+        ? undefined
+        : `first reshare it with --threshold ${dealing.threshold}, and without --client, --custodians and --dealer`);
+    if (obstacle !== undefined) refuse(record, `${lack}; ${obstacle}`);
+  } else if (holders.length < needed) {
     const [what, first] =
       clients !== undefined
         ? ["a change of clients", "without --client"]
@@ -156,7 +167,7 @@ export function planRedeal(
           : ["a backup for custodians", "without --custodians"];
     refuse(
       record,
-      `all ${dealing.holders.length} holders must approve ${what}, but ${lost.join(", ")} cannot. First replace the lost nodes in a redeal ${first}`,
+      `all ${dealing.holders.length} holders must approve ${what}, but ${[...lost, ...repair].join(", ")} cannot. First replace the lost shares in a redeal ${first}`,
     );
   }
   if (usesDealer && guardInForce(present) !== undefined)
@@ -167,20 +178,23 @@ export function planRedeal(
   return {
     ...sharing,
     custodians,
+    holders,
     approvers: holders,
-    needed,
+    needed: survivors?.length ?? needed,
     isResharing,
-    absent: neverHolders(dealing),
+    absent: dealing.parties.filter((node) => [...neverHolders(dealing), ...repair].includes(node)),
+    survivors,
   };
 }
 
 /** Why the key's guard forbids the planned resharing. Undefined if it allows it, or if there is no guard. */
 export function guardViolationOf(cluster: Cluster, plan: RedealPlan): string | undefined {
-  const { record, nodes: parties, threshold, lost, custodians } = plan;
+  const { record, nodes: parties, threshold, lost, custodians, absent } = plan;
   const guard = guardInForce(record);
   const identities = parties.map((node) => cluster.find("node", node)?.identity.text);
   return (
-    guard && moveViolation(guard.statement, { parties, identities, threshold, lost }, custodians)
+    repairViolation(record, record.dealing, absent) ??
+    (guard && moveViolation(guard.statement, { parties, identities, threshold, lost }, custodians))
   );
 }
 
@@ -241,8 +255,9 @@ export function requestBody(
     ...(restores === undefined ? {} : { restores }),
   };
   if (sealingKey === undefined) {
+    const { survivors } = terms;
     const absent = terms.absent?.length === 0 ? undefined : terms.absent;
-    const resharing = { ...body, ...extras, absent, type: "reshare-proposed" };
+    const resharing = { ...body, ...extras, absent, survivors, type: "reshare-proposed" };
     return validated(ReshareProposed, resharing, "ERR_INVALID_ARGUMENT");
   }
   return Object.keys(extras).length === 0

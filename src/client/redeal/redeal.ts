@@ -9,7 +9,7 @@ import { activeRecord, type ChangeContext } from "../changes/driver.js";
 import { awaitReceipts } from "../changes/receipts.js";
 import { guardViolationOf, planRedeal } from "./plan.js";
 import { ReleasedShares } from "./released-shares.js";
-import { reshare } from "./reshare.js";
+import { approvingHolders, reshare } from "./reshare.js";
 import { RedealRun, type KeySource, type OpenRedeal } from "./run.js";
 
 /** `enrollmentMs` is how long nodes have to accept their new shares. */
@@ -64,7 +64,7 @@ class Holders implements KeySource {
   }
 
   async reasonNotReady(redeal: OpenRedeal): Promise<string | undefined> {
-    const approved = [...(redeal.driver.change?.approved ?? [])];
+    const approved = approvingHolders(redeal);
     redeal.report("approved", approved, redeal.needed);
     const isReady =
       redeal.isResharing === true

@@ -1,9 +1,14 @@
-/** @module Completes an approved redeal without a dealer: k of the holders that approved it deal to the new nodes. */
+/** @module Completes an approved redeal without a dealer: k of the holders that approved it, or all survivors, deal to the new nodes. */
 import type { BackupWish } from "../api.js";
 import { Disputes } from "../changes/disputes.js";
 import { NoResponse } from "../changes/driver.js";
 import { dealJointly, maxJointAttempts } from "../changes/joint.js";
 import { stepReporter, type OpenRedeal, type RedealRun } from "./run.js";
+
+/** A node that has lost its share may approve too, but cannot deal. */
+export function approvingHolders({ driver, absent = [] }: OpenRedeal): string[] {
+  return [...(driver.change?.approved ?? [])].filter((node) => !absent.includes(node));
+}
 
 /** Returns the reason for a failure, or undefined. */
 export async function reshare(
@@ -18,7 +23,7 @@ export async function reshare(
       context,
       {
         base,
-        dealers: disputes.choose([...(driver.change?.approved ?? [])], base.dealing.threshold),
+        dealers: disputes.choose(approvingHolders(redeal), base.dealing.threshold),
         redeal: driver.hash,
         backup,
         stepMs: enrollmentMs,

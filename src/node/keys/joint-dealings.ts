@@ -159,7 +159,7 @@ export class JointDealings {
     try {
       return await requireShareOf(base, await store.load(base.binding));
     } catch (cause) {
-      const text = `this node's share is missing or damaged: redeal the key to the other nodes with --lost ${node}, and then to all nodes`;
+      const text = `this node's share is missing or damaged: run thsm key redeal with --repair ${node}`;
       throw new HsmError("ERR_INVALID_KEY_SHARE", text, { cause });
     }
   }

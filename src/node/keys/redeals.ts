@@ -14,7 +14,8 @@ import {
   type ShownRedeal,
 } from "../../identity/console.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { holderNames, neverHolders, type DealingRecord } from "../../keys/dealing.js";
+import { holderNames, type DealingRecord } from "../../keys/dealing.js";
+import { repairViolation } from "../../keys/guard-terms.js";
 import { provingNodes } from "../../keys/joint-round.js";
 import {
   redealsOf,
@@ -30,6 +31,7 @@ import {
   optionsOf,
 } from "../../keys/redeal.js";
 import { usesResharing, whyNoDealer } from "../../keys/resharing.js";
+import { whyNotRetired } from "../../keys/survivors.js";
 import type { Logger } from "../../log.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import { sendShare, shareMessage } from "../../streams/share-channel.js";
@@ -220,9 +222,12 @@ export class Redeals {
     const { cluster, guardChecks, now } = this.#options;
     const { request, backup } = redeal;
     const { proposal } = record;
+    const [base, { absent, survivors }] = [baseOf(record, request), optionsOf(request)];
     const obstacle =
-      unmetRequirement(baseOf(record, request).requires) ??
-      guardChecks.whyForbidden(record, redeal);
+      unmetRequirement(base.requires) ??
+      guardChecks.whyForbidden(record, redeal) ??
+      repairViolation(record, base, absent) ??
+      (survivors && whyNotRetired(cluster, base, survivors));
     if (obstacle !== undefined) return obstacle;
     if (!cluster.mayUse(request.client, proposal.token)) {
       return `client ${request.client} may not use token ${proposal.token}`;
@@ -232,10 +237,6 @@ export class Redeals {
       if (forbidden !== undefined) return forbidden;
     } else if (!usesResharing(cluster, record))
       return "this node's cluster.toml has no section [keys]";
-    // The console would not mark that node as a newcomer, and NATS could later hide its acceptance.
-    const { absent = [] } = request.type === "reshare-proposed" ? request : {};
-    const present = absent.find((node) => !neverHolders(baseOf(record, request)).includes(node));
-    if (present !== undefined) return `the request claims that ${present} never had a share`;
     if (Date.parse(request.expires) > now() + maxRedealLifetimeMs) {
       return `the request expires too far in the future (${request.expires})`;
     }

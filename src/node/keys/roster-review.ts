@@ -5,6 +5,7 @@ import type { Roster } from "../../identity/roster.js";
 import { handoverDays, type RosterChange } from "../../identity/roster-change.js";
 import { holderNames } from "../../keys/dealing.js";
 import type { KeyRecord } from "../../keys/key-record.js";
+import { sharesToRecover } from "../../keys/survivors.js";
 import { dayMs } from "../../util/durations.js";
 import { groupKeys, keysText } from "../../util/key-groups.js";
 import { maxParties } from "../../util/threshold.js";
@@ -48,17 +49,21 @@ export function warningsOn(cluster: Cluster, next: Roster, keys: readonly KeyRec
   const byKeys = (textOf: (key: KeyRecord) => string | undefined): string[] =>
     groupKeys(keys, textOf).map(([text, group]) => `${keysText(group)}: ${text}`);
   return [
-    ...byKeys(({ dealing }) => {
+    ...byKeys((record) => {
+      const { dealing } = record;
       const left = holderNames(dealing).filter(
         (node) => next.find("node", node)?.retired === false,
       ).length;
-      return left < dealing.threshold
-        ? `${dealing.threshold} shares are needed, but only ${left} stay on nodes that are not retired. SIGNING STOPS unless the shares move before those logins end`
-        : undefined;
+      if (left >= dealing.threshold) return undefined;
+      const outlook =
+        left < sharesToRecover(cluster, record)
+          ? "SIGNING STOPS unless the shares move before those logins end"
+          : `Without the retired nodes, SIGNING STOPS until all ${left} have approved a resharing`;
+      return `${dealing.threshold} shares are needed, but only ${left} stay on nodes that are not retired. ${outlook}`;
     }),
     ...byKeys(({ dealing: { threshold } }) =>
       threshold > next.quorum
-        ? `the threshold is ${threshold}, but ${next.quorum} administrators can admit a client. A resharing needs ${threshold} approvals`
+        ? `the threshold is ${threshold}, but ${next.quorum} administrators can admit a client. A resharing needs up to ${threshold} approvals`
         : undefined,
     ),
     ...byKeys(({ proposal: { token } }) =>

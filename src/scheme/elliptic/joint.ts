@@ -69,7 +69,7 @@ export class EllipticJoint implements JointScheme {
   }
 
   fault(plan: JointPlan): string | undefined {
-    return planFault(plan) ?? this.#of.fault?.(plan);
+    return planFault(plan, plan.base && this.#degreeOf(plan.base) + 1) ?? this.#of.fault?.(plan);
   }
 
   lead(plan: JointPlan, party: number): Contribution {
@@ -221,7 +221,7 @@ export class EllipticJoint implements JointScheme {
     throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not reconstruct the key");
   }
 
-  #degreeOf({ threshold }: JointPlan): number {
+  #degreeOf({ threshold }: Pick<JointPlan, "threshold">): number {
     return this.#of.scheme.maxStolen?.(threshold) ?? threshold - 1;
   }
 
