@@ -8,6 +8,7 @@ import { join } from "node:path";
 import type { NatsConnection } from "nats";
 import { proposalOf, schemeFor } from "../../src/client/keygen/key-proposal.js";
 import { validFor } from "../../src/client/keys/decisions.js";
+import type { Cluster } from "../../src/identity/cluster.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
 import { nextEpoch } from "../../src/keys/epochs.js";
 import { JointRound } from "../../src/keys/joint-round.js";
@@ -23,12 +24,12 @@ import type { NodeOutbox } from "../../src/node/storage/outbox.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { keySubject } from "../../src/streams/subjects.js";
 import { randomId } from "../support/ids.js";
+import { adoption, keyOf, stepOf, type Change } from "../support/rosters.js";
 import { memoryCluster, storedMessage, type MemberName } from "./memory-cluster.js";
 import { unlessRefused } from "../../src/errors.js";
 
 export const nodes = ["n1", "n2", "n3"] as const;
 export const keyId: string = "a".repeat(32);
-const { keys } = memoryCluster();
 const done = (): Promise<void> => Promise.resolve();
 
 export type Body = { type: string; node?: string; [field: string]: unknown };
@@ -43,6 +44,9 @@ interface RigNode {
   store: KeyStore;
 }
 
+/** A member's cluster.toml, with this section `[keys]`. */
+type ClusterOf = (section: object | undefined) => Cluster;
+
 export class JointRig {
   /** Returns what a node publishes instead, or nothing. */
   tamper: (body: Body) => Body | undefined | Promise<Body | undefined> = (body) => body;
@@ -55,20 +59,35 @@ export class JointRig {
   readonly running: Map<string, RigNode> = new Map();
   readonly #listeners = new Map<string, (failure: null, packet: Packet) => void>();
   #stream: StoredMessage[] = [];
-  #tracker = new KeyTracker(memoryCluster().cluster);
+  /** As the client knows it. */
+  cluster: Cluster;
+  readonly #clusterOf: ClusterOf;
+  #tracker: KeyTracker;
   #dir = "";
   #count = 0;
 
-  static async start(): Promise<JointRig> {
-    const rig = new JointRig();
+  private constructor(clusterOf: ClusterOf) {
+    this.#clusterOf = clusterOf;
+    this.cluster = clusterOf(undefined);
+    this.#tracker = new KeyTracker(this.cluster);
+  }
+
+  static async start(
+    clusterOf: ClusterOf = (section) => memoryCluster(section).cluster,
+  ): Promise<JointRig> {
+    const rig = new JointRig(clusterOf);
     rig.#dir = await mkdtemp(join(tmpdir(), "thsm-joint-"));
-    for (const node of nodes) await rig.restart(node, {});
+    for (const node of rig.serving) await rig.restart(node, {});
     return rig;
   }
 
   async close(): Promise<void> {
     await this.settle();
     await rm(this.#dir, { recursive: true });
+  }
+
+  get serving(): string[] {
+    return this.cluster.parties.map(({ name }) => name);
   }
 
   get record(): KeyRecord {
@@ -93,8 +112,8 @@ export class JointRig {
   }
 
   /** `section`: the node's own `[keys]`. */
-  async restart(node: MemberName, section: object | undefined): Promise<void> {
-    const { cluster } = memoryCluster(section);
+  async restart(node: string, section: object | undefined): Promise<void> {
+    const cluster = this.#clusterOf(section);
     const dataDir = this.dataDir(node);
     const ignored = new IgnoredMessages(log);
     const listeners: { custody?: Custody } = {};
@@ -130,7 +149,7 @@ export class JointRig {
       monotonic: () => this.monotonicMs ?? performance.now(),
     };
     const idle = { catchUp: done, requireHistory: done, onSuspended: done, onDead: done };
-    const parts = { node, key: keys[node], cluster, directory, store, dataDir, ignored, log };
+    const parts = { node, key: keyOf(node), cluster, directory, store, dataDir, ignored, log };
     own.custody = await Custody.start(
       {
         ...parts,
@@ -156,10 +175,19 @@ export class JointRig {
     this.#stream = this.#stream.filter(({ payload }) =>
       keeps(JSON.parse(Buffer.from(payload).toString())),
     );
-    this.#tracker = new KeyTracker(memoryCluster().cluster);
+    this.cluster = this.#clusterOf(undefined);
+    this.#tracker = new KeyTracker(this.cluster);
     for (const message of this.#stream) unlessRefused(() => this.#tracker.apply(message));
     for (const node of nodes) await this.restart(node, {});
     await this.settle();
+  }
+
+  /** Puts the next roster in force, and starts its new node. Returns its hash. */
+  async adopt(change: Change): Promise<string> {
+    this.#store(adoption(stepOf(this.cluster.roster!, change)), { type: "roster-adopted" });
+    for (const { name } of change.add ?? []) await this.restart(name, {});
+    await this.settle();
+    return this.cluster.roster!.hash;
   }
 
   deliver(packet: Packet): void {
@@ -179,7 +207,7 @@ export class JointRig {
   }
 
   /** Returns the event's hash once the nodes have acted on it. Rejects if the rules refuse it. */
-  async publish(signer: MemberName, fields: Body): Promise<string> {
+  async publish(signer: string, fields: Body): Promise<string> {
     const sender = signer.startsWith("n") ? { node: signer } : { client: signer };
     const time = new Date(Date.now() + this.#count).toISOString();
     const body = { version: 1, key: keyId, ...sender, ...fields, time };
@@ -203,8 +231,8 @@ export class JointRig {
       algorithm,
       requires: ["dealerless", "resharing", ...more],
     };
-    const blank = { algorithm, scheme, threshold, parties: 3, numbers: {} };
-    await this.publish("alice", proposalOf(terms, keyId, options, blank, nodes) as Body);
+    const blank = { algorithm, scheme, threshold, parties: this.serving.length, numbers: {} };
+    await this.publish("alice", proposalOf(terms, keyId, options, blank, this.serving) as Body);
   }
 
   /** A 2-of-3 Ed25519 key from a dealer, of which these nodes get a share. */
@@ -269,10 +297,10 @@ export class JointRig {
   async request(
     approvers: readonly string[],
     more: object = {},
-    parties: readonly MemberName[] = nodes,
+    parties: readonly string[] = this.serving,
   ): Promise<string> {
     const { hash: proposal, threshold } = this.record.dealing;
-    const identities = parties.map((node) => keys[node].publicKey.text);
+    const identities = parties.map((node) => keyOf(node).publicKey.text);
     const terms = { proposal, threshold, parties, identities, reason: "", ...validFor(100_000) };
     const hash = await this.publish("alice", { type: "reshare-proposed", ...terms, ...more });
     for (const node of approvers) {
@@ -282,10 +310,10 @@ export class JointRig {
     return hash;
   }
 
-  #signed(signer: MemberName, body: Body): StoredMessage {
+  #signed(signer: string, body: Body): StoredMessage {
     const n = ++this.#count;
     const chain = body.node === undefined ? {} : { n, prev: "0".repeat(64) };
-    return storedMessage(keys[signer], "THSM_KEY", keySubject(body["key"] as string), {
+    return storedMessage(keyOf(signer), "THSM_KEY", keySubject(body["key"] as string), {
       ...body,
       ...chain,
     });

@@ -446,8 +446,6 @@ describe("the rules of joint dealings", () => {
         reason: reasonAfter("1".repeat(64), "stale"),
       });
       await rig.publish("n3", { type: "erased", proposal, party: 3 });
-      await rig.request(["n1", "n2"], { absent: ["n3"] });
-      expect(rig.bodies.map(({ type }) => type)).not.to.include("redeal-approved");
       await expectNoSubShare(await rig.request(["n1", "n2"]));
     });
 

@@ -191,7 +191,7 @@ function publish(world: World, node: string, fields: ClusterEventFields): void {
   world.broker.publish("mallory", signClusterEvent(identityOf(node), fields));
 }
 
-async function seconds(world: World, count: number): Promise<void> {
+export async function seconds(world: World, count: number): Promise<void> {
   for (let second = 0; second < count; second++) {
     await world.run(3);
     await world.tick(1000);

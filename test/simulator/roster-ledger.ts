@@ -5,6 +5,7 @@
  * - An honest member adopts a roster only if q nodes of its predecessor are hostile or have had it approved on their consoles.
  * - Two honest members adopt different successors of a roster only if the broker has lied.
  * - A node reshares without an approval of the request only to apply replacements that its own administrator has approved.
+ * - Fewer than k nodes reshare only as the survivors of holders that the roster has retired, and never change the key's terms.
  * - A node erases no share for a client that its newest roster excludes.
  * - After the faults, all honest nodes have the newest roster, and a replay judges every key as a running client has.
  */
@@ -17,6 +18,9 @@ import { KeyTracker } from "../../src/keys/key-tracker.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { bodyOf, rosterClusterOf, type Body } from "./members.js";
 import type { World } from "./world.js";
+
+/** The scheme in which (k+1)/2 shares determine a key. */
+export const halfScheme = "tags-half";
 
 export interface RosterFacts {
   readonly hash: string;
@@ -119,7 +123,8 @@ export class RosterLedger {
     if (
       request === undefined ||
       base?.threshold !== request.threshold ||
-      request.custodianKeys !== undefined
+      request.custodianKeys !== undefined ||
+      "absent" in request
     )
       return false;
     let { parties } = base;
@@ -129,6 +134,25 @@ export class RosterLedger {
       parties = parties.map((one) => (one === change.replaces ? change.add![0]!.name : one));
       return parties.toSorted().join() === request.parties.toSorted().join();
     });
+  }
+
+  /** Whether a node may deal in this attempt, although fewer than k holders have approved it. */
+  allowsSurvivors(node: string, { redeal = "", proposal }: Body): boolean {
+    const { ledger } = this.#world;
+    const [request, base] = [ledger.events.get(redeal), ledger.dealings.get(proposal)];
+    if (request?.proposal !== proposal || base === undefined) return false;
+    const { receivers, body } = base;
+    const approves = (one: string): boolean =>
+      ledger.of(one).approved.has(redeal) || this.covers(one, request);
+    const count = receivers.filter(approves).length;
+    return (
+      Reflect.get(body, "scheme") === halfScheme &&
+      2 * count > Math.max(receivers.length, body.threshold) &&
+      receivers.every((one) => approves(one) || !this.of(node).nodes.includes(one)) &&
+      request.threshold === body.threshold &&
+      request.custodianKeys === undefined &&
+      !("clients" in request)
+    );
   }
 
   /** Call this when the faults have ended. */

@@ -54,17 +54,30 @@ export class Machines {
     );
   }
 
-  /** Creates all identities and the workstation's directory. */
-  async create(hasRoster: boolean): Promise<void> {
+  /** Creates all identities and the workstation's directory. With a roster, `names` may leave out servers and nodes. */
+  async create(
+    hasRoster: boolean,
+    names: readonly string[] = [...servers, ...nodes],
+  ): Promise<void> {
     const port = await reservePort();
     await mkdir(this.at(), { recursive: true });
     await writeFile(this.at("pin"), "48291673", { mode: 0o600 });
     const line = hasRoster ? ["--line"] : [];
     const lines = await Promise.all([
-      ...servers.map((name, i) =>
-        this.identity("server", name, ...line, "--host", `127.${port >> 8}.${port & 255}.${i + 1}`),
-      ),
-      ...nodes.map((name) => this.identity("node", name, ...line)),
+      ...servers
+        .filter((name) => names.includes(name))
+        .map((name, i) =>
+          this.identity(
+            "server",
+            name,
+            ...line,
+            "--host",
+            `127.${port >> 8}.${port & 255}.${i + 1}`,
+          ),
+        ),
+      ...nodes
+        .filter((name) => names.includes(name))
+        .map((name) => this.identity("node", name, ...line)),
       this.identity("client", "client", ...line, "--pin-source", this.at("pin")),
       this.identity("auditor", "aud", ...line),
     ]);

@@ -1,0 +1,351 @@
+/** @module What the nodes, the rules and the client allow after a share or a whole node is lost. */
+import { readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import { parseStatement } from "../../src/ceremony/statement-text.js";
+import type { GuardStatement } from "../../src/ceremony/statement.js";
+import { spareWarning } from "../../src/cli/key/redeal.js";
+import type { RedealWish } from "../../src/client/api.js";
+import { draftMove } from "../../src/client/guard/draft.js";
+import { progressOf } from "../../src/client/guard/progress.js";
+import { planRedeal } from "../../src/client/redeal/plan.js";
+import { Cluster } from "../../src/identity/cluster.js";
+import { RosterConsole } from "../../src/identity/roster-console.js";
+import { dnskeyNameOf } from "../../src/keys/group-key.js";
+import { guardInForce } from "../../src/keys/guard-record.js";
+import { holdersOf } from "../../src/keys/guard-terms.js";
+import { redealsOf } from "../../src/keys/key-record.js";
+import { unconfirmedNodes } from "../../src/keys/settlement.js";
+import { fewestSurvivors, sharesToRecover } from "../../src/keys/survivors.js";
+import { warningsOn } from "../../src/node/keys/roster-review.js";
+import { toBase64url } from "../../src/util/encoding.js";
+import { adding, entryOf, rosterCluster, rosterFile } from "../support/rosters.js";
+import { GuardRig } from "./guard-rig.js";
+import { JointRig, keyId } from "./joint-rig.js";
+
+const custodianKeys = [1, 3].map((i) =>
+  toBase64url(Buffer.concat([Buffer.alloc(32, i), Buffer.alloc(32, i + 1)])),
+);
+const backup = { custodians: ["a", "b"], custodianKeys, opening: 2 };
+const { roster: _roster, ...withoutRoster } = rosterFile;
+const survivors = ["n1", "n3"];
+const withoutN2 = { lost: ["n2"], survivors };
+const refusal = (work: () => unknown): Promise<string> =>
+  Promise.resolve()
+    .then(work)
+    .then(() => "accepted", String);
+
+describe("a key that has lost a share", () => {
+  let rig: JointRig;
+  afterEach(() => rig.close());
+
+  async function generate(algorithm: "p256" | "ed25519", threshold: number, size = 3) {
+    const parties = Array.from({ length: size }, (_, i) => i + 1);
+    const node = parties.map((party) => entryOf(`n${party}`));
+    rig = await JointRig.start(() => rosterCluster({ node, roster: { quorum: (size + 1) / 2 } }));
+    await rig.propose(algorithm, threshold);
+    await rig.complete(parties);
+  }
+
+  function replace(old: string, next: string): Promise<string> {
+    rig.running.delete(old);
+    return rig.adopt(adding("node", next, { replaces: old }));
+  }
+
+  async function approveRoster(hash: string, nodes: readonly string[]): Promise<void> {
+    for (const node of nodes) await new RosterConsole(rig.dataDir(node)).approve(hash);
+    await rig.settle();
+  }
+
+  async function guardKey(): Promise<GuardRig> {
+    const people = new GuardRig(rig);
+    await people.decide(await people.submit(people.guardText(holdersOf(rig.cluster, rig.record))));
+    return people;
+  }
+
+  const counts = (): number[] =>
+    rig.serving.map((node) => rig.running.get(node)!.store.shares.length);
+  const approvals = (hash: string): string[] =>
+    [...redealsOf(rig.record).find((one) => one.hash === hash)!.approved].toSorted();
+  const plan = (wish: Partial<RedealWish> = {}, options: object = {}) =>
+    planRedeal(rig.cluster, rig.record, { keyId, nodes: rig.serving, ...wish }, options);
+  const guarded = (): object => ({ guard: guardInForce(rig.record)!.id });
+
+  function expectSettled(name: string | undefined): void {
+    const { dealing } = rig.record;
+    expect([dealing.kind, dnskeyNameOf(dealing.proposal)]).to.deep.equal(["redeal", name]);
+    expect([dealing.parties, unconfirmedNodes(dealing)]).to.deep.equal([rig.serving, []]);
+    expect(counts()).to.deep.equal(rig.serving.map(() => 1));
+  }
+
+  describe("with its node, and needs all of three nodes for ECDSA,", () => {
+    beforeEach(() => generate("p256", 3));
+
+    it("follows the replacement, and keeps its old shares until all new ones are proven", async () => {
+      const name = dnskeyNameOf(rig.record.proposal);
+      await approveRoster(await replace("n2", "n4"), survivors);
+      expect(plan()).to.deep.include({ ...withoutN2, needed: 2, threshold: 3 });
+      expect(warningsOn(rig.cluster, rig.cluster.roster!, [rig.record])[0]).to.include("all 2");
+      const redeal = await rig.request([], withoutN2);
+      await rig.attempt([1, 3], { redeal });
+      await rig.recordDealing();
+      await rig.publish("alice", { type: "joint-ended", proposal: rig.joint.hash, reason: "" });
+      expect([rig.record.dealing.epoch, counts()]).to.deep.equal([0, [1, 1, 0]]);
+      rig.tamper = (body) =>
+        body.type === "joint-confirmed" && body.node === "n4" ? undefined : body;
+      await rig.complete([1, 3], { redeal });
+      expect(counts()).to.deep.equal([2, 2, 1]);
+      rig.tamper = (body) => body;
+      await rig.restart("n4", {});
+      await rig.settle();
+      expectSettled(name);
+    });
+
+    it("is not reshared while the roster has the node, whatever is approved", async () => {
+      await rig.adopt(adding("node", "n4", { quorum: 3 }));
+      const nodes = ["n1", "n3", "n4"];
+      const advice = "thsm cluster change --replace n2 --lost";
+      expect(await refusal(() => plan({ nodes }, { lost: ["n2"] }))).to.include(advice);
+      expect(await refusal(() => plan({ repair: ["n2"] }))).to.include(advice);
+      const redeal = await rig.request(survivors, withoutN2, nodes);
+      expect(approvals(redeal)).to.deep.equal([]);
+      for (const node of survivors)
+        await rig.publish(node, { type: "redeal-approved", proposal: redeal });
+      await rig.attempt([1, 3], { redeal });
+      expect(rig.joint.end).to.be.a("string");
+      expect(rig.senders("joint-dealt")).to.deep.equal([]);
+    });
+
+    it("needs each survivor's approval, on its own console", async () => {
+      await replace("n2", "n4");
+      const redeal = await rig.request(["n1"], withoutN2);
+      expect(await refusal(() => rig.attempt([1, 3], { redeal }))).to.include("approved it");
+      await rig.publish("n3", { type: "redeal-approved", proposal: redeal });
+      expect(await refusal(() => rig.attempt([1], { redeal }))).to.include("must name 2 dealers");
+      await rig.attempt([1, 3], { redeal });
+      expect(rig.joint.end).to.equal("n3: this node's administrator has not approved the request");
+    });
+
+    it("keeps its threshold, clients and custodians", async () => {
+      await replace("n2", "n4");
+      for (const change of [{ threshold: 2 }, { clients: ["bob"] }, backup]) {
+        const text = await refusal(() => rig.request([], { ...withoutN2, ...change }));
+        expect(text).to.include("survivors cannot change");
+      }
+      for (const planning of [
+        () => plan({ clients: ["bob"] }),
+        () => plan({}, { custodians: { custodians: [], opening: 2 } }),
+        () => plan({}, { usesDealer: true }),
+      ])
+        expect(await refusal(planning)).to.include("first reshare it");
+    });
+
+    it("needs three dealers in a refresh, and in a request that names no survivors", async () => {
+      await replace("n2", "n4");
+      for (const redeal of [undefined, await rig.request(survivors, { lost: ["n2"] })])
+        expect(await refusal(() => rig.attempt([1, 3], { redeal }))).to.include("name 3 dealers");
+    });
+
+    it("is not reshared from an earlier dealing", async () => {
+      const { hash: proposal } = rig.record.dealing;
+      await rig.complete([1, 2, 3]);
+      await replace("n2", "n4");
+      await rig.request([], { ...withoutN2, proposal });
+      expect(rig.record.changes.at(-1)?.end).to.include("another operation");
+    });
+
+    it("needs the approvers of its guard, whose new guard the survivors alone accept", async () => {
+      const [name, people] = [dnskeyNameOf(rig.record.proposal), await guardKey()];
+      await approveRoster(await replace("n2", "n4"), survivors);
+      await rig.request([], withoutN2);
+      expect(rig.record.changes.at(-1)?.end).to.include("approvers must approve the move");
+      const text = draftMove(rig.cluster, rig.record, { keyId, nodes: rig.serving })!;
+      const move = parseStatement(text) as GuardStatement;
+      const { guardId } = rig.record;
+      for (const change of [
+        { authority: "administrators" },
+        { move: { lost: ["n2"] } },
+        { move: { lost: ["n2"], survivors: ["n1"] } },
+      ] as const) {
+        const other = people.guardText({ ...move, ...change });
+        await people.decide(await people.submit(other), survivors);
+        await people.wait(100);
+        expect(people.receipts("guard-confirmed", other)).to.deep.equal(survivors);
+      }
+      await people.decide(await people.submit(text), ["n1"]);
+      expect(rig.record.guardId).to.equal(guardId);
+      await people.decide(text, ["n3"]);
+      await rig.complete([1, 3], { ...guarded(), redeal: await rig.request([], withoutN2) });
+      expectSettled(name);
+      expect(guardInForce(rig.record)?.bound).to.have.members(rig.serving);
+    });
+  });
+
+  describe("with its node", () => {
+    const request = (lost: string[], named: string[]): Promise<string> =>
+      refusal(() => rig.request([], { lost, survivors: named }, ["n1", "n2", "n6"]));
+
+    it("is not reshared by a minority, although it determines the key", async () => {
+      await generate("p256", 3, 5);
+      await replace("n3", "n6");
+      const text = await refusal(() =>
+        rig.request([], { lost: ["n3", "n4", "n5"], survivors: ["n1", "n2"] }, ["n1", "n2", "n6"]),
+      );
+      expect(text).to.include("at least 3 holders");
+      expect(await request(["n4", "n5"], ["n1", "n2"])).to.include("all holders that are not lost");
+      expect(await request(["n4", "n5"], ["n1", "n2", "n3"])).to.include("a quorum of holders");
+    });
+
+    it("is not reshared by a majority that does not determine the key", async () => {
+      await generate("ed25519", 3);
+      await replace("n2", "n4");
+      expect(await refusal(() => rig.request([], withoutN2))).to.include("at least 3 holders");
+      expect(await refusal(plan)).to.match(/only 2 nodes have one$/);
+    });
+
+    it("is reshared by three of five ECDSA holders, but not by three of four survivors", async () => {
+      await generate("p256", 5, 5);
+      const name = dnskeyNameOf(rig.record.proposal);
+      await replace("n2", "n6");
+      const three = { lost: ["n2", "n4"], survivors: ["n1", "n3", "n5"] };
+      const elsewhere = ["n1", "n6", "n3", "n7", "n5"];
+      await rig.adopt(adding("node", "n7", { quorum: 4 }));
+      expect(approvals(await rig.request(three.survivors, three, elsewhere))).to.deep.equal([]);
+      rig.running.delete("n4");
+      await rig.adopt({ retire: ["n4"] });
+      await rig.complete([1, 3, 5], { redeal: await rig.request(three.survivors, three) });
+      expectSettled(name);
+    });
+
+    it("needs a quorum in a cluster without a roster", async () => {
+      const node = ["n1", "n2", "n3", "n4"].map(entryOf);
+      const clusterOf = (retired: string) => {
+        const all = node.map((one) => ({ ...one, retired: one.name === retired }));
+        return new Cluster({ ...withoutRoster, node: all }, "/");
+      };
+      let retired = "n4";
+      rig = await JointRig.start(() => clusterOf(retired));
+      await rig.propose("p256", 3);
+      await rig.complete([1, 2, 3]);
+      retired = "n2";
+      for (const one of survivors) await rig.restart(one, {});
+      expect(sharesToRecover(rig.cluster, rig.record)).to.equal(3);
+      expect(approvals(await rig.request(survivors, withoutN2, ["n1", "n3", "n4"]))).to.deep.equal(
+        [],
+      );
+    });
+  });
+
+  describe("on a node that stays", () => {
+    const repair = { absent: ["n2"] };
+
+    async function spoil(damage: (path: string) => Promise<void>): Promise<void> {
+      const keys = join(rig.dataDir("n2"), "keys");
+      await damage(join(keys, (await readdir(keys))[0]!));
+      await rig.restart("n2", {});
+    }
+
+    const flip = async (path: string): Promise<void> =>
+      writeFile(
+        path,
+        (await readFile(path)).map((byte, at) => (at === 40 ? ~byte : byte)),
+      );
+
+    for (const [algorithm, threshold, size, damage] of [
+      ["ed25519", 2, 3, rm],
+      ["p256", 3, 5, flip],
+    ] as const) {
+      it(`is repaired in one resharing: ${algorithm}`, async () => {
+        await generate(algorithm, threshold, size);
+        const name = dnskeyNameOf(rig.record.proposal);
+        const dealers = [1, 3, 4].slice(0, threshold);
+        const approvers = dealers.map((party) => `n${party}`);
+        await rig.complete(dealers);
+        await spoil(damage);
+        await rig.attempt(dealers, { redeal: await rig.request(approvers) });
+        expect(rig.joint.end).to.include("--repair n2");
+        expect(plan({ repair: ["n2"] })).to.deep.include({
+          ...repair,
+          lost: [],
+          needed: threshold,
+        });
+        const redeal = await rig.request(approvers, repair);
+        const shown = await readFile(join(rig.dataDir("n1"), "console", "state.json"), "utf8");
+        expect(JSON.parse(shown).redeals.at(-1)).to.deep.include({ newcomers: ["n2"] });
+        await rig.complete(dealers, { redeal });
+        expectSettled(name);
+      });
+    }
+
+    it("is refused for a node that would get no share, or with a change that needs all holders", async () => {
+      await generate("ed25519", 2);
+      expect(await refusal(() => plan({ repair: ["n9"] }))).to.include("--repair names n9");
+      const text = await refusal(() => plan({ repair: ["n2"], clients: ["bob"] }));
+      expect(text).to.include("but n2 cannot");
+    });
+
+    it("is not covered by the approval of another node's replacement", async () => {
+      await generate("ed25519", 2);
+      await approveRoster(await replace("n3", "n4"), ["n1", "n2"]);
+      expect(approvals(await rig.request([], repair))).to.deep.equal([]);
+      expect(approvals(await rig.request([]))).to.deep.equal(["n1", "n2"]);
+    });
+
+    it("needs the approvers of its guard, each time", async () => {
+      await generate("ed25519", 2);
+      const [name, people] = [dnskeyNameOf(rig.record.proposal), await guardKey()];
+      await spoil(rm);
+      expect(approvals(await rig.request(survivors, repair))).to.deep.equal([]);
+      const text = draftMove(rig.cluster, rig.record, {
+        keyId,
+        nodes: rig.serving,
+        repair: ["n2"],
+      })!;
+      await people.decide(await people.submit(text), survivors);
+      const awaited = () => progressOf(rig.cluster, rig.record, rig.record.guardId).awaits;
+      expect(awaited()).to.equal("move");
+      expect(approvals(await rig.request(survivors, { absent: ["n2", "n3"] }))).to.deep.equal([]);
+      await rig.complete([1, 3], { ...guarded(), redeal: await rig.request(survivors, repair) });
+      expectSettled(name);
+      expect(awaited()).to.equal(undefined);
+      expect(people.signers(await people.submit(people.signText()))).to.deep.equal(rig.serving);
+      expect(people.signers(people.signText())).to.deep.equal([]);
+      expect(approvals(await rig.request(survivors, repair))).to.deep.equal([]);
+    });
+  });
+});
+
+describe("the shares that a key can spare", () => {
+  it("are as many for ECDSA as a majority of its holders leaves", () => {
+    const fewest = ([threshold = 0, holders = 0]: number[]): number =>
+      fewestSurvivors({ algorithm: "p256", scheme: "prss", threshold }, holders);
+    expect(
+      [
+        [3, 3],
+        [3, 4],
+        [3, 5],
+        [5, 5],
+        [5, 7],
+        [7, 7],
+        [5, 9],
+      ].map(fewest),
+    ).to.deep.equal([2, 3, 3, 3, 4, 4, 5]);
+    expect(fewestSurvivors({ algorithm: "rsa", scheme: "shoup", threshold: 5 }, 5)).to.equal(5);
+  });
+
+  it("are the subject of a warning if a redeal removes the last one", () => {
+    const parties = ["n1", "n2", "n3", "n4", "n5"];
+    const key = { label: "ksk", algorithm: "rsa", threshold: 3, parties } as const;
+    const nodes = parties.slice(0, 3);
+    expect(spareWarning(key, { nodes })).to.include("from 3 of 5 to 3 of 3");
+    expect(
+      spareWarning(
+        { ...key, algorithm: "p256", threshold: 5, parties: [...parties, "n6"] },
+        { nodes },
+      ),
+    ).to.include("to 3 of 3");
+    expect(spareWarning(key, { nodes, threshold: 2 })).to.equal(undefined);
+    expect(spareWarning(key, { nodes: parties.slice(1) })).to.equal(undefined);
+    expect(spareWarning({ ...key, parties: nodes }, { nodes })).to.equal(undefined);
+  });
+});
