@@ -393,6 +393,8 @@ export interface RedealWish {
    * a change.
    */
   readonly clients?: readonly string[];
+  /** Those of `nodes` whose share is missing or damaged. They get a new one without proving the present one. */
+  readonly repair?: readonly string[];
 }
 
 /**

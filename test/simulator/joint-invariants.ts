@@ -80,6 +80,7 @@ export function checkSubShare(
     world.violate("secrecy", `${name} generates a key that its [keys] does not allow`);
   } else if (attempt.redeal !== undefined) {
     if (hasApproved(world, name, attempt.redeal) && isApproved(world, attempt)) return;
+    if (world.rosters?.allowsSurvivors(name, attempt) === true) return;
     world.violate("secrecy", `${name} deals in a resharing without enough approvals`);
   }
 }

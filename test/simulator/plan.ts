@@ -8,6 +8,7 @@ import { jointOperations, longActions, operations } from "./operations.js";
 import { sessionActions } from "./sessions.js";
 import type { Setup } from "./world.js";
 import { rosterActions } from "./roster-actions.js";
+import { firstLossSeed, lossPlanOf } from "./roster-losses.js";
 import { guardActions } from "./guard-actions.js";
 
 const general: Actions = { ...operations, ...machineFaults, ...brokerFaults, ...attacks };
@@ -108,6 +109,7 @@ export interface Plan {
 }
 
 export function planOf(seed: number): Plan {
+  if (seed >= firstLossSeed) return lossPlanOf(seed);
   const [plan, dice] = [planWithoutRoster(seed), new Dice(-seed)];
   if (seed >= firstMixedSeed)
     return withTopics(withRoster(withGuards(plan, dice)), 2, mixedTopics, dice);

@@ -118,8 +118,9 @@ key's threshold or custodians.
 
 ECDSA keys tolerate fewer compromised nodes than RSA and Ed25519 keys: 1 if 3
 nodes sign (clusters of 3 to 5 nodes), and 2 if 5 nodes sign (6 to 9 nodes). The
-threshold protocol for ECDSA is new and has had no external review. Use RSA or
-Ed25519 for a KSK.
+threshold protocol for ECDSA is new and has had no external review. For a KSK,
+use 5 of 7 nodes: 2 may be down, 3 lost, or 2 compromised. An offline KSK can
+use 5 of 5 with a backup: none may be down, 2 lost, or 2 compromised.
 
 For P-256 and Ed25519 keys, all nodes and auditors need release 0.2.0 or later.
 P-384 keys, signing limits and --locked need release 0.3.0 or later.
