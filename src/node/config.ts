@@ -7,7 +7,7 @@ import { logLevels, type LogLevel } from "../log.js";
 import { MetricsAddress } from "../metrics/endpoint.js";
 import { Setting } from "../validation/setting.js";
 import { longestDestroyDelayDays } from "../streams/erasures.js";
-import { IsIn, IsInt, IsNumber, Matches, Max, Min } from "../validation/validators.js";
+import { IsBoolean, IsIn, IsInt, IsNumber, Matches, Max, Min } from "../validation/validators.js";
 
 export class NodeFile extends LoginSettings {
   @Setting("the node's name in cluster.toml")
@@ -57,6 +57,12 @@ export class NodeFile extends LoginSettings {
   @Min(0)
   @Max(longestDestroyDelayDays)
   readonly destroyDelayDays: number = 0;
+
+  @Setting(
+    "refuse ECDSA keys if this machine lacks the constant-time arithmetic; `thsm join` sets this on a new node",
+  )
+  @IsBoolean()
+  readonly requireConstantTime: boolean = false;
 
   @MetricsAddress()
   readonly metrics?: string;

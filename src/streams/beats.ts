@@ -66,6 +66,7 @@ export const mostGrants = 1024;
  * - `stopped`: a signing thread has found a fault in the share.
  * - `inactive`: by the node's own cluster.toml, the key was never activated.
  * - `unsupported`: the dealing requires a feature that the node's release lacks.
+ * - `variable-time`: it refuses ECDSA, because it has no constant-time arithmetic.
  * - `rate-limited`: the key has reached its rate limit.
  * - `rate-file`: the node cannot read or write the file that counts the key's signatures.
  */
@@ -77,6 +78,7 @@ export const shareCauses = [
   "stopped",
   "inactive",
   "unsupported",
+  "variable-time",
   "rate-limited",
   "rate-file",
 ] as const;

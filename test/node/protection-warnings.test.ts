@@ -1,7 +1,8 @@
 /** @module Nodes without the elliptic addon or without locked memory work with the others, and warn. */
 import { randomBytes } from "node:crypto";
+import { appendFile } from "node:fs/promises";
 import { expect } from "chai";
-import { connect } from "../../src/client/index.js";
+import { clusterStatus, connect } from "../../src/client/index.js";
 import { keyAlgorithms } from "../../src/scheme/types.js";
 import { startCluster } from "../support/cluster.js";
 import { spawnNode, spawnNodeBy, spawnNodeWith } from "./harness.js";
@@ -51,5 +52,35 @@ describe("nodes with less protection for their shares", function () {
       ["memory-not-locked"],
       null,
     ]);
+  });
+
+  it("refuse to generate or use ECDSA keys if their settings require constant time", async () => {
+    const cluster = await startCluster({ nodes: ["n1", "n2", "n3"], keys: [] });
+    const configs = await Promise.all(["n1", "n2", "n3"].map((name) => cluster.configure(name)));
+    for (const file of configs) await appendFile(file, "\nrequireConstantTime = true\n");
+    const nodes = configs.map((file) => spawnNode(file));
+    const configFile = await cluster.clientConfig("eve");
+    const client = await connect({ configFile });
+    try {
+      await Promise.all(nodes.map((node) => node.logged('"serving"')));
+      const options = { token: "other", label: "csk", algorithm: "p256" } as const;
+      const { keyId } = await client.generateKey(options);
+      await nodes[0]!.kill();
+      nodes[0] = spawnNodeWith(new URL("without-addon.js", import.meta.url), configs[0]!);
+      await nodes[0].logged('"serving"');
+
+      const session = await client.openSession("other", "test");
+      const signing = session.sign({ keyId, encoding: "ecdsa", data: randomBytes(32) });
+      expect(await signing.catch(String)).to.include("requireConstantTime");
+      expect(await client.generateKey(options).catch(String)).to.include("requireConstantTime");
+      const { margins, warnings } = await clusterStatus(configFile);
+      expect(margins[0]?.lacking).to.deep.equal([{ node: "n1", cause: "variable-time" }]);
+      expect(warnings.join()).to.include("no constant-time arithmetic");
+      await client.generateKey({ ...options, algorithm: "ed25519" });
+    } finally {
+      await client.close();
+      for (const node of nodes) await node.kill();
+      await cluster.stop();
+    }
   });
 });

@@ -16,6 +16,8 @@ import {
   type KeyState,
 } from "../../keys/key-record.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
+import { isEcdsa } from "../../dns/ecdsa-curves.js";
+import { usesReference } from "../signing/protection-warnings.js";
 import type { ThresholdKey } from "../../scheme/index.js";
 import type { SignedMessage, StoredMessage, verifyMessage } from "../../streams/envelope.js";
 import type { NodeSettings } from "../../streams/erasures.js";
@@ -48,8 +50,15 @@ export class KeyEntry {
   /** When a client last requested a signature with this dealing, by the monotonic clock. */
   lastRequestMs: number = -Infinity;
   #key: ThresholdKey | undefined;
+  readonly #requiresConstantTime: boolean;
 
-  constructor(life: SharedKeyRecord, dealing: DealingRecord, node: string) {
+  constructor(
+    life: SharedKeyRecord,
+    dealing: DealingRecord,
+    node: string,
+    requiresConstantTime = false,
+  ) {
+    this.#requiresConstantTime = requiresConstantTime;
     this.life = life;
     this.dealing = dealing;
     this.party = isBlank(dealing.proposal) ? 0 : dealing.parties.indexOf(node) + 1;
@@ -89,8 +98,16 @@ export class KeyEntry {
     return this.dealing.rejected.has(this.party);
   }
 
-  /** Why this node must not take, use or erase a share of this dealing. Undefined if it may. */
+  /** The node's settings forbid the only arithmetic that this machine has for the key. */
+  get isVariableTime(): boolean {
+    const { algorithm } = this.dealing.proposal;
+    return this.#requiresConstantTime && isEcdsa(algorithm) && usesReference(algorithm);
+  }
+
+  /** Why this node must not take or use a share of this dealing. Undefined if it may. */
   get unsupported(): string | undefined {
+    if (this.isVariableTime)
+      return "this node has no constant-time arithmetic for ECDSA, and requireConstantTime is set: install a build for its machine";
     return unmetRequirement(this.dealing.requires);
   }
 
@@ -115,6 +132,7 @@ export interface KeyDirectoryOptions {
   readonly cluster: Cluster;
   readonly node: string;
   readonly ignored: IgnoredMessages;
+  readonly requireConstantTime?: boolean;
   readonly verify?: typeof verifyMessage;
   /** Called after each event that changed an entry, or a request to replace its shares, in stream order. */
   readonly onChange: (entry: KeyEntry) => void;
@@ -342,7 +360,8 @@ export class KeyDirectory {
     for (const dealing of dealingsOf(record)) {
       const known = this.#entries.get(dealing.hash);
       if (known?.dealing === dealing) continue;
-      const entry = known ?? new KeyEntry(life, dealing, this.#options.node);
+      const { node, requireConstantTime } = this.#options;
+      const entry = known ?? new KeyEntry(life, dealing, node, requireConstantTime);
       if (known?.dealing.state !== dealing.state) changed.push(entry);
       entry.dealing = dealing;
       this.#entries.set(dealing.hash, entry);

@@ -26,6 +26,8 @@ export function unusableShares(parts: ShareGapParts): Map<string, ShareCause> {
   const causeOf = (entry: KeyEntry): ShareCause | undefined => {
     const { binding } = entry;
     if (!store.has(binding) || (binding.epoch === 0 && foreign.has(binding.key))) return "missing";
+    // A share that is damaged as well is lost, which matters more.
+    if (entry.isVariableTime) return shares.isDamaged(entry) ? "damaged" : "variable-time";
     if (entry.unsupported !== undefined) return "unsupported";
     if (keys.isStopped(entry)) return "stopped";
     if (shares.isDamaged(entry)) return keys.isLoaded(entry) ? "in-memory" : "damaged";

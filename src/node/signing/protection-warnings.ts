@@ -32,7 +32,8 @@ export class ProtectionWarnings {
   }
 }
 
-function usesReference(algorithm: string): boolean {
+/** Whether this machine lacks the constant-time arithmetic for the algorithm. */
+export function usesReference(algorithm: string): boolean {
   const curve = ecdsaCurveOf(algorithm);
   if (curve !== undefined) return !arithmeticOf(curve).isNative;
   return algorithm === "ed25519" && nativeEdwards() === undefined;
