@@ -44,6 +44,7 @@ import {
   storageOption,
   syncAlwaysOption,
 } from "./cluster-flags.js";
+import { describeTolerances } from "./tolerances.js";
 import { assembleCluster, stepsAfterCreation } from "./no-roster/index.js";
 
 export interface ClusterFlags extends KeysFlags, RosterTerms {
@@ -113,7 +114,8 @@ export function addClusterCommands(program: Command): void {
       `
 Run this on the admin workstation. With --bundles, it writes cluster.bundle,
 which has no secrets. The CAs, the provisioner and the workstation's own
-operator stay in the output directory. See docs/install.md.
+operator stay in the output directory. If you add --custodians, every key gets a
+backup. See docs/install.md.
 
 Without --bundles, the cluster has no roster. You then copy a directory to each
 host, and new files to all hosts after every change.
@@ -129,7 +131,7 @@ Example:
 ${exitCodes}`,
     )
     .action(async (files: string[], flags: ClusterFlags) => {
-      const created = await createCluster(files, flags);
+      const { tolerances, ...created } = await createCluster(files, flags);
       const lines = created.members.map(
         ({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`,
       );
@@ -140,7 +142,7 @@ ${exitCodes}`,
 Run thsm join with ${created.bundle} on every host. Their administrators compare its code with each other.
 To renew the certificates automatically, run as root:
   systemctl enable --now "thsm-renew@$(systemd-escape --path ${created.dir}).timer"`;
-      const text = [...lines, steps].join("\n");
+      const text = [...lines, ...tolerances, steps].join("\n");
       print(program.opts<GlobalOptions>(), created, text);
     });
   addChangeCommand(program, cluster);
@@ -151,6 +153,7 @@ To renew the certificates automatically, run as root:
 
 export interface CreatedCluster extends Partial<WrittenBundle> {
   readonly dir: string;
+  readonly tolerances: readonly string[];
   readonly members: readonly {
     readonly role: string;
     readonly name: string;
@@ -166,10 +169,8 @@ export async function createCluster(
   const dir = resolve(flags.out);
   const parts = await Promise.all(files.map((file) => readPart(file)));
   const { threshold, storage, server: servers } = flags;
-  if (threshold !== undefined) {
-    const parties = parts.filter(({ role }) => role === "node").length;
-    chooseThreshold({ parties, threshold });
-  }
+  const parties = ofRole(parts, "node").length;
+  if (threshold !== undefined) chooseThreshold({ parties, threshold });
   const plain = servers?.filter((url) => !url.startsWith("tls://")) ?? [];
   if (plain.length > 0 && plain.length !== servers?.length) {
     throw new HsmError(
@@ -213,5 +214,5 @@ export async function createCluster(
     name: part.name,
     fingerprint: fingerprintOf(part),
   }));
-  return { dir, members, ...written };
+  return { dir, members, tolerances: describeTolerances(plan, parties, bundles), ...written };
 }

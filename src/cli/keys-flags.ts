@@ -22,7 +22,7 @@ export const noDealerlessOption = (): Option =>
 export const custodiansOption = (): Option =>
   new Option(
     "--custodians <files...>",
-    "all custodians (NAME.custodian.toml files) who may get a backup when the nodes generate a key",
+    "all custodians (NAME.custodian.toml files) for the backups of new keys",
   );
 
 export const custodianThresholdOption = (): Option =>

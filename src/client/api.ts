@@ -282,10 +282,12 @@ export interface GenerateKeyOptions extends CallOptions {
   /** Fail unless the nodes generate the key. By default they do so whenever `[keys]` in cluster.toml allows it. */
   readonly isDealerless?: boolean;
   /**
-   * The custodians who can restore the key without the nodes. Default: those in client.toml, except
-   * for a session key.
+   * The custodians who can restore the key without the nodes. Default: those that client.toml selects,
+   * except for a session key.
    */
   readonly backup?: BackupWish;
+  /** Called before the key is created, if one lost disk would destroy it. */
+  readonly onWarning?: (text: string) => void;
   readonly onProgress?: (progress: KeygenProgress) => void;
 }
 
@@ -326,6 +328,7 @@ export interface ImportKeyOptions extends Pick<
   | "isUndestroyable"
   | "locked"
   | "backup"
+  | "onWarning"
   | "onProgress"
   | keyof CallOptions
 > {
@@ -432,6 +435,8 @@ export interface RedealOptions extends CallOptions {
    * shrinks, because that changes the fingerprint for that node.
    */
   readonly onFingerprint?: (approval: ApprovalFingerprint) => void;
+  /** Called before any approval is requested, for each key that one lost disk would destroy afterwards. */
+  readonly onWarning?: (text: string) => void;
 }
 
 /** A restore request for the custodians, as it was written to a file. */
@@ -458,6 +463,8 @@ export interface RestoreOptions extends Omit<RedealOptions, "wishes" | "backup">
   readonly onRequest?: (request: WrittenRequest) => void;
   /** Called with notices for the user, such as why an answer was ignored. */
   readonly onRemark?: (text: string) => void;
+  /** The ids of the active keys to restore. Default: all that `backups` contain. */
+  readonly keyIds?: readonly string[];
   /** Only check that the keys can be reconstructed. No node receives a share. */
   readonly isRehearsal?: boolean;
   /** Restore the keys that are not recorded in the audit log, as new keys on all nodes. */

@@ -1,17 +1,19 @@
 /** @module The settings in client.toml. The file contains no secrets, only their paths. */
-import { dirname, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { HsmError } from "../errors.js";
 import { maxCustodians } from "../identity/custodian.js";
 import { LoginSettings } from "../identity/login-settings.js";
 import { memberName } from "../identity/names.js";
 import { IsPath, readConfig } from "../identity/settings-file.js";
 import { logLevels, type LogLevel } from "../log.js";
+import { AcceptedKeyLoss } from "../members/member.js";
 import { Setting } from "../validation/setting.js";
 import { maxParties } from "../util/threshold.js";
 import {
   ArrayMaxSize,
   ArrayMinSize,
   IsArray,
+  IsBoolean,
   IsIn,
   IsInt,
   IsOptional,
@@ -86,8 +88,14 @@ export class ClientConfig extends LoginSettings {
   readonly enrollmentMs: number = 20_000;
 
   @Setting(
-    "paths of NAME.custodian.toml files; each new key is backed up for these custodians",
-    "no backups",
+    "back up each new key for the custodians in `[keys]` of cluster.toml, if it has any; `thsm join` sets this on a new client",
+  )
+  @IsBoolean()
+  readonly automaticBackups: boolean = false;
+
+  @Setting(
+    "paths of NAME.custodian.toml files; each new key is backed up for these custodians instead",
+    "none",
   )
   @IsOptional()
   @IsArray()
@@ -103,10 +111,16 @@ export class ClientConfig extends LoginSettings {
   @Max(maxCustodians)
   readonly custodianThreshold?: number;
 
-  @Setting("directory for key backups; must be writable; required if custodians is set")
+  @Setting(
+    "directory for key backups; must be writable; required if custodians is set",
+    "with automaticBackups, backup in outboxDirectory",
+  )
   @IsOptional()
   @IsPath()
   readonly backupDirectory?: string;
+
+  @AcceptedKeyLoss()
+  readonly acceptKeyLoss?: string[];
 
   @Setting(
     "maximum number of requests in progress per session and key; four times as many between distant sites",
@@ -142,7 +156,9 @@ export async function readClientConfig(path: string): Promise<ReadyClientConfig>
   const config = await readConfig(ClientConfig, path);
   const { pinAttemptsFile, identityFile, custodians, backupDirectory } = config;
   const outboxDirectory = config.outboxDirectory ?? dirname(pinAttemptsFile ?? identityFile);
-  if ((custodians === undefined) !== (backupDirectory === undefined)) {
+  if (config.automaticBackups) {
+    Object.assign(config, { backupDirectory: backupDirectory ?? join(outboxDirectory, "backup") });
+  } else if ((custodians === undefined) !== (backupDirectory === undefined)) {
     const text = `${path}: set both custodians and backupDirectory, or neither`;
     throw new HsmError("ERR_INVALID_CONFIG", text);
   }

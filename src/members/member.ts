@@ -10,11 +10,21 @@ import { silentLogger, type Logger } from "../log.js";
 import { Setting } from "../validation/setting.js";
 import type { TlsFiles } from "../streams/certificates.js";
 import { connectNats } from "../streams/connection.js";
-import { IsOptional, Matches } from "../validation/validators.js";
+import { IsArray, IsOptional, IsString, Matches } from "../validation/validators.js";
 import { keepRosters } from "../identity/roster-files.js";
 import { syncRosters } from "../keys/roster-tracker.js";
 import { StreamReader } from "../streams/read.js";
 import { keepCertificate } from "../streams/renewals.js";
+
+/** The setting `acceptKeyLoss`. */
+export function AcceptedKeyLoss(): PropertyDecorator {
+  const meaning =
+    "ids of keys, or names of tokens, for which `thsm status` does not warn that one lost disk would destroy the key";
+  const all = [Setting(meaning, "none"), IsOptional(), IsArray(), IsString({ each: true })];
+  return (target, name) => {
+    for (const decorate of all) decorate(target, name);
+  };
+}
 
 /** What client.toml, operator.toml and auditor.toml have in common. */
 export class MemberConfig extends LoginSettings {
@@ -36,6 +46,9 @@ export class MemberConfig extends LoginSettings {
   @IsOptional()
   @IsPath()
   readonly archive?: string;
+
+  @AcceptedKeyLoss()
+  readonly acceptKeyLoss?: string[];
 }
 
 const connectMs = 10_000;

@@ -52,6 +52,8 @@ describe("the layout of thsm status", () => {
       usable,
       lacking: [],
       spare: usable.length - 2,
+      sharesNeeded: 2,
+      spareShares: 1,
       needsRestore: false,
       hasBackup: false,
     }));

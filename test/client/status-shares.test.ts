@@ -154,7 +154,7 @@ describe("the margin of a key", () => {
     it(`points to the restore if too many shares are ${cause}`, () => {
       expect(judge(viewOf(["n1"], lacks(cause))).slice(0, 2)).to.deep.equal([
         0,
-        ["share-unusable"],
+        ["share-unusable", "key-at-risk"],
       ]);
       const [spare, codes, text] = judge(viewOf(["n1", "n2"], lacks(cause)));
       expect([spare, codes]).to.deep.equal([-1, ["key-needs-restore", "share-unusable"]]);
@@ -189,8 +189,52 @@ describe("the margin of a key", () => {
       ...viewOf([]),
       cluster: clusterWith(nodes),
     });
-    expect(judge(retiring("n1")).slice(0, 2)).to.deep.equal([0, ["key-not-moved"]]);
+    expect(judge(retiring("n1")).slice(0, 2)).to.deep.equal([0, ["key-not-moved", "key-at-risk"]]);
     expect(judge(retiring("n1", "n2")).slice(0, 2)).to.deep.equal([-1, ["key-needs-restore"]]);
+  });
+
+  describe("of a 3-of-3 ECDSA key", () => {
+    const records = recordsAfter().map((one) => {
+      const ecdsa = { algorithm: "p256", scheme: "prss", threshold: 3 };
+      const proposal = Object.assign({}, one.proposal, ecdsa);
+      return Object.assign({}, one, {
+        proposal,
+        dealing: { ...one.dealing, proposal, threshold: 3 },
+      });
+    });
+    const withRoster = (view: MarginView): MarginView => ({
+      ...view,
+      cluster: new Proxy(view.cluster, {
+        get: (target, name): unknown => {
+          const value: unknown = Reflect.get(target, name);
+          if (name === "roster" || name === "keys") return { custodians: [] };
+          return typeof value === "function" ? value.bind(target) : value;
+        },
+      }),
+    });
+
+    it("has a spare share only with a roster", () => {
+      expect(judge(viewOf([]), records)[1]).to.deep.equal(["key-at-risk"]);
+      expect(judge(withRoster(viewOf([])), records)[1]).to.deep.equal([]);
+      expect(judge(viewOf(["n1"], lacks("missing")), records)[1]).to.include("key-needs-restore");
+    });
+
+    it("calls for a replacement after one loss, and is lost after two", () => {
+      const [, codes, text] = judge(withRoster(viewOf(["n1"], lacks("missing"))), records);
+      expect(codes).to.deep.equal(["key-without-quorum", "share-unusable", "key-at-risk"]);
+      expect(text)
+        .to.include("--replace")
+        .and.not.match(/key restore|is lost|--repair/);
+      const retired = withRoster({ ...viewOf([]), cluster: clusterWith(["n1"]) });
+      expect(judge(retired, records)[2]).to.include("It is not lost");
+      const two = judge(withRoster(viewOf(["n1", "n2"], lacks("missing"))), records);
+      expect(two[2]).to.include("only 1 of the 2 necessary shares");
+    });
+  });
+
+  it("advises one resharing for a lost share if a quorum is left", () => {
+    const records = recordsAfter().map((one) => Object.assign({}, one, { wasGuarded: true }));
+    expect(judge(viewOf(["n1"], lacks("damaged")), records)[2]).to.include("KEY --repair n1\n");
   });
 
   it("does not count a node whose cluster.toml lacks the client", () => {

@@ -21,6 +21,8 @@ const margins: KeyMargin[] = [
     usable: ["n1", "n2", "n3"],
     lacking: [],
     spare: 1,
+    sharesNeeded: 2,
+    spareShares: 1,
     needsRestore: false,
     hasBackup: false,
   },

@@ -37,6 +37,8 @@ export interface ClusterOptions {
   readonly threshold?: number;
   /** False leaves `[keys]` out, for tests of the dealer and of the refresh of release 0.2.0. */
   readonly dealerless?: boolean;
+  /** The public files of the custodians in `[keys]`. */
+  readonly custodians?: readonly string[];
   /** For a longer history than the usual sizes hold. */
   readonly limits?: StreamLimits;
   /** Edits the cluster's files before the first start, which saves a restart. */
@@ -98,6 +100,7 @@ export class TestCluster {
       limits,
       prepare,
       dealerless = true,
+      custodians,
       daemon = true,
       roster = true,
       agent = true,
@@ -112,7 +115,7 @@ export class TestCluster {
       parties,
       threshold,
       token: "dns",
-      keys: { dealerless },
+      keys: { dealerless, ...(custodians && { custodians }) },
       onStep,
       onCreated: async () => void (await prepare?.(this)),
       daemon,

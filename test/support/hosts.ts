@@ -126,6 +126,7 @@ export class Hosts {
     await this.on(host, `thsm join cluster.bundle ${flags} --code '${this.#code}'`);
   }
 
+  /** For release 0.3.0, whose `thsm join` does not do this. */
   async enableBackups(): Promise<void> {
     for (const name of custodians)
       await this.tool("copy", `admin:/home/ada/${name}/${name}.custodian.toml`, "ns:/etc/thsm");

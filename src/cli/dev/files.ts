@@ -108,6 +108,8 @@ export async function installEverywhere({
       await writeNatsContexts(plan, parts, [part]);
       await writeConfigs(plan, [part]);
       if (part.role === "auditor") await appendFile(config, 'archive = "archive"\n');
+      if (part.role === "client" && plan.keys?.custodians !== undefined)
+        await appendFile(config, "automaticBackups = true\n");
     }
     const tokens = newest.tokensOf(part.name).map(({ name }) => name);
     if (tokens.length > 0)

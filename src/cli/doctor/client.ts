@@ -1,7 +1,14 @@
 /** @module A client's own files: everything that a login, a new key and its backup need. */
 import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { IdentityLock, readClientConfig, type CustodianSet } from "../../client/index.js";
+import { custodianSetOf } from "../../client/changes/backup.js";
+import { defaultBackup } from "../../client/default-backup.js";
+import {
+  custodianSetFault,
+  IdentityLock,
+  readClientConfig,
+  type CustodianSet,
+} from "../../client/index.js";
 import { readBackupFile } from "../../custodians/joint-backup.js";
 import { readCustodian } from "../../custodians/key-file.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
@@ -44,7 +51,8 @@ export async function checkClient(
     await checkDirectory(run, owner, directory);
   }
   let backup: CustodianSet | undefined;
-  if (backupDirectory !== undefined) {
+  const hasCustodians = (config.custodians ?? login?.cluster.keys?.custodians ?? []).length > 0;
+  if (backupDirectory !== undefined && hasCustodians) {
     const setting = "backupDirectory, without which no key can be generated";
     await checkDirectory(run, owner, {
       path: backupDirectory,
@@ -53,7 +61,15 @@ export async function checkClient(
       service,
     });
     await asOwner(owner, () => checkBackups(run, member, backupDirectory));
-    backup = await checkCustodians(run, member, config.custodians ?? [], config.custodianThreshold);
+    if (config.custodians !== undefined)
+      backup = await checkCustodians(run, member, config.custodians, config.custodianThreshold);
+    else {
+      const automatic = await defaultBackup(config, login?.cluster.keys);
+      backup = automatic && custodianSetOf(automatic);
+      const fault = backup && custodianSetFault(backup);
+      if (fault)
+        run.report("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
+    }
   }
   if (login === undefined) return undefined;
   const nodes = login.cluster.parties.length;

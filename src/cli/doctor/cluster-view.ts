@@ -83,6 +83,7 @@ export const fixes: Partial<Record<WarningCode, readonly [DoctorCode, command: s
   ],
   "key-destroyed": ["KEY_SHARES", asClient("keep KEY")],
   "key-without-quorum": ["KEY_SHARES", "thsm doctor    # on each of those nodes"],
+  "key-at-risk": ["KEY_SHARES", asClient("redeal --help")],
   "key-not-moved": ["KEY_SHARES", asClient("redeal --all")],
   "redeal-unfinished": [
     "STATUS",

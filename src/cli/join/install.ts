@@ -124,6 +124,14 @@ async function writeSettings(
     if (role === "client") await setValue(config, "threshold", threshold);
   }
   if (role === "client" && isFresh) await setValue(join(dir, "pkcs11d.toml"), "stayUnlocked", true);
+  // These two are not in the bundle or the roster, where release 0.3.0 would reject them.
+  if (role === "client" && isFresh) await setValue(config, "automaticBackups", true);
+  if (role === "node" && isFresh) await setValue(config, "requireConstantTime", true);
+  if (role === "node" && !("requireConstantTime" in parseToml(await readText(config)))) {
+    printMessage(
+      `note: new nodes refuse ECDSA without constant-time arithmetic. For the same here, set requireConstantTime = true in ${config}`,
+    );
+  }
   if (role === "auditor" && !("archive" in parseToml(await readText(config))))
     await setValue(config, "archive", state);
   if (role === "client")

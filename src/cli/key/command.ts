@@ -4,6 +4,7 @@ import {
   defaultPolicyOf,
   encodings,
   hashes,
+  oneLine,
   type Encoding,
   type GenerateKeyOptions,
   type Hash,
@@ -121,6 +122,9 @@ nodes sign (clusters of 3 to 5 nodes), and 2 if 5 nodes sign (6 to 9 nodes). The
 threshold protocol for ECDSA is new and has had no external review. For a KSK,
 use 5 of 7 nodes: 2 may be down, 3 lost, or 2 compromised. An offline KSK can
 use 5 of 5 with a backup: none may be down, 2 lost, or 2 compromised.
+
+The key gets a backup if client.toml has automaticBackups or custodians. The
+command warns first if one lost disk would destroy the key.
 
 For P-256 and Ed25519 keys, all nodes and auditors need release 0.2.0 or later.
 P-384 keys, signing limits and --locked need release 0.3.0 or later.
@@ -261,7 +265,10 @@ export function withNewKeyFlags(command: Command): Command {
 /** Runs a dealing and displays its progress. Ctrl-C cancels it. */
 export async function showDealing<T extends { readonly key: KeyInfo }>(
   options: GlobalOptions,
-  deal: (client: HsmClient, run: Pick<GenerateKeyOptions, "signal" | "onProgress">) => Promise<T>,
+  deal: (
+    client: HsmClient,
+    run: Pick<GenerateKeyOptions, "signal" | "onProgress" | "onWarning">,
+  ) => Promise<T>,
 ): Promise<T> {
   return await withClient(options, async (client) => {
     await login(options, client);
@@ -269,7 +276,8 @@ export async function showDealing<T extends { readonly key: KeyInfo }>(
     const progress = showProgress();
     try {
       const onProgress = (step: KeygenProgress): void => progress.update(describeProgress(step));
-      const created = await deal(client, { signal, onProgress });
+      const onWarning = (text: string): void => printMessage(oneLine(`warning: ${text}`));
+      const created = await deal(client, { signal, onProgress, onWarning });
       progress.end(`key ${created.key.keyId} is active${withoutShare(created.key)}`);
       const { ignoringZone = [] } = created.key;
       if (ignoringZone.length > 0) {

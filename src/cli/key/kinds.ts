@@ -44,7 +44,7 @@ export function ecdsaWarnings(
         const tolerated = `${mayBeStolen} compromised ${mayBeStolen === 1 ? "node" : "nodes"}`;
         return `A ${threshold}-of-${length} ${curve.name} key needs ${signers} nodes to sign, and tolerates only ${tolerated}.`;
       });
-    const advice = `The threshold protocol for ${curve.name} is new and has had no external review. Use RSA or Ed25519 for a KSK.`;
+    const advice = `The threshold protocol for ${curve.name} is new and has had no external review. For a KSK, use 5 of 7 nodes, or 5 of 5 with a backup if the KSK is offline (docs/concepts.md#choosing-an-algorithm).`;
     return limits.length === 0 ? [] : [...new Set(limits), advice];
   });
 }

@@ -4,11 +4,12 @@
  * @module
  */
 import type { Command } from "commander";
-import { oneLine, type RestoreOptions } from "../../client/index.js";
+import { clusterStatus, oneLine, type RestoreOptions } from "../../client/index.js";
+import { needsRestoreWithout } from "../../client/status/margins.js";
 import { readRequest } from "../../custodians/restore-request.js";
 import { HsmError } from "../../errors.js";
 import { backupFiles } from "./backup-flags.js";
-import { printMessage } from "../context.js";
+import { configFile, printMessage, warnOfUnusedFlag, type GlobalOptions } from "../context.js";
 import { collect, parseZone } from "../parse.js";
 import { parseNames, showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
 import { describeRequest } from "../restore-request.js";
@@ -17,6 +18,7 @@ import { describeRequest } from "../restore-request.js";
 const threeDays = 3 * 24 * 60;
 
 interface RestoreFlags extends RedealFlags {
+  readonly onlyNeeded?: boolean;
   readonly asNew?: boolean;
   readonly locked?: boolean;
   readonly rehearse?: boolean;
@@ -48,6 +50,10 @@ export function addKeyRestore(key: Command, program: Command): void {
         collect,
         [],
       )
+      .option(
+        "--only-needed",
+        "skip the keys that still have enough shares for a redeal (recommended)",
+      )
       .option("--as-new", "restore unrecorded or destroyed keys under new ids")
       .option("--locked", "with --as-new: the new keys sign nothing until they have a guard")
       .option(
@@ -65,9 +71,13 @@ export function addKeyRestore(key: Command, program: Command): void {
     .addHelpText(
       "after",
       `
-Use this command if fewer than k shares of a key remain. It writes a request to
-the --exchange directory, and waits until enough custodians have answered (the
-custodian threshold of the backup). For each custodian:
+Use this command if too few shares of a key remain for a redeal. A restore
+reveals each key to this machine, so specify --only-needed with a directory. A
+share then counts as lost if its node is retired, is specified with --lost, or
+reports the share as missing or damaged.
+
+The command writes a request to the --exchange directory, and waits until enough
+custodians have answered (the custodian threshold of the backup). For each:
 
   1. Send them the request file.
   2. They run this on their own machine:
@@ -91,8 +101,8 @@ no record of it and the backup is older than its guard, you must add --locked.
 Examples:
   thsm key restore --rehearse --exchange /media/stick \\
     /var/lib/thsm-pkcs11d/backup
-  thsm key restore --exchange /media/stick --lost n1 --lost n2 --lost n3 \\
-    /var/lib/thsm-pkcs11d/backup
+  thsm key restore --only-needed --exchange /media/stick --lost n1 --lost n2 \\
+    --lost n3 /var/lib/thsm-pkcs11d/backup
 
 Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
     )
@@ -108,9 +118,23 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
           "ERR_INVALID_ARGUMENT",
           "with --locked, specify the backup files of the KSKs, not a directory",
         );
-      const request = { ...restoreOptionsOf(flags), backups, revived };
+      const selection = await selectionOf(program.opts<GlobalOptions>(), flags);
+      const request = { ...restoreOptionsOf(flags), ...selection, backups, revived };
       await showRedeal(program, (client, run) => client.restoreKeys({ ...request, ...run }));
     });
+}
+
+/** Judges the keys as `thsm status` does, so that the two agree on which keys need a restore. */
+async function selectionOf(
+  options: GlobalOptions,
+  { onlyNeeded = false, asNew = false, lost }: RestoreFlags,
+): Promise<Pick<RestoreOptions, "keyIds">> {
+  if (onlyNeeded && asNew) warnOfUnusedFlag("--only-needed", "with --as-new");
+  if (!onlyNeeded || asNew) return {};
+  const { margins } = await clusterStatus(configFile(options));
+  return {
+    keyIds: margins.filter((one) => needsRestoreWithout(one, lost)).map(({ keyId }) => keyId),
+  };
 }
 
 function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> {

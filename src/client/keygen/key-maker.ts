@@ -14,6 +14,7 @@ import type { ClientConfig } from "../config.js";
 import type { Session } from "../session.js";
 import { requireCapability, type Need } from "../capabilities.js";
 import { Dealer } from "../dealer/dealer.js";
+import { isLossAccepted, lossWarning } from "../status/key-loss.js";
 import { publishDecision } from "../keys/decisions.js";
 import {
   defaultMinimum,
@@ -30,7 +31,10 @@ import type { PreparedDealers } from "../dealer/prepared-dealers.js";
 
 /** What making keys needs of its client. */
 export interface MakerContext {
-  readonly config: Pick<ClientConfig, "name" | "threshold" | "minimumAccepted" | "enrollmentMs">;
+  readonly config: Pick<
+    ClientConfig,
+    "name" | "threshold" | "minimumAccepted" | "enrollmentMs" | "acceptKeyLoss"
+  >;
   readonly cluster: Cluster;
   readonly dealers: PreparedDealers;
   /** Fires when the client closes. */
@@ -88,10 +92,27 @@ export class KeyMaker {
     for (const need of needsOf(options)) {
       await this.#requireOfNodes(bus, need, options, this.signalOf(options, deadlineMs));
     }
+    this.#warnOfLoss(bus, options);
     const record = await this.#activated(bus, { options, deadlineMs }, dealer);
     const terms = { ...options, ...this.terms(options) };
     return bus.keys.info(
       await requireResult(bus, record, terms, this.signalOf(options, deadlineMs)),
+    );
+  }
+
+  #warnOfLoss(bus: Bus, options: NewKeyOptions): void {
+    const { cluster, config } = this.#context;
+    const { backup, bond, token, label } = options;
+    if (backup || bond || isLossAccepted(config.acceptKeyLoss ?? [], token)) return;
+    const { algorithm, scheme } = schemeFor(options);
+    // The key may be activated with as few as `minimum` shares.
+    const { threshold, minimum } = this.terms(options);
+    const text = lossWarning(cluster, { label, algorithm, scheme, threshold }, minimum);
+    if (text === undefined) return;
+    options.onWarning?.(text);
+    bus.log.warn(
+      { event: "key-at-risk", label },
+      "one lost disk may destroy this new key, because it has no backup: run thsm status",
     );
   }
 

@@ -20,9 +20,9 @@ export async function restoreKeys(
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RedealResult[]> {
-  const { asNew = false, revived = [], onRemark } = options;
+  const { asNew = false, revived = [], keyIds, onRemark } = options;
   const isAsNew = asNew || revived.length > 0;
-  const chosen = (await openAll(context, options)).filter(({ backup: { path }, record }) => {
+  const wanted = (await openAll(context, options)).filter(({ backup: { path }, record }) => {
     const { state = "not recorded" } = record ?? {};
     // A destroyed key is restored only if its file is named explicitly, not because it shares a directory.
     const isWanted =
@@ -30,6 +30,17 @@ export async function restoreKeys(
     if (!isWanted) onRemark?.(`${path}: skipped, because its key is ${state}`);
     return isWanted;
   });
+  const chosen = wanted.filter(({ backup: { path }, record }) => {
+    if (isAsNew || keyIds === undefined || keyIds.includes(record?.keyId ?? "")) return true;
+    onRemark?.(`${path}: skipped, because key ${record?.label} needs no restore`);
+    return false;
+  });
+  if (chosen.length === 0 && wanted.length > 0) {
+    throw new HsmError(
+      "ERR_UNKNOWN_KEY",
+      "no key in these backups needs a restore: thsm status shows how to repair a key that cannot sign. If nodes are permanently gone, specify them with --lost",
+    );
+  }
   if (chosen.length === 0) {
     const text = isAsNew
       ? "every key in these backups is active or was destroyed: to restore a destroyed key, specify its backup file instead of a directory"

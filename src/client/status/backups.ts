@@ -16,7 +16,7 @@ export interface KeyGuard {
 export interface KeyCustody {
   readonly guards: readonly KeyGuard[];
   readonly warnings: readonly string[];
-  /** The labels of active keys without a backup. Empty if no key has a backup. */
+  /** The labels of active keys without a backup. */
   readonly without: readonly string[];
 }
 
@@ -43,7 +43,25 @@ export function custodyOf(records: Iterable<KeyRecord>, now: number): KeyCustody
       );
     }
   }
-  return { guards: [...guards.values()], warnings, without: guards.size === 0 ? [] : without };
+  return { guards: [...guards.values()], warnings, without };
+}
+
+/** Notes only, because an upgraded cluster may do without backups on purpose. `isOff`: the asking client makes none. */
+export function notesOnBackups(
+  { guards, without }: KeyCustody,
+  hasCustodians: boolean,
+  isOff: boolean,
+): string[] {
+  const notes: string[] = [];
+  if (without.length > 0 && (guards.length > 0 || hasCustodians)) {
+    const although = guards.length > 0 ? "other keys do" : "the cluster has custodians";
+    notes.push(`these keys have no backup, although ${although}: ${without.join(", ")}`);
+  }
+  if (hasCustodians && isOff)
+    notes.push(
+      "this client does not back up new keys: set automaticBackups = true in client.toml, and restart thsm-pkcs11d",
+    );
+  return notes;
 }
 
 /**

@@ -37,6 +37,7 @@ export const warningCodes = [
   "share-unrecorded",
   "older-shares",
   "key-needs-restore",
+  "key-at-risk",
   "key-without-quorum",
   "key-without-client",
   "key-not-moved",

@@ -7,7 +7,6 @@ import type { KeyRecord } from "../../keys/key-record.js";
 import { unconfirmedNodes } from "../../keys/settlement.js";
 import { jointSchemeOf } from "../../scheme/schemes.js";
 import { findingsByKeys, type StatusFinding } from "./findings.js";
-import { isLoss, type KeyMargin } from "./margins.js";
 
 /** Proofs are slow to verify, so only those of the newest keys are: their DS records may not be published yet. */
 const verifiedKeys = 8;
@@ -49,19 +48,4 @@ function limitText(record: KeyRecord): string | undefined {
   return needsGuard(record)
     ? text
     : `${text}, or shorten them with thsm key redeal KEY --dealer, which reconstructs the key on that machine`;
-}
-
-/** A holder must prove its share to receive a resharing, so one that has lost its share has to leave and join again. */
-export function outAndIn(
-  { parties }: DealingRecord,
-  { lacking }: KeyMargin,
-  serving: readonly string[],
-): string {
-  const all = parties.filter((node) => serving.includes(node));
-  const lost = all.filter((one) =>
-    lacking.some(({ node, cause }) => node === one && isLoss(cause)),
-  );
-  const others = all.filter((node) => !lost.includes(node));
-  const flags = lost.map((node) => ` --lost ${node}`).join("");
-  return `run thsm key redeal KEY --nodes ${others.join()}${flags}, and then thsm key redeal KEY --nodes ${all.join()}`;
 }

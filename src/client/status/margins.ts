@@ -10,6 +10,7 @@ import { holderNames } from "../../keys/dealing.js";
 import { maxListedKeys, shareCauses, type NodeHealthReport } from "../../streams/beats.js";
 import { clusterDigest, grantOf } from "../../streams/cluster-digest.js";
 import { isClusterFault, parseFault, type Fault } from "../../streams/faults.js";
+import { sharesToRecover } from "../../keys/survivors.js";
 import { leavingNodes } from "./rosters.js";
 
 /**
@@ -22,6 +23,7 @@ import { leavingNodes } from "./rosters.js";
  * - `cluster-file`: its cluster.toml lacks the key's client or another of its members.
  * - `rounds`: it cannot exchange round messages, which Ed25519 and ECDSA keys need.
  * - `unsupported`: the key requires a feature that the node's release lacks.
+ * - `variable-time`: it refuses ECDSA, because it has no constant-time arithmetic.
  * - `rate-limited`, `rate-file`: the key has reached its rate limit, or the node cannot keep the count.
  * - `old-release`: it runs release 0.2.0 or earlier, which cannot use an RSA key of this size.
  * - `no-client`: no client may use the key.
@@ -37,6 +39,7 @@ export type LackCause =
   | "rounds"
   | "rate-limited"
   | "unsupported"
+  | "variable-time"
   | "rate-file"
   | "old-release"
   | "no-client";
@@ -54,7 +57,11 @@ export interface KeyMargin {
   readonly lacking: readonly { readonly node: string; readonly cause: LackCause }[];
   /** How many more nodes may fail. A negative value is the number of missing nodes. */
   readonly spare: number;
-  /** Too few shares are left, even if every node that is not retired comes back. */
+  /** From how many shares the key can get new ones. For ECDSA in a cluster with a roster, this may be below `threshold`. */
+  readonly sharesNeeded: number;
+  /** How many more shares may be lost, for example with their disks. A node that is only down still has its share. */
+  readonly spareShares: number;
+  /** Too few shares are left for a redeal, even if every node that is not retired comes back. */
   readonly needsRestore: boolean;
   readonly hasBackup: boolean;
 }
@@ -66,6 +73,8 @@ export interface MarginView {
   readonly isWorking: (node: string) => boolean;
   /** The client that asks, if a client does. For its own keys, a node counts only if it would answer this client. */
   readonly client?: string | undefined;
+  /** The asking member's `acceptKeyLoss`. */
+  readonly acceptKeyLoss?: readonly string[] | undefined;
 }
 
 const losses: ReadonlySet<LackCause> = new Set(["retired", "missing", "damaged", "in-memory"]);
@@ -103,6 +112,7 @@ export function marginsOf(records: Iterable<KeyRecord>, view: MarginView): KeyMa
     const uncertain = lacking.filter(
       ({ node }) => nodes.get(node)?.mayBeUnlisted(keyId) === true,
     ).length;
+    const needed = sharesToRecover(cluster, record);
     return {
       keyId,
       label,
@@ -111,10 +121,20 @@ export function marginsOf(records: Iterable<KeyRecord>, view: MarginView): KeyMa
       usable,
       lacking,
       spare: usable.length - threshold,
-      needsRestore: left + uncertain < threshold,
+      sharesNeeded: needed,
+      spareShares: left + uncertain - needed,
+      needsRestore: left + uncertain < needed,
       hasBackup: presentBackup(record) !== undefined,
     };
   });
+}
+
+/** Whether the key needs a restore if the shares of the `lost` nodes are gone too. */
+export function needsRestoreWithout(margin: KeyMargin, lost: readonly string[]): boolean {
+  const idle = margin.lacking.flatMap(({ node, cause }) => (isLoss(cause) ? [] : node));
+  return (
+    [...margin.usable, ...idle].filter((node) => lost.includes(node)).length > margin.spareShares
+  );
 }
 
 /** The faults that a node reports of itself, without those of NATS. */

@@ -70,9 +70,14 @@ export function replacementText(cluster: Cluster, record: KeyRecord): string | u
   const reason =
     nodes === undefined ? "its other nodes have changed too" : whyNotAutomatic(cluster, record);
   const command = `thsm key redeal KEY${nodes === undefined ? "" : ` --nodes ${nodes.join()}`}`;
+  const lost = replaced.filter((one) => !mayLogIn(one, Date.now()));
+  const approvals = Math.min(
+    record.dealing.threshold,
+    holderNames(record.dealing).length - lost.length,
+  );
   const advice =
     reason === undefined
-      ? `A daemon does this once all new holders are up, ${record.dealing.threshold} holders have run thsm node approve, and every daemon of the token is unlocked (stayUnlocked in pkcs11d.toml). Otherwise run ${command} on a name server`
+      ? `A daemon does this once all new holders are up, ${approvals} holders have run thsm node approve, and every daemon of the token is unlocked (stayUnlocked in pkcs11d.toml). Otherwise run ${command} on a name server`
       : `No daemon does this, because ${reason}. Run ${command}`;
   return `: a share must still move ${moves.join(", and ")}. ${advice}`;
 }

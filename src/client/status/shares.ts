@@ -17,7 +17,8 @@ import {
 } from "./margins.js";
 import { canBeRevived } from "./deletions.js";
 import { withMoveAdvice } from "./guards.js";
-import { findingsOfJointKeys, outAndIn } from "./joint-keys.js";
+import { findingsOfJointKeys } from "./joint-keys.js";
+import { isLossAccepted, riskPage } from "./key-loss.js";
 import type { KeyNeeds } from "./health.js";
 import { findingsByKeys, type StatusFinding } from "./findings.js";
 import { replacementText } from "./rosters.js";
@@ -30,7 +31,8 @@ export interface Shares {
 }
 
 const recover = "run thsm cluster recover (docs/recovery.md)";
-const restore = "thsm key restore (docs/backup.md)";
+const restore = "thsm key restore --only-needed (docs/backup.md)";
+const replace = "thsm cluster change --replace NODE --lost (docs/members.md, “Replace a node”)";
 
 export function sharesOf(records: readonly KeyRecord[], view: MarginView): Shares {
   const margins = marginsOf(records, view);
@@ -39,6 +41,14 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
     records.map((one) => [one.keyId, replacementText(view.cluster, one)]),
   );
   const destroyed = lastDestroyedKeys(records, view);
+  const sessionKeys = new Set(records.flatMap(({ keyId, owner }) => (owner ? keyId : [])));
+  const atRisk = margins.filter(
+    ({ keyId, token, spareShares, hasBackup }) =>
+      spareShares === 0 &&
+      !hasBackup &&
+      !sessionKeys.has(keyId) &&
+      !isLossAccepted(view.acceptKeyLoss ?? [], token, keyId),
+  );
   const findings = [
     ...findingsByKeys(
       "key-destroyed",
@@ -57,6 +67,7 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
     ...findingsByKeys("key-not-moved", margins, (one) =>
       one.needsRestore ? undefined : (replacements.get(one.keyId) ?? retiredText(one)),
     ),
+    ...findingsByKeys("key-at-risk", atRisk, riskText),
     ...unfinishedWork(records, Date.now()),
     ...findingsOfJointKeys(records),
   ].map((finding) => withMoveAdvice(finding, records));
@@ -84,10 +95,17 @@ function lackingText(lacking: KeyMargin["lacking"]): string {
   return lacking.map(({ node, cause }) => `${node}: ${cause}`).join(", ");
 }
 
+function riskText({ lacking }: KeyMargin): string {
+  const remedy = lacking.some(({ cause }) => isLoss(cause))
+    ? "Replace the lost shares now"
+    : "Use thsm key redeal to add a node or a backup, or accept the risk with acceptKeyLoss";
+  return `: one more lost disk destroys the key, which has no spare share and no backup. ${remedy} (${riskPage})`;
+}
+
 function lossText({
   needsRestore,
   hasBackup,
-  threshold,
+  sharesNeeded,
   usable,
   lacking,
 }: KeyMargin): string | undefined {
@@ -97,7 +115,7 @@ function lossText({
   const remedy = hasBackup
     ? `restore the key from its backup with ${restore}`
     : "replace the key, because it has no backup";
-  const start = `: only ${left} of the ${threshold} necessary shares ${left === 1 ? "is" : "are"} left (${lackingText(lost)})`;
+  const start = `: only ${left} of the ${sharesNeeded} necessary shares ${left === 1 ? "is" : "are"} left (${lackingText(lost)})`;
   const nodes = lost.flatMap(({ node, cause }) => (cause === "retired" ? [] : node));
   if (nodes.length === 0)
     return `${start}, so a redeal is impossible. Put the retired nodes back, or ${remedy}`;
@@ -110,6 +128,7 @@ function quorumText({
   spare,
   hasBackup,
   threshold,
+  sharesNeeded,
   usable,
   lacking,
 }: KeyMargin): string | undefined {
@@ -120,7 +139,14 @@ function quorumText({
     return " cannot sign for now, because the rate limit is reached. If you do not expect so many signatures, run thsm audit list";
   }
   const otherwise = hasBackup ? `use ${restore}` : "the key is lost, because it has no backup";
-  return ` cannot sign: ${usable.length} of the ${threshold} necessary nodes can (${lackingText(lacking)}). Repair those nodes. If their shares are permanently gone, ${otherwise}`;
+  const start = ` cannot sign: ${usable.length} of the ${threshold} necessary nodes can (${lackingText(lacking)})`;
+  const reshares = `any ${sharesNeeded} holders can then reshare the key`;
+  if (lacking.every(({ cause }) => cause === "retired"))
+    return `${start}. It is not lost, and signs again once it has moved to new nodes`;
+  const replacement = `${start}. Repair those nodes, or replace them with ${replace}: ${reshares}`;
+  return usable.length >= sharesNeeded
+    ? replacement
+    : `${replacement}. If fewer than ${sharesNeeded} shares are left, ${otherwise}`;
 }
 
 function retiredText({ lacking }: KeyMargin): string | undefined {
@@ -143,6 +169,8 @@ const shareTexts: Partial<Record<LackCause, (keys: string, remedy: string) => st
   "rate-limited": (keys) => `refuses ${keys} for now, because the rate limit is reached`,
   unsupported: (keys) =>
     `runs a release that lacks a feature required by ${keys}. Upgrade the node`,
+  "variable-time": (keys) =>
+    `refuses ${keys}, because it has no constant-time arithmetic for ECDSA: install a build for its machine, which must be 64-bit, and restart the node`,
   "rate-file": (keys) =>
     `refuses ${keys}, because it cannot read or write the rate limit's file in the directory rates of its dataDir`,
 };
@@ -152,11 +180,16 @@ function remedyFor(cluster: Cluster, record?: KeyRecord, margin?: KeyMargin): st
   if (margin?.needsRestore === true) return margin.hasBackup ? `run ${restore}` : "replace the key";
   if (record === undefined || margin === undefined || !usesResharing(cluster, record))
     return "run thsm key redeal";
-  return outAndIn(
-    record.dealing,
-    margin,
-    cluster.parties.map(({ name }) => name),
-  );
+  // Fewer than k holders may reshare the key only once the roster has retired the others.
+  const intact = margin.spareShares + margin.sharesNeeded;
+  if (intact < margin.threshold) return `replace the node with ${replace}`;
+  const { parties } = record.dealing;
+  const serving = parties.filter((node) => cluster.find("node", node)?.retired === false);
+  const flags = margin.lacking
+    .filter(({ node, cause }) => isLoss(cause) && serving.includes(node))
+    .map(({ node }) => ` --repair ${node}`);
+  if (serving.length < parties.length) flags.push(` --nodes ${serving.join()}`);
+  return `run thsm key redeal KEY${flags.join("")}`;
 }
 
 function findingsOfNodes(

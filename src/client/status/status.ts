@@ -23,7 +23,7 @@ import { commonOffsetMs } from "../clocks.js";
 import { ClientConfig, readClientConfig } from "../config.js";
 import { isOutOfOrder, ownFaults, type KeyMargin } from "./margins.js";
 import { isUsable, healthOf, type NodeFacts, type Standing } from "./health.js";
-import { custodyOf, type KeyCustody } from "./backups.js";
+import { custodyOf, notesOnBackups, type KeyCustody } from "./backups.js";
 import { listen, statusFromHeartbeats, type Heard } from "./heartbeats.js";
 import { deletionNotesOf } from "./deletions.js";
 import type { StatusFinding } from "./findings.js";
@@ -77,7 +77,7 @@ export async function clusterStatus(
   configFile: string,
   { isQuick = false }: StatusOptions = {},
 ): Promise<ClusterStatus> {
-  const { cluster, role } = await readMember(configFile);
+  const { config, cluster, role } = await readMember(configFile);
   // The doctor, not the status, reports an invalid client.toml.
   const own =
     role === "client" ? await readClientConfig(configFile).catch(() => undefined) : undefined;
@@ -108,6 +108,8 @@ export async function clusterStatus(
       isQuick,
       requestMs,
       stateDirectory: own?.outboxDirectory,
+      acceptKeyLoss: config.acceptKeyLoss,
+      makesNoBackups: own !== undefined && own.backupDirectory === undefined,
     });
   } finally {
     await member.connection.close();
@@ -128,6 +130,8 @@ interface Viewpoint {
   readonly requestMs: number;
   /** Where a client keeps its snapshots. */
   readonly stateDirectory: string | undefined;
+  readonly acceptKeyLoss: readonly string[] | undefined;
+  readonly makesNoBackups: boolean;
 }
 
 /** What the asking member could find out. */
@@ -207,7 +211,7 @@ interface Verdict {
 function judge(
   { cluster, name, role }: OpenMember,
   observed: Observed,
-  requestMs: number,
+  { requestMs, acceptKeyLoss }: Viewpoint,
 ): Verdict {
   const { greeted, isEveryServerUp, nodes, reports, blames, lives, streams } = observed;
   const factsWith = (correctionMs: number): NodeFacts[] =>
@@ -221,7 +225,13 @@ function judge(
   const leaving = leavingNodes(cluster).filter((node) => reports.has(node));
   const working = new Set([...facts.filter(isUsable).map(({ node }) => node), ...leaving]);
   const client = role === "client" ? name : undefined;
-  const view = { cluster, reports, client, isWorking: (node: string) => working.has(node) };
+  const view = {
+    cluster,
+    reports,
+    client,
+    acceptKeyLoss,
+    isWorking: (node: string) => working.has(node),
+  };
   const shares = lives && sharesOf(lives.records, view);
   // This host's wrong clock is no reason to repair nodes or to restore keys.
   const ownOffsetMs = commonOffsetMs(nodes);
@@ -289,7 +299,7 @@ async function collectStatus(
   const { connection, cluster, name, role } = member;
   const observed = await observe(member, greeted, viewpoint);
   const { nodes, blames, lives } = observed;
-  const { standing, margins, findings: judged } = judge(member, observed, viewpoint.requestMs);
+  const { standing, margins, findings: judged } = judge(member, observed, viewpoint);
   const streams = observed.streams.views.flatMap(({ info }) => (info ? [statusOf(info)] : []));
   const server = connection.info?.version ?? "unknown";
   const found = { nodes, blames, server, ...(role === "client" ? {} : { streams }) };
@@ -304,15 +314,13 @@ async function collectStatus(
     findings.push({ code: "no-signing", text: `${cause}: run thsm doctor` });
   }
   const guardedKeys = guardedKeysOf(cluster, lives?.records ?? []);
-  const without = lives?.custody.without ?? [];
+  const hasCustodians = (cluster.keys?.custodians.length ?? 0) > 0;
   const notes = [
     ...notesOf({ ...found, greetings: greeted }),
     ...(lives?.deletions ?? []),
     ...(lives?.proposals ?? []),
     ...(lives?.approvals.notes ?? []),
-    ...(without.length === 0
-      ? []
-      : [`these keys have no backup, although other keys do: ${without.join(", ")}`]),
+    ...(lives ? notesOnBackups(lives.custody, hasCustodians, viewpoint.makesNoBackups) : []),
     ...observed.retiredConsumers,
   ];
   return {

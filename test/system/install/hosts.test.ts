@@ -47,7 +47,6 @@ needs(...machine).describe("the packages under systemd", function () {
     expect(await hosts.on("n2", "command -v node || echo none")).to.equal("none");
     // The packaged server must sync even so, or the doctor reports it.
     await hosts.createCluster("--no-sync-always");
-    await hosts.enableBackups();
     await expectSilence();
   });
 

@@ -1,0 +1,41 @@
+/** @module What a new cluster tolerates with each algorithm, and whether its keys get backups. */
+import { automaticThreshold } from "../client/default-backup.js";
+import type { ClusterPlan } from "../deployment/cluster-plan.js";
+import { toleratedCompromises } from "../keys/group-key.js";
+import { fewestSurvivors } from "../keys/survivors.js";
+import { schemeOfNew } from "../scheme/schemes.js";
+import { keyAlgorithms } from "../scheme/types.js";
+import { majorityOf } from "../util/threshold.js";
+import { alignColumns } from "./columns.js";
+
+type Terms = Pick<ClusterPlan, "threshold" | "keys">;
+
+export function describeTolerances(terms: Terms, nodes: number, hasRoster: boolean): string[] {
+  const wanted = terms.threshold ?? majorityOf(nodes);
+  const rows = keyAlgorithms.map((algorithm) => {
+    const scheme = schemeOfNew(algorithm);
+    const threshold = scheme?.thresholdFor?.(wanted) ?? wanted;
+    if (scheme === undefined || threshold > nodes || nodes > (scheme.maxParties ?? nodes))
+      return [algorithm, "impossible with this number of nodes and this threshold"];
+    const key = { algorithm, scheme: scheme.scheme, threshold };
+    const needed = hasRoster && terms.keys ? fewestSurvivors(key, nodes) : threshold;
+    const counts = [nodes - threshold, nodes - needed, toleratedCompromises(key)];
+    return [algorithm, `${threshold} of ${nodes}`].concat(counts.map(String));
+  });
+  const head = ["ALGORITHM", "SIGNERS", "NODES DOWN", "DISKS LOST", "NODES COMPROMISED"];
+  return [
+    "A key in this cluster tolerates at most (Knot and BIND use p256 by default):",
+    ...alignColumns([head, ...rows]).map((line) => `  ${line}`),
+    "With more nodes down, it cannot sign. With more disks lost, only a backup recovers it.",
+    backupLine(terms, hasRoster),
+  ];
+}
+
+function backupLine({ keys }: Terms, hasRoster: boolean): string {
+  const { custodians = [], custodianThreshold = 2 } = keys ?? {};
+  if (custodians.length === 0)
+    return "Keys get no backup, because the cluster has no custodians (docs/backup.md).";
+  if (!hasRoster) return "Keys get no backup until you set automaticBackups = true in client.toml.";
+  const opening = automaticThreshold({ custodians, custodianThreshold });
+  return `Every key gets a backup, which any ${opening} of ${custodians.map(({ name }) => name).join(", ")} can open.`;
+}

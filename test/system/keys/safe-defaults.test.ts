@@ -1,0 +1,196 @@
+/** @module What protects the keys of a small cluster that nobody has configured further. */
+import { appendFile, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import type { ClusterStatus, KeyInfo } from "../../../src/client/index.js";
+import { defaultBackup } from "../../../src/client/default-backup.js";
+import { readClientConfig } from "../../../src/client/config.js";
+import { readCluster } from "../../../src/identity/cluster.js";
+import { readNodeConfig } from "../../../src/node/config.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { eventually } from "../../support/eventually.js";
+import { Machines } from "../../support/joined-cluster.js";
+import { procedure } from "../../support/steps.js";
+
+async function createCustodians(scratch: TestCluster, names: string[]): Promise<string[]> {
+  for (const name of names) {
+    const out = ["--out", scratch.root, "--code-out", scratch.path(`${name}.code`)];
+    await scratch.thsmJson("custodian", "create", "--name", name, ...out);
+  }
+  return names.map((name) => scratch.path(`${name}.custodian.toml`));
+}
+
+async function statusOf(
+  cluster: TestCluster,
+  viewer = cluster.env["THSM_CONFIG"]!,
+): Promise<ClusterStatus> {
+  const { stdout } = await cluster.thsm("--json", "status", "--as", viewer);
+  return JSON.parse(stdout.toString()) as ClusterStatus;
+}
+
+async function edit(file: string, from: RegExp, to: string): Promise<void> {
+  await writeFile(file, (await readFile(file, "utf8")).replace(from, to));
+}
+
+describe("thsm cluster create and thsm join", function () {
+  this.timeout(120_000);
+  let machines: Machines;
+  before(() => (machines = new Machines()));
+  after(() => machines.root.close());
+
+  it("state what the cluster tolerates, and turn the safe settings on only on new hosts", async () => {
+    await mkdir(machines.at());
+    await writeFile(machines.at("pin"), "48291673", { mode: 0o600 });
+    const lines = await Promise.all([
+      machines.identity("server", "s1", "--line", "--host", "127.0.0.1"),
+      ...["n1", "n2", "n3"].map((name) => machines.identity("node", name, "--line")),
+      machines.identity("client", "ns", "--line", "--pin-source", machines.at("pin")),
+    ]);
+    const files = await createCustodians(machines.root, ["anna", "bert", "carla", "dora"]);
+    const create = (out: string, ...flags: string[]): Promise<string> => {
+      const names = ["--out", machines.at(out), "--name", "zones", "--token", "dns=ns"];
+      return machines.ok("cluster", "create", ...names, ...lines, ...flags);
+    };
+    expect(await create("plain"))
+      .to.match(/p256 +3 of 3 +0 +0 +1\n/)
+      .and.include("Keys get no backup");
+    const text = await create("admin", "--bundles", "--custodians", ...files);
+    expect(text)
+      .to.match(/ed25519 +2 of 3 +1 +1 +1\n +p256 +3 of 3 +0 +1 +1\n/)
+      .and.include("any 3 of anna, bert, carla, dora");
+
+    const code = /^code: (.*)$/m.exec(text)![1]!;
+    for (const name of ["n1", "ns"]) await machines.join(name, code);
+    const node = machines.at("n1", "node.toml");
+    expect((await readNodeConfig(node)).requireConstantTime).to.equal(true);
+    const client = machines.at("ns", "client.toml");
+    const { keys } = await readCluster(machines.at("ns", "cluster.toml"));
+    expect(await defaultBackup(await readClientConfig(client), keys)).to.deep.equal({
+      custodians: keys?.custodians,
+      directory: machines.at("ns-state", "backup"),
+      opening: 3,
+    });
+
+    await edit(node, /^requireConstantTime.*\n/m, "");
+    await edit(client, /^automaticBackups.*\n/m, "");
+    const again = ["join", machines.bundle, "--no-services", "--dir", machines.at("n1")];
+    expect((await machines.thsm(...again)).text).to.match(/^note: .*requireConstantTime/m);
+    await machines.join("ns", code);
+    expect((await readNodeConfig(node)).requireConstantTime).to.equal(false);
+    expect(await defaultBackup(await readClientConfig(client), keys)).to.equal(undefined);
+
+    // Scripts for release 0.3.0 append these lines, which must not repeat a setting.
+    const settings = `custodians = ${JSON.stringify(files.slice(0, 2))}\nbackupDirectory = "/b"\n`;
+    await appendFile(client, `automaticBackups = true\n${settings}`);
+    const own = await defaultBackup(await readClientConfig(client), keys);
+    expect([own?.custodians.length, own?.directory]).to.deep.equal([2, "/b"]);
+  });
+});
+
+describe("a 2-of-3 cluster with custodians", function () {
+  this.timeout(180_000);
+  const step = procedure();
+  let scratch: TestCluster;
+  let cluster: TestCluster;
+  let config: string;
+  let backups: string;
+  const generate = (label: string, algorithm: string): Promise<KeyInfo> =>
+    cluster.thsmJson("key", "generate", "--label", label, "--algorithm", algorithm);
+
+  before(async () => {
+    scratch = new TestCluster();
+    const custodians = await createCustodians(scratch, ["anna", "bert"]);
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, custodians });
+    config = cluster.env["THSM_CONFIG"]!;
+    backups = join(config, "..", "backup");
+  });
+  after(async () => {
+    await cluster.close();
+    await scratch.close();
+  });
+
+  step("backs up the keys of applications and of the command line", async () => {
+    const flags = ["--key-type", "EC:prime256v1", "--usage-sign", "--label", "csk", "--id", "01"];
+    expect((await cluster.pkcs11Tool("--keypairgen", ...flags)).code).to.equal(0);
+    await generate("healthy", "ed25519");
+    expect(await readdir(backups)).to.have.lengthOf(2);
+    const { margins, warnings, notes } = await statusOf(cluster);
+    expect(margins.map(({ hasBackup }) => hasBackup)).to.deep.equal([true, true]);
+    expect([...warnings, ...notes.filter((text) => text.includes("back"))]).to.deep.equal([]);
+    expect((await cluster.thsm("doctor", config)).text).to.not.include("backup");
+  });
+
+  step("restores only the keys that need it", async () => {
+    const damaged = await generate("damaged", "ed25519");
+    const exchange = cluster.path("exchange");
+    await mkdir(exchange);
+    const restore = ["key", "restore", "--only-needed", "--exchange", exchange, backups];
+    // One lost node is no reason to open any key, not even the ECDSA key that needs it to sign.
+    const needless = await cluster.thsm(...restore, "--lost", "n3");
+    expect(needless.text).to.include("no key in these backups needs a restore");
+    expect([needless.code, await readdir(exchange)]).to.deep.equal([2, []]);
+
+    for (const node of ["n1", "n2"]) {
+      const data = join(cluster.dir, "nodes", node, "data");
+      const files = await readdir(data, { recursive: true });
+      for (const file of files.filter((one) => one.includes(damaged.keyId)))
+        await rm(join(data, file));
+    }
+    await eventually("the loss is reported", async () =>
+      (await statusOf(cluster)).margins.some(({ needsRestore }) => needsRestore),
+    );
+    let screen = "";
+    const restoring = cluster.thsmOnScreen((text) => (screen += text), ...restore);
+    const fingerprint = (): string | undefined => /fingerprint (.*)\n/.exec(screen)?.[1];
+    await eventually("the request", () => fingerprint() !== undefined, 60_000);
+    expect(screen).to.include("requests a restore of a key").and.include('"damaged" of token');
+    const [request = ""] = await readdir(exchange);
+    for (const name of ["anna", "bert"]) {
+      const key = ["--key", scratch.path(`${name}.custodian.key`)];
+      const code = ["--code-source", scratch.path(`${name}.code`)];
+      const answer = ["--fingerprint", fingerprint()!, join(exchange, request)];
+      await cluster.thsmJson("custodian", "approve", ...key, ...code, ...answer);
+    }
+    const { code, text } = await restoring;
+    expect(code, text).to.equal(0);
+    const keys = await cluster.thsmJson<KeyInfo[]>("key", "list");
+    expect(keys.map(({ epoch }) => epoch)).to.deep.equal([0, 0, 1]);
+  });
+
+  step("has only a note for a client that makes no backups", async () => {
+    await edit(config, /^automaticBackups.*\n/m, "");
+    await generate("bare", "p256");
+    const { findings, notes } = await statusOf(cluster);
+    expect(notes.join("\n")).to.include("automaticBackups").and.include("other keys do: bare");
+    expect(findings.map(({ code }) => code)).to.not.include("key-at-risk");
+  });
+
+  step("warns first about a key without a spare share, until the risk is accepted", async () => {
+    await edit(config, /^threshold.*\n/m, "threshold = 3\n");
+    const flags = ["key", "generate", "--label", "fragile", "--algorithm", "ed25519"];
+    const { code, text, stdout } = await cluster.thsm(...flags);
+    const keyId = stdout.toString().trim();
+    expect(code, text).to.equal(0);
+    expect(text).to.include('key "fragile" is lost if one node loses its disk');
+    const atRisk = async (viewer?: string): Promise<unknown> =>
+      (await statusOf(cluster, viewer)).findings.find((one) => one.code === "key-at-risk")?.keys;
+    expect(await atRisk()).to.deep.equal([keyId]);
+    await appendFile(config, `acceptKeyLoss = ["${keyId.slice(0, 8)}"]\n`);
+    expect(await atRisk()).to.equal(undefined);
+
+    const auditor = cluster.env["THSM_AUDITOR_CONFIG"]!;
+    expect(await atRisk(auditor)).to.deep.equal([keyId]);
+    await appendFile(auditor, 'acceptKeyLoss = ["dns"]\n');
+    expect(await atRisk(auditor)).to.equal(undefined);
+  });
+
+  step("advises a replacement, not a restore, for an ECDSA key whose node is gone", async () => {
+    await cluster.kill("n3");
+    const { findings, margins } = await statusOf(cluster);
+    const { keyId, ...margin } = margins.find(({ label }) => label === "bare")!;
+    expect(margin).to.include({ spare: -1, spareShares: 1, needsRestore: false });
+    expect(findings.find(({ keys }) => keys?.includes(keyId))?.text)
+      .to.include("thsm cluster change --replace")
+      .and.not.match(/restore|is lost/);
+  });
+});
