@@ -1,10 +1,6 @@
 /** @module What a new cluster tolerates with each algorithm, and whether its keys get backups. */
-import { automaticThreshold } from "../client/default-backup.js";
+import { automaticThreshold, keyAlgorithms, toleranceOf } from "../client/index.js";
 import type { ClusterPlan } from "../deployment/cluster-plan.js";
-import { toleratedCompromises } from "../keys/group-key.js";
-import { fewestSurvivors } from "../keys/survivors.js";
-import { schemeOfNew } from "../scheme/schemes.js";
-import { keyAlgorithms } from "../scheme/types.js";
 import { majorityOf } from "../util/threshold.js";
 import { alignColumns } from "./columns.js";
 
@@ -13,14 +9,11 @@ type Terms = Pick<ClusterPlan, "threshold" | "keys">;
 export function describeTolerances(terms: Terms, nodes: number, hasRoster: boolean): string[] {
   const wanted = terms.threshold ?? majorityOf(nodes);
   const rows = keyAlgorithms.map((algorithm) => {
-    const scheme = schemeOfNew(algorithm);
-    const threshold = scheme?.thresholdFor?.(wanted) ?? wanted;
-    if (scheme === undefined || threshold > nodes || nodes > (scheme.maxParties ?? nodes))
+    const one = toleranceOf(algorithm, wanted, nodes, hasRoster && terms.keys !== undefined);
+    if (one === undefined)
       return [algorithm, "impossible with this number of nodes and this threshold"];
-    const key = { algorithm, scheme: scheme.scheme, threshold };
-    const needed = hasRoster && terms.keys ? fewestSurvivors(key, nodes) : threshold;
-    const counts = [nodes - threshold, nodes - needed, toleratedCompromises(key)];
-    return [algorithm, `${threshold} of ${nodes}`].concat(counts.map(String));
+    const counts = [nodes - one.threshold, one.disksLost, one.nodesCompromised];
+    return [algorithm, `${one.threshold} of ${nodes}`].concat(counts.map(String));
   });
   const head = ["ALGORITHM", "SIGNERS", "NODES DOWN", "DISKS LOST", "NODES COMPROMISED"];
   return [

@@ -2,7 +2,6 @@
 import { setMaxListeners } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { parseStatement } from "../ceremony/statement-text.js";
-import { readCustodian } from "../custodians/key-file.js";
 import { describeError, HsmError, reasonOf } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Logger } from "../log.js";
@@ -60,6 +59,7 @@ import { importKey, type ImportContext } from "./import/import-key.js";
 import { boundBy, decideAll, relabelling } from "./keys/key-updates.js";
 import { KeyMaker } from "./keygen/key-maker.js";
 import type { Decision } from "./keys/decisions.js";
+import { defaultBackup } from "./default-backup.js";
 import { requireBackup } from "./changes/backup.js";
 import { checkKeyOptions } from "./keygen/key-proposal.js";
 import { OverdueKeys } from "./changes/overdue-keys.js";
@@ -247,20 +247,13 @@ export class Client implements HsmClient {
     });
   }
 
-  /** Adds the custodians of client.toml, unless the options name a backup or request a session key. */
+  /** Adds the default backup, unless the options name a backup or request a session key. */
   async #withDefaultBackup<T extends Pick<GenerateKeyOptions, "backup" | "bond">>(
     keyOptions: T,
   ): Promise<T> {
-    const {
-      custodians: files,
-      custodianThreshold: opening,
-      backupDirectory: directory,
-    } = this.#config;
-    const isExempt = keyOptions.backup !== undefined || keyOptions.bond !== undefined;
-    if (isExempt || files === undefined || directory === undefined) return keyOptions;
-    const custodians = await Promise.all(files.map(readCustodian));
-    const backup = { custodians, directory, ...(opening === undefined ? {} : { opening }) };
-    return { ...keyOptions, backup };
+    if (keyOptions.backup !== undefined || keyOptions.bond !== undefined) return keyOptions;
+    const backup = await defaultBackup(this.#config, this.#cluster.keys);
+    return backup === undefined ? keyOptions : { ...keyOptions, backup };
   }
 
   async #make<T>(
@@ -428,7 +421,7 @@ export class Client implements HsmClient {
   }
 
   async makeKeyPermanent(keyId: string, names: Names, options: CallOptions = {}): Promise<void> {
-    if (this.#config.custodians !== undefined) {
+    if ((await defaultBackup(this.#config, this.#cluster.keys)) !== undefined) {
       throw new HsmError(
         "ERR_REFUSED_BY_POLICY",
         "client.toml requires a backup of every permanent key, and a session key has none: generate the key with CKA_TOKEN = TRUE",

@@ -230,6 +230,7 @@ async function readHistory(
     verify: keyLog.verify,
     cluster,
     node: config.name,
+    requireConstantTime: config.requireConstantTime,
     ignored,
     onChange: (entry) => listeners.custody?.consider(entry),
     onUnknownMember: (reason) =>

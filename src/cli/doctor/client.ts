@@ -1,10 +1,10 @@
 /** @module A client's own files: everything that a login, a new key and its backup need. */
 import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { custodianSetOf } from "../../client/changes/backup.js";
-import { defaultBackup } from "../../client/default-backup.js";
 import {
   custodianSetFault,
+  custodianSetOf,
+  defaultBackup,
   IdentityLock,
   readClientConfig,
   type CustodianSet,

@@ -262,6 +262,8 @@ export function withNewKeyFlags(command: Command): Command {
     );
 }
 
+const onWarning = (text: string): void => printMessage(oneLine(`warning: ${text}`));
+
 /** Runs a dealing and displays its progress. Ctrl-C cancels it. */
 export async function showDealing<T extends { readonly key: KeyInfo }>(
   options: GlobalOptions,
@@ -276,7 +278,6 @@ export async function showDealing<T extends { readonly key: KeyInfo }>(
     const progress = showProgress();
     try {
       const onProgress = (step: KeygenProgress): void => progress.update(describeProgress(step));
-      const onWarning = (text: string): void => printMessage(oneLine(`warning: ${text}`));
       const created = await deal(client, { signal, onProgress, onWarning });
       progress.end(`key ${created.key.keyId} is active${withoutShare(created.key)}`);
       const { ignoringZone = [] } = created.key;

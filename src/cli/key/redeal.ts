@@ -244,6 +244,7 @@ async function redeal(
       usesDealer,
       ...backup,
       timeoutMs,
+      onWarning: (text) => printMessage(oneLine(`warning: ${text}`)),
       ...run,
     });
     if (backup.backup !== undefined) {
@@ -436,7 +437,7 @@ function describePending({ pending, unconfirmed, retaining }: OpenReceipts): str
   if (unconfirmed.length === 0 && retaining !== undefined)
     return `older shares are left on ${pending.join(", ")}: the administrators of ${retaining.join(", ")} must run thsm node erase`;
   return unconfirmed.length === 0
-    ? `these nodes will erase their older shares when they are running: ${pending.join(", ")}. Only a damaged file needs thsm node erase`
+    ? `these nodes will erase their older shares when they are running: ${pending.join(", ")}. After a restore, they wait for their deletion delay, or for thsm node erase`
     : `older shares are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;
 }
 

@@ -4,8 +4,12 @@
  * @module
  */
 import type { Command } from "commander";
-import { clusterStatus, oneLine, type RestoreOptions } from "../../client/index.js";
-import { needsRestoreWithout } from "../../client/status/margins.js";
+import {
+  clusterStatus,
+  needsRestoreWithout,
+  oneLine,
+  type RestoreOptions,
+} from "../../client/index.js";
 import { readRequest } from "../../custodians/restore-request.js";
 import { HsmError } from "../../errors.js";
 import { backupFiles } from "./backup-flags.js";

@@ -1,12 +1,14 @@
 /** @module Redeals keys: the holders' administrators approve, and the holders reshare or release their shares to a dealer. */
 import { HsmError } from "../../errors.js";
 import { fingerprintsOf } from "../../identity/approvals.js";
+import { presentBackup } from "../../keys/backups.js";
 import type { SealedShare } from "../../streams/deals.js";
 import { listenForShares } from "../../streams/share-channel.js";
 import type { RedealOptions, RedealResult } from "../api.js";
 import { custodianSetOf, requireBackup } from "../changes/backup.js";
 import { activeRecord, type ChangeContext } from "../changes/driver.js";
 import { awaitReceipts } from "../changes/receipts.js";
+import { lossWarning } from "../status/key-loss.js";
 import { guardViolationOf, planRedeal } from "./plan.js";
 import { ReleasedShares } from "./released-shares.js";
 import { approvingHolders, reshare } from "./reshare.js";
@@ -36,6 +38,11 @@ export async function redealKeys(
     const violation = guardViolationOf(cluster, plan);
     if (violation !== undefined)
       throw new HsmError("ERR_REFUSED_BY_POLICY", `key ${plan.record.label}: ${violation}`);
+    const { record, threshold, nodes } = plan;
+    const { algorithm, scheme } = record.proposal;
+    const key = { label: record.label, algorithm, scheme, threshold };
+    const warning = lossWarning(cluster, key, nodes.length);
+    if (warning && !backup && !presentBackup(record)) options.onWarning?.(warning);
   }
   const run = new RedealRun(context, options, signal);
   const results = await run.execute(plans, () => new Holders(run, options));

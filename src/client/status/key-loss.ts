@@ -1,6 +1,9 @@
-/** @module Keys that one lost disk would destroy: the warning before such a key is made, and the accepted risks. Pure. */
+/** @module How many lost disks a new key survives, the warning if it survives none, and the accepted risks. Pure. */
 import type { Cluster } from "../../identity/cluster.js";
+import { toleratedCompromises } from "../../keys/group-key.js";
 import { fewestSurvivors } from "../../keys/survivors.js";
+import { schemeOfNew } from "../../scheme/schemes.js";
+import type { KeyAlgorithm } from "../../scheme/types.js";
 import type { Proposal } from "../../streams/key-event.js";
 
 export const riskPage = "docs/keys.md, “Keys that one lost disk would destroy”";
@@ -8,6 +11,22 @@ export const riskPage = "docs/keys.md, “Keys that one lost disk would destroy�
 /** `accepted` is the setting `acceptKeyLoss`. It may have the eight digits of an id that status shows. */
 export function isLossAccepted(accepted: readonly string[], token: string, keyId = ""): boolean {
   return accepted.some((one) => one === token || (one.length >= 8 && keyId.startsWith(one)));
+}
+
+/** What a new key tolerates without a backup. Undefined if this many nodes cannot have such a key. */
+export function toleranceOf(
+  algorithm: KeyAlgorithm,
+  wanted: number,
+  nodes: number,
+  survivorsMayReshare: boolean,
+): { threshold: number; disksLost: number; nodesCompromised: number } | undefined {
+  const scheme = schemeOfNew(algorithm);
+  const threshold = scheme?.thresholdFor?.(wanted) ?? wanted;
+  if (scheme === undefined || threshold > nodes || nodes > (scheme.maxParties ?? nodes))
+    return undefined;
+  const key = { algorithm, scheme: scheme.scheme, threshold };
+  const needed = survivorsMayReshare ? fewestSurvivors(key, nodes) : threshold;
+  return { threshold, disksLost: nodes - needed, nodesCompromised: toleratedCompromises(key) };
 }
 
 /** For a key without a backup that is about to get `holders` shares. Undefined if one of them is spare. */

@@ -16,7 +16,7 @@ import {
   type KeyState,
 } from "../../keys/key-record.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
-import { isEcdsa } from "../../dns/ecdsa-curves.js";
+import { ecdsaCurveOf } from "../../scheme/ecdsa/curves.js";
 import { usesReference } from "../signing/protection-warnings.js";
 import type { ThresholdKey } from "../../scheme/index.js";
 import type { SignedMessage, StoredMessage, verifyMessage } from "../../streams/envelope.js";
@@ -101,7 +101,11 @@ export class KeyEntry {
   /** The node's settings forbid the only arithmetic that this machine has for the key. */
   get isVariableTime(): boolean {
     const { algorithm } = this.dealing.proposal;
-    return this.#requiresConstantTime && isEcdsa(algorithm) && usesReference(algorithm);
+    return (
+      this.#requiresConstantTime &&
+      ecdsaCurveOf(algorithm) !== undefined &&
+      usesReference(algorithm)
+    );
   }
 
   /** Why this node must not take or use a share of this dealing. Undefined if it may. */

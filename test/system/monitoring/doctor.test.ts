@@ -4,7 +4,17 @@
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { chmod, chown, cp, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import {
+  appendFile,
+  chmod,
+  chown,
+  cp,
+  mkdir,
+  readdir,
+  readFile,
+  rm,
+  writeFile,
+} from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { createUser } from "@nats-io/nkeys";
@@ -108,6 +118,9 @@ describe("thsm doctor", function () {
       syncAlways: canSync(versionOf(newest)),
     });
     await writeFile(at("client", "pin"), `${pin}\n`, { mode: 0o600 });
+    // Two nodes have no spare share.
+    for (const role of ["client", "operator", "auditor"])
+      await appendFile(at(role, `${role}.toml`), 'acceptKeyLoss = ["dns"]\n');
     const args = ["-c", at("nats", "server.conf")];
     await processes.start({ name: "nats", command: newest, args, env: root.env });
     await until("NATS greets", () => greets(port));
