@@ -6,6 +6,7 @@ import { machineTag } from "../identity/process-file.js";
 import type { Logger } from "../log.js";
 import type { ThresholdKey } from "../scheme/index.js";
 import { connectNats, isConnected } from "../streams/connection.js";
+import { leaderProbe } from "../streams/probe.js";
 import { Publisher } from "../streams/publish.js";
 import { keepCertificate } from "../streams/renewals.js";
 import { StreamReader } from "../streams/read.js";
@@ -65,6 +66,7 @@ export async function openBus(
     log,
     signal,
     onFailure,
+    probe: leaderProbe(config.name, true),
   });
   const reader = new StreamReader(connection);
   const publisher = new Publisher(connection, reader, config.name);

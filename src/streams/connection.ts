@@ -22,6 +22,7 @@ import { guardInbound } from "./inbound.js";
 import { dialMs, Link, linkOf } from "./link.js";
 import { readLogin } from "./login.js";
 import { distantMs, nearerServer } from "./nearest.js";
+import type { LeaderProbe } from "./probe.js";
 import { knownVulnerabilities } from "./server-versions.js";
 
 export interface NatsOptions {
@@ -36,6 +37,8 @@ export interface NatsOptions {
   readonly timeoutMs?: number;
   /** Cancels the wait for a server. */
   readonly signal?: AbortSignal;
+  /** Lets the connection avoid and leave a server without a stream leader, even if it has nothing to send. */
+  readonly probe?: LeaderProbe;
   /** Called with the reason after each failed attempt at the first connection. */
   readonly onFailure?: ((reason: string) => void) | undefined;
 }
@@ -68,10 +71,11 @@ export async function connectNats(options: NatsOptions): Promise<NatsConnection>
     noAsyncTraces: true,
   };
   const stopWatching = options.tls === undefined ? undefined : watchCertificates(options.tls, log);
-  const connection = await firstConnection(settings, options).catch((error) => {
+  const first = await firstConnection(settings, options).catch((error) => {
     stopWatching?.();
     throw error;
   });
+  const connection = await preferLed(first, settings, options);
   void connection.closed().finally(stopWatching);
   inboxPrefixes.set(connection, `_INBOX_${name}`);
   watch(connection, options);
@@ -173,6 +177,32 @@ async function firstConnection(
   }
 }
 
+/** Replaces a connection to a server without a stream leader, if another server has one. A short command cannot wait for `Link`. */
+async function preferLed(
+  first: NatsConnection,
+  settings: ConnectionOptions,
+  { servers, probe, log }: NatsOptions,
+): Promise<NatsConnection> {
+  const others = servers.filter((server) => addressOf(server) !== first.getServer());
+  if (probe === undefined || servers.length < 2 || (await probe(first)) !== "leaderless")
+    return first;
+  let chosen = first;
+  const attempt = async (server: string): Promise<void> => {
+    const other = guardInbound(
+      await connect({ ...settings, servers: server, timeout: dialMs }),
+      log,
+    );
+    if ((await probe(other)) === "led" && chosen === first) return void (chosen = other);
+    await other.close();
+    throw new Error("not needed");
+  };
+  await Promise.any(others.map(attempt)).then(
+    () => void first.close(),
+    () => undefined,
+  );
+  return chosen;
+}
+
 /** Connects to any server, and then to a nearer one if there is one that accepts the login. */
 async function connectNearby(
   settings: ConnectionOptions,
@@ -215,9 +245,9 @@ function isLoginTimeout(cause: unknown): boolean {
   return cause instanceof AuthorizationError && cause.message === "Authentication Timeout";
 }
 
-function watch(connection: NatsConnection, { servers, log }: NatsOptions): void {
+function watch(connection: NatsConnection, { servers, log, probe }: NatsOptions): void {
   const isWatched = connection instanceof NatsConnectionImpl;
-  const link = isWatched ? new Link(connection, servers, log) : undefined;
+  const link = isWatched ? new Link(connection, servers, log, probe) : undefined;
   void (async () => {
     for await (const status of connection.status()) {
       if (status.type === "disconnect") {

@@ -9,6 +9,7 @@ import type { Logger } from "../log.js";
 import { describeFailure, explainFailure } from "./connect-failure.js";
 import { greetings } from "./greetings.js";
 import { nearerServer, SearchSchedule } from "./nearest.js";
+import type { LeaderProbe } from "./probe.js";
 
 /** Time is counted in ticks, so that a pause of this process does not count as the server's silence. */
 const tickMs = 500;
@@ -30,6 +31,8 @@ const openTicks = 4;
 const stableMs = 30_000;
 /** A request after a pause this long is unrelated to the earlier ones. */
 const pauseTicks = 120;
+/** After this long without a response from a stream's leader, the link asks for one. */
+const idleTicks = 10;
 /** Initial dial timeout. After repeated failures it grows to `maxDialMs`. */
 export const dialMs = 2000;
 const maxDialMs = 10_000;
@@ -91,11 +94,21 @@ export class Link {
   #silenceFactor = 1;
   #unansweredLimit = unansweredTicks;
   #isProbing = false;
+  readonly #idleRequests = this.trackLeaderRequests();
+  #probe: LeaderProbe | undefined;
+  #sinceAnswer = 0;
+  #isAsking = false;
   #dials = 0;
   #sinceMs = performance.now();
 
-  /** `servers` are those that the configuration names. */
-  constructor(connection: MonitoredConnection, servers: readonly string[], log: Logger) {
+  /** `servers` are those that the configuration names. Without `probe`, an idle link stays on a leaderless server. */
+  constructor(
+    connection: MonitoredConnection,
+    servers: readonly string[],
+    log: Logger,
+    probe?: LeaderProbe,
+  ) {
+    this.#probe = probe;
     this.#connection = connection;
     this.#log = log;
     const known = connection.protocol.servers;
@@ -124,7 +137,12 @@ export class Link {
 
   /** Returns a tracker for requests to a stream's leader. If they go unanswered, the link switches servers. */
   trackLeaderRequests(): LeaderRequests {
-    const tracker = new LeaderRequests(() => (this.#unansweredLimit = unansweredTicks));
+    const tracker = new LeaderRequests(() => {
+      this.#unansweredLimit = unansweredTicks;
+      this.#sinceAnswer = 0;
+      // Under load, other responses may overtake the probe's.
+      this.#idleRequests.ticks = 0;
+    });
     this.#trackers.push(tracker);
     return tracker;
   }
@@ -204,9 +222,20 @@ export class Link {
       this.#disconnect();
       return;
     }
+    if (!isAlone && ++this.#sinceAnswer >= idleTicks) void this.#askForLeader();
     for (const tracker of this.#trackers) tracker.tick();
     if (isAlone || this.#trackers.every(({ ticks }) => ticks < this.#unansweredLimit)) return;
     if (!this.#isProbing) void this.#switchIfPossible();
+  }
+
+  async #askForLeader(): Promise<void> {
+    if (this.#probe === undefined || this.#isAsking) return;
+    this.#isAsking = true;
+    this.#idleRequests.sent();
+    const outcome = await this.#probe(this.#connection);
+    this.#isAsking = false;
+    if (outcome === "denied") this.#probe = undefined;
+    if (outcome !== "leaderless") this.#idleRequests.answered();
   }
 
   async #switchIfPossible(): Promise<void> {

@@ -1,0 +1,102 @@
+/** @module One of three NATS servers still accepts members, but has lost its routes to the other two. */
+import { spawn, type ChildProcess } from "node:child_process";
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import { clusterStatus, connect, type HsmClient } from "../../../src/client/index.js";
+import { openMember } from "../../../src/members/member.js";
+import { startServing, type NodeProcess } from "../../node/harness.js";
+import { programOf } from "../../support/agents.js";
+import { auditorName, startCluster, type TestCluster } from "../../support/cluster.js";
+import { reservePorts } from "../../support/ports.js";
+import { succeed } from "../../support/run.js";
+import { until } from "../../support/until.js";
+
+describe("with an isolated NATS server", function () {
+  this.timeout(240_000);
+  const names = ["n1", "n2"];
+  let cluster: TestCluster;
+  let nodes: NodeProcess[] = [];
+  let tail: ChildProcess;
+  let tailed = "";
+  /** The daemon's client. */
+  let idle: HsmClient;
+  let writer: HsmClient;
+
+  async function store(label: string): Promise<void> {
+    const bytes = Uint8Array.of(1);
+    const object = { token: "zones", kind: "data", label, id: bytes, value: bytes } as const;
+    await writer.storeObject(object);
+  }
+
+  async function isOnFirstServer(pid: number | undefined): Promise<boolean> {
+    const { host } = new URL(cluster.server.url);
+    const { text } = await succeed("ss", ["-Htnp", "state", "established", "dst", host]);
+    return text.includes(`pid=${pid},`);
+  }
+
+  before(async () => {
+    // Without agents, which would undo the change of the routes.
+    cluster = await startCluster({ copies: 3, nodes: names });
+    nodes = await Promise.all(
+      names.map(async (name) => startServing(await cluster.configure(name))),
+    );
+    const auditor = ["--auditor", await cluster.clientConfig(auditorName)];
+    tail = spawn(process.execPath, [...programOf("thsm"), "audit", "tail", ...auditor]);
+    for (const stream of [tail.stdout, tail.stderr])
+      stream?.on("data", (chunk: Buffer) => (tailed += chunk.toString("utf8")));
+    idle = await connect({ configFile: await cluster.clientConfig("alice") });
+    await idle.objects("zones");
+    await until("audit tail has started", () => tailed !== "");
+
+    const others = cluster.servers.slice(1);
+    for (const server of others) await server.kill();
+    for (const pid of [tail.pid, ...nodes.map((node) => node.child.pid)])
+      await until("the member is on the first server", () => isOnFirstServer(pid));
+    await until("the client is on the first server", () => idle.connected);
+    // The other two return with routes only to each other.
+    const ports = await reservePorts(3);
+    const files = [0, 1, 2].map((i) => join(cluster.dir, `nats-${i}/nats-server.conf`));
+    const confs = await Promise.all(files.map((file) => readFile(file, "utf8")));
+    const old = confs.map((conf) => /advertise: "?127\.0\.0\.1:(\d+)/.exec(conf)![1]!);
+    const oldPorts = new RegExp(`\\b(${old.join("|")})\\b`, "g");
+    for (const i of [1, 2])
+      await writeFile(
+        files[i]!,
+        confs[i]!.replace(oldPorts, (port) => `${ports[old.indexOf(port)]}`),
+      );
+    for (const server of others) await server.restart();
+    writer = await connect({ configFile: await cluster.clientConfig("bob") });
+    await until("the other two have elected leaders", async () => {
+      const { streams = [] } = await clusterStatus(await cluster.clientConfig("op"));
+      return streams.length === 5 && streams.every(({ away }) => away?.length === 1);
+    });
+  });
+  after(async () => {
+    tail?.kill("SIGKILL");
+    await Promise.all([idle?.close(), writer?.close(), ...nodes.map((node) => node.kill())]);
+    await cluster.stop();
+  });
+
+  it("idle members move to another server", async () => {
+    await store("after the cut");
+    await until(
+      "the client knows the object",
+      async () => (await idle.objects("zones")).length > 0,
+    );
+    await until(`audit tail shows the object: ${tailed}`, () => tailed.includes("after the cut"));
+    for (const { child } of nodes)
+      await until("the node has moved", async () => !(await isOnFirstServer(child.pid)));
+  });
+
+  for (const name of ["op", auditorName, "alice"]) {
+    it(`a command of ${name}, such as thsm status, asks another server`, async () => {
+      const configFile = await cluster.clientConfig(name);
+      // Each connection starts at a random server.
+      const members = await Promise.all(Array.from({ length: 20 }, () => openMember(configFile)));
+      const servers = members.map(({ connection }) => `nats://${connection.getServer()}`);
+      await Promise.all(members.map(({ connection }) => connection.close()));
+      expect(servers).not.to.include(cluster.server.url);
+    });
+  }
+});
