@@ -44,7 +44,12 @@ export type { KeyGuard } from "./status/backups.js";
 export type { SigningFigures } from "./metrics-types.js";
 export type { NodeReserve, Reserve, ServerReserve, Standing } from "./status/health.js";
 export { readClientConfig, type ClientConfig } from "./config.js";
-export { requireSafeDirectory } from "../identity/secret-file.js";
+export {
+  eraseDrafts,
+  readSecretFile,
+  requireSafeDirectory,
+  writeFileDurably,
+} from "../identity/secret-file.js";
 export { readConfig } from "../identity/settings-file.js";
 export { parseDigestInfo } from "../scheme/index.js";
 export { oneLine, quoted } from "../util/one-line.js";

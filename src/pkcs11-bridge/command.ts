@@ -10,6 +10,7 @@ import { optionalSettings } from "../validation/setting.js";
 import { checkDaemon, type CheckResult } from "./check.js";
 import { DaemonConfig, readDaemonConfig } from "./config.js";
 import { runDaemon } from "./daemon.js";
+import { SavedObjects } from "./saved-objects.js";
 import { inheritedSocket } from "./service-manager.js";
 
 interface Options {
@@ -61,6 +62,7 @@ async function serve({ config: path, stayUnlocked = false }: Options): Promise<v
     ...(refreshDays === undefined ? {} : { refreshDays }),
     ...(inherited === undefined ? {} : { inherited }),
     ...(metrics === undefined ? {} : { metrics }),
+    savedObjects: await SavedObjects.of(clientConfig, log),
     log,
     signal: stop.signal,
     connect: () => connect({ configFile: clientConfig, log, followsReplacements: true }),

@@ -53,7 +53,10 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
       });
     }
     await connecting;
-    if (client !== undefined) log.info({ event: "connected", tokens: client.tokens }, "connected");
+    if (client !== undefined) {
+      log.info({ event: "connected", tokens: client.tokens }, "connected");
+      void server.keepObjectsSaved(client, signal);
+    }
     if (!signal.aborted) {
       await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
     }

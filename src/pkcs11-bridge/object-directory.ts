@@ -1,13 +1,22 @@
-/** @module The client's key lists, indexed by object handle. */
+/** @module The client's key lists, indexed by object handle. Until the client has read them, searches get the saved ones. */
 import { randomBytes } from "node:crypto";
+import { setTimeout as delay } from "node:timers/promises";
 import type { CallOptions, HsmClient, KeyInfo, TokenObject } from "../client/index.js";
 import type { Application } from "./application.js";
+import { isTransient } from "./errors-to-ckr.js";
 import { handleOf, handlesOf, privateObject, publicObject, storedObject } from "./objects.js";
 import { Writer } from "./rpc/codec.js";
+import type { ObjectLists, SavedObjects } from "./saved-objects.js";
 import { isOwnedBy, ownerTagOf } from "./session-keys.js";
 
 /** A page of a KEYS reply stays far below the frame limit. */
 const pageBytes = 256 * 1024;
+/** Starts the revision of a saved list, and the known revision of a module that accepts one. */
+const savedPrefix = Buffer.alloc(8, 0xff);
+/** For this long after the start, searches wait for the cluster instead of getting a saved list. */
+const startMs = 3000;
+/** The longest wait for a slow disk, and for the cluster in a call that the module repeats until its own deadline. */
+const briefMs = 1000;
 
 /** The target of a handle: one half of a key pair, or another object. */
 export type ListedObject =
@@ -26,6 +35,13 @@ interface Listing {
   omitsKeysOf(tag: string): boolean;
 }
 
+/** What a KEYS reply is cut from. */
+interface List {
+  /** The revision as the module sees it. */
+  readonly current: Buffer;
+  readonly objects: readonly Buffer[];
+}
+
 export interface ListingContext {
   readonly client: HsmClient;
   readonly application: Requester;
@@ -40,13 +56,39 @@ export class ObjectDirectory {
   readonly #listings = new Map<string, Listing>();
   /** Caches the encoded objects of each key, because keys are numerous and rarely change. */
   readonly #written = new WeakMap<KeyInfo, readonly Buffer[]>();
+  readonly #file: SavedObjects | undefined;
+  readonly #startedAt = performance.now();
+  /** The file's content at the start. It is dropped when the client has read the keys. */
+  #saved: Promise<ObjectLists | undefined> | undefined;
+  #saving = { revision: -1, done: Promise.resolve() };
 
+  constructor(file?: SavedObjects) {
+    this.#file = file;
+    this.#saved = file?.read();
+  }
+
+  /** Never uses a saved list, so no call acts on one. */
   async find(
     { client, application, options }: ListingContext,
     token: string,
     handle: bigint,
   ): Promise<ListedObject | undefined> {
-    return (await this.#listing(client, token, application, options)).byHandle.get(handle);
+    // Knot answers no query until it has tried to sign each zone.
+    const brief = { ...options, timeoutMs: Math.min(options.timeoutMs ?? briefMs, briefMs) };
+    return (await this.#listing(client, token, application, brief)).byHandle.get(handle);
+  }
+
+  /** Brings the file up to date, without session keys. @throws HsmError if the client has not read the keys yet */
+  async save(client: HsmClient): Promise<void> {
+    if (this.#file === undefined) return;
+    const revision = client.keysRevision;
+    const lists = new Map<string, readonly Buffer[]>();
+    for (const token of client.tokens)
+      lists.set(token, (await this.#listing(client, token, { tag: "" }, {})).objects);
+    this.#saved = undefined;
+    if (revision >= this.#saving.revision)
+      this.#saving = { revision, done: this.#file.save(lists) };
+    await this.#saving.done;
   }
 
   /**
@@ -54,13 +96,14 @@ export class ObjectDirectory {
    * revision.
    */
   async page(
-    { client, application, options }: ListingContext,
+    context: ListingContext,
     token: string,
     known: Uint8Array,
     first: number,
   ): Promise<Buffer> {
-    const { revision, objects } = await this.#listing(client, token, application, options);
-    const current = new Writer().fixed(this.#boot).u64(BigInt(revision)).finish();
+    const acceptsSaved = savedPrefix.equals(known.subarray(0, savedPrefix.length));
+    const saved = acceptsSaved ? await this.#savedList(context, token) : undefined;
+    const { current, objects } = saved ?? (await this.#liveList(context, token));
     if (current.equals(known)) return new Writer().fixed(current).u8(0).finish();
 
     const page = new Writer();
@@ -72,6 +115,29 @@ export class ObjectDirectory {
     }
     const head = new Writer().fixed(current).u8(1).u32(objects.length).u16(count);
     return head.fixed(page.finish()).finish();
+  }
+
+  async #liveList({ client, application, options }: ListingContext, token: string): Promise<List> {
+    const { revision, objects } = await this.#listing(client, token, application, options);
+    // An application can use only keys that it was sent. So its keys are on disk, whenever the power fails.
+    const done = this.#saving.revision < revision ? this.save(client) : this.#saving.done;
+    await Promise.race([done, delay(briefMs, undefined, { ref: false })]);
+    return { current: new Writer().fixed(this.#boot).u64(BigInt(revision)).finish(), objects };
+  }
+
+  /** Undefined if there is none, or if the client has read the keys. */
+  async #savedList({ client, options }: ListingContext, token: string): Promise<List | undefined> {
+    const objects = (await this.#saved)?.get(token);
+    if (objects === undefined) return undefined;
+    const leftMs = this.#startedAt + startMs - performance.now();
+    const timeoutMs = Math.min(options.timeoutMs ?? startMs, Math.max(1, leftMs));
+    try {
+      await client.keys(token, { ...options, timeoutMs });
+      return undefined;
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+      return { current: Buffer.concat([savedPrefix, this.#boot]), objects };
+    }
   }
 
   #write(key: KeyInfo): readonly Buffer[] {

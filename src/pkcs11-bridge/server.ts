@@ -4,6 +4,7 @@ import { chmodSync } from "node:fs";
 import { lstat, readFile, readlink, unlink } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { dirname } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import {
   canGenerate,
   keyAlgorithms,
@@ -18,11 +19,14 @@ import { Applications, type ApplicationLimits } from "./application.js";
 import { Connection } from "./connection.js";
 import { allCalls } from "./calls/all.js";
 import { ObjectDirectory } from "./object-directory.js";
+import type { SavedObjects } from "./saved-objects.js";
 import type { CallOutcome, DaemonCounters } from "./metrics.js";
 import { peerCheck, requirePeers, type PeerCheck } from "./peers.js";
 
 /** How often the daemon checks whether the leases of session keys need renewal. */
 const extendMs = 600_000;
+const saveMs = 300_000;
+const saveRetryMs = 1000;
 
 export interface ServerOptions extends ApplicationLimits {
   readonly socketPath: string;
@@ -43,6 +47,8 @@ export interface ServerOptions extends ApplicationLimits {
   /** How long close() waits for calls in progress. */
   readonly drainMs: number;
   readonly log: Logger;
+  /** Where the tokens' objects are kept for a start without the cluster. */
+  readonly savedObjects?: SavedObjects;
   /** The client, once there is one. */
   readonly client: () => HsmClient | undefined;
   /** The algorithms that the client can generate. Default: all that this release can. */
@@ -54,6 +60,7 @@ export class Pkcs11Server {
   readonly #options: ServerOptions;
   readonly #server: Server;
   readonly #applications: Applications;
+  readonly #directory: ObjectDirectory;
   readonly #connections = new Set<Connection>();
   readonly #stop = new AbortController();
   readonly #services: ConstructorParameters<typeof Connection>[1];
@@ -68,9 +75,10 @@ export class Pkcs11Server {
     // Every call in progress adds a listener.
     setMaxListeners(0, this.#stop.signal);
     this.#applications = new Applications(options, options.log, options.stayUnlocked);
+    this.#directory = new ObjectDirectory(options.savedObjects);
     this.#services = {
       applications: this.#applications,
-      calls: allCalls(this.#applications, new ObjectDirectory(), options),
+      calls: allCalls(this.#applications, this.#directory, options),
       client: options.client,
       algorithms: options.algorithms ?? keyAlgorithms.filter(canGenerate),
       allowImport: options.allowImport === true,
@@ -116,6 +124,17 @@ export class Pkcs11Server {
     this.#checkPeer = peerCheck(peers, socketPath, socketMode);
     chmodSync(socketPath, socketMode);
     log.info({ event: "listening", socket: socketPath }, "listening");
+  }
+
+  /** Saves the objects as soon as the client has read them, and then from time to time, in case the file is lost. */
+  async keepObjectsSaved(client: HsmClient, signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      const pauseMs = await this.#directory.save(client).then(
+        () => saveMs,
+        () => saveRetryMs,
+      );
+      await delay(pauseMs, undefined, { signal, ref: false }).catch(() => undefined);
+    }
   }
 
   figures(): DaemonCounters {

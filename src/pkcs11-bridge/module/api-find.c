@@ -32,6 +32,17 @@ static CK_RV no_search(void)
   return REFUSE(CKR_OPERATION_NOT_INITIALIZED, "the session has no search: start one with C_FindObjectsInit");
 }
 
+/* A saved list may lack objects, so it answers only a search for a named object that it has. */
+static bool needs_cluster(const struct token *token, const CK_ATTRIBUTE *template, CK_ULONG count)
+{
+  if (!keys_are_saved(token)) return false;
+  if (template_find(template, count, CKA_ID) == NULL && template_find(template, count, CKA_LABEL) == NULL) return true;
+  for (size_t i = 0; i < token->keys.count; i++) {
+    if (object_matches(&token->keys.items[i], template, count)) return false;
+  }
+  return true;
+}
+
 CK_RV C_FindObjectsInit(CK_SESSION_HANDLE handle, CK_ATTRIBUTE_PTR template, CK_ULONG count)
 {
   struct session *session;
@@ -44,6 +55,11 @@ CK_RV C_FindObjectsInit(CK_SESSION_HANDLE handle, CK_ATTRIBUTE_PTR template, CK_
   module_leave();
 
   result = keys_refresh(&target, NEED_SEARCH);
+  if (result == CKR_OK) result = module_enter_again(target.generation);
+  if (result != CKR_OK) return result;
+  bool must_wait = needs_cluster(&module.tokens[target.slot], template, count);
+  module_leave();
+  if (must_wait) result = keys_refresh(&target, NEED_MISSING);
   if (result != CKR_OK) return result;
 
   result = module_enter_session(handle, &session);

@@ -11,6 +11,8 @@ enum { REFRESH_MS = 2000 };
 enum { STALLED_MS = 1000, READERS_MAX = 2 };
 /* The size limit of one list, about 70,000 objects, so that the peer cannot exhaust the application's memory. */
 enum { LIST_MAX = 96 * 1024 * 1024 };
+/* Starts the revision of a saved list. As the known revision, it tells the daemon that such a list is acceptable. */
+static const uint8_t saved_prefix[8] = {0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff};
 
 struct refresh {
   struct target target;
@@ -19,14 +21,21 @@ struct refresh {
   struct object_list list;
   uint32_t total;
   bool unchanged;
+  bool is_saved;
   bool accepts_cached;
+  bool accepts_saved;
 };
+
+bool keys_are_saved(const struct token *token) { return token->loaded && token->listed == 0; }
 
 /* Parses one page of a KEYS reply. Returns CKR_DEVICE_ERROR if it is malformed. */
 static CK_RV take_page(struct refresh *refresh, struct reader *body)
 {
   const uint8_t *revision = read_fixed(body, REVISION_SIZE);
   refresh->unchanged = read_u8(body) == 0;
+  if (body->failed) return rpc_malformed();
+  refresh->is_saved = memcmp(revision, saved_prefix, sizeof saved_prefix) == 0;
+  if (refresh->is_saved && !refresh->accepts_saved) return rpc_malformed();
   if (refresh->unchanged) return reader_done(body) ? CKR_OK : rpc_malformed();
   refresh->total = read_u32(body);
   uint16_t count = read_u16(body);
@@ -120,8 +129,9 @@ static bool must_fetch(const struct refresh *refresh, uint64_t wanted)
 /* Needs the lock. */
 static void store_list(struct refresh *refresh, struct token *token, uint64_t number)
 {
-  if (number <= token->listed) return; /* a newer list has already arrived */
-  token->listed = number;
+  /* A newer list has already arrived. Any list from the cluster is newer than a saved one. */
+  if (token->listed >= (refresh->is_saved ? 1 : number)) return;
+  if (!refresh->is_saved) token->listed = number;
   if (refresh->unchanged) return;
   struct object_list old = token->keys;
   token->keys = refresh->list;
@@ -135,7 +145,10 @@ static CK_RV fetch_and_store(struct refresh *refresh)
 {
   struct token *token = &module.tokens[refresh->target.slot];
   uint64_t number = ++token->asked;
-  if (token->loaded) memcpy(refresh->known, token->revision, REVISION_SIZE);
+  if (token->listed > 0) refresh->accepts_saved = false;
+  if (refresh->accepts_saved) memcpy(refresh->known, saved_prefix, sizeof saved_prefix);
+  if (token->listed > 0 || (token->loaded && refresh->accepts_saved))
+    memcpy(refresh->known, token->revision, REVISION_SIZE);
   token->readers++;
   token->progress_at = clock_now();
   module_leave();
@@ -146,7 +159,7 @@ static CK_RV fetch_and_store(struct refresh *refresh)
   if (entered == CKR_OK) {
     token->readers--;
     if (result == CKR_OK) store_list(refresh, token, number);
-    if (is_unanswered(result) && number > token->unanswered) token->unanswered = number;
+    if ((is_unanswered(result) || refresh->is_saved) && number > token->unanswered) token->unanswered = number;
     module_wake();
     module_leave();
   }
@@ -171,6 +184,7 @@ CK_RV keys_refresh(const struct target *target, enum need need)
   if (need == NEED_CHANGED && token->needed < wanted) token->needed = wanted;
   bool is_current = token->listed >= token->needed;
   refresh.accepts_cached = token->loaded && (need == NEED_CHANGED || (need == NEED_SEARCH && is_current));
+  refresh.accepts_saved = need == NEED_SEARCH && is_current;
   if (must_fetch(&refresh, wanted)) {
     result = fetch_and_store(&refresh);
   } else {

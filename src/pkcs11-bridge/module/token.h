@@ -21,7 +21,7 @@ struct token {
   bool logged_in;
   bool is_logging_in; /* a thread is waiting for the daemon to check a PIN */
   size_t code_size; /* of the recovery code: not 0 while the security officer is logged in */
-  bool loaded; /* `keys` holds the daemon's list at `revision` */
+  bool loaded; /* `keys` holds the daemon's list at `revision`: a saved one while `listed` is 0 */
   /* List requests are numbered. A reply to a request older than `listed` is discarded. */
   uint64_t asked; /* the newest request */
   uint64_t listed; /* the request that `keys` came from */

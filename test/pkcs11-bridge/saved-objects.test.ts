@@ -1,0 +1,200 @@
+/** @module A daemon that starts without its cluster, and the list of objects that it saved before. */
+import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { expect } from "chai";
+import { silentLogger } from "../../src/log.js";
+import { ckr } from "../../src/pkcs11-bridge/ckr.js";
+import { handlesOf } from "../../src/pkcs11-bridge/objects.js";
+import { Writer } from "../../src/pkcs11-bridge/rpc/codec.js";
+import { SavedObjects } from "../../src/pkcs11-bridge/saved-objects.js";
+import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
+import { eventually } from "../support/eventually.js";
+import { FakeClient } from "./fake-client.js";
+import { Bench, buildModule, modulePath, pin, type Outcome } from "./harness.js";
+import { RawModule, type RawReply } from "./raw-module.js";
+
+const retry = 2;
+const acceptsSaved = Buffer.concat([Buffer.alloc(8, 0xff), Buffer.alloc(8)]);
+
+describe("the saved list of objects", function () {
+  this.timeout(120_000);
+  let bench: Bench;
+  let client: FakeClient;
+  let server: Pkcs11Server | undefined;
+  let file: string;
+
+  before(buildModule);
+  beforeEach(async () => {
+    bench = new Bench(3600);
+    file = bench.path("objects.cache");
+    client = new FakeClient({ tokens: ["dns"] });
+    await restart();
+  });
+  afterEach(async () => {
+    await server?.close();
+    server = undefined;
+    await bench.close();
+  });
+
+  async function restart(identity = "own"): Promise<Pkcs11Server> {
+    await server?.close();
+    server = new Pkcs11Server({
+      socketPath: bench.socket,
+      socketMode: 0o600,
+      peers: [],
+      maxConnections: 64,
+      maxConnectionsPerApplication: 64,
+      maxConnectionsPerUser: 64,
+      maxCallsPerApplication: 64,
+      maxCallsPerUser: 64,
+      drainMs: 0,
+      log: silentLogger,
+      client: () => client,
+      savedObjects: new SavedObjects(file, identity, silentLogger),
+    });
+    await server.listen();
+    return server;
+  }
+
+  async function restartWithoutCluster(identity?: string): Promise<void> {
+    client.failure = "ERR_BROKER_UNREACHABLE";
+    await restart(identity);
+  }
+
+  async function generate(id: number, more = {}): Promise<string> {
+    await client.unlock(pin);
+    const names = { token: "dns", label: `key ${id}`, id: Uint8Array.of(id) };
+    return (await client.generateKey({ ...names, algorithm: "p256", ...more })).keyId;
+  }
+
+  async function list(known: Uint8Array = acceptsSaved): Promise<RawReply> {
+    const module = await RawModule.open(bench.socket);
+    try {
+      return await module.call("keys", new Writer().text("dns").fixed(known).u32(0));
+    } finally {
+      module.close();
+    }
+  }
+
+  function tool(...parameters: string[]): Promise<Outcome> {
+    return bench.run("pkcs11-tool", [
+      "--module",
+      modulePath,
+      "--token-label",
+      "dns",
+      ...parameters,
+    ]);
+  }
+
+  function read(...name: string[]): Promise<Outcome> {
+    return tool("--read-object", "--type", "pubkey", ...name);
+  }
+
+  const refusedLists = (): number => server?.figures().calls.get(`keys ${ckr.DEVICE_ERROR}`) ?? 0;
+
+  it("has each key as soon as an application can know it, by id and by label", async () => {
+    await generate(1);
+    await list();
+    await generate(2);
+    const online = await read("--id", "02");
+    await restartWithoutCluster();
+    for (const offline of [await read("--id", "02"), await read("--label", "key 2")])
+      expect([offline.code, offline.stdout]).to.deep.equal([0, online.stdout]);
+  });
+
+  for (const [what, search, found] of [
+    ["a key that it lacks", () => read("--id", "02"), /./],
+    ["all keys", () => tool("--list-objects"), /key 2/],
+  ] as const) {
+    it(`makes a search for ${what} wait for the cluster`, async () => {
+      await generate(1);
+      await list();
+      await generate(2);
+      await restartWithoutCluster();
+      const searching = search();
+      await eventually("the module waits", () => refusedLists() > 0);
+      client.failure = undefined;
+      const { code, stdout } = await searching;
+      expect(code).to.equal(0);
+      expect(stdout).to.match(found);
+    });
+  }
+
+  it("turns an absent key into an error at the deadline, not into an empty result", async () => {
+    await generate(1);
+    await list();
+    await restartWithoutCluster();
+    writeFileSync(
+      bench.path("pkcs11.conf"),
+      `socket = ${bench.socket}\ntoken = dns\ntimeout = 1\n`,
+    );
+    expect((await read("--id", "02")).stderr).to.match(/C_FindObjectsInit.*CKR_DEVICE_ERROR/);
+  });
+
+  it("is not sent to an older module, nor to one that has a list from the cluster", async () => {
+    await generate(1);
+    const revision = (await list()).body.subarray(0, 16);
+    await restartWithoutCluster();
+    for (const known of [Buffer.alloc(16), revision])
+      expect((await list(known)).kind).to.equal(retry);
+    expect((await list()).code).to.equal(ckr.OK);
+  });
+
+  it("gives way to the cluster's list, and no call acts on a key that was destroyed meanwhile", async () => {
+    const keyId = await generate(1);
+    await list();
+    await client.destroyKey(keyId);
+    const module = await RawModule.open((await restart(), bench.socket));
+    await module.login("dns", pin);
+    const destroy = (): Promise<RawReply> =>
+      module.call("destroy", new Writer().text("dns").u64(handlesOf(keyId).privateKey));
+    client.failure = "ERR_BROKER_UNREACHABLE";
+    const { body: stale } = await list();
+    expect(stale.readUInt32BE(17)).to.equal(2);
+    expect((await destroy()).kind).to.equal(retry);
+    client.failure = undefined;
+    expect((await destroy()).code).to.equal(ckr.OBJECT_HANDLE_INVALID);
+    module.close();
+    expect((await list(stale.subarray(0, 16))).body.readUInt32BE(17)).to.equal(0);
+    await restartWithoutCluster();
+    expect((await list()).body.readUInt32BE(17)).to.equal(0);
+  });
+
+  it("has no session keys", async () => {
+    await generate(1, { bond: { owner: "other.1", ends: new Date(Date.now() + 3_600_000) } });
+    await list();
+    await restartWithoutCluster();
+    expect((await list()).body.readUInt32BE(17)).to.equal(0);
+  });
+
+  const accidents: Record<string, () => string | void> = {
+    emptied: () => writeFileSync(file, ""),
+    "cut short": () => writeFileSync(file, readFileSync(file).subarray(0, -1)),
+    changed: () =>
+      writeFileSync(file, readFileSync(file, "latin1").replace("key 1", "key 9"), "latin1"),
+    deleted: () => rmSync(file),
+    "writable by others": () => chmodSync(file, 0o666),
+    "another client's": () => "other",
+  };
+  for (const [what, accident] of Object.entries(accidents)) {
+    it(`is ignored if it is ${what}, and rebuilt when the cluster returns`, async () => {
+      await generate(1);
+      await list();
+      const identity = accident() ?? "own";
+      await restartWithoutCluster(identity);
+      expect((await list()).kind).to.equal(retry);
+      client.failure = undefined;
+      const stop = new AbortController();
+      const saving = server?.keepObjectsSaved(client, stop.signal);
+      const saved = new SavedObjects(file, identity, silentLogger);
+      await eventually("the file", async () => (await saved.read())?.get("dns")?.length === 2);
+      stop.abort();
+      await saving;
+    });
+  }
+
+  it("does not stop the daemon if it cannot be written", async () => {
+    mkdirSync(file);
+    await generate(1);
+    expect((await read("--id", "01")).code).to.equal(0);
+  });
+});
