@@ -54,6 +54,8 @@ ifneq ($(NODE),)
 	sed -i '1s| node\b| $(PROGRAMS)/bin/node|' $(COMMANDS:%="$(DESTDIR)$(PROGRAMS)/dist/programs/%.js")
 endif
 	$(call install_units,$(filter-out $(NATS_UNITS),$(wildcard packaging/systemd/*)))
+	install -m 755 packaging/reload-knot-zones "$(DESTDIR)$(PROGRAMS)"
+	install -D -m 644 packaging/knot-dropin.conf "$(DESTDIR)$(UNITDIR)/knot.service.d/threshold-hsm.conf"
 	install -D -m 644 packaging/sysusers.conf "$(DESTDIR)$(PREFIX)/lib/sysusers.d/threshold-hsm.conf"
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/examples" packaging/examples/pkcs11d.toml examples/*
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/monitoring" packaging/monitoring/*
@@ -74,7 +76,7 @@ uninstall:
 	rm -f "$(DESTDIR)$(LIBDIR)/libthsm-pkcs11.so" "$(DESTDIR)$(P11_KIT_MODULES)/threshold-hsm.module"
 	rm -f "$(DESTDIR)$(SYSCONFDIR)/apparmor.d/abstractions/threshold-hsm"
 	rm -f "$(DESTDIR)$(PREFIX)"/lib/sysusers.d/threshold-hsm{,-nats}.conf
-	rm -f "$(DESTDIR)$(UNITDIR)/nats-server.service.d/threshold-hsm.conf"
+	rm -f "$(DESTDIR)$(UNITDIR)"/{nats-server,knot}.service.d/threshold-hsm.conf
 	rm -f $(COMMANDS:%="$(DESTDIR)$(PREFIX)/bin/%")
 	rm -f $(foreach unit,$(notdir $(wildcard packaging/systemd/*)),"$(DESTDIR)$(UNITDIR)/$(unit)")
 
