@@ -10,6 +10,7 @@ import { silentLogger, type Logger } from "../log.js";
 import { Setting } from "../validation/setting.js";
 import type { TlsFiles } from "../streams/certificates.js";
 import { connectNats } from "../streams/connection.js";
+import { leaderProbe } from "../streams/probe.js";
 import { IsArray, IsOptional, IsString, Matches } from "../validation/validators.js";
 import { keepRosters } from "../identity/roster-files.js";
 import { syncRosters } from "../keys/roster-tracker.js";
@@ -105,6 +106,7 @@ export async function connectMember(
     tls: cluster.tlsOf(config),
     log,
     timeoutMs: overrides.timeoutMs ?? connectMs,
+    probe: leaderProbe(name, cluster.find("client", name) !== undefined),
   });
   if (cluster.roster === undefined) return connection;
   const rosterFiles = keepRosters(cluster, config.cluster, log);

@@ -15,6 +15,7 @@ import { TestCluster } from "../../support/dev-cluster.js";
 import { need, needs, slow } from "../../support/needs.js";
 import { reservePort } from "../../support/ports.js";
 import { Chance } from "../../support/random.js";
+import type { Outcome } from "../../support/run.js";
 import { until } from "../../support/until.js";
 import { Guide } from "../programs/guide.js";
 import { Machine } from "../programs/machine.js";
@@ -85,7 +86,8 @@ describe("after a power cut", function () {
 
   async function killPrograms(): Promise<void> {
     const running = programs.filter((one) => one.exitCode === null && one.signalCode === null);
-    await Promise.all(running.map((one) => one.kill("SIGKILL") && once(one, "exit")));
+    for (const one of running) one.kill("SIGKILL");
+    await Promise.all(running.map((one) => once(one, "exit")));
     [programs, logged] = [[], ""];
   }
 
@@ -224,8 +226,10 @@ describe("after a power cut", function () {
       const reloader = await bootNameServer();
       await loadFailed(stored);
       // The daemon checks PINs without the cluster.
-      expect((await cluster.pkcs11Tool("--pin", "wrong")).text).to.contain("CKR_PIN_INCORRECT");
-      expect((await cluster.pkcs11Tool()).text).not.to.contain("CKR_");
+      const logIn = (pin: string): Promise<Outcome> =>
+        cluster.pkcs11Tool("--pin", pin, "--generate-random", "1");
+      expect((await logIn("wrong")).text).to.contain("CKR_PIN_INCORRECT");
+      expect((await logIn(cluster.pin)).code).to.equal(0);
       await bootNats();
       await bootNodes();
       await expectRecovery(reloader);

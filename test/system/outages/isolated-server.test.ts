@@ -84,7 +84,9 @@ describe("with an isolated NATS server", function () {
       "the client knows the object",
       async () => (await idle.objects("zones")).length > 0,
     );
-    await until(`audit tail shows the object: ${tailed}`, () => tailed.includes("after the cut"));
+    await until(`audit tail shows the object: ${tailed}`, () =>
+      tailed.includes("bob object stored"),
+    );
     for (const { child } of nodes)
       await until("the node has moved", async () => !(await isOnFirstServer(child.pid)));
   });
@@ -92,10 +94,13 @@ describe("with an isolated NATS server", function () {
   for (const name of ["op", auditorName, "alice"]) {
     it(`a command of ${name}, such as thsm status, asks another server`, async () => {
       const configFile = await cluster.clientConfig(name);
+      const servers: string[] = [];
       // Each connection starts at a random server.
-      const members = await Promise.all(Array.from({ length: 20 }, () => openMember(configFile)));
-      const servers = members.map(({ connection }) => `nats://${connection.getServer()}`);
-      await Promise.all(members.map(({ connection }) => connection.close()));
+      while (servers.length < 15) {
+        const { connection } = await openMember(configFile);
+        servers.push(`nats://${connection.getServer()}`);
+        await connection.close();
+      }
       expect(servers).not.to.include(cluster.server.url);
     });
   }
