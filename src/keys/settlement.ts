@@ -8,7 +8,7 @@ import { jointSchemeOf } from "../scheme/schemes.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { isConfirmable, needsResharing, receiverNames, type DealingRecord } from "./dealing.js";
 import { dnskeyNameOf, thresholdKeyOf } from "./group-key.js";
-import { contextOf } from "./joint-round.js";
+import { contextOf } from "./protocol-hash.js";
 
 /** Each confirmation replaces the map of proofs, and no other event does. */
 const verdicts = new WeakMap<DealingRecord["proofs"], readonly number[]>();
@@ -41,6 +41,17 @@ export function unconfirmedNodes(dealing: DealingRecord): string[] {
   if (!isConfirmable(dealing)) return [];
   const proven = provenParties(dealing).map((party) => dealing.parties[party - 1]);
   return receiverNames(dealing).filter((node) => !proven.includes(node));
+}
+
+/**
+ * The nodes whose confirmations have invalid proofs. A copied identity key can sign one, and the rules then refuse the
+ * node's own report that it lacks the share. So these nodes may have none, although they count as holders.
+ *
+ * The rules cannot simply refuse such a confirmation. Release 0.3.0 counts it, and may have built later dealings on that.
+ */
+export function falselyConfirmed(dealing: DealingRecord): string[] {
+  const { parties, confirmed } = dealing;
+  return unconfirmedNodes(dealing).filter((node) => confirmed.has(parties.indexOf(node) + 1));
 }
 
 /** Whether a dealing that all its parties have confirmed really holds the key of `earlier`. */

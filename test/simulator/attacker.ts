@@ -1,6 +1,6 @@
 /** @module What the attacker can sign and prove. */
-import { contextOf } from "../../src/keys/joint-round.js";
 import type { CustodianSet } from "../../src/keys/key-record.js";
+import { contextOf } from "../../src/keys/protocol-hash.js";
 import { chainStart, type SignedMessage } from "../../src/streams/envelope.js";
 import type { Dice } from "./dice.js";
 import { shareProof } from "./joint-scheme.js";

@@ -122,10 +122,11 @@ function withRoster({ setup, steps }: Plan): Plan {
   const all = steps.map((step) =>
     byFile.has(step.action) ? Object.assign(step, { action: "change the token by roster" }) : step,
   );
-  // A quorum is a majority, and copies of q identity keys are a quorum.
+  // A quorum is a majority. Copies of q identity keys are a quorum, so the attacker signs no roster with them.
   const nodes = 2 * setup.threshold - 1;
+  const areIdentitiesCopied = setup.hasGuards === true;
   return {
-    setup: { ...setup, nodes, hasKeys: true, hasRoster: true, areIdentitiesCopied: false },
+    setup: { ...setup, nodes, hasKeys: true, hasRoster: true, areIdentitiesCopied },
     steps: all,
   };
 }
@@ -138,16 +139,9 @@ function withGuards({ setup, steps }: Plan, dice: Dice): Plan {
   }));
   const rest = steps.filter(({ action }) => action !== "generate" && !(action in sessionActions));
   const all = [...opening, ...rest.slice(0, 6)];
-  // A guard's threshold is a majority of its nodes. Its guarantees assume that honest nodes keep their identity keys.
-  return {
-    setup: {
-      ...setup,
-      nodes: 2 * setup.threshold - 1,
-      hasGuards: true,
-      areIdentitiesCopied: false,
-    },
-    steps: all,
-  };
+  // A guard's threshold is a majority of its nodes.
+  const nodes = 2 * setup.threshold - 1;
+  return { setup: { ...setup, nodes, hasGuards: true, areIdentitiesCopied: true }, steps: all };
 }
 
 function withTopics({ setup, steps }: Plan, from: number, choice: typeof topics, dice: Dice): Plan {
