@@ -3,8 +3,6 @@
  * invariants, they require that the key signs as soon as the nodes run, that a retry succeeds, and that no stray share
  * is left.
  */
-import { restartAccepting } from "./administrator.js";
-import type { Store } from "./broker.js";
 import { repair } from "./faults.js";
 import { wait } from "./operations.js";
 import type { Plan } from "./plan.js";
@@ -16,6 +14,7 @@ import {
   requireSuccess,
   reshare,
   scripted,
+  show,
 } from "./script.js";
 import type { World } from "./world.js";
 
@@ -155,19 +154,6 @@ function interrupted(operation: Operation, fault: Fault, point: number): Plan {
     const listed = world.nodes.flatMap(({ kept }) => kept.map(({ dealing }) => dealing));
     requireNoStrayShare(world, isMove ? listed : []);
   });
-}
-
-/** Shows all members this history. Only administrators can make a node accept one that contradicts what it has read. */
-async function show(world: World, store: Store, isAccepted: boolean): Promise<void> {
-  world.broker.intercept = undefined;
-  world.broker.replace(store);
-  world.broker.cut.clear();
-  for (const node of world.nodes) {
-    if (isAccepted) await restartAccepting(world, node);
-    else world.startNode(node);
-  }
-  for (const name of world.clients.keys()) world.startClient(name);
-  await world.run();
 }
 
 const branches: Record<string, (world: World) => Promise<void>> = {

@@ -1,16 +1,22 @@
 /**
  * @module The deterministic simulator of the key life cycle. `invariants.ts` and `recovery.ts` say what it checks.
  *
- *     node dist/test/simulator/main.js FIRST [COUNT] [--also SEED,… | --directed TEXT [--sample]] [--trace] [--keep-going]
+ *     node dist/test/simulator/main.js FIRST [COUNT] [--also SEED,… | --directed TEXT [--sample]] [OPTIONS]
+ *     node dist/test/simulator/main.js --scenarios TEXT [OPTIONS]
  *
  * It runs COUNT seeds from FIRST on, then those of `--also`, and prints a `Summary` as JSON.
  * With `--directed`, the numbers are the points of the fault in each series of `directed.ts` whose name contains TEXT.
  * `--sample` runs only one of those points in each series.
+ * `--scenarios` runs those of `scenarios.ts` whose name contains TEXT.
  * For a seed that violates an invariant, it prints the shrunk steps to stderr and exits with 1.
- * `--trace` adds every event and log line of those steps.
+ * `--trace` adds every event and log line of those steps, and `--keep-going` continues after a violation.
+ * `--mutate NAME` first removes that safety check of `mutations.ts`. It prints steps only with `--trace`.
  */
 import { register } from "node:module";
+import { parseArgs } from "node:util";
 
-// The hook must be in place before any module of the product loads.
+const { mutate } = parseArgs({ options: { mutate: { type: "string" } }, strict: false }).values;
+// The hooks must be in place before any module of the product loads.
+if (mutate !== undefined) register("./mutation-hook.js", import.meta.url, { data: mutate });
 register("./memo.js", import.meta.url);
 await import("./seeds.js");

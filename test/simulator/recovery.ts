@@ -1,7 +1,7 @@
 /**
  * @module The fourth invariant, **recovery**. The faults end, and the hostile nodes no longer count. Then each key that
  * nobody has ended with authority signs again, at most after `thsm cluster recover`, `thsm key keep` and, if its newest
- * dealing has no quorum without the hostile nodes, `thsm key redeal --lost`.
+ * dealing has no quorum without the hostile nodes and the forged confirmations, `thsm key redeal --lost`.
  * The recovery may instead refuse and ask which history is true, but only if honest nodes have read different ones. Shares of dealings that
  * were never activated are gone, because each of them weakens a later refresh.
  */
@@ -29,7 +29,7 @@ export async function checkRecovery(world: World): Promise<void> {
   await world.run();
   // Two rosters take a change by hand, which is not simulated. The other invariants have held up to here.
   if (world.rosters?.isForked === true) return;
-  const isRecovered = !broker.hasLostEvents || (await recoverStore(world, world.entropy));
+  const isRecovered = !broker.hasLostEvents || (await recoverStore(world));
   if (!isRecovered && !ledger.haveDiverged) {
     world.violate(
       "recovery",

@@ -1,6 +1,8 @@
-/** @module The steps and checks of directed runs, which `directed.ts` combines. */
+/** @module The steps and checks of directed runs, which `directed.ts` and `scenarios.ts` combine. */
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { holderNames } from "../../src/keys/dealing.js";
+import { restartAccepting } from "./administrator.js";
+import type { Store } from "./broker.js";
 import { Dealer } from "./dealer.js";
 import { nameOf } from "./ledger.js";
 import type { Plan } from "./plan.js";
@@ -8,15 +10,15 @@ import type { Setup, World } from "./world.js";
 
 /** A plan of one step. Its salt is fixed, so all runs of a script are alike until their faults. */
 export function scripted(
-  sharing: Pick<Setup, "nodes" | "threshold">,
+  choices: Pick<Setup, "nodes" | "threshold"> & Partial<Setup>,
   script: (world: World) => Promise<void>,
 ): Plan {
   const setup = {
-    ...sharing,
     hostileNodes: 0,
     isBobStolen: false,
     destroyDelaySeconds: 0,
     hasKeys: true,
+    ...choices,
   };
   const run = (world: World): Promise<string> => script(world).then(() => "the script runs");
   return { setup, steps: [{ action: "script", run, salt: 1, hops: Infinity }] };
@@ -57,6 +59,19 @@ export async function reshare(world: World, parties: readonly string[]): Promise
   const { dealing: base } = record;
   const move = { parties, threshold: base.threshold, base, lost: [], approvers: holderNames(base) };
   await command(world, (dealer) => dealer.redeal(record, move));
+}
+
+/** Shows all members this history. Only administrators can make a node accept one that contradicts what it has read. */
+export async function show(world: World, store: Store, isAccepted: boolean): Promise<void> {
+  world.broker.intercept = undefined;
+  world.broker.replace(store);
+  world.broker.cut.clear();
+  for (const node of world.nodes) {
+    if (isAccepted) await restartAccepting(world, node);
+    else world.startNode(node);
+  }
+  for (const name of world.clients.keys()) world.startClient(name);
+  await world.run();
 }
 
 /** Requires that the operation ends in a joint dealing that all its receivers confirm. */

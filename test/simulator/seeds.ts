@@ -4,12 +4,13 @@ import { parseArgs } from "node:util";
 import { injected, series } from "./directed.js";
 import { planOf, type Plan } from "./plan.js";
 import { installPlatform } from "./platform.js";
+import { scenarios } from "./scenarios.js";
 import { shrink, simulate, type Outcome } from "./simulate.js";
 import type { Violation } from "./world.js";
 
 export interface Summary {
   seeds: number;
-  readonly failed: string[];
+  readonly failed: (Violation & { readonly run: string })[];
   /** State → how many runs reached it. */
   readonly reached: Record<string, number>;
   /** Purpose → how many joint dealings all their receivers have confirmed. */
@@ -22,17 +23,19 @@ const { values, positionals } = parseArgs({
   options: {
     also: { type: "string" },
     directed: { type: "string" },
+    scenarios: { type: "string" },
+    mutate: { type: "string" },
     sample: { type: "boolean" },
     trace: { type: "boolean" },
     "keep-going": { type: "boolean" },
   },
   allowPositionals: true,
 });
-const [first = NaN, count = 1] = positionals.map(Number);
+const [first = values.scenarios === undefined ? NaN : 0, count = 1] = positionals.map(Number);
 const also = values.also?.split(",").map(Number) ?? [];
 if (![first, count, ...also].every((one) => Number.isSafeInteger(one))) {
   print(
-    "usage: main.js FIRST [COUNT] [--also SEED,… | --directed TEXT [--sample]] [--trace] [--keep-going]",
+    "usage: main.js (FIRST [COUNT] [--also SEED,… | --directed TEXT [--sample]] | --scenarios TEXT) [--mutate NAME] [--trace] [--keep-going]",
   );
   process.exit(2);
 }
@@ -41,7 +44,11 @@ installPlatform();
 // Refusals are exceptions, and their stacks would take much of the time.
 if (values.trace !== true) Error.stackTraceLimit = 0;
 const summary: Summary = { seeds: 0, failed: [], reached: {}, settled: {}, digest: "" };
-if (values.directed === undefined) {
+if (values.scenarios !== undefined) {
+  for (const [name, plan] of Object.entries(scenarios)) {
+    if (name.includes(values.scenarios) && mayContinue()) await run(name, plan);
+  }
+} else if (values.directed === undefined) {
   for (const seed of [...Array.from({ length: count }, (_, i) => first + i), ...also]) {
     if (mayContinue()) await run(`Seed ${seed}`, planOf(seed));
   }
@@ -76,7 +83,8 @@ async function run(name: string, plan: Plan): Promise<Outcome> {
 }
 
 async function report(name: string, failed: Plan, found: Violation): Promise<void> {
-  summary.failed.push(name);
+  summary.failed.push({ run: name, ...found });
+  if (values.mutate !== undefined && values.trace !== true) return;
   const plan = await shrink(failed, found);
   const { violation = found, story } = await simulate(plan, values.trace ? print : undefined);
   print(`${name} violates "${violation.invariant}": ${violation.text}`);

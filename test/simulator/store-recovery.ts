@@ -12,13 +12,14 @@ import type { SimulatedNode } from "./node.js";
 import type { World } from "./world.js";
 
 /** Returns false if the command refuses, and asks people which of the logs is true. All members run again either way. */
-export async function recoverStore(world: World, dice: Dice): Promise<boolean> {
+export async function recoverStore(
+  world: World,
+  falsify: (hostileLog: KeySource) => KeySource = (log) => forged(log, world.entropy),
+): Promise<boolean> {
   const { broker, clock } = world;
   for (const node of world.nodes) node.stop();
   const honest = await Promise.all(world.honest.map((node) => logOf(world, node)));
-  const hostile = (await Promise.all(world.hostile.map((node) => logOf(world, node)))).map((one) =>
-    forged(one, dice),
-  );
+  const hostile = (await Promise.all(world.hostile.map((node) => logOf(world, node)))).map(falsify);
   const empty: Store = { created: clock.time(), messages: [] };
   // The refusals advise moving the store aside, and leaving out false or outdated logs.
   const attempts: [KeySource[], Store][] = [

@@ -1,0 +1,46 @@
+import { execFile } from "node:child_process";
+import { readFile } from "node:fs/promises";
+import { fileURLToPath } from "node:url";
+import { expect } from "chai";
+import { transform } from "esbuild";
+import { needs, slow } from "../support/needs.js";
+import { batchesOf, seedsOf } from "./batches.js";
+import { batchesFor, firstCatch } from "./mutation-trial.js";
+import { mutated, mutations, urlOf } from "./mutations.js";
+
+describe("the simulator's mutations", () => {
+  for (const [name, { edits }] of Object.entries(mutations)) {
+    it(`still applies to the code: ${name}`, async () => {
+      for (const edit of edits) await transform(mutated(await readFile(urlOf(edit), "utf8"), edit));
+    });
+  }
+
+  it("refuses a pattern that is missing or ambiguous", () => {
+    for (const source of ["", "check(); check();"]) {
+      expect(() => mutated(source, ["x.js", "check()", ""])).to.throw("update mutations.ts");
+    }
+  });
+
+  it("tries first only seeds that npm test runs", () => {
+    const seeds = Object.values(batchesOf(false)).flatMap(seedsOf);
+    const first = Object.values(mutations).map(({ caughtBy }) => caughtBy);
+    expect(seeds).to.include.members(first.filter((one) => typeof one === "number"));
+  });
+
+  it("tells a catch from a miss", async () => {
+    const name = "key log sync before erasure";
+    const [promising = []] = batchesFor(name);
+    expect(await firstCatch(name, [["--scenarios", "wrong public key"]])).to.equal(undefined);
+    expect(await firstCatch(name, [promising])).to.include({ invariant: "recovery" });
+  });
+
+  needs(slow)
+    .it("are all caught by the runs of npm test", async () => {
+      const command = fileURLToPath(new URL("mutate.js", import.meta.url));
+      const failure = await new Promise((resolve) => {
+        execFile(process.execPath, [command], (error, out, err) => resolve(error && out + err));
+      });
+      expect(failure).to.equal(null, String(failure));
+    })
+    .timeout(3_600_000);
+});

@@ -1,0 +1,227 @@
+/**
+ * @module Runs in which one safety check is all that prevents harm. Random seeds hardly ever arrange that, because other
+ * checks get in the way. `mutations.ts` names the check behind each scenario.
+ */
+import { publishDecision, type Decision } from "../../src/client/keys/decisions.js";
+import { reasonAfter } from "../../src/streams/erasures.js";
+import { asNode, proofOf } from "./attacker.js";
+import type { Store } from "./broker.js";
+import { repair } from "./faults.js";
+import { JointAttempt } from "./joint-attempt.js";
+import { bodyOf } from "./members.js";
+import { wait } from "./operations.js";
+import type { Plan } from "./plan.js";
+import { dealNumbers, pointIn } from "./scheme.js";
+import {
+  generate,
+  recordOf,
+  refresh,
+  requireSigning,
+  requireSuccess,
+  scripted,
+  show,
+} from "./script.js";
+import { recoverStore } from "./store-recovery.js";
+import type { Setup, World } from "./world.js";
+
+/** A script that starts with a 2-of-n key on these of three nodes. */
+function withKey(
+  holders: readonly string[],
+  script: (world: World) => Promise<void>,
+  setup: Partial<Setup> = {},
+): Plan {
+  return scripted({ nodes: 3, threshold: 2, ...setup }, async (world) => {
+    await requireSuccess(world, () => generate(world, holders));
+    await world.tick(1000);
+    await script(world);
+  });
+}
+
+/** alice publishes a decision, and does not wait for the nodes. */
+async function decide(world: World, decision: (last: string) => Decision): Promise<void> {
+  const [{ bus, name, keys }, record] = [world.clients.get("alice")!, recordOf(world)!];
+  await publishDecision(bus, name, record, decision(record.lastDecision));
+  await keys.catchUp();
+}
+
+const destruction = (last: string): Decision => ({
+  type: "destroyed",
+  reason: reasonAfter(last, "simulated"),
+});
+
+function copyOf(store: Store): Store {
+  return { ...store, messages: [...store.messages] };
+}
+
+function loseStore({ broker, clock }: World): void {
+  broker.replace({ created: clock.time(), messages: [] });
+}
+
+/** A scenario whose fault no longer happens would pass without showing anything. */
+function requirePremise(holds: boolean, what: string): void {
+  if (!holds) throw new Error(`the scenario needs an update: it assumes that ${what}`);
+}
+
+/** Both holders have confirmed, but lose their new shares before they may erase the old ones. Those are then the key. */
+async function newSharesGoMissing(world: World): Promise<void> {
+  const { broker, ledger } = world;
+  const late: (() => void)[] = [];
+  broker.intercept = (payload, pass) =>
+    bodyOf({ payload }).type === "joint-confirmed" && late.push(pass) > 0;
+  await refresh(world);
+  const { hash } = recordOf(world)!.dealing;
+  const aside = ["n1", "n2"].map((name) => {
+    const node = world.node(name);
+    const file = [...node.disk.files].find(([path]) => path.endsWith(`${hash}.share`));
+    requirePremise(file !== undefined, `${name} has stored a new share`);
+    node.stop();
+    node.disk.files.delete(file![0]);
+    // An accident is no erasure, so the invariants must not judge it.
+    ledger.of(name).shares = ledger.sharesOn(node.disk, "usable");
+    node.start();
+    return [node, file!] as const;
+  });
+  await world.run();
+  broker.intercept = undefined;
+  for (const pass of late) pass();
+  await wait(world, 1);
+  requirePremise(recordOf(world)?.others[0]?.state === "retired", "the old dealing is retired");
+  for (const [node, file] of aside) {
+    node.disk.files.set(...file);
+    node.disk.onSharesChanged();
+    node.start();
+  }
+}
+
+/** The key logs never record the destruction. The recovered history shows the key in use, so its shares must exist. */
+async function powerCutAtDestruction(world: World): Promise<void> {
+  for (const { disk } of world.nodes) disk.arm("stall", 1);
+  await decide(world, destruction);
+  await world.run();
+  for (const node of world.nodes) {
+    node.stop();
+    node.disk.cutPower();
+  }
+  loseStore(world);
+  await recoverStore(world);
+  await world.run();
+  requirePremise(recordOf(world)?.state === "active", "no key log has the destruction");
+  requireSigning(world);
+}
+
+/** The revival is already stored when the nodes read the destruction, but their read ends between the two. */
+async function revivalInFlight(world: World): Promise<void> {
+  const { broker } = world;
+  for (const name of world.nodeNames) broker.cut.add(name);
+  await decide(world, destruction);
+  const end = broker.main.messages.length;
+  await decide(world, (after) => ({ type: "revived", after }));
+  broker.cut.clear();
+  for (const { name, link } of world.nodes) {
+    broker.frozen.set(name, end);
+    const { onRead } = link!;
+    link!.onRead = (message) => {
+      broker.frozen.delete(name);
+      onRead(message);
+    };
+  }
+  await wait(world, 1);
+  requireSigning(world);
+}
+
+/**
+ * NATS shows the nodes a history that it has altered, and a destruction in it. Then the true history returns.
+ * A node that restarts knows of the alteration by then. One that keeps running has yet to compare.
+ */
+function destructionInFalseHistory(doNodesRestart: boolean): (world: World) => Promise<void> {
+  return async (world) => {
+    const { broker } = world;
+    const [original, altered] = [broker.main, copyOf(broker.main)];
+    const { messages } = altered;
+    messages.splice(-1, 1, { ...messages[0]!, seq: messages.length });
+    broker.replace(altered);
+    if (doNodesRestart) await show(world, altered, false);
+    await decide(world, destruction);
+    await wait(world, 1);
+    await show(world, original, false);
+    requireSigning(world);
+  };
+}
+
+/** The record has the true verification keys, so each share matches it. Its public key is another. */
+async function wrongPublicKey(world: World): Promise<void> {
+  const [alice, { keyId, dealing }] = [world.clients.get("alice")!, recordOf(world)!];
+  const publish = (fields: { public?: string }): Promise<string> => {
+    if (fields.public === undefined) return alice.say(keyId, fields);
+    const numbers = Buffer.from(fields.public, "base64url");
+    pointIn(dealNumbers()).copy(numbers);
+    return alice.say(keyId, { ...fields, public: numbers.toString("base64url") });
+  };
+  world.command(alice, async () => {
+    const attempt = new JointAttempt(alice, keyId, publish);
+    await attempt.propose({ proposal: dealing.hash, dealers: [1, 2] });
+    await attempt.record();
+    await attempt.awaitAcceptance();
+  });
+  await world.run();
+  requirePremise(recordOf(world)?.others.length === 1, "the wrong dealing is recorded");
+}
+
+/** Only the hostile node has seen a destruction, which NATS withheld from the others. It adds that to its key log. */
+async function paddedKeyLog(world: World): Promise<void> {
+  const { broker } = world;
+  broker.withheld.set("alice", []);
+  await decide(world, destruction);
+  const [destroyed] = broker.withheld.get("alice") ?? [];
+  broker.withheld.clear();
+  loseStore(world);
+  await recoverStore(world, ({ name, messages }) => {
+    const padded = { created: "", messages: [...messages] };
+    broker.append(padded, destroyed!);
+    return { name, messages: padded.messages };
+  });
+  await world.run();
+  requireSigning(world);
+}
+
+/**
+ * A copy of n2's identity key confirms a refresh that n2 has not seen activated. After a rollback, n2 erases that share.
+ * The true history then shows a confirmed dealing without a quorum, and the old shares must still be of use.
+ */
+async function forgedConfirmation(world: World): Promise<void> {
+  const { broker, ledger } = world;
+  const [original, earlier] = [broker.main, copyOf(broker.main)];
+  world.eavesdropper = ({ type, key, proposal }) => {
+    if (type !== "joint-activated") return;
+    broker.cut.add("n2");
+    const proof = proofOf(world, "n2", proposal);
+    const event = { type: "joint-confirmed", proposal, party: 2, proof };
+    broker.send(() => asNode(world, "n2", key, event));
+  };
+  await refresh(world);
+  world.eavesdropper = undefined;
+  await show(world, earlier, true);
+  await wait(world, 1);
+  await show(world, original, true);
+  const { hash, confirmed, parties } = recordOf(world)!.dealing;
+  const hasShare = ledger.of("n2").shares.has(ledger.dealings.get(hash)!);
+  requirePremise(confirmed.size === parties.length && !hasShare, "n2 lacks a confirmed share");
+  repair(world, world.entropy);
+}
+
+const [two, three] = [
+  ["n1", "n2"],
+  ["n1", "n2", "n3"],
+];
+
+export const scenarios: Readonly<Record<string, Plan>> = {
+  "new shares go missing": withKey(three, newSharesGoMissing),
+  "power cut at a destruction": withKey(three, powerCutAtDestruction),
+  "revival in flight": withKey(three, revivalInFlight),
+  "false history under running nodes": withKey(three, destructionInFalseHistory(false)),
+  "false history at a restart": withKey(three, destructionInFalseHistory(true)),
+  "wrong public key": withKey(three, wrongPublicKey),
+  "padded key log": withKey(three, paddedKeyLog, { hostileNodes: 1 }),
+  "forged confirmation, no spare share": withKey(two, forgedConfirmation),
+  "forged confirmation, hostile spare": withKey(three, forgedConfirmation, { hostileNodes: 1 }),
+};
