@@ -5,10 +5,9 @@ import type { JointPlan, JointScheme, JointValues } from "../scheme/joint.js";
 import { jointSchemeOf } from "../scheme/schemes.js";
 import type { JointDealt, JointReady } from "../streams/joint.js";
 import type { Proposal } from "../streams/key-event.js";
-import { fromBase64url, fromHex } from "../util/encoding.js";
+import { fromBase64url } from "../util/encoding.js";
 import type { DealingRecord } from "./dealing.js";
 import { followsFrom, thresholdKeyOf } from "./group-key.js";
-import { hashOf } from "./joint.js";
 import {
   dealingWith,
   redealsOf,
@@ -16,6 +15,7 @@ import {
   type KeyRecord,
   type RedealRequest,
 } from "./key-record.js";
+import { contextOf, hashOf } from "./protocol-hash.js";
 
 export type Announcement = Pick<JointReady, "sealingKey" | "subsetKeys" | "commitmentHash">;
 
@@ -153,11 +153,6 @@ export function recordFault(
     if (error instanceof HsmError) return error.message;
     throw error;
   }
-}
-
-/** What a proof is bound to. */
-export function contextOf(label: string, ...values: readonly unknown[]): Uint8Array {
-  return fromHex(hashOf(label, ...values), "context");
 }
 
 function bytesOf(text: string): Uint8Array {

@@ -2,7 +2,6 @@
  * @module Who authorises a joint dealing: every receiver announces a one-time key, and then every dealer commits to its
  * sub-shares. A resharing also needs the approvals of a redeal. These rules check no arithmetic; `joint-round.ts` does.
  */
-import { hash as digestOf } from "node:crypto";
 import type { JointRecorded } from "../streams/joint.js";
 import { ascending } from "../util/threshold.js";
 import { custodianSetFault, namedCustodianSet } from "./backups.js";
@@ -16,6 +15,7 @@ import {
   type Outcome,
   type Support,
 } from "./key-record.js";
+import { hashOf } from "./protocol-hash.js";
 import { optionsOf } from "./redeal.js";
 import { conflict, isRefusal, unauthorised, unknownProposal, type KeyRefusal } from "./refusal.js";
 import { requiringVersion } from "../streams/key-event.js";
@@ -155,8 +155,4 @@ export function recordedTerms(
   const requires = [...new Set([...(proposal.requires ?? []), "resharing", ...guard])];
   const sharing = { parties, threshold, minimum: receivers.length };
   return { version: requiringVersion, requires, purpose, transcript, clients, ...sharing };
-}
-
-export function hashOf(label: string, ...values: readonly unknown[]): string {
-  return digestOf("sha256", JSON.stringify([`thsm/v1 joint ${label}`, ...values]), "hex");
 }

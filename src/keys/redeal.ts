@@ -21,6 +21,7 @@ import {
   type Support,
 } from "./key-record.js";
 import { conflict, unauthorised } from "./refusal.js";
+import { falselyConfirmed } from "./settlement.js";
 import { survivorsFault } from "./survivors.js";
 
 /** The dealing that a request starts from, whose holders must approve. */
@@ -107,7 +108,9 @@ export function canRedealFromEarlier(
   earlier: DealingRecord,
   lost: readonly string[],
 ): boolean {
-  return isUsable(earlier, lost) && !isUsable(dealing, lost);
+  // Proofs are slow to verify, so a replay of ordinary requests must not get that far.
+  if (earlier === dealing || !isUsable(earlier, lost)) return false;
+  return !isUsable(dealing, [...lost, ...falselyConfirmed(dealing)]);
 }
 
 /** Whether a dealing has signed, and has a quorum without these nodes. Its own `lost` does not count: a restore sets it without approval. */

@@ -12,7 +12,8 @@ export function batchesFor(name: string): (readonly string[])[] {
 
 /**
  * Returns the first violation under the mutation, or undefined if there is none.
- * @throws if a failure says nothing about the check: the mutated code is broken, or the unchanged code fails too
+ * @throws if a failure says nothing about the check: the mutated code is broken, the unchanged code fails too, or
+ * one of several edits is enough
  */
 export async function firstCatch(
   name: string,
@@ -26,7 +27,17 @@ export async function firstCatch(
     const unchanged = await runBatch(words);
     if (unchanged.failed.length > 0)
       throw new Error(`the unchanged code fails too: ${unchanged.report}`);
+    await requireMasking(name, words);
     return found;
   }
   return undefined;
+}
+
+/** Otherwise the catch would show nothing about the other checks that are removed with it. */
+async function requireMasking(name: string, words: readonly string[]): Promise<void> {
+  const { length } = mutationNamed(name).edits;
+  for (let part = 1; length > 1 && part <= length; part++) {
+    const { failed } = await runBatch([...words, "--mutate", `${name}#${part}`]);
+    if (failed.length > 0) throw new Error(`edit ${part} is caught alone: list the edits singly`);
+  }
 }

@@ -30,7 +30,7 @@ describe("the simulator's mutations", () => {
   it("tells a catch from a miss", async () => {
     const name = "key log sync before erasure";
     const [promising = []] = batchesFor(name);
-    expect(await firstCatch(name, [["--scenarios", "wrong public key"]])).to.equal(undefined);
+    expect(await firstCatch(name, [["--scenarios", "wrong record"]])).to.equal(undefined);
     expect(await firstCatch(name, [promising])).to.include({ invariant: "recovery" });
   });
 

@@ -13,10 +13,10 @@ export interface Mutation {
   readonly caughtBy: number | string;
 }
 
-const erasures = "node/keys/erasures.js";
 const rule = "node/keys/erasure-rule.js";
+const waits = "node/keys/waits.js";
 const participant = "node/keys/joint-participant.js";
-const keyLogSync: Edit = ["node/keys/custody.js", "await options.keyLog.sync()", ""];
+const guardChecks = "node/keys/guard-checks.js";
 
 function one(caughtBy: Mutation["caughtBy"], ...edit: Edit): Mutation {
   return { edits: [edit], caughtBy };
@@ -24,37 +24,65 @@ function one(caughtBy: Mutation["caughtBy"], ...edit: Edit): Mutation {
 
 export const mutations: Readonly<Record<string, Mutation>> = {
   "sync in writeFileDurably": one(
-    1,
+    321,
     "identity/secret-file.js",
     "writeFile(bytes);\n        await file.sync()",
     "writeFile(bytes)",
   ),
-  "keep an unrecorded share that was active": one(1, rule, "undefined && !wasActive", "undefined"),
-  "proofs before erasure": one(1, rule, "isUnproven(dealing)", "false"),
-  "validity of joint-ready": one(1, participant, "round.wronglyReady(joint)", "[]"),
-  "dealer's own console approval": one(
-    1,
-    "node/keys/redeals.js",
-    "dealers.includes(this.#options.node)",
-    "false",
+  "keep an unrecorded share that was active": one(
+    4208,
+    rule,
+    "undefined && !wasActive",
+    "undefined",
   ),
+  "all parties confirm before erasure": one(321, rule, "< dealing.parties.length", "=== 0"),
+  "proofs before erasure": one(1_000_079, rule, "isUnproven(dealing)", "false"),
+  "a successor has the same public key": one(1_000_079, "keys/settlement.js", "isSameKey && ", ""),
   "lacksShareOf before erasure": one(
     "new shares go missing",
     rule,
     "lacksShareOf(dealing)",
     "false",
   ),
-  "key log sync before erasure": one("power cut at a destruction", ...keyLogSync),
+  "key log sync before erasure": one(
+    "power cut at a destruction",
+    "node/keys/custody.js",
+    "await options.keyLog.sync()",
+    "",
+  ),
   "isCurrent before erasure": one(
-    "revival in flight",
-    erasures,
+    "revival behind an outage",
+    "node/keys/erasures.js",
     "? await isCurrent(this.#options)",
     "? true",
   ),
-  "receiver recomputes the record": one(
-    "wrong public key",
-    participant,
-    "!followsFrom(recorded, round.next(joint))",
+  "isCurrent reads to the end": one("late revival", waits, "await catchUp()", ""),
+  "isCurrent compares the history": one(
+    "destruction in a false history",
+    waits,
+    "await requireHistory()",
+    "",
+  ),
+  "isCurrent requires an intact history": one(
+    "destruction in a false history",
+    waits,
+    "return guard.isIntact",
+    "return true",
+  ),
+  "a revival closes the deletion delay": one(40, rule, " || isClosed(id)", ""),
+  "undestroyable keys wait for the administrator": one(1236, rule, "isUndestroyable || ", ""),
+  "deletion delay after a restore": one(1236, rule, 'found = "restore"', 'return "handover"'),
+  "only the token's clients decide": one(
+    12_998,
+    "keys/key-life.js",
+    "!members.mayUse(event.client, token)",
+    "false",
+  ),
+  "fall back to the previous dealing": one(2739, "keys/key-life.js", "fallBack(after)", "after"),
+  "a false confirmation is no share": one(
+    "forged confirmation",
+    "keys/settlement.js",
+    "confirmed.has(parties.indexOf(node) + 1)",
     "false",
   ),
   "checkEndings in recovery": one(
@@ -63,70 +91,50 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "...checkEndings(logged, logs, quorum)",
     "",
   ),
-  "isCurrent reads to the end": one(
-    "revival in flight",
-    "node/keys/waits.js",
-    "await catchUp()",
-    "",
-  ),
-  "isCurrent compares the history": one(
-    "false history under running nodes",
-    "node/keys/waits.js",
-    "await requireHistory()",
-    "",
-  ),
-  // The key log refuses to sync while the history is in doubt, so either check stops this erasure.
-  "no erasure while the history is in doubt": {
-    edits: [["node/keys/waits.js", "return guard.isIntact", "return true"], keyLogSync],
-    caughtBy: "false history at a restart",
-  },
-  "a false confirmation is no share": one(
-    "forged confirmation, no spare share",
-    "keys/settlement.js",
-    "confirmed.has(parties.indexOf(node) + 1)",
-    "false",
-  ),
-  "all parties confirm before erasure": one(
-    1,
-    rule,
-    "dealing.confirmed.size < dealing.parties.length",
-    "dealing.confirmed.size === 0",
-  ),
-  "a revival closes the deletion delay": one(1, rule, " || isClosed(id)", ""),
-  "undestroyable keys wait for the administrator": one(1, rule, "isUndestroyable || ", ""),
-  "deletion delay after a restore": one(1, rule, 'found = "restore"', 'return "handover"'),
-  "fall back to the previous dealing": one(1, "keys/key-life.js", "fallBack(after)", "after"),
-  "a successor has the same public key": one(1, "keys/settlement.js", "isSameKey && ", ""),
-  "only the token's clients decide": one(
-    1,
-    "keys/key-life.js",
-    "!members.mayUse(event.client, token)",
+  "validity of joint-ready": one(1_000_193, participant, "round.wronglyReady(joint)", "[]"),
+  "dealer's own console approval": one(
+    1_000_137,
+    "node/keys/redeals.js",
+    "dealers.includes(this.#options.node)",
     "false",
   ),
   "a node's own settings limit a generation": one(
-    1,
+    1_000_078,
     "node/keys/admission.js",
     "generationFault(cluster.keys, threshold, custodians)",
     "undefined",
   ),
+  // No share matches a wrong record of the scheme without arithmetic. joint-rules.test.ts tests the first check alone.
+  "receiver recomputes the record, or checks its share against it": {
+    edits: [
+      [participant, "!followsFrom(recorded, round.next(joint))", "false"],
+      ["node/keys/share-intake.js", "await entry.key().isShareOf(entry.party, plain)", "true"],
+    ],
+    caughtBy: "wrong record",
+  },
   "a node signs nothing that it has closed": one(
-    1,
-    "node/keys/guard-checks.js",
+    3_000_002,
+    guardChecks,
     " && !closed.includes(id)",
     "",
   ),
-  "a guard limits the resharing": one(
-    1,
-    "node/keys/guard-checks.js",
-    "changeViolation(guard, change)",
-    "undefined",
-  ),
+  // A node deals only while its own guard is the one that the rules apply.
+  "the node or the rules limit a resharing to the guard's nodes": {
+    edits: [
+      [guardChecks, "changeViolation(guard, change)", "undefined"],
+      ["keys/guard.js", "changeViolation(guardInForce(after), one)", "undefined"],
+    ],
+    caughtBy: 3_000_003,
+  },
 };
 
+/** `NAME#2` is only the second edit of that mutation. */
 export function mutationNamed(name: string): Mutation {
-  const mutation = mutations[name];
-  if (mutation === undefined) throw new Error(`mutations.ts has no mutation "${name}"`);
-  return mutation;
+  const [whole = "", part] = name.split("#");
+  const mutation = mutations[whole];
+  if (mutation === undefined) throw new Error(`mutations.ts has no mutation "${whole}"`);
+  if (part === undefined) return mutation;
+  return { ...mutation, edits: mutation.edits.slice(Number(part) - 1, Number(part)) };
 }
 
 export function urlOf([file]: Edit): URL {

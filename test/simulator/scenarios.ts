@@ -3,6 +3,7 @@
  * checks get in the way. `mutations.ts` names the check behind each scenario.
  */
 import { publishDecision, type Decision } from "../../src/client/keys/decisions.js";
+import { countEveryMs } from "../../src/node/keys/waits.js";
 import { reasonAfter } from "../../src/streams/erasures.js";
 import { asNode, proofOf } from "./attacker.js";
 import type { Store } from "./broker.js";
@@ -11,7 +12,7 @@ import { JointAttempt } from "./joint-attempt.js";
 import { bodyOf } from "./members.js";
 import { wait } from "./operations.js";
 import type { Plan } from "./plan.js";
-import { dealNumbers, pointIn } from "./scheme.js";
+import { dealNumbers } from "./scheme.js";
 import {
   generate,
   recordOf,
@@ -48,6 +49,8 @@ const destruction = (last: string): Decision => ({
   type: "destroyed",
   reason: reasonAfter(last, "simulated"),
 });
+
+const revival = (after: string): Decision => ({ type: "revived", after });
 
 function copyOf(store: Store): Store {
   return { ...store, messages: [...store.messages] };
@@ -109,58 +112,63 @@ async function powerCutAtDestruction(world: World): Promise<void> {
   requireSigning(world);
 }
 
-/** The revival is already stored when the nodes read the destruction, but their read ends between the two. */
-async function revivalInFlight(world: World): Promise<void> {
+/** The revival is already stored when the nodes read the destruction, but their links fail between the two. */
+async function revivalBehindOutage(world: World): Promise<void> {
   const { broker } = world;
   for (const name of world.nodeNames) broker.cut.add(name);
   await decide(world, destruction);
   const end = broker.main.messages.length;
-  await decide(world, (after) => ({ type: "revived", after }));
+  await decide(world, revival);
   broker.cut.clear();
   for (const { name, link } of world.nodes) {
     broker.frozen.set(name, end);
     const { onRead } = link!;
     link!.onRead = (message) => {
-      broker.frozen.delete(name);
+      if (message.seq === end) broker.cut.add(name);
       onRead(message);
     };
   }
   await wait(world, 1);
+  requirePremise(broker.cut.size === world.nodes.length, "all nodes have read the destruction");
+  repair(world, world.entropy);
+  await wait(world, 1);
   requireSigning(world);
 }
 
-/**
- * NATS shows the nodes a history that it has altered, and a destruction in it. Then the true history returns.
- * A node that restarts knows of the alteration by then. One that keeps running has yet to compare.
- */
-function destructionInFalseHistory(doNodesRestart: boolean): (world: World) => Promise<void> {
-  return async (world) => {
-    const { broker } = world;
-    const [original, altered] = [broker.main, copyOf(broker.main)];
-    const { messages } = altered;
-    messages.splice(-1, 1, { ...messages[0]!, seq: messages.length });
-    broker.replace(altered);
-    if (doNodesRestart) await show(world, altered, false);
-    await decide(world, destruction);
-    await wait(world, 1);
-    await show(world, original, false);
-    requireSigning(world);
-  };
+/** The revival is stored in the last second of the deletion delay, and NATS has not notified the nodes yet. */
+async function lateRevival(world: World): Promise<void> {
+  await decide(world, destruction);
+  await world.run();
+  await world.tick(1000 * world.destroyDelaySeconds - 500);
+  // The nodes poll the stream whenever time passes, so it passes before the revival.
+  world.clock.jump(countEveryMs);
+  await world.run();
+  await decide(world, revival);
+  await world.tick(0);
+  await wait(world, 1);
+  requireSigning(world);
 }
 
-/** The record has the true verification keys, so each share matches it. Its public key is another. */
-async function wrongPublicKey(world: World): Promise<void> {
+/** NATS shows running nodes a history that it has altered, and a destruction in it. Then the true history returns. */
+async function destructionInFalseHistory(world: World): Promise<void> {
+  const { broker } = world;
+  const [original, altered] = [broker.main, copyOf(broker.main)];
+  const { messages } = altered;
+  messages.splice(-1, 1, { ...messages[0]!, seq: messages.length });
+  broker.replace(altered);
+  await decide(world, destruction);
+  await wait(world, 1);
+  await show(world, original, false);
+  requireSigning(world);
+}
+
+/** The client records a sharing of the right key that is not the one which the nodes have dealt. */
+async function wrongRecord(world: World): Promise<void> {
   const [alice, { keyId, dealing }] = [world.clients.get("alice")!, recordOf(world)!];
-  const publish = (fields: { public?: string }): Promise<string> => {
-    if (fields.public === undefined) return alice.say(keyId, fields);
-    const numbers = Buffer.from(fields.public, "base64url");
-    pointIn(dealNumbers()).copy(numbers);
-    return alice.say(keyId, { ...fields, public: numbers.toString("base64url") });
-  };
   world.command(alice, async () => {
-    const attempt = new JointAttempt(alice, keyId, publish);
+    const attempt = new JointAttempt(alice, keyId, (fields) => alice.say(keyId, fields));
     await attempt.propose({ proposal: dealing.hash, dealers: [1, 2] });
-    await attempt.record();
+    await attempt.record({ public: dealNumbers(dealing.proposal.public) });
     await attempt.awaitAcceptance();
   });
   await world.run();
@@ -217,10 +225,10 @@ const [two, three] = [
 export const scenarios: Readonly<Record<string, Plan>> = {
   "new shares go missing": withKey(three, newSharesGoMissing),
   "power cut at a destruction": withKey(three, powerCutAtDestruction),
-  "revival in flight": withKey(three, revivalInFlight),
-  "false history under running nodes": withKey(three, destructionInFalseHistory(false)),
-  "false history at a restart": withKey(three, destructionInFalseHistory(true)),
-  "wrong public key": withKey(three, wrongPublicKey),
+  "revival behind an outage": withKey(three, revivalBehindOutage),
+  "late revival": withKey(three, lateRevival, { destroyDelaySeconds: 30 }),
+  "destruction in a false history": withKey(three, destructionInFalseHistory),
+  "wrong record": withKey(three, wrongRecord),
   "padded key log": withKey(three, paddedKeyLog, { hostileNodes: 1 }),
   "forged confirmation, no spare share": withKey(two, forgedConfirmation),
   "forged confirmation, hostile spare": withKey(three, forgedConfirmation, { hostileNodes: 1 }),

@@ -50,10 +50,8 @@ class TaggedKey extends ToyKey {
     this.point = bytesIn(record).subarray(0, pointLength);
   }
 
-  /** As in the real schemes, a share is checked against its verification key alone, and not against the public key. */
   override isShareOf(party: number, secret: Uint8Array): boolean {
-    const tag = bytesIn(this.record).subarray(pointLength);
-    return Buffer.concat([tag, Buffer.of(party)]).equals(secret.subarray(pointLength));
+    return Buffer.concat([bytesIn(this.record), Buffer.of(party)]).equals(secret);
   }
 }
 

@@ -1,9 +1,15 @@
 /**
- * @module Proof of knowledge of an integer s with v_i = v^s.
+ * @module Proof of knowledge of an integer s with v_i² = v^(2s).
+ *
+ * It shows v_i = v^s only up to an element of small order: with −v_i, every even challenge passes. That is enough for an
+ * erasure, because the prover still knows s. With safe primes, squaring removes all such elements.
  *
  * Schnorr's proof alone does not show that for a base that the prover chose. With v = w^e and v_i = w^a, the exponent
  * is the fraction a/e. Such a record is sound, needs no private key, and can answer every challenge that e divides. So
  * the same response must also open a commitment P to s in a group where the prover has no roots.
+ *
+ * That group's modulus M has 2048 bits, which limits soundness to about 112 bits for keys of any size. M is not known to
+ * have safe primes, so g need not be a power of h. Someone who factors M may then learn s modulo a small number from P.
  */
 import { hedgedRandom } from "../../native/hedged-random.js";
 import { bytesToNumber, concatBytes, framedHash, numberToBytes } from "../math/bytes.js";
