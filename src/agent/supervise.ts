@@ -1,9 +1,10 @@
 /** @module Runs nats-server and the agent as two children, so that the agent's death does not end their container. */
 import { spawn } from "node:child_process";
-import { mkdir } from "node:fs/promises";
+import { mkdir, readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { agentFiles, readAgentConfig } from "../deployment/agent-config.js";
+import { restrictsLogins } from "../deployment/server-conf.js";
 import { HsmError } from "../errors.js";
 import type { Logger } from "../log.js";
 import { natsServerProgram } from "./server-process.js";
@@ -18,9 +19,7 @@ export async function supervise(configFile: string, log: Logger, stop: AbortSign
   const signal = AbortSignal.any([stop, serverEnded.signal]);
   const conf = join(dirname(configFile), agentFiles.serverConf);
   // The agent stops first, because it needs the server to finish a trim.
-  const server = run(natsServerProgram(), ["-c", conf], agentEnded.signal).finally(() =>
-    serverEnded.abort(),
-  );
+  const server = runServer(conf, log, agentEnded.signal).finally(() => serverEnded.abort());
   const args = [...process.execArgv, process.argv[1] ?? "", "--config", configFile];
   while (!signal.aborted) {
     const reason = await run(process.execPath, args, signal);
@@ -32,6 +31,19 @@ export async function supervise(configFile: string, log: Logger, stop: AbortSign
   const reason = await server;
   if (!stop.aborted)
     throw new HsmError("ERR_BROKER", `nats-server has stopped (${reason}): see its log above`);
+}
+
+/** Waits until the agent has rewritten a damaged file. */
+async function runServer(conf: string, log: Logger, signal: AbortSignal): Promise<string> {
+  while (!restrictsLogins(await readFile(conf, "utf8").catch(() => ""))) {
+    log.error(
+      { event: "server-conf-incomplete", path: conf },
+      "waiting for a complete server.conf",
+    );
+    await delay(restartMs, undefined, { signal }).catch(() => undefined);
+    if (signal.aborted) return "it never started";
+  }
+  return await run(natsServerProgram(), ["-c", conf], signal);
 }
 
 /** Resolves with the reason why the child has ended. */

@@ -23,7 +23,7 @@ export { clearNode, type Cleared } from "./clear-node.js";
 export { withOperator, type Operator } from "../members/operator.js";
 export { followRosters } from "../members/member.js";
 export { RosterWatch, type RosterProgress } from "./status/roster-progress.js";
-export { toleranceOf } from "./status/key-loss.js";
+export { spareWarning, toleranceOf } from "./status/key-loss.js";
 export { needsRestoreWithout } from "./status/margins.js";
 export { automaticThreshold, defaultBackup } from "./default-backup.js";
 export { custodianSetOf } from "./changes/backup.js";

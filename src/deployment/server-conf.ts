@@ -159,6 +159,11 @@ function checksumLine(body: string): string {
   return `# Checksum of the lines above: ${hash("sha256", body)}\n`;
 }
 
+/** Whether a server may start with it. With an empty or truncated file, it would admit everyone. As in thsm-nats.service. */
+export function restrictsLogins(text: string): boolean {
+  return /^ *(accounts|authorization|include|operator)/m.test(text);
+}
+
 /** Whether the text is exactly what an agent of any version wrote. */
 export function isWrittenByAgent(text: string): boolean {
   const body = text.slice(0, -checksumLine("").length);

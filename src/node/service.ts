@@ -162,6 +162,8 @@ async function connectToNats(options: NodeOptions, undo: Undo): Promise<Link> {
 }
 
 interface Outgoing extends Backlog {
+  /** Whether the journal's damage is on record already. */
+  readonly isReported: boolean;
   readonly outbox: NodeOutbox;
   readonly answers: Answers;
 }
@@ -202,7 +204,11 @@ async function resumeJournal(
   });
   undo.push(() => outbox.close());
   checkpoints.publishVia(outbox);
-  return { ...backlog, outbox, answers };
+  // A new journal must begin with the report. After any other first message and a crash, it would look whole.
+  const { damage, last } = journal;
+  const isReported = damage !== undefined && last === undefined;
+  if (isReported) await publishRecovery({ node, outbox, now }, damage);
+  return { ...backlog, outbox, answers, isReported };
 }
 
 interface History {
@@ -410,7 +416,8 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   });
   await announcements.publishStarted();
   const { damage } = parts.journal;
-  if (damage !== undefined) await publishRecovery({ node, outbox, now }, damage);
+  if (damage !== undefined && !parts.isReported)
+    await publishRecovery({ node, outbox, now }, damage);
   const logFailure = (error: unknown): void => {
     log.error(
       { event: "a-periodic-task-failed", error: describeError(error) },

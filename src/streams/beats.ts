@@ -67,6 +67,7 @@ export const mostGrants = 1024;
  * - `inactive`: by the node's own cluster.toml, the key was never activated.
  * - `unsupported`: the dealing requires a feature that the node's release lacks.
  * - `variable-time`: it refuses ECDSA, because it has no constant-time arithmetic.
+ * - `unconfirmed`: it has lost state that protects the share, and waits for its administrator.
  * - `rate-limited`: the key has reached its rate limit.
  * - `rate-file`: the node cannot read or write the file that counts the key's signatures.
  */
@@ -79,6 +80,7 @@ export const shareCauses = [
   "inactive",
   "unsupported",
   "variable-time",
+  "unconfirmed",
   "rate-limited",
   "rate-file",
 ] as const;

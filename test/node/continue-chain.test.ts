@@ -1,8 +1,9 @@
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, rm, utimes, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { silentLogger as log } from "../../src/log.js";
+import { Answers } from "../../src/node/signing/answers.js";
 import { continueChain } from "../../src/node/storage/continue-chain.js";
 import { segmentPath } from "../../src/node/storage/journal-segments.js";
 import { Journal } from "../../src/node/storage/journal.js";
@@ -40,10 +41,11 @@ describe("a journal of six messages, one per file, whose third is a key event", 
   });
 
   /** The streams end with message `stored`. */
-  async function start(kept: number, marker: number | "", stored = 6): Promise<object> {
+  async function start(kept: number, marker: number | "", stored = 6, ageMs = 0): Promise<object> {
     for (let n = kept + 1; n <= 6; n++) await rm(segmentPath(directory, n));
     const markerPath = join(directory, "published");
     await writeFile(markerPath, String(marker));
+    await utimes(markerPath, new Date(), new Date(Date.now() - ageMs));
     journal = await open();
     let asks = false;
     await continueChain({
@@ -74,10 +76,35 @@ describe("a journal of six messages, one per file, whose third is a key event", 
     ["reuses no number that the streams have lost too", [0, 6, 4], { ...unaided, isLinked: false }],
     ["needs the administrator if the marker was reverted with it", [4, 4], asking],
     ["needs the administrator if a key event follows the marker", [0, 2], asking],
+    [
+      "needs the administrator in a backup whose marker is newer than its journal",
+      [3, 4, 6, 61_000],
+      asking,
+    ],
+    ["needs the administrator in a backup without a journal", [0, 4, 6, 61_000], asking],
+    ["continues from the streams with an old marker that is complete", [0, 6, 6, 61_000], unaided],
     ["needs the administrator on an empty disk", [0, ""], asking],
   ];
   for (const [title, parameters, expected] of cases)
     it(title, async () => expect(await start(...parameters)).to.deep.equal(expected));
+
+  it("knows of lost answers after a second start too, until their requests have expired", async () => {
+    const hasGaps = async (nowMs: number): Promise<boolean> => {
+      const answers = new Answers();
+      await answers.restore(journal, nowMs, 60_000);
+      return answers.hasGaps;
+    };
+    journal = await open();
+    expect(await hasGaps(Date.now())).to.equal(false);
+    await journal.close();
+    await start(2, 6);
+    expect(await hasGaps(Date.now())).to.equal(true);
+    await journal.append("THSM_AUDIT", "thsm.v1.audit.node.n1", { time: new Date().toISOString() });
+    await journal.close();
+    journal = await open();
+    expect(await hasGaps(Date.now())).to.equal(true);
+    expect(await hasGaps(Date.now() + 61_000)).to.equal(false);
+  });
 
   it("continues from the streams if its newest line is garbage", async () => {
     await writeFile(segmentPath(directory, 6), "garbage\n");

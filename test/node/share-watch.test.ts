@@ -71,7 +71,7 @@ describe("the check of a node's share files", () => {
     return unusableShares({
       shares,
       store,
-      custody: { kept: [] },
+      custody: { kept: [], inventory: { locks: () => false } },
       keys: { isLoaded: () => memory.isLoaded, isStopped: () => memory.isStopped },
       rates: { refusalCause: () => undefined },
     }).get(key);

@@ -118,8 +118,45 @@ describe("a node that has lost state", function () {
     await rig.publish("alice", { type: "destroyed", proposal: rig.record.hash });
     expect(rig.shareCounts).to.deep.equal([1, 0, 0]);
     expect(await confirm("n1", "n2")).to.deep.equal([]);
-    expect(rig.shareCounts).to.deep.equal([0, 0, 0]);
+    // Its administrator may have run `thsm node keep`.
+    expect(rig.shareCounts).to.deep.equal([1, 0, 0]);
+    expect(custodyOf("n1").kept.map(({ cause }) => cause)).to.deep.equal(["destroyed"]);
   });
+
+  it("keeps a share that THSM_KEY lacks, also if all nodes forget that it has signed", async () => {
+    const earlier = new Set(rig.bodies.map(({ type }) => type));
+    await rig.complete([1, 2]);
+    await takeInventory();
+    await rig.rewrite(({ type }) => earlier.has(type));
+    for (const node of nodes) {
+      await writeFile(fileOf(node, "active"), "");
+      await rig.restart(node, {});
+    }
+    for (const node of nodes)
+      expect(await confirm(node, node === "n2" ? "n3" : "n2")).to.deep.equal([]);
+    for (const node of nodes) await rig.restart(node, {});
+    expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
+  });
+
+  for (const [what, hidden] of Object.entries({
+    guard: /^(statement|guard)-/,
+    veto: /^statement-vetoed/,
+  })) {
+    it(`gets no code from a node without a share while NATS hides the ${what}`, async () => {
+      await rig.close();
+      people = new GuardRig((rig = await JointRig.start()));
+      await rig.deal(["n1", "n2"]);
+      await people.decide(await people.submit(people.guardText()), ["n1", "n2"]);
+      const vetoed = await people.submit(people.signText());
+      await people.veto(vetoed);
+      await takeInventory();
+      expect((await ask("n3")).code).to.not.equal("");
+      await rm(fileOf("n1", guardFile));
+      await rig.rewrite(({ type }) => !hidden.test(type));
+      expect(await confirm("n1", "n3")).to.have.length(1);
+      expect(people.signers(vetoed)).to.deep.equal([]);
+    });
+  }
 
   it("reports a damaged inventory, and needs no confirmation for it", async () => {
     await writeFile(fileOf("n1", "inventory"), "");

@@ -36,7 +36,8 @@ export async function firstCatch(
 /** Otherwise the catch would show nothing about the other checks that are removed with it. */
 async function requireMasking(name: string, words: readonly string[]): Promise<void> {
   const { length } = mutationNamed(name).edits;
-  for (let part = 1; length > 1 && part <= length; part++) {
+  if (length === 1) return;
+  for (let part = 1; part <= length; part++) {
     const { failed } = await runBatch([...words, "--mutate", `${name}#${part}`]);
     if (failed.length > 0) throw new Error(`edit ${part} is caught alone: list the edits singly`);
   }

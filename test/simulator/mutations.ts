@@ -69,6 +69,18 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "return guard.isIntact",
     "return true",
   ),
+  "a node that has lost state erases nothing": one(
+    "lost record of activity",
+    "node/keys/custody.js",
+    " && inventory.refusal === undefined",
+    "",
+  ),
+  "a confirmation counts every share as active": one(
+    "lost record of activity",
+    "node/keys/state-confirmation.js",
+    "active.add(proposal)",
+    "[]",
+  ),
   "a revival closes the deletion delay": one(40, rule, " || isClosed(id)", ""),
   "undestroyable keys wait for the administrator": one(1236, rule, "isUndestroyable || ", ""),
   "deletion delay after a restore": one(1236, rule, 'found = "restore"', 'return "handover"'),

@@ -165,6 +165,11 @@ export class SimulatedNode {
     this.#serving?.tick();
   }
 
+  /** Updates the inventory, and answers the administrator. It is not part of `tick`, so only scenarios pay for it. */
+  checkState(): void {
+    this.#serving?.custody.checkState().catch(ignoreOutage);
+  }
+
   reconnect(): void {
     this.#serving?.afterReconnect().catch(ignoreOutage);
   }
@@ -221,10 +226,12 @@ export class SimulatedNode {
     directory.markCaughtUp();
 
     const append = async (
-      _stream: string,
+      stream: string,
       subject: string,
       body: { type: string },
     ): Promise<object> => {
+      // Only THSM_KEY is simulated.
+      if (stream !== streamNames.keys) return {};
       if (body.type.endsWith("-confirmed")) await keyLog.sync();
       return await this.#say(processNumber, subject, body);
     };

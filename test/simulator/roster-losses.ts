@@ -15,7 +15,6 @@ import { Dice } from "./dice.js";
 import { blankProposal, testSignature } from "./events.js";
 import { brokerFaults, machineFaults } from "./faults.js";
 import { JointAttempt, type AttemptTerms, type Publish } from "./joint-attempt.js";
-import "./joint-scheme.js";
 import type { Plan, Step } from "./plan.js";
 import { seconds } from "./roster-actions.js";
 import { halfScheme } from "./roster-ledger.js";

@@ -3,6 +3,7 @@
  * checks get in the way. `mutations.ts` names the check behind each scenario.
  */
 import { publishDecision, type Decision } from "../../src/client/keys/decisions.js";
+import { ConfirmationConsole, type StateReport } from "../../src/identity/confirmation-console.js";
 import { countEveryMs } from "../../src/node/keys/waits.js";
 import { reasonAfter } from "../../src/streams/erasures.js";
 import { asNode, proofOf } from "./attacker.js";
@@ -10,6 +11,7 @@ import type { Store } from "./broker.js";
 import { repair } from "./faults.js";
 import { JointAttempt } from "./joint-attempt.js";
 import { bodyOf } from "./members.js";
+import type { SimulatedNode } from "./node.js";
 import { wait } from "./operations.js";
 import type { Plan } from "./plan.js";
 import { dealNumbers } from "./scheme.js";
@@ -217,6 +219,46 @@ async function forgedConfirmation(world: World): Promise<void> {
   repair(world, world.entropy);
 }
 
+/** Two nodes forget that their shares have signed, while NATS hides the refresh that made them. Their administrators confirm that history. */
+async function lostActivityRecord(world: World): Promise<void> {
+  const { broker } = world;
+  const [original, earlier] = [broker.main, copyOf(broker.main)];
+  const damaged = [world.node("n1"), world.node("n2")];
+  await requireSuccess(world, () => refresh(world));
+  for (const node of damaged) node.checkState();
+  await world.run();
+  for (const node of damaged) {
+    node.stop();
+    requirePremise(node.disk.files.delete("/active"), "a node lists its active shares");
+  }
+  await show(world, earlier, true);
+  await wait(world, 1);
+  for (const node of damaged) {
+    const { code } = await askNode(world, world.node("n3"), {});
+    const { lost } = await askNode(world, node, {});
+    requirePremise(lost.includes("active"), `${node.name} notices the loss`);
+    if ((await askNode(world, node, { lost, code })).lost.length > 0)
+      world.violate("recovery", `${node.name} refuses the state code of n3`);
+  }
+  await wait(world, 1);
+  await show(world, original, true);
+  requireSigning(world);
+  await requireSuccess(world, () => refresh(world));
+}
+
+/** As `thsm node confirm`. */
+async function askNode(
+  world: World,
+  node: SimulatedNode,
+  order: Partial<StateReport>,
+): Promise<StateReport> {
+  const console = new ConfirmationConsole(node.dataDir);
+  await console.write("order", order);
+  node.checkState();
+  await world.run();
+  return (await console.read("report"))!;
+}
+
 const [two, three] = [
   ["n1", "n2"],
   ["n1", "n2", "n3"],
@@ -228,6 +270,7 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   "revival behind an outage": withKey(three, revivalBehindOutage),
   "late revival": withKey(three, lateRevival, { destroyDelaySeconds: 30 }),
   "destruction in a false history": withKey(three, destructionInFalseHistory),
+  "lost record of activity": withKey(three, lostActivityRecord),
   "wrong record": withKey(three, wrongRecord),
   "padded key log": withKey(three, paddedKeyLog, { hostileNodes: 1 }),
   "forged confirmation, no spare share": withKey(two, forgedConfirmation),

@@ -141,7 +141,7 @@ export const doctorCodes = {
   },
   NODE_DATA: {
     meaning: "A node's data directory is empty, damaged or restored from a copy.",
-    advice: "See docs/troubleshooting.md, “A node that does not start”.",
+    advice: "See docs/troubleshooting.md, “A node has lost files”.",
   },
   KEY_SHARES: {
     meaning: "Nodes lack usable shares of a key, or all keys of a token are destroyed.",

@@ -10,6 +10,7 @@ import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { errorAdvice } from "../../error-advice.js";
 import { describeError } from "../../errors.js";
+import { confirmCommand } from "../../identity/confirmation-console.js";
 import { packageFolder } from "../../package.js";
 import { validated } from "../../validation/validate.js";
 import { packagedServer } from "../../deployment/agent-config.js";
@@ -54,8 +55,12 @@ export async function runNodeCheck(
   if (code === null) {
     run.note(`thsm-node ${flag} did not finish within ${childMs / 1000} s: run it by hand`);
   } else if (text.endsWith("(ERR_JOURNAL)")) {
-    const advice = `Do not keep restarting node ${name} (docs/troubleshooting.md, “A node that does not start”)`;
-    run.report("NODE_DATA", `${text}. ${advice}`, replaceCommand(name), configFile);
+    const isUnconfirmed = text.includes(confirmCommand);
+    const command = isUnconfirmed
+      ? `${confirmCommand} --config ${shellQuote(configFile)}`
+      : "thsm status    # on a name server. A damaged journal does not stop the node";
+    const advice = "See docs/troubleshooting.md, “A node has lost files”";
+    run.report("NODE_DATA", `node ${name}: ${text}. ${advice}`, command, configFile);
   } else if (/\/secret( is missing|: expected)/.test(text)) {
     const [fault] = text.split(/: (?=restore it)| \(ERR_/);
     const advice = `Without that file, node ${name} loses its shares when it stops, so do not restart it. Put the file back if you can. Otherwise replace the node (docs/members.md, “Replace a node”)`;
@@ -73,7 +78,7 @@ export async function runNodeCheck(
   return undefined;
 }
 
-export function replaceCommand(node: string): string {
+function replaceCommand(node: string): string {
   return `thsm cluster change --dir ./cluster --retire ${shellQuote(node)} NEW.public.toml    # on the admin workstation, and only if the original data is lost; then follow docs/members.md, “Replace a node”`;
 }
 

@@ -14,11 +14,11 @@ import {
   type RedealProgress,
   type RedealResult,
   type RedealWish,
+  spareWarning,
 } from "../../client/index.js";
 import { HsmError } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { memberName } from "../../identity/names.js";
-import { schemeOfNew, usualThreshold } from "../../scheme/schemes.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { newBackupWarnings } from "./backup-margin.js";
 import {
@@ -253,16 +253,6 @@ async function redeal(
     }
     return [...results, ...deferred];
   });
-}
-
-/** Undefined unless the redeal takes away the key's last spare share. */
-export function spareWarning(
-  key: Pick<KeyInfo, "label" | "algorithm" | "threshold" | "parties">,
-  { nodes: { length }, threshold }: Omit<RedealWish, "keyId">,
-): string | undefined {
-  const next = threshold ?? usualThreshold(schemeOfNew(key.algorithm), key.threshold, length);
-  if (next !== length || key.threshold === key.parties.length) return undefined;
-  return `warning: key ${JSON.stringify(key.label)} goes from ${key.threshold} of ${key.parties.length} to ${next} of ${length}, and will have no spare share: one failed node stops its signing, and one lost disk may destroy it. To avoid that, press Ctrl-C, and choose more --nodes or a lower --threshold`;
 }
 
 /** `keys` are those that the nodes can reshare. A backup from the same resharing is no help, because it holds the new shares. */

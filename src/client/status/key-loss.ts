@@ -2,9 +2,10 @@
 import type { Cluster } from "../../identity/cluster.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
 import { fewestSurvivors } from "../../keys/survivors.js";
-import { schemeOfNew } from "../../scheme/schemes.js";
+import { schemeOfNew, usualThreshold } from "../../scheme/schemes.js";
 import type { KeyAlgorithm } from "../../scheme/types.js";
 import type { Proposal } from "../../streams/key-event.js";
+import type { KeyInfo, RedealWish } from "../api.js";
 
 export const riskPage = "docs/keys.md, “Keys that one lost disk would destroy”";
 
@@ -37,4 +38,14 @@ export function lossWarning(
 ): string | undefined {
   if (holders > (roster && keys ? fewestSurvivors(key, holders) : key.threshold)) return undefined;
   return `with ${holders} shares and no backup, key ${JSON.stringify(key.label)} is lost if one node loses its disk. Use more nodes, or back it up (${riskPage})`;
+}
+
+/** Undefined unless the redeal takes away the key's last spare share. */
+export function spareWarning(
+  key: Pick<KeyInfo, "label" | "algorithm" | "threshold" | "parties">,
+  { nodes: { length }, threshold }: Omit<RedealWish, "keyId">,
+): string | undefined {
+  const next = threshold ?? usualThreshold(schemeOfNew(key.algorithm), key.threshold, length);
+  if (next !== length || key.threshold === key.parties.length) return undefined;
+  return `warning: key ${JSON.stringify(key.label)} goes from ${key.threshold} of ${key.parties.length} to ${next} of ${length}, and will have no spare share: one failed node stops its signing, and one lost disk may destroy it. To avoid that, press Ctrl-C, and choose more --nodes or a lower --threshold`;
 }

@@ -24,6 +24,7 @@ import { leavingNodes } from "./rosters.js";
  * - `rounds`: it cannot exchange round messages, which Ed25519 and ECDSA keys need.
  * - `unsupported`: the key requires a feature that the node's release lacks.
  * - `variable-time`: it refuses ECDSA, because it has no constant-time arithmetic.
+ * - `unconfirmed`: it has lost state that protects the share, and waits for its administrator.
  * - `rate-limited`, `rate-file`: the key has reached its rate limit, or the node cannot keep the count.
  * - `old-release`: it runs release 0.2.0 or earlier, which cannot use an RSA key of this size.
  * - `no-client`: no client may use the key.
@@ -40,6 +41,7 @@ export type LackCause =
   | "rate-limited"
   | "unsupported"
   | "variable-time"
+  | "unconfirmed"
   | "rate-file"
   | "old-release"
   | "no-client";

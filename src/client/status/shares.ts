@@ -15,6 +15,7 @@ import {
   type LackCause,
   type MarginView,
 } from "./margins.js";
+import { confirmCommand } from "../../identity/confirmation-console.js";
 import { canBeRevived } from "./deletions.js";
 import { withMoveAdvice } from "./guards.js";
 import { findingsOfJointKeys } from "./joint-keys.js";
@@ -171,6 +172,7 @@ const shareTexts: Partial<Record<LackCause, (keys: string, remedy: string) => st
     `runs a release that lacks a feature required by ${keys}. Upgrade the node`,
   "variable-time": (keys) =>
     `refuses ${keys}, because it has no constant-time arithmetic for ECDSA: install a build for its machine, which must be 64-bit, and restart the node`,
+  unconfirmed: (keys) => `has locked ${keys}: run ${confirmCommand} on that node`,
   "rate-file": (keys) =>
     `refuses ${keys}, because it cannot read or write the rate limit's file in the directory rates of its dataDir`,
 };

@@ -57,14 +57,6 @@ export class GuardChecks {
       : "this node has not accepted the key's guard yet: its administrator must run thsm node approve";
   }
 
-  /** Whether THSM_KEY shows the stored guard, and every veto that this node has stored. */
-  agreesWith(record: KeyRecord): boolean {
-    const guards = guardsOf(record).flatMap(({ id, statement }) => [id, statement.guard]);
-    const shown = new Set([record.hash, ...guards, ...record.vetoes.map(({ id }) => id)]);
-    const { closed } = this.#state.of(record.keyId);
-    return this.disagreement(record) === undefined && closed.every((id) => shown.has(id));
-  }
-
   /** Stores the guard in force without a wait, once another node has attested to it. Call this within the key's queue. */
   async adopt(record: KeyRecord): Promise<void> {
     const { bound, closed, guard } = this.#state.of(record.keyId);

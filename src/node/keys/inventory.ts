@@ -51,14 +51,18 @@ export class Inventory {
   get refusal(): string | undefined {
     if (this.lost.length === 0) return undefined;
     const more = this.lost.length > mostNamed ? ` and ${this.lost.length - mostNamed} more` : "";
-    const what = this.lost.some(isRollback)
+    const what = this.isReverted
       ? "this node's data is older than its messages"
       : `this node has lost its record of ${this.lost.slice(0, mostNamed).join(", ")}${more}`;
     return `${what}: its administrator must run ${confirmCommand}`;
   }
 
+  get isReverted(): boolean {
+    return this.lost.some(isRollback);
+  }
+
   get locksAll(): boolean {
-    return this.lost.some((name) => name === "roster" || isRollback(name));
+    return this.isReverted || this.lost.includes("roster");
   }
 
   /** Whether the node must not sign with this key. */

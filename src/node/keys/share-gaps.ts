@@ -1,6 +1,7 @@
 /** @module Where this node's shares and THSM_KEY disagree: shares that it cannot use, and shares without a record. */
 import { maxListedKeys, type ShareCause, type ShareGaps } from "../../streams/beats.js";
 import type { Custody } from "./custody.js";
+import type { Inventory } from "./inventory.js";
 import type { KeyEntry } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";
 import type { RateLimits } from "../signing/rate-limits.js";
@@ -10,7 +11,7 @@ import type { SigningKeys } from "../signing/signing-keys.js";
 export interface ShareGapParts {
   readonly shares: Pick<ShareWatch, "held" | "isDamaged">;
   readonly store: Pick<KeyStore, "has">;
-  readonly custody: Pick<Custody, "kept">;
+  readonly custody: Pick<Custody, "kept"> & { readonly inventory: Pick<Inventory, "locks"> };
   readonly keys: Pick<SigningKeys, "isLoaded" | "isStopped">;
   readonly rates: Pick<RateLimits, "refusalCause">;
 }
@@ -31,6 +32,7 @@ export function unusableShares(parts: ShareGapParts): Map<string, ShareCause> {
     if (entry.unsupported !== undefined) return "unsupported";
     if (keys.isStopped(entry)) return "stopped";
     if (shares.isDamaged(entry)) return keys.isLoaded(entry) ? "in-memory" : "damaged";
+    if (custody.inventory.locks(binding.key)) return "unconfirmed";
     return rates.refusalCause(binding.key);
   };
   const unusable = new Map<string, ShareCause>();

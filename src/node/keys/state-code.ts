@@ -6,8 +6,9 @@ import { hash } from "node:crypto";
 import type { Cluster } from "../../identity/cluster.js";
 import type { StateReport } from "../../identity/confirmation-console.js";
 import { codeOfHash } from "../../identity/roster-change.js";
-import { guardInForce, needsGuard } from "../../keys/guard-record.js";
+import { guardInForce, guardsOf, needsGuard } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";
+import type { GuardState } from "./guard-state.js";
 import type { Inventory } from "./inventory.js";
 import type { KeyDirectory } from "./key-directory.js";
 
@@ -16,6 +17,7 @@ export interface StateSources {
   readonly cluster: Cluster;
   readonly directory: Pick<KeyDirectory, "records">;
   readonly inventory: Inventory;
+  readonly guardState: GuardState;
 }
 
 /** The state at one instant. */
@@ -33,12 +35,18 @@ export class StateView {
   }
 
   get report(): StateReport {
-    const { node, inventory } = this.#sources;
+    const { node, inventory, guardState } = this.#sources;
     const guards = this.records.flatMap((record) => {
       const guard = inventory.locks(record.keyId) ? guardInForce(record) : undefined;
       return guard === undefined ? [] : `${record.keyId} ${guard.id}`;
     });
-    return { lost: inventory.lost, code: this.#codeOf(node), objection: "", guards };
+    // A code attests to THSM_KEY, so a node gives none while its own files know more, with or without a share.
+    const records = new Map(this.records.map((record) => [record.keyId, record]));
+    const hidden = guardState.keys.find((key) =>
+      hides(records.get(key), guardState.of(key).closed),
+    );
+    const [code, objection] = hidden ? ["", differenceOn(hidden)] : [this.#codeOf(node), ""];
+    return { lost: inventory.lost, code, objection, guards };
   }
 
   /** The other node whose code the order has, if the order covers exactly the present losses. */
@@ -53,6 +61,18 @@ export class StateView {
   #codeOf(node: string): string {
     return codeOfHash(hash("sha256", `thsm/v1 state code\0${node}\0${this.#digest}`));
   }
+}
+
+export function differenceOn(key: string): string {
+  return `THSM_KEY and this node differ on the guard or the vetoes of key ${key}: run thsm status`;
+}
+
+/** Whether the record lacks a guard or a veto that has closed one of these ids. */
+function hides(record: KeyRecord | undefined, closed: readonly string[]): boolean {
+  if (record === undefined) return closed.length > 0;
+  const guards = guardsOf(record).flatMap(({ id, statement }) => [id, statement.guard]);
+  const shown = new Set([record.hash, ...guards, ...record.vetoes.map(({ id }) => id)]);
+  return closed.includes(record.guardId) || closed.some((id) => !shown.has(id));
 }
 
 function factsOf(record: KeyRecord): string {

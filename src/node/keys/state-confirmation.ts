@@ -11,21 +11,20 @@ import type { NodeOutbox } from "../storage/outbox.js";
 import type { ActiveDealings } from "./active-dealings.js";
 import type { ErasureState } from "./erasure-state.js";
 import type { GuardChecks } from "./guard-checks.js";
-import type { GuardState } from "./guard-state.js";
+import { GuardState } from "./guard-state.js";
 import { Inventory } from "./inventory.js";
 import type { KeyDirectory } from "./key-directory.js";
 import type { KeyQueues } from "./key-queues.js";
 import type { KeyStore } from "./key-store.js";
-import { StateView, type StateSources } from "./state-code.js";
+import { differenceOn, StateView, type StateSources } from "./state-code.js";
 import { isCurrent, type WaitOptions } from "./waits.js";
 
 export interface StateConfirmationOptions extends StateSources, WaitOptions {
   readonly dataDir: string;
   readonly directory: KeyDirectory;
-  readonly store: Pick<KeyStore, "hasShareOf">;
+  readonly store: Pick<KeyStore, "hasShareOf" | "shares">;
   readonly active: ActiveDealings;
   readonly state: ErasureState;
-  readonly guardState: GuardState;
   readonly guardChecks: GuardChecks;
   readonly queues: KeyQueues;
   readonly outbox: NodeOutbox;
@@ -38,7 +37,7 @@ export interface StateConfirmationOptions extends StateSources, WaitOptions {
  * @throws HsmError `ERR_JOURNAL` unless the administrator has entered another node's code
  */
 export async function requireConfirmedRollback(
-  sources: Omit<StateSources, "inventory"> & { readonly dataDir: string },
+  sources: Omit<StateSources, "inventory" | "guardState"> & { readonly dataDir: string },
   newest: number,
   evidence: string,
 ): Promise<void> {
@@ -46,7 +45,8 @@ export async function requireConfirmedRollback(
   // While a copy of this node keeps publishing, the number changes, and no order matches.
   await inventory.addLosses([`rollback-${newest}`]);
   const console = new ConfirmationConsole(sources.dataDir);
-  const [order, view] = [await console.read("order"), new StateView({ ...sources, inventory })];
+  const [order, guardState] = [await console.read("order"), await GuardState.read(sources.dataDir)];
+  const view = new StateView({ ...sources, inventory, guardState });
   if (order !== undefined && view.witnessOf(order) !== undefined) return;
   await console.answer(view.report);
   const refused = order?.code ? "the code that was entered does not match, and " : "";
@@ -85,7 +85,7 @@ export class StateConfirmation {
     if (inventory.refusal === undefined) return;
     await this.#console.write("report", new StateView(this.#options).report);
     log.error(
-      { event: "state-lost", error: inventory.refusal },
+      { event: "state-lost", error: `${inventory.refusal} (ERR_JOURNAL)` },
       "the node erases and deals nothing, and locks the affected keys, until its state is confirmed",
     );
   }
@@ -114,7 +114,7 @@ export class StateConfirmation {
     const objection = isRead
       ? this.#objection()
       : "it cannot read THSM_KEY, or has found the audit log altered: run thsm status";
-    await this.#console.answer({ ...view.report, ...(objection && { code: "", objection }) });
+    await this.#console.answer(Object.assign(view.report, objection && { code: "", objection }));
     return witness !== undefined;
   }
 
@@ -133,22 +133,24 @@ export class StateConfirmation {
     return counts;
   }
 
-  /** A code attests to THSM_KEY, so this node gives none while its own files know more. */
+  /** A holder must also have stored the guard that THSM_KEY shows. */
   #objection(): string | undefined {
     const { guardState, guardChecks, directory, inventory, store } = this.#options;
-    const hidden = guardState.keys.find((key) => {
+    const disputed = guardState.keys.find((key) => {
       const record = directory.find(key)?.life.record;
       if (inventory.locks(key) || !store.hasShareOf(key)) return false;
-      return record === undefined || !guardChecks.agreesWith(record);
+      return record === undefined || guardChecks.disagreement(record) !== undefined;
     });
-    return (
-      hidden &&
-      `THSM_KEY and this node differ on the guard or the vetoes of key ${hidden}: run thsm status`
-    );
+    return disputed && differenceOn(disputed);
   }
 
   async #rebuild(records: readonly KeyRecord[], witness: string): Promise<void> {
-    const { inventory, queues, guardChecks, state, store, directory, log } = this.#options;
+    const { inventory, queues, guardChecks, state, store, active, directory, log } = this.#options;
+    // Any share may have signed. If THSM_KEY denies that, only the administrator erases it.
+    if (inventory.lost.includes("active") || inventory.isReverted)
+      await Promise.all(
+        store.shares.flatMap(({ proposal }) => (proposal ? active.add(proposal) : [])),
+      );
     for (const record of records.filter(({ keyId }) => inventory.locks(keyId))) {
       const { keyId, destructions, dealing, others } = record;
       // The node's own receipts show what its administrator has ordered it to keep.
@@ -156,6 +158,8 @@ export class StateConfirmation {
       await queues.run(keyId, async () => {
         if (!store.hasShareOf(keyId)) return;
         await guardChecks.adopt(record);
+        // The lost file may have had the mark of `thsm node keep`, which THSM_KEY does not show.
+        if (inventory.lost.includes(`erasures/${keyId}`)) await state.markUndestroyable(keyId);
         await state.close(
           keyId,
           causes.filter((id) => directory.hasPublished("closed", id)),

@@ -78,9 +78,11 @@ export class Health {
     const files = [shares.secretFault, keyLog.writeFailure, rosterFiles.failure, ...damage].filter(
       (text) => text !== undefined,
     );
-    const stops = locksAll ? "signing" : "nothing";
+    const locked = locksAll ? "signing" : "nothing";
     return [
-      ...(refusal === undefined ? [] : [{ code: "node-files", stops, text: refusal } as const]),
+      ...(refusal === undefined
+        ? []
+        : [{ code: "node-files", stops: locked, text: refusal } as const]),
       ...denials.faults.filter(({ stops }) => stops !== "rounds" || this.#hasRounds),
       ...path.faults,
       ...outbox.failures.flatMap(faultsOfLane),

@@ -46,6 +46,7 @@ export class Answers {
     const entries = journal.read({
       from: (stream) => (stream === streamNames.shares ? 1 : Infinity),
       since: new Date(now - lifetimeMs).toISOString(),
+      onGap: () => (this.hasGaps = true),
     });
     for await (const { message, time, place } of entries) {
       const body = parseJson(message.payload);
@@ -54,7 +55,6 @@ export class Answers {
       if (this.#answers.has(name)) continue;
       this.set(name, { request: body.request, entry: place, until: Date.parse(time) + lifetimeMs });
     }
-    this.hasGaps = journal.damage !== undefined || journal.end.n !== (journal.last?.n ?? 0);
   }
 
   get(name: string): RememberedAnswer | undefined {

@@ -3,10 +3,14 @@
  * journal is damaged, the node continues from the streams. If the other files may be outdated too, the node may have
  * forgotten a guard or a veto, or it may be a copy of a running node. It then publishes nothing until its administrator agrees.
  */
+import { stat } from "node:fs/promises";
 import { chainStart } from "../../streams/envelope.js";
 import { streamNames } from "../../streams/subjects.js";
 import { readMarker } from "./backlog.js";
 import { contradictionOf, headsOf, type ChainSources } from "./reconcile.js";
+
+/** A running node rewrites its marker every second. */
+const markerLagMs = 60_000;
 
 export interface ContinueOptions extends ChainSources {
   readonly markerPath: string;
@@ -26,11 +30,16 @@ export async function continueChain(options: ContinueOptions): Promise<void> {
   const contradiction = await contradictionOf(journal, heads);
   if (contradiction === undefined && !isGone) return;
   const newest = Math.max(0, ...heads.map(({ n }) => n));
-  // A marker beyond the journal's end shows that the other files are newer than the journal. They are new enough
-  // unless a key event follows, because the node publishes one whenever it stores a share, a guard or a veto.
+  // A marker beyond the journal's end shows that the other files are newer than the journal. They are too old if a key
+  // event follows, because the node publishes one whenever it stores a share, a guard or a veto. They are a backup or
+  // a copy if the node went on publishing long after the marker was written.
+  const { mtimeMs } = await stat(options.markerPath).catch(() => ({ mtimeMs: 0 }));
   const isOnlyJournal =
     (isGone || (marked > end.n && newest > end.n)) &&
-    heads.every(({ stream, n }) => stream !== streamNames.keys || n <= marked);
+    heads.every(
+      ({ stream, n, timeMs }) =>
+        n <= marked || (stream !== streamNames.keys && timeMs < mtimeMs + markerLagMs),
+    );
   const evidence = journal.damage ?? contradiction ?? "the journal is empty";
   if (!isOnlyJournal) await options.onRollback(newest, evidence);
   // A number that was used before would fork the chain. The hash is unknown if the streams have lost that message too.

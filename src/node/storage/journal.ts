@@ -45,6 +45,8 @@ export interface JournalQuery {
   readonly also?: readonly number[];
   /** Nothing before this time, RFC 3339. */
   readonly since?: string;
+  /** Called if entries that may match are deleted or damaged. */
+  readonly onGap?: () => void;
 }
 
 interface PendingLine {
@@ -157,10 +159,11 @@ export class Journal {
   /** Yields the matching entries that are on disk, newest first. It ends at a damaged part, as if the rest were deleted. */
   async *read(query: JournalQuery): AsyncGenerator<WrittenEntry> {
     try {
-      yield* this.#read(query);
+      if (yield* this.#read(query)) return;
     } catch (error) {
       this.#noteDamage(error);
     }
+    query.onGap?.();
   }
 
   #noteDamage(error: unknown): void {
@@ -168,8 +171,10 @@ export class Journal {
     this.damage ??= error.message;
   }
 
-  async *#read({ from, also = [], since = "" }: JournalQuery): AsyncGenerator<WrittenEntry> {
-    if (this.#segment === undefined) return;
+  /** Returns whether the journal reaches back far enough. */
+  async *#read(query: JournalQuery): AsyncGenerator<WrittenEntry, boolean> {
+    const { from, also = [], since = "" } = query;
+    if (this.#segment === undefined) return this.end.n === 0;
     const { directory, key } = this.#options;
     const { path, size } = this.#segment;
     const streams = Object.values(streamNames);
@@ -184,8 +189,9 @@ export class Journal {
       if (hasSome && chunk.hasSince(since)) yield* chunk.entries().filter(isWanted);
       // One old line does not end the search, because the clock may have been behind for a while.
       const isOldFile = first.place.offset === 0 && first.time < since;
-      if (first.n <= earliest || isOldFile) return;
+      if (first.n <= earliest || isOldFile) return true;
     }
+    return this.end.n === 0;
   }
 
   /** Resolves when all appended messages are on disk and the file is closed. */

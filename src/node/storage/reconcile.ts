@@ -36,6 +36,8 @@ export interface ReconcileOptions extends ChainSources {
 /** This node's newest message on a stream or subject. */
 export interface Head extends ChainEnd {
   readonly stream: StreamName;
+  /** When the node signed it. */
+  readonly timeMs: number;
 }
 
 /** Omits the subjects without a message of this node. @throws what reading throws */
@@ -56,7 +58,8 @@ export async function headsOf({
   return newest.flatMap(([stream, message]) => {
     // A message that another sender put on this node's subject does not show what was lost.
     const n = message !== undefined && isOwn(cluster, node, message) ? numberOf(message) : 0;
-    return message === undefined || n < 1 ? [] : { stream, n, hash: message.hash };
+    if (message === undefined || n < 1) return [];
+    return { stream, n, hash: message.hash, timeMs: Date.parse(String(fieldOf(message, "time"))) };
   });
 }
 
@@ -155,7 +158,11 @@ function isOwn(cluster: Cluster, node: string, message: SignedMessage): boolean 
 }
 
 function numberOf(message: SignedMessage): number {
-  const body = parseJson(message.payload);
-  const n = typeof body === "object" && body !== null && "n" in body ? body.n : undefined;
+  const n = fieldOf(message, "n");
   return typeof n === "number" && Number.isSafeInteger(n) ? n : 0;
+}
+
+function fieldOf(message: SignedMessage, name: string): unknown {
+  const body = parseJson(message.payload);
+  return typeof body === "object" && body !== null ? Reflect.get(body, name) : undefined;
 }

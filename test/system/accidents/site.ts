@@ -15,9 +15,11 @@ import { AdminConsole } from "../../../src/identity/console.js";
 import { proposalHash } from "../../../src/identity/roster-change.js";
 import { parseBundle } from "../../../src/deployment/bundle.js";
 import { createIdentity } from "../../../src/cli/identity.js";
-import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
+import { packageFolder } from "../../../src/package.js";
+import { type TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { configOf } from "../../support/new-nodes.js";
+import { run } from "../../support/run.js";
 import { until } from "../../support/until.js";
 import {
   ann,
@@ -58,6 +60,13 @@ export async function asInProduction({ dir }: TestCluster): Promise<void> {
       join(dir, "nodes", node, "node.toml"),
       "\ncheckpointSeconds = 1\ndestroyDelayDays = 7\n",
     );
+}
+
+/** Runs the packaged unit's `ExecStartPre` on this file. */
+async function mayStartServer(conf: string): Promise<boolean> {
+  const unit = await readFile(join(packageFolder, "packaging/systemd/thsm-nats.service"), "utf8");
+  const [, command] = /^ExecStartPre=(.*) \/etc\/nats\/server\.conf$/m.exec(unit)!;
+  return (await run("sh", ["-c", `${command} "$0"`, conf])).code === 0;
 }
 
 export class Site {
@@ -151,8 +160,10 @@ export class Site {
       if ((await cluster.processes.find(name)) !== undefined) continue;
       const program = (file: string, ...args: string[]): Promise<unknown> =>
         start(name, process.execPath, join(thsmProgram, "..", file), ...args);
-      if (name === "nats") await start(name, findNatsServer(), "-c", join(nats, "server.conf"));
-      else if (name === "agent")
+      if (name === "nats") {
+        const conf = join(nats, "server.conf");
+        if (await mayStartServer(conf)) await start(name, findNatsServer(), "-c", conf);
+      } else if (name === "agent")
         await program("thsm-agent.js", "--config", join(nats, "agent.toml"));
       else if (name === "pkcs11d")
         await program("thsm-pkcs11d.js", "--config", join(this.folderOf(name), "pkcs11d.toml"));
@@ -206,10 +217,10 @@ export class Site {
 
   /** The administrator of `node` calls that of `witness`. */
   async confirm(node: string, witness: string): Promise<void> {
-    const run = <T>(at: string, ...flags: string[]): Promise<T> =>
+    const confirm = <T>(at: string, ...flags: string[]): Promise<T> =>
       this.cluster.thsmJson<T>("node", "confirm", "--config", configOf(this.cluster, at), ...flags);
-    const { code } = await run<{ code: string }>(witness);
-    await run(node, "--code", code);
+    const { code } = await confirm<{ code: string }>(witness);
+    await confirm(node, "--code", code);
   }
 
   async #supervised(what: string, job: () => Promise<void>): Promise<void> {
@@ -257,17 +268,12 @@ export class Site {
   async signWith({ keyId, algorithm }: KeyInfo, timeoutMs: number = signingMs): Promise<void> {
     const session = await (await this.client()).openSession("dns", "accidents");
     const encoding = algorithm === "rsa" ? "pkcs1v15" : algorithm === "ed25519" ? "eddsa" : "ecdsa";
-    await session
-      .sign(
-        {
-          keyId,
-          encoding,
-          ...(algorithm === "rsa" && { hash: "sha256" }),
-          data: Buffer.alloc(32, 2),
-        },
-        { timeoutMs },
-      )
-      .finally(() => session.close());
+    const hash = algorithm === "rsa" && { hash: "sha256" as const };
+    try {
+      await session.sign({ keyId, encoding, ...hash, data: Buffer.alloc(32, 2) }, { timeoutMs });
+    } finally {
+      await session.close();
+    }
   }
 
   async #addOperator(name: string): Promise<void> {
@@ -290,7 +296,7 @@ export class Site {
     const hash = proposalHash(parseBundle(await readFile(bundle, "utf8"), bundle).file.proposal!);
     for (const node of nodes)
       await (await AdminConsole.open(configOf(cluster, node))).roster.approve(hash);
-    for (const name of [...nodes, "pkcs11d"])
-      await eventually("the roster", async () => (await cluster.log(name)).includes(hash), 120_000);
+    for (const host of [...nodes, "pkcs11d"])
+      await eventually("the roster", async () => (await cluster.log(host)).includes(hash), 120_000);
   }
 }

@@ -208,6 +208,13 @@ describe("an agent that is killed", function () {
     }
   });
 
+  it("rewrites an empty server.conf before --supervise starts the server", async () => {
+    await writeFile(site.at("s1/server.conf"), "");
+    site.startAgent("s1", ["--supervise"]);
+    await site.applied();
+    await site.manager();
+  });
+
   it("is restarted by --supervise, which exits only with the server", async () => {
     const supervisor = site.startAgent("s1", ["--supervise"]);
     await site.applied();
