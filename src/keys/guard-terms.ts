@@ -111,6 +111,11 @@ export function guardMismatch(
     (node) => !dealingsOf(record).some(({ parties }) => parties.includes(node)),
   );
   if (stranger !== undefined) return `${stranger} cannot be declared lost, because it has no share`;
+  // Any client can submit an administrators' guard, and could displace others with one that release 0.3.0 skips.
+  if (guard.authority !== "approvers" && (move?.survivors ?? move?.repair) !== undefined)
+    return "only the approvers of the guard in force can agree to a repair, or to fewer than k holders";
+  if (move?.repair !== undefined && move.repair.epoch !== dealing.epoch)
+    return `it repairs a share of epoch ${move.repair.epoch}, but the key is at epoch ${dealing.epoch}`;
   const holders = holdersOf(
     members,
     record,

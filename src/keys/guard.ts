@@ -224,13 +224,12 @@ export function recordReceipt(
   );
 }
 
-/** Survivors count only under the approvers' authority, or fewer than k administrators could recover the guard. */
+/** `guardMismatch` allows survivors only under the approvers' authority, so a recovery always needs k holders. */
 function areEnough(dealing: DealingRecord, guard: GuardStatement, confirmed: string[]): boolean {
   const holders = holderNames(dealing).filter((node) => confirmed.includes(node));
   if (holders.length >= dealing.threshold) return true;
   const { survivors = [], lost = [] } = guard.move ?? {};
   return (
-    guard.authority === "approvers" &&
     survivorsFault(dealing, survivors, lost) === undefined &&
     survivors.every((node) => holders.includes(node))
   );

@@ -154,6 +154,25 @@ describe("a key that has lost a share", () => {
       expect(rig.record.changes.at(-1)?.end).to.include("another operation");
     });
 
+    it("gets no new guard from two holders while the third still serves", async () => {
+      const people = await guardKey();
+      const { guardId } = rig.record;
+      await rig.adopt(adding("node", "n4", { quorum: 3 }));
+      const moved = { parties: ["n1", "n3", "n4"], threshold: 3 };
+      const terms = { ...holdersOf(rig.cluster, rig.record, moved), move: withoutN2 };
+      await people.decide(await people.submit(people.guardText(terms)), ["n2"], "reject");
+      await people.wait(120);
+      expect(rig.record.guardId).to.equal(guardId);
+    });
+
+    it("keeps a request that release 0.3.0 has carried out, among requests that it skips", async () => {
+      const { hash: proposal } = rig.record.dealing;
+      await rig.complete([1, 2, 3]);
+      const redeal = await rig.request([]);
+      for (let i = 0; i < 16; i++) await rig.request([], { survivors: ["n1"], proposal });
+      expect(redealsOf(rig.record).map(({ hash }) => hash)).to.include(redeal);
+    });
+
     it("needs the approvers of its guard, whose new guard the survivors alone accept", async () => {
       const [name, people] = [dnskeyNameOf(rig.record.proposal), await guardKey()];
       await approveRoster(await replace("n2", "n4"), survivors);
@@ -162,15 +181,16 @@ describe("a key that has lost a share", () => {
       const text = draftMove(rig.cluster, rig.record, { keyId, nodes: rig.serving })!;
       const move = parseStatement(text) as GuardStatement;
       const { guardId } = rig.record;
-      for (const change of [
-        { authority: "administrators" },
-        { move: { lost: ["n2"] } },
-        { move: { lost: ["n2"], survivors: ["n1"] } },
-      ] as const) {
-        const other = people.guardText({ ...move, ...change });
+      const recovery = people.guardText({ ...move, authority: "administrators" });
+      expect(await refusal(() => people.submit(recovery))).to.include("only the approvers");
+      for (const [named, confirming] of [
+        [undefined, survivors],
+        [["n1"], []],
+      ]) {
+        const other = people.guardText({ ...move, move: { lost: ["n2"], survivors: named } });
         await people.decide(await people.submit(other), survivors);
         await people.wait(100);
-        expect(people.receipts("guard-confirmed", other)).to.deep.equal(survivors);
+        expect(people.receipts("guard-confirmed", other)).to.deep.equal(confirming);
       }
       await people.decide(await people.submit(text), ["n1"]);
       expect(rig.record.guardId).to.equal(guardId);
@@ -301,6 +321,11 @@ describe("a key that has lost a share", () => {
         nodes: rig.serving,
         repair: ["n2"],
       })!;
+      for (const [from, to, reason] of [
+        ["n2 epoch 0", "n2 epoch 1", "the key is at epoch 0"],
+        ["authority approvers", "authority administrators", "only the approvers"],
+      ] as const)
+        expect(await refusal(() => people.submit(text.replace(from, to)))).to.include(reason);
       await people.decide(await people.submit(text), survivors);
       const awaited = () => progressOf(rig.cluster, rig.record, rig.record.guardId).awaits;
       expect(awaited()).to.equal("move");

@@ -13,6 +13,7 @@ import { guardInForce, guardsOf } from "../../keys/guard-record.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { unconfirmedNodes } from "../../keys/settlement.js";
 import type { GuardRecord } from "../../keys/statement-record.js";
+import { whyNotRetired } from "../../keys/survivors.js";
 import type { StepEvent } from "../../streams/keys.js";
 import { KeyEventPublisher, type KeyEventPublisherOptions } from "./event-publisher.js";
 import type { GuardState } from "./guard-state.js";
@@ -22,7 +23,7 @@ import type { KeyStore } from "./key-store.js";
 import { countEveryMs, isCurrent, longestCountMs, saveEveryMs, type WaitOptions } from "./waits.js";
 
 export interface GuardsOptions extends KeyEventPublisherOptions, WaitOptions {
-  readonly cluster: Pick<Cluster, "name" | "find">;
+  readonly cluster: Pick<Cluster, "name" | "find" | "roster">;
   readonly directory: KeyDirectory;
   readonly store: Pick<KeyStore, "has" | "hasShareOf">;
   readonly keyLog: Pick<KeyLog, "sync">;
@@ -306,10 +307,13 @@ export class Guards {
   }
 
   #mayConfirm({ hash, statement }: GuardRecord): boolean {
-    const { directory, node } = this.#options;
-    const record = this.#recordOf(statement.keyId);
-    const isHolder = record !== undefined && holderNames(record.dealing).includes(node);
-    return isHolder && !directory.hasPublished("guard-confirmed", hash);
+    const { cluster, directory, node } = this.#options;
+    const dealing = this.#recordOf(statement.keyId)?.dealing;
+    if (dealing === undefined || !holderNames(dealing).includes(node)) return false;
+    // Fewer than k holders must not overrule one that still serves.
+    const { survivors } = statement.move ?? {};
+    if (survivors && whyNotRetired(cluster, dealing, survivors) !== undefined) return false;
+    return !directory.hasPublished("guard-confirmed", hash);
   }
 
   async #publishOnce(
