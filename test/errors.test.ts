@@ -9,7 +9,6 @@ import { readPlan } from "../src/deployment/cluster-plan.js";
 import { readPart } from "../src/deployment/public-part.js";
 import { HsmError } from "../src/errors.js";
 import { readEvidence } from "../src/evidence/evidence-file.js";
-import { readCheckpointState } from "../src/node/storage/checkpoint-state.js";
 import { rejection } from "./support/errors.js";
 
 const readers: Readonly<Record<string, (path: string) => Promise<unknown>>> = {
@@ -17,7 +16,6 @@ const readers: Readonly<Record<string, (path: string) => Promise<unknown>>> = {
   "a proof": readProof,
   evidence: readEvidence,
   "a participant's public part": readPart,
-  "a node's checkpoints": readCheckpointState,
   "a cluster's plan": (path) => readPlan(join(path, "..")),
 };
 

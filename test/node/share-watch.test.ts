@@ -149,11 +149,10 @@ describe("the check of a node's share files", () => {
     expect(await offline()).to.deep.equal([`${key} damaged`]);
   });
 
-  for (const file of ["seen", "checkpoints.json"]) {
-    it(`finds a damaged file ${file}, which would keep the node from starting`, async () => {
-      await checkStateFiles(dataDir);
-      writeFileSync(join(dataDir, file), "{");
-      await failure(checkStateFiles(dataDir), "ERR_JOURNAL");
-    });
-  }
+  it("finds state that awaits a confirmation, and accepts damage that the node repairs", async () => {
+    for (const file of ["seen", "checkpoints.json"]) writeFileSync(join(dataDir, file), "{");
+    await checkStateFiles(dataDir);
+    writeFileSync(join(dataDir, "inventory"), JSON.stringify({ lost: ["active"] }));
+    await failure(checkStateFiles(dataDir), "ERR_JOURNAL");
+  });
 });

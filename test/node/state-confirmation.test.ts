@@ -76,6 +76,13 @@ describe("a node that has lost state", function () {
       expect(await confirm("n1", "n2")).to.have.length(1);
     });
 
+    it("gets no code from a node that has locked the key too, and still has the guard", async () => {
+      await rm(fileOf("n1", guardFile));
+      await writeFile(fileOf("n2", `erasures/${keyId}.state`), "{");
+      await rig.rewrite(({ type }) => !/^(statement|guard)-/.test(type));
+      expect(await ask("n2")).to.include({ code: "" });
+    });
+
     it("notices a file from before a veto, and gets no code while NATS hides the veto", async () => {
       await cp(fileOf("n1", guardFile), fileOf("n1", "older"));
       const vetoed = await people.submit(people.signText());
@@ -136,6 +143,16 @@ describe("a node that has lost state", function () {
       expect(await confirm(node, node === "n2" ? "n3" : "n2")).to.deep.equal([]);
     for (const node of nodes) await rig.restart(node, {});
     expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
+  });
+
+  it("keeps the share of a first dealing whose activation NATS hides", async () => {
+    await takeInventory();
+    for (const node of nodes) await writeFile(fileOf(node, "active"), "");
+    await rig.rewrite(({ type }) => !/activated|confirmed/.test(type));
+    for (const node of nodes)
+      expect(await confirm(node, node === "n2" ? "n3" : "n2")).to.deep.equal([]);
+    await rig.publish("alice", { type: "abandoned", proposal: rig.record.hash, reason: "" });
+    expect([rig.record.state, rig.shareCounts]).to.deep.equal(["abandoned", [1, 1, 1]]);
   });
 
   for (const [what, hidden] of Object.entries({

@@ -244,7 +244,8 @@ describe("the PKCS#11 module", function () {
     try {
       const { code, stderr } = await finished(child);
       expect(code, stderr).to.equal(0);
-      expect(known).to.deep.equal([revision(0), revision(0), revision(2)]);
+      const acceptsSaved = revision(0).fill(0xff, 0, 8);
+      expect(known).to.deep.equal([acceptsSaved, acceptsSaved, revision(2)]);
     } finally {
       server.close();
     }

@@ -200,7 +200,9 @@ for (const { scheme, invalid } of cases) {
       const changes: Partial<JointPlan>[] = [
         { threshold: 2 },
         { base: undefined },
-        { dealers: [1, 2] },
+        // Two shares determine a 3-of-5 ECDSA key.
+        { dealers: scheme.scheme === "prss" ? [1] : [1, 2] },
+        { purpose: "refresh", dealers: [1, 2] },
         { dealers: [1, 2, 2] },
         { dealers: [1, 2, 6] },
         { receivers: [1, 2, 3, 4] },

@@ -78,8 +78,8 @@ export const mutations: Readonly<Record<string, Mutation>> = {
   "a confirmation counts every share as active": one(
     "lost record of activity",
     "node/keys/state-confirmation.js",
-    "active.add(proposal)",
-    "[]",
+    "? store.shares",
+    "? []",
   ),
   "a revival closes the deletion delay": one(40, rule, " || isClosed(id)", ""),
   "undestroyable keys wait for the administrator": one(1236, rule, "isUndestroyable || ", ""),

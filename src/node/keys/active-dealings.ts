@@ -3,11 +3,17 @@
  * in cluster.toml can make a key appear never to have been active, and that must not cause its shares to be
  * erased.
  */
+import { hash as digestOf } from "node:crypto";
 import { open, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError } from "../../errors.js";
 import { syncDirectory } from "../../identity/secret-file.js";
 import { GroupCommit } from "../storage/group-commit.js";
+
+/** Stands for a key's first dealing, whose hash the name of its share's file does not reveal. */
+export function firstDealingOf(key: string): string {
+  return digestOf("sha256", `thsm/v1 first dealing\0${key}`);
+}
 
 export class ActiveDealings {
   /** How many lines the file has. It never shrinks. */

@@ -18,7 +18,7 @@ import { hasJointReceipts } from "../../keys/key-record.js";
 import { isProvenSuccessor, unconfirmedNodes } from "../../keys/settlement.js";
 import type { Logger } from "../../log.js";
 import { maxListedDealings } from "../../streams/joint.js";
-import type { ActiveDealings } from "./active-dealings.js";
+import { firstDealingOf, type ActiveDealings } from "./active-dealings.js";
 import { erasureOf, isShownActive, type Erasure, type PendingErasure } from "./erasure-rule.js";
 import type { ErasureState } from "./erasure-state.js";
 import type { GuardChecks } from "./guard-checks.js";
@@ -196,7 +196,8 @@ export class Erasures {
     return erasureOf({
       hash: dealing.hash,
       shown: { record, dealing, party },
-      wasActive: active.has(dealing.hash),
+      wasActive:
+        active.has(dealing.hash) || (dealing.epoch === 0 && active.has(firstDealingOf(key))),
       isUndestroyable:
         state.isUndestroyable(key) || record.isUndestroyable || guardChecks.appliesTo(entry),
       hasOtherGuard: guardChecks.disagreement(record) !== undefined,

@@ -40,7 +40,12 @@ export function unusableShares(parts: ShareGapParts): Map<string, ShareCause> {
     const cause = causeOf(entry);
     if (cause !== undefined) unusable.set(entry.binding.key, cause);
   }
-  for (const { key, cause } of kept) if (cause === "contradicted") unusable.set(key, "inactive");
+  // A kept share of another dealing does not stop the node from signing with the present one.
+  const signing = new Set(
+    shares.held.map(({ binding }) => binding.key).filter((key) => !unusable.has(key)),
+  );
+  for (const { key, cause } of kept)
+    if (cause === "contradicted" && !signing.has(key)) unusable.set(key, "inactive");
   return unusable;
 }
 

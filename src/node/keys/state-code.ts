@@ -42,9 +42,7 @@ export class StateView {
     });
     // A code attests to THSM_KEY, so a node gives none while its own files know more, with or without a share.
     const records = new Map(this.records.map((record) => [record.keyId, record]));
-    const hidden = guardState.keys.find((key) =>
-      hides(records.get(key), guardState.of(key).closed),
-    );
+    const hidden = guardState.keys.find((key) => hides(records.get(key), guardState.of(key)));
     const [code, objection] = hidden ? ["", differenceOn(hidden)] : [this.#codeOf(node), ""];
     return { lost: inventory.lost, code, objection, guards };
   }
@@ -64,15 +62,19 @@ export class StateView {
 }
 
 export function differenceOn(key: string): string {
-  return `THSM_KEY and this node differ on the guard or the vetoes of key ${key}: run thsm status`;
+  return `THSM_KEY and this node differ on the guard or the vetoes of key ${key}: ask another node, or submit the missing guard or veto again (docs/guards.md, “Failures”)`;
 }
 
-/** Whether the record lacks a guard or a veto that has closed one of these ids. */
-function hides(record: KeyRecord | undefined, closed: readonly string[]): boolean {
-  if (record === undefined) return closed.length > 0;
+/** Whether the record lacks a guard or a veto that the node has stored. */
+function hides(record: KeyRecord | undefined, stored: ReturnType<GuardState["of"]>): boolean {
+  const ids = stored.guard === undefined ? stored.closed : [...stored.closed, stored.guard.id];
+  if (record === undefined) return ids.length > 0;
   const guards = guardsOf(record).flatMap(({ id, statement }) => [id, statement.guard]);
   const shown = new Set([record.hash, ...guards, ...record.vetoes.map(({ id }) => id)]);
-  return closed.includes(record.guardId) || closed.some((id) => !shown.has(id));
+  const isBehind =
+    stored.closed.includes(record.guardId) ||
+    guardsOf(record).some(({ id, state }) => id === stored.guard?.id && state === "pending");
+  return isBehind || (stored.needsGuard && !needsGuard(record)) || ids.some((id) => !shown.has(id));
 }
 
 function factsOf(record: KeyRecord): string {

@@ -8,7 +8,7 @@ import type { KeyRecord } from "../../keys/key-record.js";
 import type { Logger } from "../../log.js";
 import { publishRecovery } from "../monitoring/recovery-event.js";
 import type { NodeOutbox } from "../storage/outbox.js";
-import type { ActiveDealings } from "./active-dealings.js";
+import { firstDealingOf, type ActiveDealings } from "./active-dealings.js";
 import type { ErasureState } from "./erasure-state.js";
 import type { GuardChecks } from "./guard-checks.js";
 import { GuardState } from "./guard-state.js";
@@ -147,10 +147,14 @@ export class StateConfirmation {
   async #rebuild(records: readonly KeyRecord[], witness: string): Promise<void> {
     const { inventory, queues, guardChecks, state, store, active, directory, log } = this.#options;
     // Any share may have signed. If THSM_KEY denies that, only the administrator erases it.
-    if (inventory.lost.includes("active") || inventory.isReverted)
-      await Promise.all(
-        store.shares.flatMap(({ proposal }) => (proposal ? active.add(proposal) : [])),
-      );
+    const shares = inventory.lost.includes("active") || inventory.isReverted ? store.shares : [];
+    await Promise.all(
+      shares.map(({ key, proposal }) => active.add(proposal ?? firstDealingOf(key))),
+    );
+    // A lost file may have had the mark of `thsm node keep`, which THSM_KEY does not show.
+    for (const { key } of store.shares)
+      if (inventory.lost.includes(`erasures/${key}`))
+        await queues.run(key, () => state.markUndestroyable(key));
     for (const record of records.filter(({ keyId }) => inventory.locks(keyId))) {
       const { keyId, destructions, dealing, others } = record;
       // The node's own receipts show what its administrator has ordered it to keep.
@@ -158,8 +162,6 @@ export class StateConfirmation {
       await queues.run(keyId, async () => {
         if (!store.hasShareOf(keyId)) return;
         await guardChecks.adopt(record);
-        // The lost file may have had the mark of `thsm node keep`, which THSM_KEY does not show.
-        if (inventory.lost.includes(`erasures/${keyId}`)) await state.markUndestroyable(keyId);
         await state.close(
           keyId,
           causes.filter((id) => directory.hasPublished("closed", id)),

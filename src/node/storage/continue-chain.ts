@@ -9,7 +9,7 @@ import { streamNames } from "../../streams/subjects.js";
 import { readMarker } from "./backlog.js";
 import { contradictionOf, headsOf, type ChainSources } from "./reconcile.js";
 
-/** A running node rewrites its marker every second. */
+/** A node rewrites its marker within a second of each message. */
 const markerLagMs = 60_000;
 
 export interface ContinueOptions extends ChainSources {

@@ -11,7 +11,7 @@ import { expect } from "chai";
 import type { KeyInfo } from "../../../src/client/index.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { Chance } from "../../support/random.js";
-import { succeed } from "../../support/run.js";
+import { run, succeed } from "../../support/run.js";
 import { fillDisk } from "../../support/small-disk.js";
 import { until } from "../../support/until.js";
 import { asInProduction, folders, nodes, Site } from "./site.js";
@@ -56,6 +56,15 @@ function keepRunning(commandOf: (round: number) => string[]): {
   };
 }
 
+/** Killed processes release their files a moment later. */
+async function unmount(directory: string): Promise<void> {
+  const isFree = async (): Promise<boolean> => (await run("umount", [directory])).code === 0;
+  await until("the disk is free", isFree).catch(async () => {
+    const { text } = await run("sh", ["-c", 'ls -l /proc/*/fd/* | grep "$0"; ps ax', directory]);
+    expect.fail(`${directory} is still in use:\n${text}`);
+  });
+}
+
 async function powerCuts(fileSystem: string, count: number): Promise<void> {
   const image = cluster.path("image");
   await succeed("truncate", ["-s", "4G", image]);
@@ -96,12 +105,7 @@ async function powerCuts(fileSystem: string, count: number): Promise<void> {
     for (const pid of pids) process.kill(pid, "SIGKILL");
     const [generated = []] = await Promise.all(work.map((one) => one.cut()));
     keys.push(...generated.map((text) => JSON.parse(text) as KeyInfo));
-    await until("the disk is free", () =>
-      succeed("umount", [cluster.dir]).then(
-        () => true,
-        () => false,
-      ),
-    );
+    await unmount(cluster.dir);
     await succeed("mount", ["-o", "loop", image, cluster.dir]);
     await site.crash([]);
     await site.heal();

@@ -187,8 +187,9 @@ export class Site {
     const { spare, limited, guarded } = this.keys;
     const jobs = {
       "the keys sign": async () => {
+        const client = await this.client();
         await Promise.all([this.signWith(spare), this.signWith(limited)]);
-        await signRrset(await this.client(), guarded, this.#ceremony.data, signingMs);
+        await signRrset(client, guarded, this.#ceremony.data, signingMs);
       },
       "the daemon signs": () => this.signThroughDaemon(),
     };
