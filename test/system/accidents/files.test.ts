@@ -187,9 +187,9 @@ describe("accidents to the hosts' files", function () {
     expect(text).to.include("AUDIT_NODE_RECOVERED").and.include("confirmed its state against n1");
     let status = "";
     await until("status is silent", async () => {
-      const outcome = await site.cluster.thsm("status");
-      status = outcome.text;
-      return outcome.code === 0;
+      status = (await site.cluster.thsm("status")).text;
+      // The site's ceremony covers only one day.
+      return status.startsWith("SIGNING WORKS") && !/^WARNING (?!zone example)/m.test(status);
     }).catch(() => expect.fail(status));
   });
 });
