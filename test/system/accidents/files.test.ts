@@ -68,6 +68,9 @@ describe("accidents to the hosts' files", function () {
       await site.copyTo(site.cluster.path("recent"));
       await site.heal();
     }
+    // A journal that loses only what follows the marker looks like a revert. A node that stops brings its marker up to date.
+    if (kind.startsWith("data/journal/"))
+      await Promise.all(hosts.map((host) => site.cluster.processes.stop(host)));
     await site.crash(hosts);
     const repairs: (() => Promise<unknown>)[] = [];
     for (const host of hosts) {

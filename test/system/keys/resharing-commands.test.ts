@@ -136,10 +136,8 @@ describe("the commands for keys without a dealer", function () {
       const { keyId } = await generate(how);
       const advice = await loseShare(keyId, how);
       const commands = advice.match(/key redeal KEY( --\w+ \w+(,\w+)*)+/g) ?? [];
-      expect(commands, advice).to.have.lengthOf(2);
-      const [out = "", back = ""] = commands.map((one) => one.replace("KEY", keyId));
-      await redeal(out);
-      const [screen, shown] = await redeal(back);
+      expect(commands, advice).to.deep.equal(["key redeal KEY --repair n2"]);
+      const [screen, shown] = await redeal(commands[0]!.replace("KEY", keyId));
       expect(screen).to.include("no machine reconstructs").and.not.include("released");
       expect(shown).to.match(/method +resharing.*\nNEWCOMER +n2/);
       if (how === "damaged") {
