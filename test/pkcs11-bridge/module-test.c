@@ -775,7 +775,12 @@ static void test_session_key_to_token(void)
   EXPECT(p11->C_Initialize(NULL), CKR_OK);
   CK_SESSION_HANDLE session = open_session(CKF_RW_SESSION);
   EXPECT(login(session), CKR_OK);
-  EXPECT(p11->C_GenerateKeyPair(session, &pair, public_template, 2, NULL, 0, &public_key, &private_key), CKR_OK);
+  CK_BBOOL is_private = CK_FALSE;
+  CK_ATTRIBUTE privacy = {CKA_PRIVATE, &is_private, 1};
+  EXPECT(p11->C_GenerateKeyPair(session, &pair, public_template, 2, &privacy, 1, &public_key, &private_key), CKR_OK);
+  /* The template does not make the key usable without a login. */
+  EXPECT(p11->C_GetAttributeValue(session, private_key, &privacy, 1), CKR_OK);
+  EXPECT(is_private, CK_TRUE);
   EXPECT(p11->C_CopyObject(session, private_key, kept, 2, &copy), CKR_OK);
   EXPECT(p11->C_DestroyObject(session, private_key), CKR_OK);
   EXPECT(p11->C_Logout(session), CKR_OK);

@@ -161,8 +161,9 @@ static CK_RV take_private(struct key_template *key, const CK_ATTRIBUTE *attribut
     if (attribute->type == CKA_DECRYPT) key->decrypts = value ? YES : NO;
     if (attribute->type == CKA_DESTROYABLE) key->is_undestroyable = !value;
     return result;
+  /* A private key needs a login whatever the template says. */
   case CKA_PRIVATE:
-    return require_flag(attribute, true, "a private key always needs a login");
+    return tolerate_flag(key, attribute, true);
   case CKA_SENSITIVE:
     return require_flag(attribute, true, "no machine has the whole private key, so nobody can read it");
   case CKA_EXTRACTABLE:
