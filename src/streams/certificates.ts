@@ -22,12 +22,17 @@ export interface TlsFiles {
 const warnMs = 30 * dayMs;
 const maxPemBytes = 4 << 20;
 
-/** Returns a warning for each of the member's certificates that has expired, or expires within `withinMs`. */
-export async function expiringFiles(files: TlsFiles, withinMs: number = warnMs): Promise<string[]> {
+/**
+ * Returns a warning for each of the member's certificates that has expired, or expires within `withinMs`. By default, a
+ * CA's warning covers the last tenth of its life, because a new CA needs every administrator.
+ */
+export async function expiringFiles(files: TlsFiles, withinMs?: number): Promise<string[]> {
   const { own, ca } = await expiriesOf(files);
+  const starts = (await readCertificates(files.caFile)).map((one) => Date.parse(one.validFrom));
+  const caMs = withinMs ?? Math.max(warnMs, (ca - Math.max(...starts)) / 10);
   return [
-    ...expiryWarning(`certificate ${files.certFile}`, own, "renew", withinMs),
-    ...expiryWarning(`CA ${files.caFile}`, ca, "replace", withinMs),
+    ...expiryWarning(`certificate ${files.certFile}`, own, "renew", withinMs ?? warnMs),
+    ...expiryWarning(`CA ${files.caFile}`, ca, "replace", caMs),
   ];
 }
 

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { setImmediate as turn } from "node:timers/promises";
 import { expect } from "chai";
 import { Authority } from "../../src/deployment/tls.js";
-import { expiringServers } from "../../src/streams/certificates.js";
+import { expiringFiles, expiringServers } from "../../src/streams/certificates.js";
 
 describe("a look at a NATS server's certificate", () => {
   it("outlives a server that greets and then says nothing more", async () => {
@@ -32,5 +32,24 @@ describe("a look at a NATS server's certificate", () => {
     // An error that nobody waits for comes when the socket closes.
     await hungUp;
     await turn();
+  });
+});
+
+describe("a CA of ten years", () => {
+  it("is reported during its last year", async () => {
+    const dir = await mkdtemp(join(tmpdir(), "thsm-certificates-"));
+    const [file, { now }] = [join(dir, "ca.pem"), Date];
+    await writeFile(file, Authority.create("test").pem.cert);
+    const warningsAfter = (days: number): Promise<string[]> => {
+      Date.now = () => now() + days * 86_400_000;
+      return expiringFiles({ caFile: file, certFile: file, keyFile: "" });
+    };
+    try {
+      expect(await warningsAfter(3650 - 400)).to.deep.equal([]);
+      expect((await warningsAfter(3650 - 300)).join()).to.match(/^CA .* replace the CA[^,]*$/);
+    } finally {
+      Date.now = now;
+      await rm(dir, { recursive: true });
+    }
   });
 });
