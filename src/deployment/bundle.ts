@@ -64,7 +64,7 @@ export interface Bundle {
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function parseBundle(text: string, source: string): Bundle {
   try {
-    const file = validated(BundleFile, parseJson(Buffer.from(text)), code);
+    const file = validated(BundleFile, parseJson(Buffer.from(unpasted(text))), code);
     const { keys } = validated(StartingSettings, file.settings, code);
     validated(ServerSettings, file.nats, code);
     for (const part of file.parts) checkedPart(part);
@@ -85,6 +85,12 @@ export function parseBundle(text: string, source: string): Bundle {
       { cause },
     );
   }
+}
+
+/** Undoes the wrapping and quoting of mail and chat. No string in a bundle has a line break or a no-break space. */
+function unpasted(text: string): string {
+  const joined = text.replaceAll("\u00a0", " ").replaceAll(/^(?:> ?)+|[\r\n]/gm, "");
+  return joined.slice(joined.indexOf("{"), joined.lastIndexOf("}") + 1);
 }
 
 export function formatBundle(file: BundleFile): string {

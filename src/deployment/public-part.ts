@@ -128,7 +128,9 @@ export async function readPart(path: string): Promise<PublicPart> {
   if (path.startsWith(linePrefix)) return partIn(path);
   try {
     const text = await readText(path);
-    if (text.trimStart().startsWith(linePrefix)) return partIn(text.trim());
+    // Mail and chat wrap and quote a long line.
+    const joined = text.replaceAll(/[\s>]/g, "");
+    if (joined.startsWith(linePrefix)) return partIn(joined);
     const part = checkedPart(parseToml(text));
     const place = text.split("\n").find((line) => line.startsWith(`${directoryComment}/`));
     if (place !== undefined) directories.set(part, place.slice(directoryComment.length).trim());

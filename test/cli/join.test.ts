@@ -160,6 +160,13 @@ describe("thsm join", function () {
     expect((await thsm("-", [], bundle.slice(0, -200))).text).to.include("not a complete bundle");
     expect(await readdir(at("n1"))).to.deep.equal(before);
     const { code } = await reviewOn("n1", first);
+    const wrapped = bundle.replaceAll(/.{72}/g, "$&\r\n");
+    for (const pasted of [
+      `Here it is:\n${wrapped.replaceAll(/^/gm, "> > ")}\nRegards`,
+      bundle.replaceAll(/^ +/gm, ""),
+      bundle.replaceAll(/^ /gm, "\u00a0"),
+    ])
+      expect((await thsm("-", [], pasted)).text).to.include(`code: ${code}`);
     for (const [name, bytes] of Object.entries(savedVariants(bundle))) {
       await writeFile(at("saved"), bytes);
       expect((await thsm(at("saved"), ["--code", code])).text, name).to.include(

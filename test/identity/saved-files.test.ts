@@ -6,7 +6,7 @@ import { expect } from "chai";
 import { readNewPin, readPassphrases, withPin } from "../../src/cli/context.js";
 import { readClientConfig } from "../../src/client/config.js";
 import { createMember } from "../../src/deployment/member-files.js";
-import { fingerprintOf, readPart, renderPart } from "../../src/deployment/public-part.js";
+import { fingerprintOf, partLine, readPart, renderPart } from "../../src/deployment/public-part.js";
 import { WrongPinError } from "../../src/errors.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { readSecretFile } from "../../src/identity/secret-file.js";
@@ -44,6 +44,12 @@ describe("files as people save them", () => {
       () => expect.fail("no error"),
       (error: Error) => error.message,
     );
+
+  it("gives the same identity from a line that a mail has wrapped and quoted", async () => {
+    const part = await createMember({ dir, role: "node", name: "n1", tls: false });
+    const quoted = partLine(part).replaceAll(/.{1,60}/g, "> $&\r\n");
+    expect(fingerprintOf(await readPart(await save(quoted)))).to.equal(fingerprintOf(part));
+  });
 
   for (const [name, form] of Object.entries(forms)) {
     it(`gives the same result with ${name}`, async () => {

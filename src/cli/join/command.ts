@@ -185,10 +185,11 @@ async function readBundle(source: string): Promise<string> {
   }
   if (process.stdin.isTTY) printMessage("Paste the bundle:");
   const lines = createInterface({ input: process.stdin, terminal: process.stdin.isTTY });
-  let text = "";
+  let [text, depth] = ["", 0];
   for await (const line of lines) {
     text += `${line}\n`;
-    if (line.trimEnd() === "}" || text.length > maxBundleLength) break;
+    depth += line.split("{").length - line.split("}").length;
+    if ((depth <= 0 && line.includes("}")) || text.length > maxBundleLength) break;
   }
   lines.close();
   return text.trim();
