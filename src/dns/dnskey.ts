@@ -46,6 +46,11 @@ export function dsOf(zone: string, dnskey: Dnskey): string {
   return `${owner} DS ${keyTagOf(dnskey)} ${dnskey.algorithm} 2 ${digest.toUpperCase()}`;
 }
 
+/** In master file format. */
+export function dnskeyRecordOf(zone: string, { flags, algorithm, key }: Dnskey): string {
+  return `${absolute(zone, ".")} DNSKEY ${flags} 3 ${algorithm} ${Buffer.from(key).toString("base64")}`;
+}
+
 /** Lower-case hex. */
 export function dsDigestOf(zone: string, dnskey: Dnskey): string {
   return createHash("sha256").update(wireOf(zone)).update(dataOf(dnskey)).digest("hex");

@@ -1,7 +1,7 @@
-/** @module `thsm key show`: a key's attributes, public key or DS record. */
+/** @module `thsm key show`: a key's attributes, public key, DS record or DNSKEY record. */
 import { InvalidArgumentError, Option, type Command } from "commander";
 import { dnskeyOf, publicKeyObject, type KeyInfo } from "../../client/index.js";
-import { dsOf, keyTagOf, possibleDnskeys, type Dnskey } from "../../dns/dnskey.js";
+import { dnskeyRecordOf, dsOf, keyTagOf, possibleDnskeys, type Dnskey } from "../../dns/dnskey.js";
 import { algorithmName, algorithmNumber } from "../../dns/names.js";
 import { HsmError } from "../../errors.js";
 import { custodianText } from "../../identity/custodian.js";
@@ -17,13 +17,14 @@ interface ShowFlags {
   readonly token?: string;
   readonly pem?: boolean;
   readonly ds?: string;
+  readonly dnskey?: string;
   readonly algorithm?: number;
 }
 
 export function addKeyShow(key: Command, program: Command): void {
   key
     .command("show")
-    .description("show a key's attributes, public key or DS record")
+    .description("show a key's attributes, public key, DS record or DNSKEY record")
     .argument("<key>", "the key's label, id or id prefix")
     .option("--token <name>", "search only this token")
     .addOption(
@@ -36,9 +37,17 @@ export function addKeyShow(key: Command, program: Command): void {
       "print only the DS record (SHA-256) for the key as a KSK of this zone",
       parseZone,
     )
+    .addOption(
+      new Option(
+        "--dnskey <zone>",
+        "print only the DNSKEY record for the key as a KSK of this zone",
+      )
+        .argParser(parseZone)
+        .conflicts(["ds", "pem"]),
+    )
     .option(
       "--algorithm <name>",
-      "with --ds: the zone's DNSSEC algorithm, such as 8 or RSASHA256",
+      "with --ds or --dnskey: the zone's DNSSEC algorithm, such as 8 or RSASHA256",
       parseDnssecAlgorithm,
     )
     .addHelpText(
@@ -56,8 +65,10 @@ ${exitCodes}`,
     )
     .action(async (wanted: string, flags: ShowFlags, command: Command) => {
       const { token, pem, ds: zone, algorithm } = flags;
-      if (algorithm !== undefined && zone === undefined) {
-        command.error("error: option '--algorithm <name>' needs option '--ds <zone>'");
+      if (algorithm !== undefined && (zone ?? flags.dnskey) === undefined) {
+        command.error(
+          "error: option '--algorithm <name>' needs option '--ds <zone>' or '--dnskey <zone>'",
+        );
       }
       const options = program.opts<GlobalOptions>();
       await withClient(options, async (client) => {
@@ -72,6 +83,10 @@ ${exitCodes}`,
             algorithm ?? found.guard?.statement.key.algorithm ?? scriptDefault(found),
           );
           print(options, { keyId: found.keyId, ds }, ds);
+        } else if (flags.dnskey !== undefined) {
+          const ksk = kskOf(found, algorithm ?? found.guard?.statement.key.algorithm, "DNSKEY");
+          const dnskey = dnskeyRecordOf(flags.dnskey, ksk);
+          print(options, { keyId: found.keyId, dnskey }, dnskey);
         } else print(options, plain(found), attributeLines(found).join("\n"));
       });
     });
@@ -99,11 +114,15 @@ function dnskeysOf(key: KeyInfo): readonly Dnskey[] {
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` unless the key's policy and `algorithm` leave exactly one DNSKEY */
 export function dsRecord(key: KeyInfo, zone: string, algorithm?: number): string {
+  return dsOf(zone, kskOf(key, algorithm, "DS"));
+}
+
+function kskOf(key: KeyInfo, algorithm: number | undefined, type: "DS" | "DNSKEY"): Dnskey {
   const possible = dnskeysOf(key);
   const [dnskey, another] = possible.filter(
     (one) => (algorithm ?? one.algorithm) === one.algorithm,
   );
-  if (dnskey !== undefined && another === undefined) return dsOf(zone, dnskey);
+  if (dnskey !== undefined && another === undefined) return dnskey;
   if (possible.length === 0) {
     const text = "the key's policy allows no DNSSEC signatures, so the key cannot be a KSK";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
@@ -114,7 +133,7 @@ export function dsRecord(key: KeyInfo, zone: string, algorithm?: number): string
   );
   const problem =
     algorithm === undefined
-      ? "the DS record depends on the zone's DNSSEC algorithm, which the token does not store"
+      ? `the ${type} record depends on the zone's DNSSEC algorithm, which the token does not store`
       : `the key cannot sign with ${algorithmName(algorithm)}`;
   throw new HsmError("ERR_INVALID_ARGUMENT", `${problem}: specify ${choices.join(" or ")}`);
 }

@@ -1,5 +1,6 @@
 /** @module The operator's way: cluster up, key, signatures by every tool, key destroyed, cluster down. */
 import { expect } from "chai";
+import { dsOf } from "../../../src/dns/dnskey.js";
 import { constants, createHash, createPublicKey, randomBytes, verify } from "node:crypto";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { readdir, rename } from "node:fs/promises";
@@ -77,6 +78,11 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
     const ds = await cluster.thsm("key", "show", "demo", "--ds", "example.com");
     expect(ds.stdout.toString()).to.match(/^example\.com\. DS \d+ 8 2 \w+\n$/);
     expect(ds.text).to.include("valid only if the zone uses RSASHA256");
+    const flags = ["demo", "--dnskey", "example.com", "--algorithm", "8"];
+    const { dnskey } = await cluster.thsmJson<{ dnskey: string }>("key", "show", ...flags);
+    const [, data = ""] = dnskey.split(/^example\.com\. DNSKEY 257 3 8 /);
+    const key = { flags: 257, algorithm: 8, key: Buffer.from(data, "base64") };
+    expect(`${dsOf("example.com", key)}\n`).to.equal(ds.stdout.toString());
     const byId = await cluster.thsm("key", "show", demo.keyId.slice(0, 8));
     expect(byId.text)
       .to.match(/^threshold +3$/m)
