@@ -28,6 +28,8 @@ export interface KeyFile {
   readonly format: "knot" | "bind";
   /** At least one, in order of time. */
   readonly blocks: readonly Block[];
+  /** When BIND wrote its KSR, give or take its time zone. */
+  readonly generated?: number;
 }
 
 /** The records that a name server publishes from `time` on. All times are Unix seconds. */
@@ -129,7 +131,9 @@ export async function parseKeyFile(text: string, kind: KeyFileKind): Promise<Key
       throw malformed(header.line, "the block does not begin after the previous one");
     blocks.push({ time, ...contentOf(header, records) });
   }
-  return { zone: zone ?? ".", format, blocks };
+  const [, date] = /generated at (\w{3} \w{3} .* \d{4}) by /.exec(lines[lastLine - 1] ?? "") ?? [];
+  const generated = Date.parse(`${date} UTC`) / 1000;
+  return { zone: zone ?? ".", format, blocks, ...(generated > 0 && { generated }) };
 }
 
 function headersOf(

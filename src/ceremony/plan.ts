@@ -49,19 +49,29 @@ const placeholder = Buffer.alloc(1);
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function planCeremony(request: KeyFile, schedule: Schedule): KeyFile {
-  const { zone } = request;
-  const foreign = allKeysOf(request).find(({ flags }) => flags !== 256);
-  if (foreign !== undefined)
-    throw refusal(
-      `key ${foreign.tag} in the KSR has the flags ${foreign.flags}, but a KSR may have only ZSKs (256)`,
-    );
+  const { zone, format } = request;
+  const zsks = zsksOf(request, schedule);
   const blocks = startTimes(request, schedule).flatMap((time) => {
-    const zsks = blockAt(request, time);
-    return zsks === undefined ? [] : [withKsks(zone, { ...zsks, time }, schedule)];
+    const block = blockAt(zsks, time);
+    return block === undefined ? [] : [withKsks(zone, { ...block, time }, schedule)];
   });
-  const plan = { ...request, blocks };
+  const plan = { zone, format, blocks };
   requireSoundPlan(plan, schedule.previous);
   return plan;
+}
+
+/** Knot also lists the KSK of a zone that it has signed so far. Only the roles decide when such a key is published. */
+function zsksOf(request: KeyFile, { publish, sign }: Schedule): KeyFile {
+  const named = [...publish, ...sign].map(({ key }) => dataOf(key));
+  const blocks = request.blocks.map(({ time, ttl, records, rrsigs }) => {
+    const others = records.filter(({ data }) => !named.some((one) => one.equals(data)));
+    return { time, ttl, records: others, rrsigs };
+  });
+  const other = allKeysOf({ ...request, blocks }).find(({ flags }) => flags !== 256);
+  if (other === undefined) return { ...request, blocks };
+  throw refusal(
+    `key ${other.tag} in the KSR has the flags ${other.flags}, but a KSR may have only ZSKs (256), and KSKs that --sign or --publish names. Name it, and do not delete a KSK that the parent trusts`,
+  );
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
@@ -86,6 +96,21 @@ export function requireSoundPlan(plan: KeyFile, previous?: KeyFile): void {
       cached.map((before) => handoverFault(zone, block, before)).find(Boolean);
     if (fault !== undefined) throw refusal(`the bundle of ${statementTime(block.time)} ${fault}`);
   }
+}
+
+/** The first KSK that stops signing after the plan has withdrawn its CDS record. Only the parent knows if that is too early. */
+export function handoverOf(plan: KeyFile): { tag: number; seconds: number } | undefined {
+  const { zone, blocks } = plan;
+  for (const key of allSignersOf(plan)) {
+    const asked = blocks.findLastIndex((one) =>
+      overlap(keysOf(zone, one, bundleTypes.CDNSKEY), [key]),
+    );
+    const signed = blocks.findLastIndex((one) => overlap(signersOf(zone, one), [key]));
+    const [withdrawn, gone] = [blocks[asked + 1], blocks[signed + 1]];
+    if (asked >= 0 && withdrawn !== undefined && gone !== undefined)
+      return { tag: key.tag, seconds: gone.time - withdrawn.time };
+  }
+  return undefined;
 }
 
 /** Each key of the file once. */
@@ -140,7 +165,7 @@ function startTimes(
   const [start, last] = [blocks[0]?.time ?? 0, blocks.at(-1)?.time ?? 0];
   if (format === "bind" && until === undefined) {
     throw refusal(
-      "a KSR from BIND does not record its end: add --until with the value of dnssec-ksr -e, such as +120d",
+      "a KSR from BIND does not record its end: add --until with the end that dnssec-ksr -e gave, such as 2027-03-01 or +120d",
     );
   }
   const end = until ?? last;
@@ -224,6 +249,13 @@ function bundleFault(zone: string, block: Block, next: Block | undefined): strin
   );
   if (unsigned !== undefined)
     return `has no signing KSK of the algorithm ${algorithmName(unsigned.algorithm)}, which key ${unsigned.tag} has: add one with --sign`;
+  // RFC 4035 §2.2: every algorithm in the DNSKEY RRset must sign all of the zone's data.
+  const zsks = keysOf(zone, block).filter(({ flags }) => flags === 256);
+  const alone = keysOf(zone, block).find(({ algorithm }) =>
+    zsks.every((one) => one.algorithm !== algorithm),
+  );
+  if (alone !== undefined)
+    return `has KSK ${alone.tag}, but no ZSK of its algorithm ${algorithmName(alone.algorithm)}: give its roles the period in which the KSR has such a ZSK, as in KEY@FROM..UNTIL`;
   if (!isDeepStrictEqual(block.rrsigs, blankRrsigs(zone, block, signers, expiryOf(block))))
     return "has missing or altered RRSIG lines: plan the ceremony again";
   const cds = keysOf(zone, block, bundleTypes.CDNSKEY);

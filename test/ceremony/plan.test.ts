@@ -1,9 +1,13 @@
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { expect } from "chai";
 import { coveringBundle, signedDataOf } from "../../src/ceremony/bundle.js";
-import { rrsetOf, type KeyFile } from "../../src/ceremony/key-file.js";
-import { allSignersOf, contentFor, requireSoundPlan } from "../../src/ceremony/plan.js";
+import { parseKeyFile, rrsetOf, type KeyFile } from "../../src/ceremony/key-file.js";
+import { allSignersOf, contentFor, handoverOf, requireSoundPlan } from "../../src/ceremony/plan.js";
 import { day } from "../../src/cli/ceremony/format.js";
-import { parseRole } from "../../src/cli/ceremony/plan.js";
+import { parseRole, parseUntil, readForeignKsk } from "../../src/cli/ceremony/roles.js";
+import { dnskeyRecordOf } from "../../src/dns/dnskey.js";
 import { failure } from "../support/errors.js";
 import { exampleKey, examplePlan, ksk, ksrs, role, start, statementOf, zone } from "./examples.js";
 
@@ -67,6 +71,10 @@ describe("the plan of a ceremony", () => {
     "an algorithm without a signer": [
       () => examplePlan({ publish: [role({ ...next, algorithm: 15 })] }),
       "algorithm ED25519",
+    ],
+    "a KSK whose algorithm no ZSK has": [
+      () => examplePlan({ sign: [role(ksk), role({ ...next, algorithm: 15 }, 10)] }),
+      "no ZSK of its algorithm ED25519",
     ],
     "CDS only for a key that does not sign": [
       () => examplePlan({ publish: [role(next)], cds: [role(next)] }),
@@ -142,6 +150,58 @@ describe("the plan of a ceremony", () => {
     });
   }
 
+  it("takes a KSK in the KSR for the one that a role names, and lets the role decide", async () => {
+    const listing = (key: typeof ksk): string =>
+      ksrs.knot.replaceAll(
+        /^;; KeySigningRequest 1.0 \d.*\n/gm,
+        (header) => `${header}${dnskeyRecordOf(zone, key).replace(" ", " 3600 ")}\n`,
+      );
+    expect(listing(ksk)).to.include("257 3");
+    expect(await examplePlan({}, listing(ksk))).to.deep.equal(await examplePlan());
+    const publish = [role(next, 0, 20)];
+    expect(await examplePlan({ publish }, listing(next))).to.deep.equal(
+      await examplePlan({ publish }),
+    );
+  });
+
+  it("finds a KSK that leaves after the same plan has withdrawn its CDS record", async () => {
+    expect(handoverOf(await examplePlan(rollover))).to.include({ seconds: 18 * day });
+    const staying = { ...rollover, sign: [role(ksk), role(next, 12)] };
+    expect(handoverOf(await examplePlan(staying))).to.equal(undefined);
+  });
+
+  it("counts --until from a BIND request only if that began when it was made", async () => {
+    const parse = (text: string): Promise<KeyFile> => parseKeyFile(text, "KeySigningRequest");
+    expect(parseUntil("+6mo", await parse(ksrs.bind))).to.equal(start + 180 * day);
+    for (const date of ["Tue Sep 29 01:54:37 2026", "some day"]) {
+      const ahead = await parse(ksrs.bind.replace(/(?<=generated at ).* 2026/, date));
+      await failure(() => parseUntil("+180d", ahead), "ERR_INVALID_ARGUMENT");
+      expect(parseUntil("20270301", ahead)).to.equal(Date.UTC(2027, 2) / 1000);
+    }
+  });
+
+  it("reads one KSK of the zone from a file, and refuses anything else", async () => {
+    const directory = await mkdtemp(join(tmpdir(), "thsm-foreign-"));
+    const read = async (text: string): Promise<unknown> => {
+      await writeFile(join(directory, "key"), text);
+      return await readForeignKsk(join(directory, "key"), zone);
+    };
+    const record = dnskeyRecordOf(zone, next);
+    try {
+      expect(await read(`; This is a key-signing key\r\n${record}\r\n`)).to.deep.equal(next);
+      for (const [text, reason] of [
+        ["", "found 0"],
+        [`${record}\n${dnskeyRecordOf(zone, ksk)}`, "found 2"],
+        [dnskeyRecordOf("example.org", next), "not for example.com."],
+        [dnskeyRecordOf(zone, { ...next, flags: 385 }), "flags 257"],
+        [record.slice(0, -12), "not 64 bytes"],
+      ] as const)
+        expect((await failure(read(text), "ERR_INVALID_ARGUMENT")).message).to.include(reason);
+    } finally {
+      await rm(directory, { recursive: true });
+    }
+  });
+
   it("reads roles, and guesses at no date", async () => {
     expect(parseRole("ksk@home", start)).to.deep.equal(role("ksk@home"));
     expect(parseRole("a@b@+1d..", start)).to.deep.equal(role("a@b", 1));
@@ -149,7 +209,15 @@ describe("the plan of a ceremony", () => {
       role("a", 1, 2),
     );
     expect(parseRole("a@..2027-03-01", start).until).to.equal(Date.UTC(2027, 2) / 1000);
-    for (const period of ["01/02/2027..", "2027-02-30..", "+30..", "+2d..+1d"]) {
+    expect(parseRole("a@+1M..+1y", start)).to.deep.equal(role("a", 30, 365));
+    for (const period of [
+      "20270230..",
+      "+1constructor..",
+      "01/02/2027..",
+      "2027-02-30..",
+      "+30..",
+      "+2d..+1d",
+    ]) {
       await failure(() => parseRole(`a@${period}`, start), "ERR_INVALID_ARGUMENT");
     }
   });

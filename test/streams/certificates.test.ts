@@ -38,7 +38,7 @@ describe("a look at a NATS server's certificate", () => {
 describe("a CA of ten years", () => {
   it("is reported during its last year", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-certificates-"));
-    const [file, { now }] = [join(dir, "ca.pem"), Date];
+    const [file, now] = [join(dir, "ca.pem"), Date.now.bind(Date)];
     await writeFile(file, Authority.create("test").pem.cert);
     const warningsAfter = (days: number): Promise<string[]> => {
       Date.now = () => now() + days * 86_400_000;

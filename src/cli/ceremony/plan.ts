@@ -7,6 +7,7 @@ import { formatKeyFile, type KeyFile } from "../../ceremony/key-file.js";
 import {
   allKeysOf,
   contentFor,
+  handoverOf,
   inceptionOffset,
   planCeremony,
   type Role,
@@ -17,13 +18,20 @@ import type { Dnskey } from "../../dns/dnskey.js";
 import { HsmError } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { oneLine } from "../../util/one-line.js";
-import { chooseKey, clusterFileOf, print, withClient, type GlobalOptions } from "../context.js";
+import {
+  chooseKey,
+  clusterFileOf,
+  print,
+  printMessage,
+  withClient,
+  type GlobalOptions,
+} from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { collect, parseDuration } from "../parse.js";
-import { timeOf } from "../time.js";
 import { readStatementFiles, writePublicFile, writeStatement } from "./directory.js";
 import { planPath, readKeyFile, readPlan } from "./files.js";
 import { day, lengthOf } from "./format.js";
+import { parseRole, parseUntil, readForeignKsk } from "./roles.js";
 import { isStatementFor, ksksOf, signersAmong, statementFor, type Signer } from "./signers.js";
 import { summaryOf } from "./summary.js";
 
@@ -77,7 +85,8 @@ certain time on. Its signatures are valid from one hour before that time.
 
 A role is KEY or KEY@FROM..UNTIL, where KEY is a label or id, and FROM or UNTIL
 may be empty. A time is in UTC, such as 2027-03-01 or 2027-03-01T12:00, or counts
-from the start of the KSR, such as +30d.
+from the start of the KSR, such as +30d or +6mo. With --publish and --cds, KEY may
+also be a file with the DNSKEY record of a KSK that is held elsewhere.
 
 Examples:
   thsm ceremony plan q1.ksr --sign ksk --cds ksk --previous q0.skr --dir q1
@@ -114,6 +123,11 @@ ${exitCodes}`,
         statements,
       };
       print(options, result, [...summaries, nextSteps(flags.dir, signers)].join("\n\n"));
+      const handover = handoverOf(plan);
+      if (handover !== undefined)
+        printMessage(
+          `warning: KSK ${handover.tag} stops signing ${lengthOf(handover.seconds)} after its CDS record is withdrawn. The zone fails validation unless the parent has replaced the DS record by then, and the old one has expired from caches. It is safer to remove the key in the next ceremony`,
+        );
     });
 }
 
@@ -129,19 +143,25 @@ async function planWith(
     keys.push(key);
     return { ...role, key: kskFor(key, request) };
   };
+  const resolveAnywhere = (role: Role<string>): Promise<Role> =>
+    resolve(role).catch(async (error: unknown) => {
+      const isUnknown = error instanceof HsmError && error.code === "ERR_UNKNOWN_KEY";
+      if (!isUnknown || !existsSync(role.key)) throw error;
+      return { ...role, key: await readForeignKsk(role.key, request.zone) };
+    });
   const roles = (texts: readonly string[] = []): Role<string>[] =>
     texts.map((text) => parseRole(text, start));
   const plan = planCeremony(request, {
     sign: await Promise.all(roles(flags.sign).map(resolve)),
-    publish: await Promise.all(roles(flags.publish).map(resolve)),
+    publish: await Promise.all(roles(flags.publish).map(resolveAnywhere)),
     cds: await Promise.all(
       roles(flags.cds).map(async (role) =>
-        role.key === "delete" ? { ...role, key: "delete" as const } : await resolve(role),
+        role.key === "delete" ? { ...role, key: "delete" as const } : await resolveAnywhere(role),
       ),
     ),
     every: flags.every,
     validity: flags.validity,
-    until: flags.until === undefined ? undefined : parseTime(flags.until, start),
+    until: flags.until === undefined ? undefined : parseUntil(flags.until, request),
     previous:
       flags.previous === undefined
         ? undefined
@@ -172,30 +192,6 @@ function kskFor(key: KeyInfo, request: KeyFile): Dnskey {
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
     `the KSR has the DNSSEC algorithms ${[...used].join(", ")}, and ${key.label} can sign with ${reason}`,
-  );
-}
-
-export function parseRole(text: string, start: number): Role<string> {
-  const [, key = text, first = "", last = ""] = /^(.+)@(.*)\.\.(.*)$/.exec(text) ?? [];
-  const from = first === "" ? -Infinity : parseTime(first, start);
-  const until = last === "" ? Infinity : parseTime(last, start);
-  if (from < until) return { key, from, until };
-  throw new HsmError(
-    "ERR_INVALID_ARGUMENT",
-    `the period of ${text} is empty: write KEY@FROM..UNTIL`,
-  );
-}
-
-/** Counts from the KSR and not from the clock, so that a repeated command gives the same plan. */
-function parseTime(text: string, start: number): number {
-  if (/^\+\d{1,9}[smhdw]$/.test(text)) return start + parseDuration(text.slice(1));
-  const date = text.replace(/^(\d{4})(\d\d)(\d\d)(\d\d)(\d\d)(\d\d)$/, "$1-$2-$3T$4:$5:$6");
-  // JavaScript would guess at other forms, and read 30 February as a day in March.
-  const [dayText = ""] = /^\d{4}-\d\d-\d\d/.exec(date) ?? [];
-  if (new Date(dayText).toJSON()?.startsWith(dayText)) return Math.floor(timeOf(date) / 1000);
-  throw new HsmError(
-    "ERR_INVALID_ARGUMENT",
-    `${JSON.stringify(text)} is not a time: use the form 2027-03-01, 2027-03-01T12:00 or +30d`,
   );
 }
 
