@@ -105,7 +105,9 @@ export function partLine(part: PublicPart): string {
 }
 
 function partIn(line: string): PublicPart {
-  const [, name = "", data = ""] = line.split(":");
+  const [, name = "", data = "", ...more] = line.split(":");
+  if (more.length > 0)
+    throw new HsmError("ERR_INVALID_ARGUMENT", "this is more than one line: keep only one");
   try {
     const part = checkedPart(
       parseToml(

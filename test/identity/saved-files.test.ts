@@ -49,6 +49,8 @@ describe("files as people save them", () => {
     const part = await createMember({ dir, role: "node", name: "n1", tls: false });
     const quoted = partLine(part).replaceAll(/.{1,60}/g, "> $&\r\n");
     expect(fingerprintOf(await readPart(await save(quoted)))).to.equal(fingerprintOf(part));
+    const both = await save(quoted + partLine(part));
+    expect(await messageOf(readPart(both))).to.include("more than one line");
   });
 
   for (const [name, form] of Object.entries(forms)) {

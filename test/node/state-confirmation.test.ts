@@ -94,6 +94,13 @@ describe("a node that has lost state", function () {
       expect(people.signers(vetoed)).to.deep.equal([]);
     });
 
+    it("gets no code while NATS shows a vetoed guard as pending", async () => {
+      await people.veto(await people.submit(people.guardText()));
+      expect((await ask("n2")).code).to.not.equal("");
+      await rig.rewrite(({ type }) => !/^statement-(vetoed|closed)/.test(type));
+      expect(await ask("n2")).to.include({ code: "" });
+    });
+
     it("refuses a code from before a veto", async () => {
       const { code } = await ask("n2");
       await people.veto(await people.submit(people.signText()));

@@ -67,19 +67,26 @@ export function differenceOn(key: string): string {
 
 /** Whether the record lacks a guard or a veto that the node has stored. */
 function hides(record: KeyRecord | undefined, stored: ReturnType<GuardState["of"]>): boolean {
-  const ids = stored.guard === undefined ? stored.closed : [...stored.closed, stored.guard.id];
-  if (record === undefined) return ids.length > 0;
-  const guards = guardsOf(record).flatMap(({ id, statement }) => [id, statement.guard]);
-  const shown = new Set([record.hash, ...guards, ...record.vetoes.map(({ id }) => id)]);
-  const isBehind =
-    stored.closed.includes(record.guardId) ||
-    guardsOf(record).some(({ id, state }) => id === stored.guard?.id && state === "pending");
-  return isBehind || (stored.needsGuard && !needsGuard(record)) || ids.some((id) => !shown.has(id));
+  const { guard, closed } = stored;
+  if (record === undefined) return guard !== undefined || closed.length > 0;
+  // A statement that is merely submitted shows neither that it came into force, nor that it was vetoed.
+  const enforced = guardsOf(record).flatMap(({ id, state, statement }) =>
+    state === "in-force" || state === "replaced" ? [id, statement.guard] : statement.guard,
+  );
+  const ended = new Set([record.hash, ...enforced, ...vetoedIn(record)]);
+  return (
+    (guard !== undefined && !enforced.includes(guard.id)) ||
+    (stored.needsGuard && !needsGuard(record)) ||
+    closed.some((id) => id === record.guardId || !ended.has(id))
+  );
+}
+
+function vetoedIn({ vetoes }: KeyRecord): string[] {
+  return vetoes.flatMap(({ id, hash: final }) => (final === undefined ? [] : id)).toSorted();
 }
 
 function factsOf(record: KeyRecord): string {
-  const { keyId, state, dealing, guardId, isUndestroyable, destructions, vetoes } = record;
-  const vetoed = vetoes.flatMap((one) => (one.hash === undefined ? [] : one.id)).toSorted();
-  const guard = [needsGuard(record), guardId, vetoed];
+  const { keyId, state, dealing, guardId, isUndestroyable, destructions } = record;
+  const guard = [needsGuard(record), guardId, vetoedIn(record)];
   return JSON.stringify([keyId, state, dealing.hash, guard, isUndestroyable, destructions]);
 }
