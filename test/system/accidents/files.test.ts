@@ -159,14 +159,10 @@ describe("accidents to the hosts' files", function () {
     expect(doctor.text).to.include("thsm node confirm").and.not.include("--retire");
     await site.heal();
     expect(site.commands).to.deep.equal(["n3 confirm"]);
-    const guardOf = async (node: string): Promise<unknown> =>
-      JSON.parse(
-        await readFile(
-          join(site.folderOf(node), `data/guards/${site.keys.guarded.keyId}.state`),
-          "utf8",
-        ),
-      );
-    expect(await guardOf("n3")).to.deep.equal(await guardOf("n1"));
+    const file = join(data, `guards/${site.keys.guarded.keyId}.state`);
+    const { bound, closed } = JSON.parse(await readFile(file, "utf8"));
+    expect(bound).to.deep.equal([site.keys.guarded.guard!.id]);
+    expect(closed).to.include(site.vetoed);
   });
 
   step("include all nodes being reverted at once", async () => {

@@ -5,6 +5,7 @@
 import { appendFile, cp, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
+import { statementId } from "../../../src/ceremony/statement-text.js";
 import { auditorConfigOf } from "../../../src/cli/dev/cluster.js";
 import { currentMembers } from "../../../src/cli/dev/layout.js";
 import { readAgentConfig } from "../../../src/deployment/agent-config.js";
@@ -75,6 +76,8 @@ export class Site {
   readonly commands: string[] = [];
   /** One key that two nodes sign, and two that need every node. */
   keys!: { spare: KeyInfo; limited: KeyInfo; guarded: KeyInfo };
+  /** The id of a statement of the guarded key. */
+  vetoed!: string;
   #ceremony!: Ceremony;
   /** How much of each log lies before the last accident, or was answered with a command. */
   readonly #read = new Map<string, number>();
@@ -100,6 +103,7 @@ export class Site {
     this.keys = { spare, limited, guarded };
     this.#ceremony = await holdCeremony(client, guarded);
     const { text } = ceremonyFor(guarded);
+    this.vetoed = statementId(text);
     await client.submitStatement(approved(text));
     await client.vetoStatement({ text, veto: ann.sign(text, "thsm-veto") }, { waitMs: 120_000 });
     for (const name of ["second", "third"]) await this.#addOperator(name);
