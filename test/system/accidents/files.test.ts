@@ -59,6 +59,11 @@ describe("accidents to the hosts' files", function () {
     expect(code, text).to.equal(0);
   }
 
+  /** A journal that loses messages after the marker can look like a revert. A node that stops brings its marker up to date. */
+  async function stop(hosts: readonly string[]): Promise<void> {
+    await Promise.all(hosts.map((host) => site.cluster.processes.stop(host)));
+  }
+
   async function suffer({ hosts, kind, accident }: Case): Promise<void> {
     const isKept = !installed.has(kind) && !irreplaceable.test(kind);
     // The audit reports a damaged segment until it is restored from a backup.
@@ -68,9 +73,7 @@ describe("accidents to the hosts' files", function () {
       await site.copyTo(site.cluster.path("recent"));
       await site.heal();
     }
-    // A journal that loses only what follows the marker looks like a revert. A node that stops brings its marker up to date.
-    if (kind.startsWith("data/journal/"))
-      await Promise.all(hosts.map((host) => site.cluster.processes.stop(host)));
+    if (kind.startsWith("data/journal/")) await stop(hosts);
     await site.crash(hosts);
     const repairs: (() => Promise<unknown>)[] = [];
     for (const host of hosts) {
@@ -136,6 +139,7 @@ describe("accidents to the hosts' files", function () {
   step(
     "include the whole journal of every node, which continues its chain and reports it",
     async () => {
+      await stop(nodes);
       await site.crash(nodes);
       for (const node of nodes)
         await rm(join(site.folderOf(node), "data/journal"), { recursive: true });

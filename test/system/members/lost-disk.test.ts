@@ -115,11 +115,11 @@ needs(slow, releasedBuild(previous.commit)).describe(
       await machines.start("n3");
       await machines.start("client");
       await machines.root.pkcs11Tool("--list-objects");
-      await eventually(
-        "the new shares",
-        async () => !(await machines.ok("--json", "key", "list")).includes('"epoch": 0'),
-        120_000,
-      );
+      const hasMoved = async (): Promise<boolean> => {
+        const { text: status } = await machines.thsm("status");
+        return /^margin of keys .*, .*usable: n1 n4 n3/m.test(status);
+      };
+      await eventually("the new shares", hasMoved, 120_000);
       await knot.beginSigning();
       await knot.finishSigning();
       await machines.ok("audit", "verify");
