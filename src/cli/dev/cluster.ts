@@ -325,7 +325,9 @@ async function requireNode(dir: string, name: string): Promise<void> {
     const text = `${resolve(dir)} is not a development cluster (${reasonOf(cause)})`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
   });
-  if (cluster.find("node", name) !== undefined) return;
+  // A node can finish `thsm join` before the agent has stored the roster that adds it.
+  const hasJoined = /^[\w-]+$/.test(name) && existsSync(join(dir, folders.node(name), "node.toml"));
+  if (hasJoined || cluster.find("node", name) !== undefined) return;
   const names = cluster.parties.map((node) => node.name).join(", ");
   throw new HsmError("ERR_INVALID_ARGUMENT", `there is no node ${name}; the nodes are ${names}`);
 }
