@@ -67,8 +67,8 @@ describe("a key that has lost a share", () => {
     rig.serving.map((node) => rig.running.get(node)!.store.shares.length);
   const approvals = (hash: string): string[] =>
     [...redealsOf(rig.record).find((one) => one.hash === hash)!.approved].toSorted();
-  const plan = (wish: Partial<RedealWish> = {}, options: object = {}) =>
-    planRedeal(rig.cluster, rig.record, { keyId, nodes: rig.serving, ...wish }, options);
+  const plan = (terms: Partial<RedealWish> = {}, options: object = {}) =>
+    planRedeal(rig.cluster, rig.record, { keyId, nodes: rig.serving, ...terms }, options);
   const guarded = (): object => ({ guard: guardInForce(rig.record)!.id });
 
   function expectSettled(name: string | undefined): void {

@@ -188,8 +188,8 @@ function requestFor(
   { dealing }: KeyRecord,
   parties: readonly string[],
 ): object {
-  const wish = wishFor(world, dice, dealing.hash, { parties, threshold: dealing.threshold });
-  return { ...wish, type: "reshare-proposed", sealingKey: undefined };
+  const request = wishFor(world, dice, dealing.hash, { parties, threshold: dealing.threshold });
+  return { ...request, type: "reshare-proposed", sealingKey: undefined };
 }
 
 async function reshare(

@@ -15,6 +15,7 @@ import { defaultMaxBytes } from "../../deployment/nats-config.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import type { Cluster, Member } from "../../identity/cluster.js";
 import { mayLogIn } from "../../identity/membership.js";
+import { memberName } from "../../identity/names.js";
 import { createLogger } from "../../log.js";
 import { packageFolder } from "../../package.js";
 import { connectNats } from "../../streams/connection.js";
@@ -326,7 +327,7 @@ async function requireNode(dir: string, name: string): Promise<void> {
     throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
   });
   // A node can finish `thsm join` before the agent has stored the roster that adds it.
-  const hasJoined = /^[\w-]+$/.test(name) && existsSync(join(dir, folders.node(name), "node.toml"));
+  const hasJoined = memberName.test(name) && existsSync(join(dir, folders.node(name), "node.toml"));
   if (hasJoined || cluster.find("node", name) !== undefined) return;
   const names = cluster.parties.map((node) => node.name).join(", ");
   throw new HsmError("ERR_INVALID_ARGUMENT", `there is no node ${name}; the nodes are ${names}`);
