@@ -7,6 +7,7 @@ import { day } from "../../../src/cli/ceremony/format.js";
 import { secondsOf } from "../../../src/dns/master-file.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { rejection } from "../../support/errors.js";
+import { startServing } from "../../support/new-nodes.js";
 import { isSlow } from "../../support/slow.js";
 import { until } from "../../support/until.js";
 import { dig, startResolver } from "./resolver.js";
@@ -76,7 +77,7 @@ describe(`key ceremonies with ${programs.join(" and ")}`, function () {
         expect(await zone.verify()).to.include("Algorithm: ECDSAP256SHA256: KSKs: 1 active");
       });
     } finally {
-      for (const node of down) await cluster.startNode(node);
+      for (const node of down) await startServing(cluster, node);
     }
   });
 

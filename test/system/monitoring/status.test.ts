@@ -15,7 +15,7 @@ import { run } from "../../support/run.js";
 import { softwareVersion } from "../../../src/package.js";
 import { reservePort } from "../../support/ports.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../../support/dev-cluster.js";
-import { reloadNats } from "../../support/new-nodes.js";
+import { reloadNats, startServing } from "../../support/new-nodes.js";
 import { until } from "../../support/until.js";
 
 /** Undoes a change whether or not `work` succeeds. */
@@ -267,7 +267,8 @@ describe("thsm status", function () {
     const restartWith = async (content: string): Promise<void> => {
       await cluster.kill("n3");
       await writeFile(path, content);
-      await cluster.startNode("n3");
+      // A node logs an unknown member only for events that it receives after its start.
+      await startServing(cluster, "n3");
     };
     await restartWith(text.replace('name = "n2"', 'name = "n9"'));
     try {
