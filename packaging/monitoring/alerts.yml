@@ -102,14 +102,17 @@ groups:
         expr: max(thsm_cluster_warnings{code="approvals-end"}) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "The signed bundles of a zone end within 21 days; hold the next ceremony"
+          summary: "A zone needs its next SKR within 21 days; hold the next ceremony"
           command: thsm status
           manual: docs/monitoring.md#guarded-keys
       - alert: ThsmApprovalsEndSoon
-        expr: min by (zone) (thsm_cluster_approvals_end_timestamp_seconds - time()) < 7 * 86400
+        # Release 0.3.0 writes only the second metric.
+        expr: >
+          min by (zone) (thsm_cluster_approvals_renew_timestamp_seconds or thsm_cluster_approvals_end_timestamp_seconds)
+          - time() < 7 * 86400
         labels: { severity: page }
         annotations:
-          summary: "The signed bundles of {{ $labels.zone }} end within 7 days, or have ended"
+          summary: "{{ $labels.zone }} needs its next SKR within 7 days, or is overdue"
           command: thsm status
           manual: docs/monitoring.md#guarded-keys
       - alert: ThsmSlow

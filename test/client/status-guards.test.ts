@@ -68,19 +68,13 @@ describe("thsm status on guarded keys", () => {
     expect(withMoveAdvice(finding, [history.record]).text).to.include("--dir");
   });
 
-  it("warns from 21 days before the bundles end or have a gap", () => {
+  it("warns from 21 days before the last bundle begins, or a gap", () => {
     history.guard();
     expect(on(0)).to.include({ end: undefined, warns: false });
-    report(history.submit(history.signText([1, 20, 60, 80])), 101);
+    report(history.submit(history.signText([1, 20, 60, 80, 100])), 121);
     expect(on(0)).to.include({ end: 41, warns: false, notes: "" });
-    expect([19, 20, 50, 61, 80, 500].map((today) => on(today).warns)).to.deep.equal([
-      false,
-      true,
-      true,
-      false,
-      true,
-      true,
-    ]);
+    const days = [19, 20, 50, 61, 79, 80, 500];
+    expect(days.filter((today) => on(today).warns)).to.deep.equal([20, 50, 80, 500]);
   });
 
   it("does not count vetoed bundles", () => {
@@ -110,7 +104,7 @@ describe("thsm status on guarded keys", () => {
     report(text, 71);
     report(text, 51);
     history.guard();
-    expect(on(31)).to.include({ end: 71, warns: false, notes: "" });
+    expect(on(28)).to.include({ end: 71, warns: false, notes: "" });
   });
 
   it("counts the bundles that a ceremony of release 0.3.0 could sign", () => {
@@ -134,7 +128,7 @@ describe("thsm status on guarded keys", () => {
     history.submit(history.signText());
     successor.submit(successor.signText([10, 30, 50]));
     expect(on(30).warns).to.equal(true);
-    expect(on(30, [history.record, successor.record])).to.include({ end: 71, warns: false });
+    expect(on(28, [history.record, successor.record])).to.include({ end: 71, warns: false });
     expect(on(30, [{ ...history.record, state: "destroyed" }]).warns).to.equal(false);
   });
 });

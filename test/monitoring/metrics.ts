@@ -93,7 +93,13 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
     margins,
     findings: [],
     guardedKeys: [{ keyId: "0".repeat(32), label: "ksk", state: "locked" }],
-    approvals: [{ zone: "example.com.", approvedUntil: "2026-01-01T00:00:00Z" }],
+    approvals: [
+      {
+        zone: "example.com.",
+        approvedUntil: "2026-01-01T00:00:00Z",
+        renewBefore: "2025-12-11T00:00:00Z",
+      },
+    ],
   }),
   "thsm audit verify": auditMetrics({ findings: 0, notes: 0, signaturesValid: 0 }),
 };

@@ -81,6 +81,15 @@ export function statusMetrics(
       })),
     },
     {
+      name: "thsm_cluster_approvals_renew_timestamp_seconds",
+      type: "gauge",
+      help: "Time before which the zone's name server needs the next SKR, as a Unix timestamp.",
+      samples: approvals.map(({ zone, renewBefore }) => ({
+        labels: { zone },
+        value: renewBefore === undefined ? undefined : Date.parse(renewBefore) / 1000,
+      })),
+    },
+    {
       name: "thsm_cluster_warnings",
       type: "gauge",
       help: "Warnings of the last status check, by code.",

@@ -64,8 +64,8 @@ function guardLines({ guardedKeys = [], approvals = [] }: ClusterStatus): string
   return [
     ...groups.map(([text, keys]) => `guard of ${keysText(keys)}: ${text}`),
     ...approvals.map(
-      ({ zone, approvedUntil }) =>
-        `zone ${zone} has ${approvedUntil === undefined ? "no signed bundle" : `signed bundles until ${approvedUntil}`}`,
+      ({ zone, approvedUntil, renewBefore }) =>
+        `zone ${zone} has ${approvedUntil === undefined ? "no signed bundle" : `signed bundles until ${approvedUntil}, and needs its next SKR before ${renewBefore}`}`,
     ),
   ];
 }

@@ -2,6 +2,7 @@
  * @module How long each zone's signed bundles last. A zone's KSKs count together, so that one that was rolled out causes no
  * warning. Pure.
  */
+import { inceptionOffset } from "../../ceremony/plan.js";
 import { statementTime } from "../../ceremony/statement-text.js";
 import type { Bundle } from "../../ceremony/statement.js";
 import { guardsOf, signStatementsOf } from "../../keys/guard-record.js";
@@ -18,6 +19,8 @@ export interface ZoneApproval {
   readonly zone: string;
   /** When the approved and signed bundles end, or have their next gap. Absent if there are none. */
   readonly approvedUntil?: string;
+  /** When the name server needs the next SKR, as `thsm ceremony sign` printed it. It may use an unsigned ZSK after that. */
+  readonly renewBefore?: string;
 }
 
 export interface Approvals {
@@ -36,17 +39,21 @@ export function approvalsOf(records: readonly KeyRecord[], nowMs: number): Appro
         .filter(({ statement }) => statement.zone === zone)
         .map((one) => stockOf(record, one, nowMs / 1000)),
     );
-    const end = endOf(
+    const run = runOf(
       statements.flatMap(({ bundles }) => bundles),
       nowMs / 1000,
     );
-    found.zones.push(end === undefined ? { zone } : { zone, approvedUntil: statementTime(end) });
+    const times = run && {
+      approvedUntil: statementTime(run.end),
+      renewBefore: statementTime(run.renewBefore),
+    };
+    found.zones.push({ zone, ...times });
     found.notes.push(...statements.flatMap(({ note }) => note ?? []));
-    if (statements.length === 0 || 1000 * (end ?? 0) - nowMs > warningMs) continue;
+    if (statements.length === 0 || 1000 * (run?.renewBefore ?? 0) - nowMs > warningMs) continue;
     const what =
-      end === undefined
+      times === undefined
         ? "has no signed bundle"
-        : `has signed bundles only until ${statementTime(end)}`;
+        : `has signed bundles only until ${times.approvedUntil}, and needs its next SKR before ${times.renewBefore}`;
     const remedy = statements.some(({ awaitsSigning }) => awaitsSigning)
       ? "sign the approved bundles with thsm ceremony sign"
       : "hold the next ceremony with thsm ceremony plan";
@@ -65,9 +72,14 @@ function zoneOf(record: KeyRecord): string | undefined {
     ?.statement.zone;
 }
 
+interface SignedBundle extends Bundle {
+  /** The KSR promised the bundle's ZSKs until the next bundle begins, and says nothing about the time after its last. */
+  readonly renewBefore: number;
+}
+
 interface Stock {
-  /** The signed ones. They outlast the statement. */
-  readonly bundles: readonly Bundle[];
+  /** They outlast the statement. */
+  readonly bundles: readonly SignedBundle[];
   readonly awaitsSigning?: true;
   readonly note?: string;
 }
@@ -82,7 +94,13 @@ function stockOf(
     guardsOf(record).find((one) => one.id === statement.guard)?.statement ?? {};
   // Release 0.3.0 reported no SKRs. It submitted a statement, and signed as far as the look-ahead allowed.
   const horizon = signedUntil ?? Math.min(now, Date.parse(time) / 1000) + lookAhead;
-  const bundles = statement.bundles.filter(({ expiration }) => expiration <= horizon);
+  const bundles = statement.bundles
+    .toSorted(byInception)
+    .map((bundle, i, all) => {
+      const next = (all[i + 1] ?? bundle).inception + inceptionOffset;
+      return { ...bundle, renewBefore: Math.min(next, bundle.expiration) };
+    })
+    .filter(({ expiration }) => expiration <= horizon);
   const unsigned = statement.bundles.filter(
     ({ expiration }) => expiration > Math.max(horizon, now),
   );
@@ -100,11 +118,20 @@ function stockOf(
   };
 }
 
-function endOf(bundles: readonly Bundle[], now: number): number | undefined {
-  let end: number | undefined;
-  for (const { inception, expiration } of bundles.toSorted((a, b) => a.inception - b.inception)) {
-    if (end !== undefined && inception > Math.max(end, now)) break;
-    end = Math.max(end ?? 0, expiration);
+/** The bundles up to the next gap. */
+function runOf(
+  bundles: readonly SignedBundle[],
+  now: number,
+): { end: number; renewBefore: number } | undefined {
+  let [end, renewBefore] = [0, 0];
+  for (const bundle of bundles.toSorted(byInception)) {
+    if (end > 0 && bundle.inception > Math.max(end, now)) break;
+    end = Math.max(end, bundle.expiration);
+    renewBefore = Math.max(renewBefore, bundle.renewBefore);
   }
-  return end;
+  return end > 0 ? { end, renewBefore } : undefined;
+}
+
+function byInception(one: Bundle, other: Bundle): number {
+  return one.inception - other.inception;
 }

@@ -74,7 +74,10 @@ const cases: Readonly<Record<string, Case>> = {
     notAt: 9,
   },
   ThsmApprovalsEndSoon: {
-    series: { 'thsm_cluster_approvals_end_timestamp_seconds{zone="example.com."}': "605400x20" },
+    series: {
+      'thsm_cluster_approvals_renew_timestamp_seconds{zone="example.com."}': "605400x20",
+      'thsm_cluster_approvals_end_timestamp_seconds{zone="example.com."}': "2419800x20",
+    },
     at: 11,
     notAt: 9,
   },
