@@ -1,7 +1,6 @@
 /** @module Turns a KSR and the roles of the KSKs into bundles, and refuses a schedule that would break the zone. */
 import { isDeepStrictEqual } from "node:util";
 import { dataOf, type Dnskey } from "../dns/dnskey.js";
-import { algorithmName } from "../dns/names.js";
 import { HsmError } from "../errors.js";
 import { bundleTypes, cdsDataOf, deletionData, signedDataOf } from "./bundle.js";
 import {
@@ -14,13 +13,8 @@ import {
   type KeyFile,
 } from "./key-file.js";
 import { statementTime } from "./statement-text.js";
-import {
-  isSameKey,
-  maxBundles,
-  statementKeyOf,
-  type SignStatement,
-  type StatementKey,
-} from "./statement.js";
+import { maxBundles, statementKeyOf, type SignStatement, type StatementKey } from "./statement.js";
+import { breakOf, isDeletion } from "./timeline.js";
 
 /** A role that lasts from `from` up to, but not including, `until`. */
 export interface Role<Key = Dnskey> {
@@ -49,15 +43,20 @@ const placeholder = Buffer.alloc(1);
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function planCeremony(request: KeyFile, schedule: Schedule): KeyFile {
+  const plan = draftPlan(request, schedule);
+  requireSoundPlan(plan, schedule.previous);
+  return plan;
+}
+
+/** Does not check the result. @throws HsmError `ERR_INVALID_ARGUMENT` */
+export function draftPlan(request: KeyFile, schedule: Schedule): KeyFile {
   const { zone, format } = request;
   const zsks = zsksOf(request, schedule);
   const blocks = startTimes(request, schedule).flatMap((time) => {
     const block = blockAt(zsks, time);
     return block === undefined ? [] : [withKsks(zone, { ...block, time }, schedule)];
   });
-  const plan = { zone, format, blocks };
-  requireSoundPlan(plan, schedule.previous);
-  return plan;
+  return { zone, format, blocks };
 }
 
 /** Knot also lists the KSK of a zone that it has signed so far. Only the roles decide when such a key is published. */
@@ -84,33 +83,18 @@ export function requireSoundPlan(plan: KeyFile, previous?: KeyFile): void {
         `two DNSKEY records have the tag ${twice.tag}: replace one of the keys, and create a new KSR`,
       );
   }
-  const earlier = previous?.blocks.filter(({ time }) => time < (blocks[0]?.time ?? 0)) ?? [];
-  const all = [...earlier, ...blocks];
-  for (const [i, block] of blocks.entries()) {
-    const cached = all.filter(
-      ({ time, ttl }, at) => time < block.time && (all[at + 1]?.time ?? 0) + ttl > block.time,
+  if (previous !== undefined && previous.zone !== zone)
+    throw refusal(`the plan is for ${zone}, but --previous is for ${previous.zone}`);
+  if (previous !== undefined && blockAt(previous, blocks[0]?.time ?? 0) === undefined)
+    throw refusal(
+      "the plan begins before --previous does: specify the SKR that is in use at that time",
     );
-    const fault =
-      bundleFault(zone, block, blocks[i + 1]) ??
-      (i === 0 ? continuityFault(zone, block, previous) : undefined) ??
-      cached.map((before) => handoverFault(zone, block, before)).find(Boolean);
+  for (const block of blocks) {
+    const fault = formFault(zone, block);
     if (fault !== undefined) throw refusal(`the bundle of ${statementTime(block.time)} ${fault}`);
   }
-}
-
-/** The first KSK that stops signing after the plan has withdrawn its CDS record. Only the parent knows if that is too early. */
-export function handoverOf(plan: KeyFile): { tag: number; seconds: number } | undefined {
-  const { zone, blocks } = plan;
-  for (const key of allSignersOf(plan)) {
-    const asked = blocks.findLastIndex((one) =>
-      overlap(keysOf(zone, one, bundleTypes.CDNSKEY), [key]),
-    );
-    const signed = blocks.findLastIndex((one) => overlap(signersOf(zone, one), [key]));
-    const [withdrawn, gone] = [blocks[asked + 1], blocks[signed + 1]];
-    if (asked >= 0 && withdrawn !== undefined && gone !== undefined)
-      return { tag: key.tag, seconds: gone.time - withdrawn.time };
-  }
-  return undefined;
+  const fault = breakOf(plan, previous);
+  if (fault !== undefined) throw refusal(fault);
 }
 
 /** Each key of the file once. */
@@ -144,10 +128,6 @@ export function contentFor(
     };
   });
   return { zone, key, dnskeys: allKeysOf({ zone, blocks }), bundles };
-}
-
-function isDeletion({ flags, algorithm }: StatementKey): boolean {
-  return flags === 0 && algorithm === 0;
 }
 
 function distinct(keys: readonly StatementKey[]): StatementKey[] {
@@ -242,85 +222,13 @@ function blankRrsigs(
     .map((head) => blockRrsigOf(head, placeholder));
 }
 
-function bundleFault(zone: string, block: Block, next: Block | undefined): string | undefined {
-  const signers = signersOf(zone, block);
-  const unsigned = keysOf(zone, block).find(({ algorithm }) =>
-    signers.every((one) => one.algorithm !== algorithm),
-  );
-  if (unsigned !== undefined)
-    return `has no signing KSK of the algorithm ${algorithmName(unsigned.algorithm)}, which key ${unsigned.tag} has: add one with --sign`;
-  // RFC 4035 §2.2: every algorithm in the DNSKEY RRset must sign all of the zone's data.
-  const zsks = keysOf(zone, block).filter(({ flags }) => flags === 256);
-  const alone = keysOf(zone, block).find(({ algorithm }) =>
-    zsks.every((one) => one.algorithm !== algorithm),
-  );
-  if (alone !== undefined)
-    return `has KSK ${alone.tag}, but no ZSK of its algorithm ${algorithmName(alone.algorithm)}: give its roles the period in which the KSR has such a ZSK, as in KEY@FROM..UNTIL`;
-  if (!isDeepStrictEqual(block.rrsigs, blankRrsigs(zone, block, signers, expiryOf(block))))
+function formFault(zone: string, block: Block): string | undefined {
+  const expected = blankRrsigs(zone, block, signersOf(zone, block), expiryOf(block));
+  if (!isDeepStrictEqual(block.rrsigs, expected))
     return "has missing or altered RRSIG lines: plan the ceremony again";
   const cds = keysOf(zone, block, bundleTypes.CDNSKEY);
-  if (cds.some(isDeletion) && cds.length > 1)
-    return "has both --cds delete and --cds for a key: give them separate periods";
-  // RFC 7344 §4.1: the DS records that result must not break the delegation.
-  const signing = cds.filter(
-    (key) => isDeletion(key) || signers.some((one) => isSameKey(one, key)),
-  );
-  const idle = cds.find(({ algorithm }) => signing.every((one) => one.algorithm !== algorithm));
-  if (idle !== undefined)
-    return `has a CDS record for key ${idle.tag}, but none for a signing KSK of that algorithm: change --cds or --sign`;
-  return expiryOf(block) < (next ?? block).time + block.ttl
-    ? "expires less than a TTL after the next bundle begins: increase --validity, or decrease --every"
-    : undefined;
-}
-
-/** Resolvers may still have the records of `before`, and the parent may follow the CDS records of either bundle. */
-function handoverFault(zone: string, block: Block, before: Block): string | undefined {
-  if (!overlap(signersOf(zone, block), allKeysOf({ zone, blocks: [before] })))
-    return "is signed only by a KSK that resolvers may not know yet: let the periods of --sign overlap";
-  if (!isTrustedBy(zone, before, block))
-    return "is signed by no KSK of the CDS records before it: keep --sign for the old KSK until the parent has replaced its DS record";
-  if (!isTrustedBy(zone, block, before))
-    return "has CDS records only for KSKs that have signed for less than a TTL: begin --sign earlier than --cds";
-  return sharesZsk(zone, block, before)
-    ? undefined
-    : "replaces all ZSKs within a TTL: check where the KSR comes from";
-}
-
-/** Whether `signed` validates under the DS records that `asking` requests, if it requests any. */
-function isTrustedBy(zone: string, asking: Block, signed: Block): boolean {
-  const cds = keysOf(zone, asking, bundleTypes.CDNSKEY);
-  return cds.every(isDeletion) || overlap(cds, signersOf(zone, signed));
-}
-
-function sharesZsk(zone: string, one: Block, other: Block): boolean {
-  return overlap(
-    keysOf(zone, one).filter(({ flags }) => flags === 256),
-    keysOf(zone, other),
-  );
-}
-
-function overlap(these: readonly StatementKey[], those: readonly StatementKey[]): boolean {
-  return these.some((one) => those.some((other) => isSameKey(one, other)));
-}
-
-function continuityFault(
-  zone: string,
-  first: Block,
-  previous: KeyFile | undefined,
-): string | undefined {
-  if (previous === undefined) return undefined;
-  if (previous.zone !== zone) return `is for ${zone}, but --previous is for ${previous.zone}`;
-  const before = blockAt(previous, first.time);
-  if (before === undefined)
-    return "begins before --previous does: specify the SKR that is in use at that time";
-  if (!sharesZsk(zone, first, before)) {
-    return "shares no ZSK with --previous, so cached signatures would fail validation: check where the KSR comes from";
-  }
-  if (!overlap(signersOf(zone, first), signersOf(zone, before))) {
-    return "shares no signing KSK with --previous: keep --sign for the present KSK until the parent has the new DS record";
-  }
-  return expiryOf(before) < first.time + before.ttl
-    ? `does not begin a TTL before the signatures of --previous expire, at ${statementTime(expiryOf(before))}: start the KSR earlier, or omit --previous if that time has passed`
+  return cds.some(isDeletion) && cds.length > 1
+    ? "has both --cds delete and --cds for a key: give them separate periods"
     : undefined;
 }
 

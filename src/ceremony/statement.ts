@@ -13,6 +13,8 @@ export const maxGuardDelay: number = 14 * 86_400;
 /** RRSIG times are serial numbers (RFC 1982), which cannot be compared over longer distances. */
 const maxLookAhead = 2 ** 31 - 1;
 export const statementAlgorithms: readonly number[] = [8, 10, 13, 14, 15, 16];
+/** A guarded KSK may also list keys with SHA-1, so that a zone can roll away from them. */
+const listedAlgorithms: readonly number[] = [5, 7, ...statementAlgorithms];
 
 /** In seconds: 31, 200 and 3 days. */
 export const guardDefaults = {
@@ -120,16 +122,20 @@ export function statementFault(statement: Statement): string | undefined {
   if (apex.length > maxNameBytes || nameInWire(apex, 0)?.name !== zone)
     return `expected a zone like example.com., got ${zone}`;
   return (
-    keyFault(key) ?? (statement.action === "sign" ? signFault(statement) : guardFault(statement))
+    keyFault(key, statementAlgorithms) ??
+    (statement.action === "sign" ? signFault(statement) : guardFault(statement))
   );
 }
 
-function keyFault({ tag, flags, algorithm }: StatementKey): string | undefined {
+function keyFault(
+  { tag, flags, algorithm }: StatementKey,
+  algorithms: readonly number[],
+): string | undefined {
   if (tag > 0xffff) return `${tag} is not a key tag`;
   if (flags !== 256 && flags !== 257) return `key ${tag} has flags ${flags}, not 256 or 257`;
-  return statementAlgorithms.includes(algorithm)
+  return algorithms.includes(algorithm)
     ? undefined
-    : `key ${tag} has algorithm ${algorithm}, not one of ${statementAlgorithms.join(", ")}`;
+    : `key ${tag} has algorithm ${algorithm}, not one of ${algorithms.join(", ")}`;
 }
 
 function signFault({ key, dnskeys, bundles }: SignStatement): string | undefined {
@@ -153,7 +159,7 @@ function signFault({ key, dnskeys, bundles }: SignStatement): string | undefined
       return "a bundle has a CDS record for a key that is not a listed KSK";
     }
   }
-  return dnskeys.map(keyFault).find((fault) => fault !== undefined);
+  return dnskeys.map((one) => keyFault(one, listedAlgorithms)).find((fault) => fault !== undefined);
 }
 
 function guardFault(guard: GuardStatement): string | undefined {

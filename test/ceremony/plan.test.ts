@@ -4,10 +4,11 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { coveringBundle, signedDataOf } from "../../src/ceremony/bundle.js";
 import { parseKeyFile, rrsetOf, type KeyFile } from "../../src/ceremony/key-file.js";
-import { allSignersOf, contentFor, handoverOf, requireSoundPlan } from "../../src/ceremony/plan.js";
+import { allSignersOf, contentFor, requireSoundPlan } from "../../src/ceremony/plan.js";
+import { handoverOf } from "../../src/ceremony/timeline.js";
 import { day } from "../../src/cli/ceremony/format.js";
 import { parseRole, parseUntil, readForeignKsk } from "../../src/cli/ceremony/roles.js";
-import { dnskeyRecordOf } from "../../src/dns/dnskey.js";
+import { dnskeyRecordOf, keyTagOf } from "../../src/dns/dnskey.js";
 import { failure } from "../support/errors.js";
 import { exampleKey, examplePlan, ksk, ksrs, role, start, statementOf, zone } from "./examples.js";
 
@@ -105,6 +106,22 @@ describe("the plan of a ceremony", () => {
       () => examplePlan({ sign: [role(ksk), role(next, 9)], cds: [role(next, 9)] }),
       "begin --sign earlier",
     ],
+    "CDS for an algorithm that cached RRsets lack, beside CDS for the old one": [
+      () => {
+        const [newKsk, newZsk] = [next, exampleKey("zsk")].map(({ flags, key }) => ({
+          flags,
+          algorithm: 15,
+          key: key.subarray(32),
+        }));
+        const record = `${dnskeyRecordOf(zone, newZsk!).replace(" ", " 3600 ")}\n`;
+        const roles = [role(ksk), role(newKsk!, 90)];
+        return examplePlan(
+          { sign: roles, cds: roles },
+          ksrs.knot.replaceAll(/^;; KeySigningRequest 1.0 18.*\n/gm, `$&${record}`),
+        );
+      },
+      "begin --sign earlier",
+    ],
     "a KSR that swaps its ZSK at once": [
       () =>
         examplePlan(
@@ -165,9 +182,32 @@ describe("the plan of a ceremony", () => {
   });
 
   it("finds a KSK that leaves after the same plan has withdrawn its CDS record", async () => {
-    expect(handoverOf(await examplePlan(rollover))).to.include({ seconds: 18 * day });
+    expect(handoverOf(await examplePlan(rollover))).to.include({ time: start + 40 * day });
     const staying = { ...rollover, sign: [role(ksk), role(next, 12)] };
     expect(handoverOf(await examplePlan(staying))).to.equal(undefined);
+  });
+
+  it("finds a KSK that leaves although no CDS record has replaced it", async () => {
+    const sign = [role(ksk, 0, 30), role(next, 12)];
+    for (const cds of [[], [role(ksk, 0, 5)]])
+      expect(handoverOf(await examplePlan({ sign, cds }))).to.include({ tag: keyTagOf(ksk) });
+  });
+
+  it("finds a KSK that leaves days after the previous SKR has withdrawn its CDS record", async () => {
+    const plan = await examplePlan({ sign: [role(next)], cds: [role(next)] }, fromDay90);
+    const switchedOn = async (today: number): Promise<unknown> => {
+      const cds = [role(ksk, 0, today), role(next, today)];
+      return handoverOf(plan, await examplePlan({ sign: [role(ksk), role(next)], cds }));
+    };
+    expect(await switchedOn(88)).to.include({ tag: keyTagOf(ksk) });
+    expect(await switchedOn(10)).to.equal(undefined);
+  });
+
+  it("continues an SKR of another signer that has asked the parent for both DS records", async () => {
+    const previous = await examplePlan({ cds: [role(ksk), role(next)] });
+    const cds = [role(ksk, 0, 91), role(next)];
+    const plan = await examplePlan({ sign: [role(next)], cds, previous }, fromDay90);
+    expect(allSignersOf(plan).map(({ tag }) => tag)).to.deep.equal([keyTagOf(next)]);
   });
 
   it("counts --until from a BIND request only if that began when it was made", async () => {

@@ -37,6 +37,13 @@ describe("the summary of a statement", () => {
     expect(`${text}\n${summaryOf(guard)}`).to.not.match(/.{81}|WARNING/);
   });
 
+  it("names a key whose algorithm lacks a KSK or a ZSK", () => {
+    const withKey = (flags: number): string =>
+      warnings(planted(quarter, { ...extra, flags, algorithm: 15 }, (i) => i > 2));
+    expect(withKey(256)).to.include("has no KSK of its algorithm ED25519");
+    expect(withKey(257)).to.include("has no ZSK of its algorithm ED25519");
+  });
+
   for (const [format, days] of [
     ["knot", 120],
     ["bind", 120],

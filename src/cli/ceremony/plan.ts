@@ -7,12 +7,12 @@ import { formatKeyFile, type KeyFile } from "../../ceremony/key-file.js";
 import {
   allKeysOf,
   contentFor,
-  handoverOf,
   inceptionOffset,
   planCeremony,
   type Role,
 } from "../../ceremony/plan.js";
 import { statementId, statementTime } from "../../ceremony/statement-text.js";
+import { handoverOf } from "../../ceremony/timeline.js";
 import type { HsmClient, KeyInfo } from "../../client/index.js";
 import type { Dnskey } from "../../dns/dnskey.js";
 import { HsmError } from "../../errors.js";
@@ -81,7 +81,9 @@ export function addCeremonyPlan(ceremony: Command, program: Command): void {
       "after",
       `
 A bundle has the DNSKEY, CDS and CDNSKEY records that the zone publishes from a
-certain time on. Its signatures are valid from one hour before that time.
+certain time on. Its signatures are valid from one hour before that time. The
+command simulates the resolvers' caches and the parent through the whole plan,
+and refuses a plan that would break the zone.
 
 A role is KEY or KEY@FROM..UNTIL, where KEY is a label or id, and FROM or UNTIL
 may be empty. A time is in UTC, such as 2027-03-01 or 2027-03-01T12:00, or counts
@@ -99,8 +101,12 @@ ${exitCodes}`,
     .action(async (file: string, flags: Flags) => {
       const options = program.opts<GlobalOptions>();
       const request = await readKeyFile(file, "KeySigningRequest");
+      const previous =
+        flags.previous === undefined
+          ? undefined
+          : await readKeyFile(flags.previous, "SignedKeyResponse");
       const { plan, signers } = await withClient(options, (client) =>
-        planWith(client, request, flags),
+        planWith(client, request, previous, flags),
       );
       const { name: cluster } = await readCluster(await clusterFileOf(options));
       const statements = await writePlan(flags.dir, plan, signers);
@@ -123,10 +129,10 @@ ${exitCodes}`,
         statements,
       };
       print(options, result, [...summaries, nextSteps(flags.dir, signers)].join("\n\n"));
-      const handover = handoverOf(plan);
+      const handover = handoverOf(plan, previous);
       if (handover !== undefined)
         printMessage(
-          `warning: KSK ${handover.tag} stops signing ${lengthOf(handover.seconds)} after its CDS record is withdrawn. The zone fails validation unless the parent has replaced the DS record by then, and the old one has expired from caches. It is safer to remove the key in the next ceremony`,
+          `warning: KSK ${handover.tag} stops signing at ${statementTime(handover.time)}, when the parent may still have its DS record. The zone fails validation unless that record is gone by then, also from caches. It is safer to remove the key in a later ceremony, after you have checked the parent`,
         );
     });
 }
@@ -134,6 +140,7 @@ ${exitCodes}`,
 async function planWith(
   client: HsmClient,
   request: KeyFile,
+  previous: KeyFile | undefined,
   flags: Flags,
 ): Promise<{ plan: KeyFile; signers: Signer[] }> {
   const start = request.blocks[0]?.time ?? 0;
@@ -162,10 +169,7 @@ async function planWith(
     every: flags.every,
     validity: flags.validity,
     until: flags.until === undefined ? undefined : parseUntil(flags.until, request),
-    previous:
-      flags.previous === undefined
-        ? undefined
-        : await readKeyFile(flags.previous, "SignedKeyResponse"),
+    previous,
   });
   const signers = signersAmong(keys, plan);
   for (const { key } of signers) {

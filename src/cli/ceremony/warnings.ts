@@ -12,6 +12,7 @@ import {
   type Statement,
   type StatementKey,
 } from "../../ceremony/statement.js";
+import { algorithmName } from "../../dns/names.js";
 import { day, keyName, lengthOf, minuteOf } from "./format.js";
 
 export interface Warning {
@@ -39,6 +40,7 @@ export function signWarnings(
     ...ofKeys,
     ...present([
       ...zskSetWarnings(statement, earlier),
+      algorithmWarning(statement),
       ...cdsWarnings(statement),
       ...timeWarnings(statement.bundles, now),
     ]),
@@ -157,6 +159,19 @@ function zskSetWarnings(
       sets[0]?.zsks.every((key) => approvedBundles(earlier, key).length === 0) &&
       "The first bundle has none of the ZSKs that you approved for that time.",
   ];
+}
+
+/** RFC 4035 §2.2. `thsm ceremony plan` refuses such a bundle, but the ceremony host may be compromised or outdated. */
+function algorithmWarning({ dnskeys, bundles }: SignStatement): string | undefined {
+  for (const { inception, keys } of bundles) {
+    const own = dnskeys.filter(({ tag }) => keys.includes(tag));
+    const alone = own.find(({ algorithm, flags }) =>
+      own.every((one) => one.algorithm !== algorithm || one.flags === flags),
+    );
+    if (alone !== undefined)
+      return `From ${minuteOf(inception)}, ${keyName(alone)} has no ${alone.flags === 257 ? "ZSK" : "KSK"} of its algorithm ${algorithmName(alone.algorithm)}. Resolvers may reject the zone.`;
+  }
+  return undefined;
 }
 
 function cdsWarnings({ key, bundles }: SignStatement): (string | undefined)[] {

@@ -135,8 +135,11 @@ describe("thsm ceremony", function () {
       "WARNING zone example.com. has no signed bundle",
     );
     expect(await ceremony(sign)).to.include("4 of 6 bundles");
-    const [, expires] = /signatures expire at (\S+)\./.exec(await ceremony(sign)) ?? [];
-    expect((await cluster.thsm("status")).text).to.include(`signed bundles until ${expires}`);
+    const [, deadline, expires] =
+      /next SKR before (\S+)\.\n.*signatures expire at (\S+)\./.exec(await ceremony(sign)) ?? [];
+    expect((await cluster.thsm("status")).text).to.include(
+      `signed bundles until ${expires}, and needs its next SKR before ${deadline}`,
+    );
     expect((await readKeyFile(cluster.path("q.skr"), "SignedKeyResponse")).blocks).to.have.length(
       4,
     );
@@ -157,5 +160,27 @@ describe("thsm ceremony", function () {
     const twin = Buffer.concat([bytes.subarray(2), bytes.subarray(0, 2)]).toString("base64");
     await writeFile(`${dir}/plan.txt`, planned.replaceAll(`256 3 15 ${zsk}`, `256 3 15 ${twin}`));
     expect(await ceremony(sign)).to.include("no statement that matches its plan");
+  });
+
+  it("lets a guarded KSK sign beside a KSK with SHA-1, from which the zone rolls away", async () => {
+    await client.generateKey({
+      token: "dns",
+      label: "old",
+      modulusBits: 1024,
+      policy: { hashes: ["sha1"] },
+    });
+    const keys = (await client.keys("dns")).filter(({ label }) => ["old", "ksk"].includes(label));
+    await writeRequest("sha1.ksr", keys, [7, 15]);
+    expect(await ceremony("plan sha1.ksr --sign old --sign ksk --dir sha1")).to.include("ZSK");
+    const dir = cluster.path("sha1");
+    const text = (await readStatements(dir))[0]?.text ?? "";
+    await writeSignatures(
+      dir,
+      "all",
+      approvers.map((one) => one.sign(text)),
+    );
+    expect(await ceremony("sign sha1 -o sha1.skr")).to.include("4 of 6 bundles");
+    const skr = await readFile(cluster.path("sha1.skr"), "utf8");
+    expect(skr).to.include("RRSIG DNSKEY 7 ").and.include("RRSIG DNSKEY 15 ");
   });
 });
