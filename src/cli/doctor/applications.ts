@@ -22,6 +22,8 @@ export interface Application {
   readonly module?: string;
   /** Knot only: the zones that it signs with this keystore, each with its final dot. */
   readonly zones?: readonly string[];
+  /** Knot only: a policy lists another keystore beside this one, as Knot 3.5 allows. */
+  readonly hasOtherKeystore?: boolean;
   /** Knot only: the directories of its databases. */
   readonly databases?: readonly string[];
   /** If undefined, the first token in pkcs11.conf is used. */
@@ -150,6 +152,7 @@ export async function knotOf(
         restart,
         module,
         zones,
+        hasOtherKeystore: policies.some((one) => one.get("keystore")?.includes(",")),
         databases,
         token,
         pin,

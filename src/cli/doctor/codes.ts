@@ -194,7 +194,8 @@ export const doctorCodes = {
     advice: "Put back a copy, or create a new backup: see docs/backup.md.",
   },
   KNOT_ZONE: {
-    meaning: "Knot has not loaded a signed zone, has stopped signing it, or needs a destroyed key.",
+    meaning:
+      "Knot has not loaded a signed zone, has stopped signing it, or needs a key that the token lacks.",
     advice: "Correct the other findings, and restart Knot.",
   },
   SIGNING: {

@@ -103,16 +103,19 @@ export function stuckZones(status: string, zones: readonly string[]): string[] {
   });
 }
 
-/** The ids that `keymgr list` shows, except those of keys whose private part is elsewhere. */
-export function privateKeysOf(list: string): string[] {
-  const lines = list.split("\n").filter((line) => !/public-only(=yes| |$)/.test(line));
+/** The ids that `keymgr list` shows, except those of keys whose private part is elsewhere, or that have left the zone. */
+export function privateKeysOf(list: string, now: number = Date.now() / 1000): string[] {
+  const isRemoved = (line: string): boolean => Number(/ remove=([1-9]\d*)/.exec(line)?.[1]) <= now;
+  const lines = list
+    .split("\n")
+    .filter((line) => !/public-only(=yes| |$)/.test(line) && !isRemoved(line));
   return lines.flatMap((line) => /^[0-9a-f]+(?= )/.exec(line) ?? []);
 }
 
 /** Returns whether a key is missing. */
 async function checkKeys(
   run: DoctorRun,
-  { configFile = "", user, token, zones = [], restart }: Application,
+  { configFile = "", user, token, zones = [], hasOtherKeystore, restart }: Application,
   client: Member,
   stuck: readonly string[],
 ): Promise<boolean> {
@@ -143,11 +146,14 @@ async function checkKeys(
         run.reportWithRestart("KNOT_ZONE", `${start} was destroyed`, command, after, keyId);
         continue;
       }
-      const text = `${start} is not on the token ${token}: an application has deleted it, or it is in another token or keystore`;
+      const text = `${start} is not on the token ${token}: an application has deleted it, or it is in another token or keystore. Knot cannot sign the zone while that key is active. To change the keystore, see docs/guides/move.md`;
       const command = `${thsm} key keep ${id}    # if it was deleted; see also: thsm key list --destroyed`;
-      // A zone that is being moved to the token still has keys in its earlier keystore.
-      if (stuck.includes(zone)) run.reportWithRestart("KNOT_ZONE", text, command, restart);
-      else run.note(text);
+      // Knot schedules another attempt after it has failed to sign, so the zone need not look stuck.
+      if (hasOtherKeystore === true && !stuck.includes(zone))
+        run.note(
+          `${start} is not on the token ${token}, so the policy's other keystore must have it`,
+        );
+      else run.reportWithRestart("KNOT_ZONE", text, command, restart);
     }
   }
   return isLost;
