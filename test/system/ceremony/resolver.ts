@@ -9,7 +9,7 @@ import { until } from "../../support/until.js";
 import type { Clock } from "./clock.js";
 
 export interface Resolver {
-  /** Replaces the parent's DS record with this RDATA. */
+  /** Replaces the parent's DS records. Each line is the RDATA of one. */
   readonly delegate: (ds: string) => Promise<void>;
   /** Returns the RDATA of the zone's CDS record. @throws unless the resolver authenticates all answers */
   readonly validate: () => Promise<string>;
@@ -64,7 +64,8 @@ export async function startResolver(
   await until("Unbound serves", () => log.includes("start of service"));
   return {
     async delegate(ds) {
-      await writeFile(join(dir, "com.zone"), `${parentZone}example DS ${ds}\n`);
+      const records = ds.split("\n").map((one) => `example DS ${one}\n`);
+      await writeFile(join(dir, "com.zone"), [parentZone, ...records]);
       await succeed("knotc", ["-c", knotConf, "-b", "zone-reload", "com"]);
     },
     async validate() {
@@ -126,6 +127,9 @@ function resolverSettings(dir: string, port: number, stubs: Record<string, numbe
   trust-anchor-file: anchor
   trust-anchor-signaling: no
   aggressive-nsec: no
+  # A second attempt could fetch fresh keys, and so hide a wait that was too short.
+  val-max-restart: 0
+  harden-algo-downgrade: yes
   # No tolerance for expired signatures, and much for slow servers.
   val-sig-skew-min: 0
   val-sig-skew-max: 0

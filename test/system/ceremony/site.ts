@@ -14,7 +14,7 @@ import { Guide, type Running } from "../programs/guide.js";
 import { Machine } from "../programs/machine.js";
 import { Clock } from "./clock.js";
 
-type Changes = Readonly<Record<string, string>>;
+export type Changes = Readonly<Record<string, string>>;
 export type Program = "Knot" | "Knot 3.4" | "BIND";
 export type Algorithm = "rsasha256" | "ecdsap256sha256" | "ed25519";
 
@@ -31,6 +31,14 @@ export interface Zone {
   readonly clock: Clock;
   readonly server: Running;
   readonly path: (name: string) => string;
+  readonly host: Machine;
+  /** A page, to be followed on the name server. */
+  readonly guide: (page: string, more?: Changes) => Guide;
+  readonly ceremonyGuide: (page: string, more?: Changes) => Guide;
+  /** Returns each person's screen. */
+  readonly approve: (people: readonly string[], more: Changes) => Promise<string[]>;
+  /** For a guard whose statement is in the zone's working directory. */
+  readonly putGuardInForce: (label: string) => Promise<string>;
   /** From the request to the import. `plan`: the title of the guide's section. */
   readonly holdCeremony: (
     quarter: number,
@@ -47,13 +55,18 @@ export interface Zone {
 export class Site {
   readonly #cluster: TestCluster;
   readonly #ceremonyHost: Machine;
+  readonly #nodes: readonly string[];
 
-  private constructor(cluster: TestCluster, ceremonyHost: Machine) {
+  private constructor(cluster: TestCluster, ceremonyHost: Machine, nodes: readonly string[]) {
+    this.#nodes = nodes;
     this.#cluster = cluster;
     this.#ceremonyHost = ceremonyHost;
   }
 
-  static async start(cluster: TestCluster): Promise<Site> {
+  static async start(
+    cluster: TestCluster,
+    nodes: readonly string[] = ["n1", "n2", "n3", "n4", "n5"],
+  ): Promise<Site> {
     for (const dir of ["bin", "work/keys"]) await mkdir(cluster.path(dir), { recursive: true });
     await writeFile(
       cluster.path("bin", "thsm"),
@@ -73,7 +86,7 @@ export class Site {
       return `${name} ${await readFile(cluster.path(`${name}.pub`), "utf8")}`;
     });
     await writeFile(cluster.path("work/keys/approvers.txt"), await Promise.all(lines));
-    return new Site(cluster, await startHost(cluster, "ceremony", {}));
+    return new Site(cluster, await startHost(cluster, "ceremony", {}), nodes);
   }
 
   /** Returns the RDATA of the key's DS record. */
@@ -87,20 +100,33 @@ export class Site {
     const guide = (more: Changes = {}): Guide =>
       new Guide("offline-ksk", cluster, this.#ceremonyHost, { ...changes, ...more }, "keys");
     await guide().follow("Generate the KSK");
-    const forGuard = { "--expect q1-digests.txt": "", q1: `guard-${label}` };
-    await Promise.all(
-      approvers.map((name) => guide({ ...forGuard, ...this.#as(name) }).follow("Approve")),
-    );
-    const text = (await readStatements(guide().path(`guard-${label}`)))[0]?.text ?? "";
-    const nodes = ["n1", "n2", "n3", "n4", "n5"];
-    await Promise.all([
-      guide().follow("Put the guard in force"),
-      decideGuard(cluster, nodes, text),
-    ]);
-    return / DS (.*)/.exec(await readFile(guide().path(`${label}.ds`), "utf8"))?.[1] ?? "";
+    return await this.#putGuardInForce(label, guide(), guide);
   }
 
-  async startZone(program: Program, algorithm: Algorithm, own: Changes = {}): Promise<Zone> {
+  async #putGuardInForce(
+    label: string,
+    guide: Guide,
+    approverGuide: (more: Changes) => Guide,
+  ): Promise<string> {
+    const forGuard = { "--expect q1-digests.txt": "", q1: `guard-${label}` };
+    await Promise.all(
+      approvers.map((name) => approverGuide({ ...forGuard, ...this.#as(name) }).follow("Approve")),
+    );
+    const text = (await readStatements(guide.path(`guard-${label}`)))[0]?.text ?? "";
+    await Promise.all([
+      guide.follow("Put the guard in force"),
+      decideGuard(this.#cluster, this.#nodes, text),
+    ]);
+    return / DS (.*)/.exec(await readFile(guide.path(`${label}.ds`), "utf8"))?.[1] ?? "";
+  }
+
+  /** With `ksk` "online", Knot signs the zone by itself, as in docs/guides/knot.md. */
+  async startZone(
+    program: Program,
+    algorithm: Algorithm,
+    own: Changes = {},
+    ksk: "offline" | "online" = "offline",
+  ): Promise<Zone> {
     const cluster = this.#cluster;
     const [port, controlPort] = [await reservePort(), await reservePort()];
     const work = `zone-${port}`;
@@ -125,11 +151,13 @@ export class Site {
       "-euc",
       "mkdir -p /run/knot /var/lib/knot; mount -t tmpfs tmpfs /var/lib/knot",
     ]);
-    await succeed("sh", ["-euc", "cp ../keys/*.ds ."], { cwd: guide(page).path() });
+    await succeed("sh", ["-euc", "cp ../keys/*.ds ../keys/approvers.txt ."], {
+      cwd: guide(page).path(),
+    });
     await guide("knot").follow("Create a zone");
     await host.succeed("sh", ["-euc", installation[program], "sh", tools]);
     await guide(page).follow("Configure");
-    await guide(`offline-ksk-${page}`).follow("Configure the name server");
+    if (ksk === "offline") await guide(`offline-ksk-${page}`).follow("Configure the name server");
     const start = async (): Promise<Running> => {
       const started = await guide(page).start("Start");
       await until(
@@ -140,6 +168,12 @@ export class Site {
       );
       return started;
     };
+    const approve: Zone["approve"] = (people, more) =>
+      Promise.all(
+        people.map((name) =>
+          guide("offline-ksk", { ...more, ...this.#as(name) }).follow("Approve"),
+        ),
+      );
     let server = await start();
     return {
       port,
@@ -148,6 +182,16 @@ export class Site {
         return server;
       },
       path: (name) => guide(page).path(name),
+      host,
+      guide,
+      ceremonyGuide: (name, more) => guide(name, more, this.#ceremonyHost),
+      approve,
+      putGuardInForce: (label) =>
+        this.#putGuardInForce(
+          label,
+          guide("offline-ksk", { ksk1: label }, this.#ceremonyHost),
+          (more) => guide("offline-ksk", more),
+        ),
       async runCron() {
         if (program === "BIND") await guide("offline-ksk-bind").follow("Repeat the import");
       },
@@ -156,11 +200,7 @@ export class Site {
         await guide(`offline-ksk-${page}`, files).follow("Create a request");
         await guide("offline-ksk", files).follow("Announce the ZSKs");
         await guide("offline-ksk", {}, this.#ceremonyHost).follow(plan);
-        const screens = await Promise.all(
-          people.map((name) =>
-            guide("offline-ksk", { ...files, ...this.#as(name) }).follow("Approve"),
-          ),
-        );
+        const screens = await approve(people, files);
         const signed = await guide("offline-ksk", files, this.#ceremonyHost).follow("Sign");
         await guide(`offline-ksk-${page}`, files).follow("Import the response");
         return { screens, signed };
@@ -202,6 +242,7 @@ cp /var/lib/knot/example.com.zone /var/cache/bind/; rndc-confgen -a`,
 function serverChanges(algorithm: Algorithm, port: number, controlPort: number): Changes {
   return {
     "@53": `@${port}`,
+    "# listen:": `listen: 127.0.0.1@${port} #`,
     "port 53": `port ${port}`,
     "-p 53": `-p ${port}`,
     "port 953": `port ${controlPort}`,
@@ -213,7 +254,12 @@ function serverChanges(algorithm: Algorithm, port: number, controlPort: number):
     "recursion no;": "recursion no; notify no;",
     ...(algorithm === "rsasha256"
       ? {}
-      : { "rsasha256 2048": algorithm, rsasha256: algorithm, "zsk-size: 2048": "" }),
+      : {
+          "rsasha256 2048": algorithm,
+          rsasha256: algorithm,
+          "ksk-size: 2048": "",
+          "zsk-size: 2048": "",
+        }),
     ...(algorithm === "ed25519" ? { 'zsk key-store "thsm"': "zsk" } : {}),
   };
 }

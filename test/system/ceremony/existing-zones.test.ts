@@ -1,0 +1,349 @@
+/**
+ * @module docs/guides/existing-zones.md, and the exit in docs/guides/move.md, followed with Knot on a 2-of-3 cluster.
+ * A zone that one procedure has converted is the start of the next.
+ */
+import { writeFile } from "node:fs/promises";
+import { expect } from "chai";
+import { day } from "../../../src/cli/ceremony/format.js";
+import type { DoctorFinding } from "../../../src/cli/doctor/doctor-run.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { rejection } from "../../support/errors.js";
+import { needs, slow } from "../../support/needs.js";
+import { until } from "../../support/until.js";
+import { startProviders, type Providers } from "./providers.js";
+import { dig, startResolver } from "./resolver.js";
+import { Site, type Algorithm, type Changes, type Zone } from "./site.js";
+import { hour, WatchedZone } from "./watched-zone.js";
+
+const page = "existing-zones";
+const inFiles = { "keystore: hsm": "" };
+/** The parent's, in resolver.ts. */
+const dsTtl = day;
+/** Knot's signatures last for 14 days, and a bundle's for 21. */
+const untilAllAreRenewed = 22 * day;
+/** The nodes keep the real time, so all quarters lie ahead of them. */
+const lookAhead = "--look-ahead 500d";
+
+describe("a zone that Knot already signs stays valid for a resolver", function () {
+  this.timeout(900_000);
+  let cluster: TestCluster;
+  let site: Site;
+  const relays: Providers[] = [];
+  /** They all begin in `before`, because each mostly waits for its programs. */
+  const stories = new Map<() => Promise<void>, Promise<void> | undefined>();
+  const story = (title: string, body: () => Promise<void>): void => {
+    stories.set(body, undefined);
+    it(title, () => stories.get(body));
+  };
+
+  before(async () => {
+    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    site = await Site.start(cluster, ["n1", "n2", "n3"]);
+    await Promise.all([
+      site.generateKsk("fresh", "ed25519", lookAhead),
+      site.generateKsk("ksk2", "ecdsap256sha256", lookAhead),
+      ...["eve", "fay"].map((name) =>
+        cluster.thsmJson(
+          "custodian",
+          "create",
+          "--name",
+          name,
+          "--out",
+          cluster.path(),
+          "--code-out",
+          cluster.path(`${name}.code`),
+        ),
+      ),
+    ]);
+    for (const body of stories.keys()) stories.set(body, body());
+    await Promise.allSettled(stories.values() as Iterable<Promise<void>>);
+  });
+  after(async () => {
+    for (const relay of relays) relay.close();
+    await cluster?.close();
+  });
+
+  story(
+    "while its KSK in the token gets a guard, and the zone then leaves for key files",
+    async () => {
+      const watched = await watch(await startOnline("ed25519"));
+      await keepKsk(watched);
+      await watched.follow("move", "Publish the new keys");
+      await watched.follow("move", "Request a last response");
+      await watched.wait(2 * day);
+      await watched.holdCeremony({ quarter: 3, plan: ["move", "Plan the last response"] });
+      await leave(watched, dsTtl);
+    },
+  );
+
+  story(
+    "while its KSK is imported and guarded, and the zone then rolls from algorithm 8 to 13",
+    async () => {
+      await rollAlgorithm(await importKsk("imported"));
+    },
+  );
+
+  story(
+    "while a guarded KSK replaces its own, and the zone then gets a second provider",
+    async () => {
+      await replaceKskAndAddProvider(dsTtl);
+    },
+  );
+
+  story("while it leaves with an online KSK", async () => {
+    const watched = await publishKeyFiles();
+    // Knot still signs, but its database now has keys that the policy's keystore lacks.
+    const doctor =
+      'LD_PRELOAD= thsm --json doctor /etc/knot/knot.conf "$THSM_CONFIG" "$THSM_PKCS11_CONF" || true';
+    const { findings } = JSON.parse(await watched.shell(doctor)) as { findings: DoctorFinding[] };
+    const missing = findings
+      .filter(({ code }) => code === "KNOT_ZONE")
+      .map(({ text }) => /needs the key (\w+)/.exec(text)?.[1]);
+    expect(missing, JSON.stringify(findings)).to.have.members(
+      (await watched.shell("cat new-zsk.id new-ksk.id")).split("\n"),
+    );
+    await leave(watched, dsTtl);
+  });
+
+  story("but not if it leaves before the new DS record is in the cache", async () => {
+    await breaks(leave(await publishKeyFiles(), 2 * hour));
+  });
+
+  const slowStory = needs(slow).using(story);
+
+  slowStory("but not if its old ZSK is removed while its signatures are in a cache", async () => {
+    const error = await rejection(leave(await publishKeyFiles(), dsTtl, 0), Error);
+    expect(error.message).to.include("caches may have signatures");
+  });
+
+  slowStory("but not if a new KSK signs before its DS record is in the cache", async () => {
+    await breaks(replaceKsk(await watch(await startOnline("ed25519", inFiles)), 0));
+  });
+
+  slowStory("but not if the parent has the DS record of algorithm 13 too early", async () => {
+    const watched = await importKsk("early");
+    await breaks(rollAlgorithm(watched, { isDsEarly: true }));
+  });
+
+  slowStory("but not if the second provider answers before its keys are in the cache", async () => {
+    await breaks(replaceKskAndAddProvider(0));
+  });
+
+  async function breaks(procedure: Promise<void>): Promise<void> {
+    expect((await rejection(procedure, Error)).message).to.include("status: SERVFAIL");
+  }
+
+  async function startOnline(algorithm: Algorithm, changes: Changes = {}): Promise<Zone> {
+    const zone = await site.startZone("Knot", algorithm, changes, "online");
+    await until("Knot has signed", async () =>
+      (await dig(zone.port, "example.com SOA")).includes("RRSIG"),
+    );
+    await zone.guide("knot").follow("Confirm the new DS record");
+    return zone;
+  }
+
+  async function watch(zone: Zone, port = zone.port): Promise<WatchedZone> {
+    const watched = new WatchedZone(zone, await startResolver(cluster, zone.clock, port), port);
+    await watched.shell("keymgr example.com ds >first.ds");
+    await watched.delegate(await watched.dsIn("first.ds"));
+    // The last check fetches the DS RRset again, so the resolver keeps it for a whole TTL.
+    await watched.wait(2 * dsTtl);
+    return watched;
+  }
+
+  async function guard(watched: WatchedZone, label: string): Promise<void> {
+    watched.changes["ksk1"] = label;
+    await watched.followOnCeremonyHost(page, "Guard the KSK", {
+      "--quorum 2": `--quorum 2 ${lookAhead}`,
+    });
+    const ds = await watched.zone.putGuardInForce(label);
+    expect([ds.toUpperCase()], "the DS record stays").to.deep.equal(watched.ds);
+  }
+
+  async function keepKsk(watched: WatchedZone): Promise<void> {
+    await watched.follow(page, "Prepare Knot");
+    const id = (watched.changes["ksk1"] = await watched.shell("cat old-ksk.id"));
+    await watched.followOnCeremonyHost(page, "Keep a KSK in the token");
+    await watched.wait(day);
+    await watched.follow(page, "Switch Knot");
+    await guard(watched, id);
+    await watched.wait(16 * day);
+    await watched.follow("offline-ksk-knot", "Create a request", { q1: "q2" });
+    await watched.holdCeremony({ quarter: 2, plan: ["offline-ksk", "Plan the second quarter"] });
+    await watched.wait(untilAllAreRenewed);
+  }
+
+  async function importKsk(label: string): Promise<WatchedZone> {
+    const watched = await watch(await startOnline("rsasha256", inFiles));
+    await watched.follow(page, "Prepare Knot");
+    const file = "/var/lib/knot/keys/keys/$(cat old-ksk.id).pem";
+    await watched.shell(`cp ${file} old-ksk.pem`);
+    const custodians = ["eve", "fay"].map((name) => cluster.path(`${name}.custodian.toml`));
+    await watched.followOnCeremonyHost(page, "Import a KSK from a file", {
+      ksk1: label,
+      "--locked": `--custodians ${custodians.join(" ")} --backup backup --locked`,
+    });
+    await guard(watched, label);
+    await watched.holdCeremony({
+      quarter: 1,
+      plan: ["offline-ksk", "Plan the first quarter"],
+      imports: false,
+    });
+    await watched.wait(3 * day);
+    await watched.follow(page, "Switch Knot");
+    await watched.shell(`shred -u ${file}`);
+    return watched;
+  }
+
+  async function replaceKsk(watched: WatchedZone, wait: number): Promise<void> {
+    watched.changes["ksk1"] = "fresh";
+    const fresh = await watched.dsIn("fresh.ds");
+    await watched.delegate(...watched.ds, fresh);
+    await watched.follow(page, "Prepare Knot");
+    const requested = watched.zone.clock.now;
+    await watched.holdCeremony({ quarter: 1, plan: [page, "Replace the KSK"], imports: false });
+    await watched.wait(wait);
+    await watched.follow(page, "Switch Knot");
+    await watched.cross(requested + 10 * day);
+    await watched.wait(untilAllAreRenewed);
+    expect(watched.ds).to.deep.equal([fresh]);
+  }
+
+  async function rollAlgorithm(watched: WatchedZone, { isDsEarly = false } = {}): Promise<void> {
+    const { zone, changes } = watched;
+    const expected = [`${changes["ksk1"]}.ds`, "ksk2.ds"];
+    const newDs = await watched.dsIn("ksk2.ds");
+    /** Puts the page's dates a week or more ahead, two days apart. */
+    const schedule = (...examples: string[]): number[] =>
+      examples.map((example, i) => {
+        const time = (Math.floor(zone.clock.now / day) + 7 + 2 * i) * day;
+        changes[example] = new Date(1000 * time).toISOString().slice(0, 10).replaceAll("-", "");
+        return time;
+      });
+    /** The algorithms that are published and that sign, after each time. */
+    const phasesAfter = async (times: readonly number[]): Promise<string[]> => {
+      const phases = [];
+      for (const time of times) {
+        await watched.cross(time);
+        // Unlike Unbound, dnssec-verify demands a signature of every published algorithm.
+        await zone.verify();
+        const answers = await dig(zone.port, "example.com DNSKEY", "www.example.com A");
+        const algorithms = (pattern: RegExp): string =>
+          [...new Set([...answers.matchAll(pattern)].map(([, number]) => Number(number)))]
+            .toSorted((one, other) => one - other)
+            .join();
+        phases.push(
+          `keys ${algorithms(/DNSKEY\s+25\d 3 (\d+)/g)}, signatures ${algorithms(/RRSIG\s+A (\d+)/g)}`,
+        );
+      }
+      return phases;
+    };
+
+    await watched.wait(87 * day);
+    const arrival = schedule("20270310", "20270312", "20270314");
+    await watched.follow(page, "Request both algorithms");
+    await watched.holdCeremony({ quarter: 2, plan: [page, "Plan both algorithms"], expected });
+    if (isDsEarly) {
+      await watched.wait(2 * dsTtl);
+      await watched.delegate(newDs);
+      zone.clock.advanceTo(zone.clock.now + 2 * dsTtl);
+    }
+    expect(await phasesAfter(arrival)).to.deep.equal([
+      "keys 8, signatures 8,13",
+      "keys 8,13, signatures 8,13",
+      "keys 8,13, signatures 8,13",
+    ]);
+    expect(watched.ds).to.deep.equal([newDs]);
+
+    // The new ZSK's lifetime ends meanwhile, but its rollover must wait for the old algorithm to leave.
+    await watched.wait(80 * day);
+    const departure = schedule("20270610", "20270612");
+    await watched.follow(page, "Request the new algorithm alone");
+    await watched.holdCeremony({
+      quarter: 3,
+      plan: [page, "Plan the new algorithm alone"],
+      expected,
+    });
+    expect(await phasesAfter(departure)).to.deep.equal([
+      "keys 13, signatures 8,13",
+      "keys 13, signatures 13",
+    ]);
+    await watched.wait(untilAllAreRenewed);
+  }
+
+  async function replaceKskAndAddProvider(wait: number): Promise<void> {
+    const ours = await startOnline("ed25519", inFiles);
+    const providers = await startProviders(ours.port);
+    relays.push(providers);
+    const watched = await watch(ours, providers.port);
+    await replaceKsk(watched, dsTtl);
+
+    // The other provider rolls no keys, and its signatures outlast the test, so its clock need not advance.
+    const theirs = await startOnline("ed25519", {
+      ...inFiles,
+      "zsk-lifetime: 30d":
+        "zsk-lifetime: 0\n    rrsig-lifetime: 500d\n    cds-cdnskey-publish: none",
+    });
+    const atTheirs = (script: string): Promise<unknown> =>
+      theirs.host.succeed("sh", ["-euc", `cd ${ours.path("")}; ${script}`]);
+    await atTheirs(`keymgr example.com dnskey >other-ksk.key; keymgr example.com ds >other-ksk.ds
+      keymgr example.com dnskey $(keymgr example.com list | awk '$3 == "ZSK" { print $1 }') >other-zsk.key`);
+    await watched.follow(page, "Import the other provider's ZSK");
+    await watched.follow("offline-ksk-knot", "Create a request", { q1: "q2" });
+    await watched.follow(page, "Export your keys");
+    const ourKsk = await cluster.thsm("key", "show", "fresh", "--dnskey", "example.com");
+    await writeFile(ours.path("our-ksk.key"), ourKsk.stdout);
+    await atTheirs(`split -l 1 --additional-suffix=.key our-zsks.key zsk-
+      for file in zsk-*.key our-ksk.key; do keymgr example.com import-pub $file; done; knotc -b zone-keys-load`);
+    const screen = await watched.holdCeremony({
+      quarter: 2,
+      plan: [page, "Plan with the other provider's KSK"],
+      expected: ["other-ksk.ds"],
+    });
+    expect(screen).to.include("WARNING");
+    const theirDs = await watched.dsIn("other-ksk.ds");
+    expect(watched.ds).to.have.members([await watched.dsIn("fresh.ds"), theirDs]);
+    await watched.wait(wait);
+
+    // Each provider's keys must validate the other's answers, also after a ZSK rollover.
+    for (const period of [3 * hour, 31 * day]) {
+      for (const [keys, data] of [
+        [ours, theirs],
+        [theirs, ours],
+      ] as const) {
+        providers.route = { keys: keys.port, data: data.port };
+        await watched.wait(period);
+      }
+    }
+    providers.route = { keys: theirs.port, data: theirs.port };
+    await watched.wait(2 * hour);
+    await watched.delegate(theirDs);
+    await watched.wait(2 * dsTtl);
+    expect(watched.ds).to.deep.equal([theirDs]);
+  }
+
+  async function publishKeyFiles(): Promise<WatchedZone> {
+    const watched = await watch(await startOnline("ed25519"));
+    await watched.follow("move", "Stop automatic rollovers");
+    await watched.follow("move", "Publish the new keys");
+    return watched;
+  }
+
+  async function leave(watched: WatchedZone, wait: number, secondWait = 2 * hour): Promise<void> {
+    const newDs = await watched.dsIn("new-ksk.ds");
+    await watched.delegate(...new Set([...watched.ds, newDs]));
+    await watched.wait(wait);
+    await watched.follow("move", "Switch to the new keys");
+    await watched.wait(secondWait);
+    await watched.delegate(newDs);
+    await watched.follow("move", "Remove the old keys");
+    // Knot loads all signing keys at its start, and rolls the ZSK after 30 days.
+    await watched.shell("sed -i s/token=dns/token=gone/ /etc/knot/knot.conf");
+    await watched.zone.restart();
+    await watched.wait(35 * day);
+    expect(watched.zone.server.said).to.include("ZSK rollover started");
+    expect(watched.ds).to.deep.equal([newDs]);
+    await watched.zone.verify();
+    await watched.zone.server.stop();
+  }
+});
