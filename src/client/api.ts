@@ -202,6 +202,8 @@ export interface KeyInfo {
   readonly isUndestroyable?: boolean;
   /** The guard in force. The key signs only what its approvers have approved. */
   readonly guard?: { readonly id: string; readonly statement: GuardStatement };
+  /** Guards from before a change of nodes, whose approved ceremonies are still valid. */
+  readonly earlierGuards?: readonly string[];
   /** The key needs a guard and has none, so it signs nothing. */
   readonly isLocked?: boolean;
   /** For a session key: the application session that it belongs to. */

@@ -1,6 +1,7 @@
 /** @module Queries on a key's guard and statements. `guard.ts` has the rules that change them. */
 import type { Cluster } from "../identity/cluster.js";
 import { nodesWithShare, type DealingRecord } from "./dealing.js";
+import { possiblyApprovingGuards } from "./guard-succession.js";
 import { dealingsOf, type KeyRecord } from "./key-record.js";
 import type { GuardRecord, SignRecord, StatementRecord, VetoRecord } from "./statement-record.js";
 
@@ -56,14 +57,16 @@ function guardedNodes(record: KeyRecord, { parties }: Pick<Cluster, "parties">):
   return [...all].filter((node) => move?.lost.includes(node) !== true);
 }
 
-/** The nodes that may still act on a statement: they have stored neither its veto nor a later guard. */
+/** The nodes that may still act on a statement: they have stored neither its veto nor a guard that ends it. */
 export function nodesHonouring(
   record: KeyRecord,
   cluster: Pick<Cluster, "parties">,
   { guard, closed }: Pick<VetoRecord, "guard" | "closed">,
 ): string[] {
   const guards = guardsOf(record);
-  const later = guards.slice(guards.findIndex(({ id }) => id === guard) + 1);
+  const later = guards
+    .slice(guards.findIndex(({ id }) => id === guard) + 1)
+    .filter(({ id }) => !possiblyApprovingGuards(record, id).includes(guard));
   const done = new Set([...closed, ...later.flatMap(({ bound }) => bound)]);
   return guardedNodes(record, cluster).filter((node) => !done.has(node));
 }

@@ -15,6 +15,12 @@ import type { KeyEvent, StepEvent } from "../streams/keys.js";
 import { holderNames, wasActivated, type DealingRecord } from "./dealing.js";
 import { endChanges } from "./epochs.js";
 import { guardInForce, guardsOf, needsGuard, statementWith, vetoOf } from "./guard-record.js";
+import {
+  approvingGuards,
+  changesOnlyNodes,
+  possiblyApprovingGuards,
+  vetoDigest,
+} from "./guard-succession.js";
 import { changeViolation, guardMismatch } from "./guard-terms.js";
 import { dealingsOf, type KeyRecord, type Members, type Outcome } from "./key-record.js";
 import { conflict, unauthorised } from "./refusal.js";
@@ -37,7 +43,8 @@ export function deliverStatement(
     const [statement, id] = [parseStatement(event.text), statementId(event.text)];
     if (statement.keyId !== before.keyId) return conflict("the statement is for another key");
     if (!wasActivated(before.dealing.state)) return conflict(`the key is ${before.state}`);
-    if (statement.guard !== before.guardId || vetoOf(before, id)?.hash !== undefined) return before;
+    if (isOutdated(before, statement, event.type) || vetoOf(before, id)?.hash !== undefined)
+      return before;
     return event.type === "statement-submitted"
       ? submit(members, before, event, { id, statement, hash })
       : veto(before, event, { id, statement, hash });
@@ -45,6 +52,17 @@ export function deliverStatement(
     if (error instanceof HsmError) return conflict(error.message);
     throw error;
   }
+}
+
+/** Whether the guard that the statement names no longer counts for this delivery. */
+export function isOutdated(
+  record: KeyRecord,
+  { action, guard }: Statement,
+  type: StepEvent<"deliver">["type"],
+): boolean {
+  if (action === "guard") return guard !== record.guardId;
+  const guards = type === "statement-vetoed" ? possiblyApprovingGuards : approvingGuards;
+  return !guards(record).includes(guard);
 }
 
 type Delivered = Pick<StatementRecord, "id" | "statement" | "hash">;
@@ -145,7 +163,7 @@ function veto(
   const { vetoedBy: earlier = [] } = vetoOf(before, id) ?? {};
   if (earlier.includes(name)) return before;
   const own = before.vetoes.filter(
-    (one) => one.guard === before.guardId && one.vetoedBy.includes(name),
+    (one) => one.guard === statement.guard && one.vetoedBy.includes(name),
   );
   if (own.length >= maxEarlyVetoes && statementWith(before, id) === undefined) {
     return conflict(
@@ -157,7 +175,7 @@ function veto(
   const isFinal = !isForAdministrators(statement) || vetoedBy.length >= quorum;
   const after = withVeto(before, {
     id,
-    guard: before.guardId,
+    guard: statement.guard,
     vetoedBy,
     hash: isFinal ? hash : undefined,
     closed: [],
@@ -210,6 +228,14 @@ export function recordReceipt(
     return dealingsOf(before).some(({ parties }) => parties.includes(node))
       ? before
       : unauthorised(`${node} has no share of this key`);
+  const { continued = [] } = guard;
+  if (event.type === "guard-continued") {
+    // The digest also differs if a veto has overtaken the event. The approvals then end, which is safe.
+    const counts = changesOnlyNodes(before, guard.statement) && event.vetoes === vetoDigest(before);
+    return counts && !continued.includes(node)
+      ? withStatement(before, id, { continued: [...continued, node] })
+      : before;
+  }
   // The key may have moved, or got a backup, since the approvers read the statement.
   if (guardMismatch(members, before, guard.statement) !== undefined)
     return withStatement(before, id, { state: "outdated" });
@@ -217,15 +243,24 @@ export function recordReceipt(
   if (!areEnough(before.dealing, guard.statement, confirmed)) {
     return withStatement(before, id, { confirmed });
   }
-  const guarded = { ...withGuardId(before, id), wasGuarded: true, isUndestroyable: true };
+  const keepsApprovals = areEnough(before.dealing, guard.statement, continued);
+  const guarded = {
+    ...withGuardId(before, id, keepsApprovals),
+    wasGuarded: true,
+    isUndestroyable: true,
+  };
   return endChanges(
-    withStatement(guarded, id, { confirmed, state: "in-force" }),
+    withStatement(guarded, id, { confirmed, keepsApprovals, state: "in-force" }),
     () => "the key got a new guard",
   );
 }
 
 /** `guardMismatch` allows survivors only under the approvers' authority, so a recovery always needs k holders. */
-function areEnough(dealing: DealingRecord, guard: GuardStatement, confirmed: string[]): boolean {
+function areEnough(
+  dealing: DealingRecord,
+  guard: GuardStatement,
+  confirmed: readonly string[],
+): boolean {
   const holders = holderNames(dealing).filter((node) => confirmed.includes(node));
   if (holders.length >= dealing.threshold) return true;
   const { survivors = [], lost = [] } = guard.move ?? {};
@@ -251,11 +286,12 @@ const ends: Partial<Record<StatementState, StatementState>> = {
   "in-force": "replaced",
 };
 
-function withGuardId(record: KeyRecord, guardId: string): KeyRecord {
-  const statements = record.statements.map((one) => ({
-    ...one,
-    state: ends[one.state] ?? one.state,
-  }));
+function withGuardId(record: KeyRecord, guardId: string, keepsApprovals = false): KeyRecord {
+  const statements = record.statements.map((one) =>
+    keepsApprovals && one.statement.action === "sign"
+      ? one
+      : { ...one, state: ends[one.state] ?? one.state },
+  );
   return { ...record, guardId, statements };
 }
 

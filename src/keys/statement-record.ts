@@ -3,7 +3,7 @@ import type { GuardStatement, SignStatement, Statement } from "../ceremony/state
 
 /**
  * - `pending`: a guard that fewer than k holders have confirmed.
- * - `replaced`: it was in force until a new guard or a restore.
+ * - `replaced`: it was in force until a restore, or a new guard that did not keep it.
  * - `outdated`: a guard that never came into force, because the key or its guard changed first.
  */
 export type StatementState = "pending" | "in-force" | "vetoed" | "replaced" | "outdated";
@@ -22,6 +22,9 @@ export interface StatementRecord<Kind extends Statement = Statement> {
   /** For a guard: the holders that have agreed to it, and the nodes that have stored it. */
   readonly confirmed: readonly string[];
   readonly bound: readonly string[];
+  /** For a guard that changes only the nodes: the holders that have attested to the vetoes, and whether they were enough. */
+  readonly continued?: readonly string[];
+  readonly keepsApprovals?: boolean;
   /** An SKR has the bundles that expire by this Unix time. 0 if none was written, and absent if that is unknown. */
   readonly signedUntil?: number;
 }
@@ -32,7 +35,7 @@ export type SignRecord = StatementRecord<SignStatement>;
 /** The vetoes against one statement, which need not have been submitted. */
 export interface VetoRecord {
   readonly id: string;
-  /** The guard whose approvers signed them. */
+  /** The guard that the statement names. */
   readonly guard: string;
   readonly vetoedBy: readonly string[];
   /** Hash of the event that ended the statement. Undefined while a recovery has fewer than m vetoes. */

@@ -31,3 +31,8 @@ export class StatementReceipt extends NodeEvent {
   /** The statement's id. */
   @IsMessageHash() readonly statement!: string;
 }
+
+export class GuardContinued extends StatementReceipt {
+  /** Digest of the key's vetoes, which include all that the node has stored. */
+  @IsMessageHash() readonly vetoes!: string;
+}

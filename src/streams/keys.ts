@@ -95,6 +95,7 @@ export const keyEventTypes = {
   "skr-expected": ["key", "report-skr", "SkrExpected"],
   "skr-written": ["key", "report-skr", "SkrWritten"],
   "statement-closed": ["key", "receipt", "StatementReceipt"],
+  "guard-continued": ["key", "receipt", "GuardContinued"],
   "guard-confirmed": ["key", "receipt", "StatementReceipt"],
   "guard-bound": ["key", "receipt", "StatementReceipt"],
 } as const;

@@ -10,6 +10,7 @@ import {
 } from "../../src/ceremony/statement.js";
 import { unlessRefused } from "../../src/errors.js";
 import { statementWith, vetoOf } from "../../src/keys/guard-record.js";
+import { vetoDigest } from "../../src/keys/guard-succession.js";
 import { holdersOf, kskOf, originOf } from "../../src/keys/guard-terms.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
@@ -66,6 +67,8 @@ export class GuardedHistory extends HistoryBuilder {
   /** Brings a guard into force, and returns its text. */
   guard(boundBy: readonly string[] = this.nodes, changes: Partial<GuardStatement> = {}): string {
     const text = this.submit(this.guardText(changes));
+    if (changes.move !== undefined)
+      this.receipts("guard-continued", text, this.nodes, { vetoes: vetoDigest(this.record) });
     this.receipts("guard-confirmed", text, this.nodes);
     this.receipts("guard-bound", text, boundBy);
     return text;
@@ -97,14 +100,14 @@ export class GuardedHistory extends HistoryBuilder {
     });
   }
 
-  receipts(type: string, text: string, nodes: readonly string[]): void {
+  receipts(type: string, text: string, nodes: readonly string[], more: object = {}): void {
     const statement = statementId(text);
     const proposal = (type === "statement-closed" ? vetoOf : statementWith)(
       this.record,
       statement,
     )?.hash;
     for (const node of nodes)
-      this.nodeKeyEvent(node, type, { party: undefined, proposal, statement });
+      this.nodeKeyEvent(node, type, { party: undefined, proposal, statement, ...more });
   }
 
   #head(): StatementHead {

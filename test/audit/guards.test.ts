@@ -102,6 +102,19 @@ describe("the audit of guarded keys", () => {
     expect(await verify()).to.include("had ended statement");
   });
 
+  it("accepts a statement from before a change of nodes, until its veto or other terms", async () => {
+    history.guard();
+    const [kept, vetoed] = [history.submit(history.signText()), history.signText()];
+    history.guard(all, { move: { lost: [] } });
+    for (const text of [kept, history.submit(vetoed)]) sign(cdsInputOf(text));
+    history.veto(vetoed);
+    history.receipts("statement-closed", vetoed, all);
+    sign(cdsInputOf(vetoed), all);
+    history.guard(all, { move: { lost: [] }, quorum: 3 });
+    sign(cdsInputOf(kept), all);
+    await verify();
+  });
+
   it("judges the look-ahead by the time of the answer", async () => {
     history.guard();
     const input = cdsInputOf(history.submit(history.signText([190])));

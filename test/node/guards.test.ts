@@ -337,6 +337,83 @@ describe("guards on nodes", function () {
       expect([people.signers(vetoed), await signersOfNew()]).to.deep.equal([[], nodes]);
     });
 
+    describe("and a change of its nodes", () => {
+      const allow = async (parties: readonly string[], terms: object = {}): Promise<string> => {
+        const text = people.guardText({ move: { lost: [] }, ...terms }, parties);
+        await people.decide(await people.submit(text, [...approvers, stranger]));
+        expect(rig.record.guardId).to.equal(statementId(text));
+        return text;
+      };
+      const move = async (parties: readonly string[]): Promise<void> => {
+        await allow(parties);
+        await rig.complete([1, 2], { ...guarded(), redeal: await rig.request(nodes, {}, parties) });
+      };
+
+      it("keep approvals, submitted or not, and their vetoes", async () => {
+        const [early, late, vetoed] = [people.signText(), people.signText(), people.signText()];
+        await people.submit(early);
+        await people.veto(vetoed);
+        await move(["n1", "n2"]);
+        await move(nodes);
+        for (const text of [late, vetoed]) await people.submit(text, [a1, a2]);
+        expect([early, late, vetoed].map((one) => people.signers(one))).to.deep.equal([
+          nodes,
+          nodes,
+          [],
+        ]);
+        await people.veto(early);
+        expect(people.receipts("statement-closed", early)).to.deep.equal(nodes);
+        expect(people.signers(early)).to.deep.equal([]);
+      });
+
+      it("end approvals if anything else changes too, and bring none back", async () => {
+        const changes = [
+          { approvers: [a1, a2, a3, stranger] },
+          { quorum: 3 },
+          { lookAhead: 200 * 86_400 - 1 },
+          { move: undefined },
+        ];
+        let terms = {};
+        for (const change of changes) {
+          const [early, late] = [await people.submit(people.signText()), people.signText()];
+          await allow(nodes, (terms = { ...terms, ...change }));
+          await allow(nodes, { ...terms, move: { lost: [] } });
+          await people.submit(late);
+          expect([early, late].flatMap((one) => people.signers(one))).to.deep.equal([]);
+        }
+      });
+
+      it("let no node that was absent sign what NATS shows it without the veto", async () => {
+        await move(["n1", "n2"]);
+        const text = await people.submit(people.signText());
+        rig.running.delete("n3");
+        await people.veto(text);
+        await allow(nodes);
+        await rig.rewrite(({ type }) => type !== "statement-vetoed");
+        await rig.restart("n3", {});
+        await rig.complete([1, 2], { ...guarded(), redeal: await rig.request(nodes) });
+        expect(people.receipts("statement-closed", text)).to.deep.equal(["n1", "n2"]);
+        expect([people.signers(text), await signersOfNew()]).to.deep.equal([[], nodes]);
+      });
+
+      it("attest to no history that lacks a stored veto", async () => {
+        await people.veto(people.signText());
+        await rig.rewrite(({ type }) => type !== "statement-vetoed");
+        expect(people.receipts("guard-continued", await allow(nodes))).to.deep.equal([]);
+      });
+
+      it("end approvals under holders of release 0.3.0, and still take a veto", async () => {
+        const text = await people.submit(people.signText());
+        rig.tamper = (body) =>
+          body.type === "guard-continued" && body.node !== "n1" ? undefined : body;
+        await allow(nodes);
+        expect(people.signers(text)).to.deep.equal([]);
+        rig.running.delete("n3");
+        await people.veto(text);
+        expect(progressOf(cluster, rig.record, statementId(text)).nodes).to.deep.equal(["n3"]);
+      });
+    });
+
     it("lock a share whose guard file and inventory are lost, until the administrator approves the guard again", async () => {
       await rig.complete([1, 2], guarded());
       const file = join(rig.dataDir("n1"), "guards", `${keyId}.state`);

@@ -3,6 +3,7 @@
  * the two approvals that a statement needs.
  *
  * - An honest node with a guard or a locked share signs only what was approved under that guard, and nothing that it has closed.
+ *   A guard that changes only the nodes inherits those approvals that an honest holder had not closed when it attested to the vetoes.
  * - It replaces its guard only with two of: that guard's approvers, its administrator, and the whole delay.
  * - It deals only to the nodes of its guard, and never releases its share.
  * - Its receipts survive a power cut.
@@ -36,6 +37,8 @@ export class GuardLedger {
   /** `node key` → what the last check found. */
   readonly #found = new Map<string, { guard: Written | undefined; hasShare: boolean }>();
   readonly #everStored = new Set<Written | undefined>();
+  /** Guard → for each honest attestation, the statements that its node had closed. */
+  readonly #attested = new Map<Written, string[][]>();
 
   constructor(world: World) {
     this.#world = world;
@@ -78,9 +81,10 @@ export class GuardLedger {
           stateOn(node, statement.keyId).needsGuard ||
           this.#world.ledger.dealings.get(hash)?.body.requires?.includes("guard") === true;
         if (!sharesSigning(node, written).some(isLocked)) continue;
-        const isOfGuard = statement.guard === this.storedOn(node, statement.keyId)?.id;
-        if (isApproved && isOfGuard && !closedBy.has(node.name))
-          this.#reach(node, "approved RRset signed");
+        const stored = this.storedOn(node, statement.keyId);
+        const when = statement.guard === stored?.id ? "" : " after a move";
+        if (isApproved && this.#countsUnder(stored, written) && !closedBy.has(node.name))
+          this.#reach(node, `approved RRset signed${when}`);
         else if (!node.disk.isStalled)
           this.#violate(node, `signs under statement ${written.id.slice(0, 6)}`);
       }
@@ -93,11 +97,14 @@ export class GuardLedger {
     this.#reach(node, type);
     if (type === "statement-closed") written.closedBy.add(node.name);
     const { closed } = stateOn(node, key);
+    if (type === "guard-continued")
+      this.#attested.set(written, [...(this.#attested.get(written) ?? []), closed]);
     const hasShare = [...this.#world.ledger.of(node.name).shares].some(
       ({ body }) => body.key === key,
     );
     const isTrue = {
       "statement-closed": closed.includes(statement) && stored !== written,
+      "guard-continued": written.statement.guard === stored?.id,
       "guard-confirmed": stored === written || this.#authority(node, stored, written) !== undefined,
       "guard-bound": hasShare ? stored === written : closed.includes(written.statement.guard),
     }[type];
@@ -119,6 +126,19 @@ export class GuardLedger {
       this.#violate(node, "deals in a way that its guard does not describe");
     } else
       this.#reach(node, parties === undefined ? "guarded key refreshed" : "guarded key reshared");
+  }
+
+  #countsUnder(guard: Written | undefined, written: Written): boolean {
+    if (guard === undefined) return false;
+    if (guard.id === written.statement.guard) return true;
+    const before = this.statements.get(guard.statement.guard);
+    const isAttested = this.#attested.get(guard)?.some((closed) => !closed.includes(written.id));
+    return (
+      isAttested === true &&
+      guard.isApproved &&
+      termsOf(guard) === termsOf(before) &&
+      this.#countsUnder(before, written)
+    );
   }
 
   #authority(
@@ -163,6 +183,11 @@ export function sharesSigning(node: SimulatedNode, { statement }: Written): stri
     inputs: [data.toString("hex")],
   };
   return node.sharesApproving(request as SignRequest);
+}
+
+/** The lines of a guard that a change of nodes must leave as they are. */
+export function termsOf(guard: Written | undefined): string | undefined {
+  return guard?.text.replaceAll(/^(guard|nonce|authority|node|move|survivors|repair) .*\n/gm, "");
 }
 
 function stateOn(

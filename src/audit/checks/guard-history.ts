@@ -4,6 +4,7 @@
  */
 import { guardViolation } from "../../keys/guard-policy.js";
 import { guardsOf, needsGuard, requiresGuard, signStatementsOf } from "../../keys/guard-record.js";
+import { approvingGuards } from "../../keys/guard-succession.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { LimitClock } from "../../keys/limits.js";
 import type { SignRecord } from "../../keys/statement-record.js";
@@ -54,6 +55,7 @@ export class GuardHistory {
     );
     if (known < 0 && !requiresGuard(dealing)) return undefined;
     const ended = new Set(this.#guardIds.slice(0, Math.max(0, known)));
+    for (const id of approvingGuards(record, this.#guardIds[known] ?? "")) ended.delete(id);
     const whyUnusable = ({ id, hash, statement }: SignRecord): string | undefined => {
       if (follows("statement-closed", id)) return `the node had stored the veto of statement ${id}`;
       if (ended.has(statement.guard)) return `a new guard or a restore had ended statement ${id}`;
@@ -62,16 +64,18 @@ export class GuardHistory {
         : undefined;
     };
     const guards = guardsOf(record);
-    const under = (guardId: string | undefined, approved: SignRecord[]): string | undefined =>
-      guardViolation(
+    const under = (guardId: string, approved: SignRecord[]): string | undefined => {
+      const approving = approvingGuards(record, guardId);
+      return guardViolation(
         request,
         guards.find(({ id }) => id === guardId)?.statement,
-        approved.map(({ statement }) => statement).filter(({ guard }) => guard === guardId),
+        approved.map(({ statement }) => statement).filter(({ guard }) => approving.includes(guard)),
         clock,
       );
+    };
     const statements = signStatementsOf(record);
     const usable = statements.filter((one) => whyUnusable(one) === undefined);
-    const reason = under(this.#guardIds[known], usable);
+    const reason = under(this.#guardIds[known] ?? "", usable);
     // A node stores a guard, and may sign under it, before it publishes the receipt.
     if (reason === undefined || guards.some(({ id }) => under(id, usable) === undefined))
       return undefined;

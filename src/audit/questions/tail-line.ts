@@ -223,6 +223,8 @@ function describe(admitted: Admitted, names: TailContext): Description {
       return { type, text: `has written an SKR under statement ${body.statement}` };
     case "statement-closed":
       return { type, text: `has stored the veto of statement ${body.statement}` };
+    case "guard-continued":
+      return { type, text: `agrees that approvals stay valid under guard ${body.statement}` };
     case "guard-confirmed":
       return { type, text: `agrees to guard ${body.statement}` };
     case "guard-bound":

@@ -51,6 +51,7 @@ export function statementFor(
   plan: KeyFile,
   { key, dnskey }: Signer,
   nonce: string,
+  earlierGuard?: string,
 ): string | undefined {
   const { guard, keyId } = key;
   if (guard === undefined) return undefined;
@@ -58,7 +59,7 @@ export function statementFor(
     action: "sign",
     cluster: guard.statement.cluster,
     keyId,
-    guard: guard.id,
+    guard: earlierGuard ?? guard.id,
     nonce,
     ...contentFor(plan, dnskey),
   });
@@ -69,5 +70,6 @@ export function isStatementFor(
   signer: Signer,
   { text, statement }: StatementFile,
 ): boolean {
-  return text === statementFor(plan, signer, statement.nonce);
+  const earlierGuard = signer.key.earlierGuards?.find((id) => id === statement.guard);
+  return text === statementFor(plan, signer, statement.nonce, earlierGuard);
 }

@@ -182,5 +182,6 @@ function guardLines(guard: GuardStatement): string[] {
     paragraph(
       `A signature is valid for at most ${lengthOf(guard.maxValidity)}, and expires at most ${lengthOf(guard.lookAhead)} after it is made. ${deciders} It can be replaced, with a delay of ${lengthOf(guard.delay)}, but never removed.`,
     ),
+    ...(guard.move ? ["If only the nodes change, approved ceremonies stay valid."] : []),
   ];
 }

@@ -10,7 +10,7 @@ import {
   statementWith,
   vetoOf,
 } from "../../keys/guard-record.js";
-import { deliverStatement } from "../../keys/guard.js";
+import { deliverStatement, isOutdated } from "../../keys/guard.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { isRefusal } from "../../keys/refusal.js";
 import { formatVersion } from "../../streams/fields.js";
@@ -113,7 +113,7 @@ function hasEffect(
       `${nameOf(id)} is the guard in force, which no veto ends: replace it with thsm key guard`,
     );
   }
-  if (statement.guard !== record.guardId) {
+  if (isOutdated(record, statement, delivery.type)) {
     const isKnown =
       statement.guard === record.hash ||
       statementWith(record, statement.guard)?.state === "replaced" ||

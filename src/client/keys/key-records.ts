@@ -19,6 +19,7 @@ import { isFinished, presentBackup } from "../../keys/backups.js";
 import { dealingWith, recordIn, type KeyRecord } from "../../keys/key-record.js";
 import { exposuresOf } from "../../keys/exposure.js";
 import { guardInForce, needsGuard } from "../../keys/guard-record.js";
+import { approvingGuards } from "../../keys/guard-succession.js";
 import { usesResharing } from "../../keys/resharing.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
 import type { Logger } from "../../log.js";
@@ -408,10 +409,14 @@ function backupOf(record: KeyRecord): Pick<KeyInfo, "backup"> {
   return { backup: { hash, opening, custodians, time } };
 }
 
-function guardOf(record: KeyRecord): Pick<KeyInfo, "guard" | "isLocked"> {
+function guardOf(record: KeyRecord): Pick<KeyInfo, "guard" | "earlierGuards" | "isLocked"> {
   const guard = guardInForce(record);
-  if (guard !== undefined) return { guard: { id: guard.id, statement: guard.statement } };
-  return needsGuard(record) ? { isLocked: true } : {};
+  if (guard === undefined) return needsGuard(record) ? { isLocked: true } : {};
+  const earlierGuards = approvingGuards(record).slice(1);
+  return {
+    guard: { id: guard.id, statement: guard.statement },
+    ...(earlierGuards.length > 0 && { earlierGuards }),
+  };
 }
 
 function metadataOf({

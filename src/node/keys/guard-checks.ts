@@ -82,7 +82,7 @@ export class GuardChecks {
     if (request.kind === "test" || !this.appliesTo(entry)) return;
     const { record } = entry.life;
     const { guard, closed, restored } = this.#state.of(record.keyId);
-    // The rules have verified the approvals against a guard with the same id, and so with the same text.
+    // The rules have verified the approvals against a guard with the same id, or one that differs only in its nodes.
     const approved = signStatementsOf(record)
       .filter(({ id, state }) => state === "in-force" && !closed.includes(id))
       .map(({ statement }) => statement);

@@ -10,6 +10,7 @@ import { guardsFolder, type GuardListing, type ShownGuard } from "../../identity
 import { eraseDrafts, syncDirectory } from "../../identity/secret-file.js";
 import { holderNames } from "../../keys/dealing.js";
 import { guardInForce, guardsOf } from "../../keys/guard-record.js";
+import { changesOnlyNodes, vetoDigest } from "../../keys/guard-succession.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { unconfirmedNodes } from "../../keys/settlement.js";
 import type { GuardRecord } from "../../keys/statement-record.js";
@@ -20,6 +21,7 @@ import type { GuardState } from "./guard-state.js";
 import type { KeyDirectory } from "./key-directory.js";
 import type { KeyLog } from "./key-log.js";
 import type { KeyStore } from "./key-store.js";
+import { hides } from "./state-code.js";
 import { countEveryMs, isCurrent, longestCountMs, saveEveryMs, type WaitOptions } from "./waits.js";
 
 export interface GuardsOptions extends KeyEventPublisherOptions, WaitOptions {
@@ -198,7 +200,16 @@ export class Guards {
     const due = (await this.#followWaits(key)).filter((wait) => this.#isDue(wait));
     const decided = due.findLast(({ guard }) => guard.state !== "pending");
     if (decided !== undefined) await this.#store(decided.guard);
-    else for (const { guard } of due) await this.#publishOnce("guard-confirmed", key, guard);
+    else for (const { guard } of due) await this.#confirm(key, guard);
+  }
+
+  /** A new holder honours earlier approvals only in a history that has the vetoes to which the present ones attest. */
+  async #confirm(key: string, guard: GuardRecord): Promise<void> {
+    const record = this.#recordOf(key);
+    const isMove = record !== undefined && changesOnlyNodes(record, guard.statement);
+    if (isMove && !this.#needsApproval(guard) && !hides(record, this.#state.of(key)))
+      await this.#publishOnce("guard-continued", key, guard, { vetoes: vetoDigest(record) });
+    await this.#publishOnce("guard-confirmed", key, guard);
   }
 
   async #store(guard: GuardRecord): Promise<void> {
@@ -320,9 +331,10 @@ export class Guards {
     type: StepEvent<"receipt">["type"],
     key: string,
     { id, hash }: Pick<GuardRecord, "id" | "hash">,
+    more: object = {},
   ): Promise<void> {
     if (!this.#options.directory.hasPublished(type, hash))
-      await this.#events.publishStep(type, key, hash, { statement: id });
+      await this.#events.publishStep(type, key, hash, { statement: id, ...more });
   }
 
   #shownOf(wait: Wait): ShownGuard {

@@ -7,6 +7,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import type { StateReport } from "../../identity/confirmation-console.js";
 import { codeOfHash } from "../../identity/roster-change.js";
 import { guardInForce, guardsOf, needsGuard } from "../../keys/guard-record.js";
+import { vetoedIn } from "../../keys/guard-succession.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { GuardState } from "./guard-state.js";
 import type { Inventory } from "./inventory.js";
@@ -66,7 +67,10 @@ export function differenceOn(key: string): string {
 }
 
 /** Whether the record lacks a guard or a veto that the node has stored. */
-function hides(record: KeyRecord | undefined, stored: ReturnType<GuardState["of"]>): boolean {
+export function hides(
+  record: KeyRecord | undefined,
+  stored: ReturnType<GuardState["of"]>,
+): boolean {
   const { guard, closed } = stored;
   if (record === undefined) return guard !== undefined || closed.length > 0;
   // A statement that is merely submitted shows neither that it came into force, nor that it was vetoed.
@@ -79,10 +83,6 @@ function hides(record: KeyRecord | undefined, stored: ReturnType<GuardState["of"
     (stored.needsGuard && !needsGuard(record)) ||
     closed.some((id) => id === record.guardId || !ended.has(id))
   );
-}
-
-function vetoedIn({ vetoes }: KeyRecord): string[] {
-  return vetoes.flatMap(({ id, hash: final }) => (final === undefined ? [] : id)).toSorted();
 }
 
 function factsOf(record: KeyRecord): string {

@@ -1,0 +1,44 @@
+/**
+ * @module Which approvals outlive a new guard. The guard must change only the nodes, and the holders must attest to the
+ * vetoes, because NATS could hide one from a node that joins later.
+ */
+import { hash } from "node:crypto";
+import { formatStatement } from "../ceremony/statement-text.js";
+import type { GuardStatement } from "../ceremony/statement.js";
+import type { KeyRecord } from "./key-record.js";
+import type { GuardRecord } from "./statement-record.js";
+
+/** Whether the guard is the approvers' move, with all other terms of the guard that it replaces. */
+export function changesOnlyNodes({ statements }: KeyRecord, next: GuardStatement): boolean {
+  const before = statements.find(({ id }) => id === next.guard)?.statement;
+  const { authority, guard, nonce, nodes, move } = next;
+  if (before?.action !== "guard" || authority !== "approvers" || move === undefined) return false;
+  const moved = { ...before, authority, guard, nonce, nodes, move };
+  return formatStatement(moved) === formatStatement(next);
+}
+
+/** This guard id, and the earlier ones whose `sign` statements count under it. */
+export function approvingGuards(record: KeyRecord, id: string = record.guardId): string[] {
+  return lineOf(record, id, ({ keepsApprovals }) => keepsApprovals === true);
+}
+
+/** As `approvingGuards`, in any history that NATS could show a node. Vetoes must allow for all of those. */
+export function possiblyApprovingGuards(record: KeyRecord, id: string = record.guardId): string[] {
+  return lineOf(record, id, ({ statement }) => changesOnlyNodes(record, statement));
+}
+
+function lineOf(record: KeyRecord, id: string, keeps: (guard: GuardRecord) => boolean): string[] {
+  const guard = record.statements.find(
+    (one): one is GuardRecord => one.id === id && one.statement.action === "guard",
+  );
+  return guard && keeps(guard) ? [id, ...lineOf(record, guard.statement.guard, keeps)] : [id];
+}
+
+/** The ids of the statements that a veto has ended, sorted. */
+export function vetoedIn({ vetoes }: KeyRecord): string[] {
+  return vetoes.flatMap(({ id, hash: final }) => (final === undefined ? [] : id)).toSorted();
+}
+
+export function vetoDigest(record: KeyRecord): string {
+  return hash("sha256", vetoedIn(record).join());
+}
