@@ -116,6 +116,8 @@ export interface RedealRecord extends ChangeOf<"redeal", RedealRequest> {
    * custodians or clients, or all its survivors. It is 0 for a restore.
    */
   readonly needed: number;
+  /** Release 0.3.0 skips the request: it has survivors, or declares a former holder lost. */
+  readonly needsUpgrade: boolean;
   /** Nodes and clients that have acknowledged the request. */
   readonly seen: ReadonlySet<string>;
   readonly approved: ReadonlySet<string>;

@@ -3,7 +3,6 @@ import { isStep, kindOf, type KeyEvent } from "../streams/keys.js";
 import type { DealingRecord } from "./dealing.js";
 import { mapDealings, newestDealing } from "./epochs.js";
 import type { Change, KeyRecord } from "./key-record.js";
-import { optionsOf } from "./redeal.js";
 
 /** How many changes of each group are kept, so that their late events are still recognised. */
 const remembered = 16;
@@ -36,9 +35,9 @@ function groupOf(change: Change): string | undefined {
   if (change.kind !== "redeal") return undefined;
   const isApproved = change.approved.size + change.custodianApprovals.size > 0;
   if (isApproved) return undefined;
-  // Release 0.3.0 skips a request of survivors, so in a replay it must not displace one that the nodes have carried out.
+  // Release 0.3.0 skips some requests, so in a replay they must not displace one that the nodes have carried out.
   const { client } = change.request;
-  return optionsOf(change.request).survivors === undefined ? client : `survivors ${client}`;
+  return change.needsUpgrade ? `upgraded ${client}` : client;
 }
 
 function withoutRoundData(change: Change): Change {

@@ -10,6 +10,7 @@ import {
   type DealingRecord,
 } from "./dealing.js";
 import { withChange } from "./epochs.js";
+import { sharingNodes } from "./guard-record.js";
 import {
   dealingWith,
   type CustodianSet,
@@ -65,7 +66,8 @@ export function openRedeal(
   if (!isSharing || identities.length !== parties.length) {
     return conflict("its threshold, parties and identities are inconsistent");
   }
-  const sharing = [...base.parties, ...dealing.parties];
+  const present = [...base.parties, ...dealing.parties];
+  const sharing = [...present, ...sharingNodes(before)];
   const other = lost.find((node) => !sharing.includes(node) || parties.includes(node));
   if (other !== undefined) {
     return conflict(`${other} cannot be declared lost: it holds no share, or is a new holder`);
@@ -93,6 +95,7 @@ export function openRedeal(
     kind: "redeal",
     backup,
     needed: backup === undefined ? (survivors?.length ?? usual) : 0,
+    needsUpgrade: survivors !== undefined || lost.some((node) => !present.includes(node)),
     seen: new Set(),
     approved: new Set(),
     released: new Set(),

@@ -1,5 +1,6 @@
 /** @module What nobody is asked to approve, because it cannot be: said before any share leaves its node. */
 import { expect } from "chai";
+import { requireEffect } from "../../src/cli/key/redeal.js";
 import { planRedeal } from "../../src/client/redeal/plan.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
@@ -48,6 +49,20 @@ describe("a wish to deal a key anew", () => {
       planRedeal(cluster, record, { keyId, nodes }, {});
     expect(plan(["n1", "n3"])).to.deep.include({ threshold: 2, needed: 2 });
     await failure(() => plan(["n1", "n2", "n3"]), "ERR_INVALID_ARGUMENT");
+  });
+
+  it("is refused if --lost names a node without a share", async () => {
+    const keys = [{ parties: ["n1", "n2"], older: [{ epoch: 0, nodes: ["n3"] }] }];
+    requireEffect(["n2", "n3"], keys);
+    const refusal = await failure(() => requireEffect(["n3", "n4"], keys), "ERR_INVALID_ARGUMENT");
+    expect(refusal.message).to.include("--lost n4 has no effect");
+  });
+
+  it("says how many nodes an ECDSA key needs", async () => {
+    const proposal = { ...record.proposal, algorithm: "p256", scheme: "prss" };
+    const key = { ...record, proposal, dealing: { ...record.dealing, proposal, threshold: 3 } };
+    const plan = (): unknown => planRedeal(cluster, key, { keyId, nodes: ["n1", "n3"] }, {});
+    expect((await failure(plan, "ERR_INVALID_ARGUMENT")).message).to.include("at least 3 nodes");
   });
 
   it("is refused when who is lost shall have a share again", async () => {

@@ -10,6 +10,7 @@ import { approvers, delaySeconds, GuardRig } from "./guard-rig.js";
 import { JointRig, keyId, nodes } from "./joint-rig.js";
 import { memoryCluster } from "./memory-cluster.js";
 import { progressOf } from "../../src/client/guard/progress.js";
+import { draftMove } from "../../src/client/guard/draft.js";
 import { deliverVeto } from "../../src/client/guard/deliver.js";
 
 const [a1, a2, a3] = approvers;
@@ -113,6 +114,46 @@ describe("guards on nodes", function () {
         await rig.recordDealing();
         expect([rig.senders("joint-rejected"), rig.shareCounts[2]]).to.deep.equal([["n3"], 0]);
       });
+    });
+
+    for (const [when, next] of [
+      ["while the key moves away from it", ["n1", "n2"]],
+      ["in a failed move to it", nodes],
+    ] as const) {
+      it(`await no node that died ${when}, once it is declared lost`, async () => {
+        const two = ["n1", "n2"];
+        if (next === nodes)
+          await rig.complete([1, 2], { redeal: await rig.request(nodes, {}, two) });
+        const redeal = await rig.request(nodes, {}, next);
+        if (next === nodes) await rig.attempt([1, 2], { redeal });
+        rig.running.delete("n3");
+        if (next === nodes) {
+          await rig.recordDealing();
+          await rig.publish("alice", { type: "redeal-ended", proposal: redeal, reason: "late" });
+        } else await rig.complete([1, 2], { redeal });
+        await people.decide(await people.submit(people.guardText()), two);
+        const retired = { parties: cluster.parties.slice(0, 2) };
+        expect(guardGaps(rig.record, retired)?.unbound).to.deep.equal(["n3"]);
+        const text = draftMove(cluster, rig.record, { keyId, nodes: two, lost: ["n3"] })!;
+        await people.decide(await people.submit(text), two);
+        expect(progressOf(cluster, rig.record, statementId(text)).awaits).to.equal("move");
+        await rig.complete([1, 2], {
+          ...guarded(),
+          redeal: await rig.request(two, { lost: ["n3"] }, two),
+        });
+        await people.decide(await people.submit(people.guardText()), two);
+        expect(guardGaps(rig.record, retired)).to.deep.equal(complete);
+      });
+    }
+
+    it("let no request that names a former holder displace one that release 0.3.0 accepts", async () => {
+      const two = ["n1", "n2"];
+      rig.running.delete("n3");
+      await rig.complete([1, 2], { redeal: await rig.request(two, {}, two) });
+      const accepted = await rig.request([], {}, two);
+      for (let count = 0; count < 16; count++)
+        await rig.request([], { lost: ["n3"], reason: `${count}` }, two);
+      expect(rig.record.changes.at(-17)?.hash).to.equal(accepted);
     });
 
     it("keep four requests of a client", async () => {

@@ -220,6 +220,10 @@ async function redeal(
     const { reason = "another choice of nodes", without, lost, wait } = flags;
     const wanted = new Set(requests.map(({ keyId }) => keyId));
     const keys = (await Promise.all(client.tokens.map((token) => client.keys(token)))).flat();
+    requireEffect(
+      lost,
+      keys.filter(({ keyId }) => wanted.has(keyId)),
+    );
     const resharable = keys.filter((one) => wanted.has(one.keyId) && one.usesResharing === true);
     if (!usesDealer) for (const { keyId } of resharable) reshared.add(keyId);
     for (const warning of resharingWarnings(resharable, usesDealer)) printMessage(oneLine(warning));
@@ -253,6 +257,22 @@ async function redeal(
     }
     return [...results, ...deferred];
   });
+}
+
+/** A guard's own list is accepted, because the command is repeated with the same flags after that guard's move. */
+export function requireEffect(
+  lost: readonly string[],
+  keys: readonly Pick<KeyInfo, "parties" | "older" | "guard">[],
+): void {
+  const known = keys.flatMap(({ parties, older, guard }) =>
+    parties.concat(...older.map(({ nodes }) => nodes), guard?.statement.move?.lost ?? []),
+  );
+  const other = lost.find((node) => !known.includes(node));
+  if (other === undefined) return;
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `--lost ${other} has no effect, because that node has no share of these keys or is already declared lost: check the name with thsm key show, or leave it out`,
+  );
 }
 
 /** `keys` are those that the nodes can reshare. A backup from the same resharing is no help, because it holds the new shares. */

@@ -7,6 +7,7 @@ import {
   guardGaps,
   nodesHonouring,
   requiresGuard,
+  sharingNodes,
   statementWith,
   vetoOf,
 } from "../../keys/guard-record.js";
@@ -71,6 +72,7 @@ function dealingStep(cluster: Cluster, record: KeyRecord, guard: GuardStatement)
   // This includes a node that missed the key's generation, which no refresh gives a share.
   const isThere =
     guard.move?.repair?.epoch !== dealing.epoch &&
+    !sharingNodes(record).some((node) => guard.move?.lost.includes(node)) &&
     guard.threshold === dealing.threshold &&
     dealing.parties.length === nodes.length &&
     nodes.every((node) => holderNames(dealing).includes(node));

@@ -9,7 +9,7 @@ import {
   type RedealRequest,
 } from "../../keys/key-record.js";
 import { thresholdKeyOf } from "../../keys/group-key.js";
-import { guardInForce } from "../../keys/guard-record.js";
+import { guardInForce, sharingNodes } from "../../keys/guard-record.js";
 import { moveViolation, repairViolation } from "../../keys/guard-terms.js";
 import { approvalsFor, canRedealFromEarlier } from "../../keys/redeal.js";
 import { holderNames, neverHolders } from "../../keys/dealing.js";
@@ -29,7 +29,7 @@ interface RedealTerms {
   readonly nodes: readonly string[];
   /** The new threshold. */
   readonly threshold: number;
-  /** Current holders that are permanently gone. */
+  /** Nodes that may have a share, and are permanently gone. */
   readonly lost: readonly string[];
   readonly clients?: readonly string[] | undefined;
   /** The custodians of a new backup. */
@@ -78,6 +78,11 @@ export function planSharing(
     refuse(record, `cluster.toml has no node ${unknown}, or it is retired`);
   if (new Set(nodes).size !== nodes.length) refuse(record, "a node is listed twice");
   const { threshold = usualThreshold(scheme, dealing.threshold, nodes.length) } = request;
+  if (request.threshold === undefined && threshold > nodes.length)
+    refuse(
+      record,
+      `${proposal.algorithm} keys need at least ${threshold} nodes: list more in --nodes, if necessary after adding one with thsm cluster change`,
+    );
   if (nodes.length < 2 || !isValidThreshold(threshold, nodes.length)) {
     refuse(
       record,
@@ -100,8 +105,10 @@ export function planSharing(
   if (outsider !== undefined)
     refuse(record, `${outsider} is not a client of token ${proposal.token}`);
   const gone = lostNodes(cluster, declaredLost);
-  const lost = [...new Set([...dealing.parties, ...present.dealing.parties])].filter((node) =>
-    gone.includes(node),
+  // Release 0.3.0 skips a request that names a former holder, so only the operator may add one.
+  const former = sharingNodes(present).filter((node) => declaredLost.includes(node));
+  const lost = [...new Set([...dealing.parties, ...present.dealing.parties, ...former])].filter(
+    (node) => gone.includes(node),
   );
   const back = lost.find((node) => nodes.includes(node));
   if (back !== undefined)
