@@ -104,7 +104,7 @@ function submit(
       (one) =>
         one.client === client &&
         isForAdministrators(one.statement) &&
-        ["pending", "outdated"].includes(one.state),
+        ["pending", "rejected", "outdated"].includes(one.state),
     )
     .slice(0, -maxRequestsPerClient);
   return { ...before, statements: statements.filter((one) => !displaced.includes(one)) };
@@ -222,12 +222,15 @@ export function recordReceipt(
       ? before
       : withStatement(before, id, { bound: [...guard.bound, node] });
   }
-  if (guard?.state !== "pending" || guard.confirmed.includes(node)) return before;
+  // Release 0.3.0 skips rejections, so confirmations must count in spite of them.
+  const isOpen = guard?.state === "pending" || guard?.state === "rejected";
+  if (!isOpen || (type !== "guard-rejected" && guard.confirmed.includes(node))) return before;
   const holders = holderNames(before.dealing);
   if (!holders.includes(node))
     return dealingsOf(before).some(({ parties }) => parties.includes(node))
       ? before
       : unauthorised(`${node} has no share of this key`);
+  if (type === "guard-rejected") return reject(before, guard, node);
   const { continued = [] } = guard;
   if (event.type === "guard-continued") {
     // The digest also differs if a veto has overtaken the event. The approvals then end, which is safe.
@@ -253,6 +256,19 @@ export function recordReceipt(
     withStatement(guarded, id, { confirmed, keepsApprovals, state: "in-force" }),
     () => "the key got a new guard",
   );
+}
+
+/** It takes k holders, so that compromised ones can neither end a guard nor silence the warnings about it. */
+function reject(
+  before: KeyRecord,
+  { id, rejected: earlier = [] }: StatementRecord,
+  node: string,
+): KeyRecord {
+  if (earlier.includes(node)) return before;
+  const rejected = [...earlier, node];
+  const holders = holderNames(before.dealing).filter((one) => rejected.includes(one));
+  const isFinal = holders.length >= before.dealing.threshold;
+  return withStatement(before, id, { rejected, ...(isFinal && { state: "rejected" }) });
 }
 
 /** `guardMismatch` allows survivors only under the approvers' authority, so a recovery always needs k holders. */
@@ -283,6 +299,7 @@ export function guardChange(before: KeyRecord, after: KeyRecord, hash: string): 
 
 const ends: Partial<Record<StatementState, StatementState>> = {
   pending: "outdated",
+  rejected: "outdated",
   "in-force": "replaced",
 };
 

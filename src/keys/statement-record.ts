@@ -3,10 +3,17 @@ import type { GuardStatement, SignStatement, Statement } from "../ceremony/state
 
 /**
  * - `pending`: a guard that fewer than k holders have confirmed.
+ * - `rejected`: a pending guard that k holders have rejected. Nodes no longer offer it to their administrators.
  * - `replaced`: it was in force until a restore, or a new guard that did not keep it.
  * - `outdated`: a guard that never came into force, because the key or its guard changed first.
  */
-export type StatementState = "pending" | "in-force" | "vetoed" | "replaced" | "outdated";
+export type StatementState =
+  | "pending"
+  | "rejected"
+  | "in-force"
+  | "vetoed"
+  | "replaced"
+  | "outdated";
 
 /** A submitted statement that had all the approvals that it needs. */
 export interface StatementRecord<Kind extends Statement = Statement> {
@@ -22,6 +29,8 @@ export interface StatementRecord<Kind extends Statement = Statement> {
   /** For a guard: the holders that have agreed to it, and the nodes that have stored it. */
   readonly confirmed: readonly string[];
   readonly bound: readonly string[];
+  /** For a guard: the holders whose administrators have rejected it. */
+  readonly rejected?: readonly string[];
   /** For a guard that changes only the nodes: the holders that have attested to the vetoes, and whether they were enough. */
   readonly continued?: readonly string[];
   readonly keepsApprovals?: boolean;

@@ -97,6 +97,7 @@ export const keyEventTypes = {
   "statement-closed": ["key", "receipt", "StatementReceipt"],
   "guard-continued": ["key", "receipt", "GuardContinued"],
   "guard-confirmed": ["key", "receipt", "StatementReceipt"],
+  "guard-rejected": ["key", "receipt", "StatementReceipt"],
   "guard-bound": ["key", "receipt", "StatementReceipt"],
 } as const;
 

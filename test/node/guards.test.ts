@@ -11,7 +11,8 @@ import { JointRig, keyId, nodes } from "./joint-rig.js";
 import { memoryCluster } from "./memory-cluster.js";
 import { progressOf } from "../../src/client/guard/progress.js";
 import { draftMove } from "../../src/client/guard/draft.js";
-import { deliverVeto } from "../../src/client/guard/deliver.js";
+import { findingsOfGuards } from "../../src/client/status/guards.js";
+import { deliverVeto, requireNotEnded } from "../../src/client/guard/deliver.js";
 
 const [a1, a2, a3] = approvers;
 const { cluster } = memoryCluster();
@@ -154,6 +155,45 @@ describe("guards on nodes", function () {
       for (let count = 0; count < 16; count++)
         await rig.request([], { lost: ["n3"], reason: `${count}` }, two);
       expect(rig.record.changes.at(-17)?.hash).to.equal(accepted);
+    });
+
+    describe("and a pending guard", () => {
+      let text: string;
+      const counts = (): unknown[] =>
+        nodes.map((node) => rig.running.get(node)!.custody.pendingGuards.get("administrators"));
+      const warnings = (): string[] =>
+        findingsOfGuards(cluster, [rig.record]).map(({ code }) => code);
+      const say = (node: string, type: string): Promise<string> =>
+        rig.publish(node, {
+          type,
+          proposal: rig.record.statements[0]!.hash,
+          statement: statementId(text),
+        });
+      beforeEach(async () => {
+        text = await people.submit(people.guardText());
+      });
+
+      it("end it, its warning and its metric once k holders have rejected it", async () => {
+        await people.decide(text, ["n1"], "reject");
+        await say("n1", "guard-rejected");
+        expect([warnings(), counts()]).to.deep.equal([["guard-pending"], [1, 1, 1]]);
+        await people.decide(text, ["n2"], "reject");
+        expect([warnings(), counts()]).to.deep.equal([[], [0, 0, 0]]);
+        await people.decide(text);
+        expect(people.receipts("guard-confirmed", text)).to.deep.equal([]);
+        const refusal = await failure(
+          () => requireNotEnded(rig.record, statementId(text)),
+          "ERR_REFUSED_BY_POLICY",
+        );
+        expect(refusal.message).to.include("rejected on n1, n2");
+      });
+
+      it("agree with release 0.3.0 if it is confirmed after all, and warn again", async () => {
+        await people.decide(text, ["n1", "n2"], "reject");
+        for (const node of ["n2", "n3"]) await say(node, "guard-confirmed");
+        await rig.settle();
+        expect([rig.record.guardId, counts()]).to.deep.equal([statementId(text), [1, 1, 1]]);
+      });
     });
 
     it("keep four requests of a client", async () => {

@@ -227,6 +227,8 @@ function describe(admitted: Admitted, names: TailContext): Description {
       return { type, text: `agrees that approvals stay valid under guard ${body.statement}` };
     case "guard-confirmed":
       return { type, text: `agrees to guard ${body.statement}` };
+    case "guard-rejected":
+      return { type, text: `rejects guard ${body.statement}` };
     case "guard-bound":
       return { type, text: `has stored guard ${body.statement}` };
     case "node-settings":

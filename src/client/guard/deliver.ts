@@ -84,7 +84,7 @@ export async function deliverVeto(
   if (hasEffect(context, record, delivery)) await publish(context, record, delivery, signal);
 }
 
-/** @throws HsmError `ERR_REFUSED_BY_POLICY` if the statement is vetoed; `ERR_CONFLICT` if it has ended otherwise */
+/** @throws HsmError `ERR_REFUSED_BY_POLICY` if the statement is vetoed or rejected; `ERR_CONFLICT` if it has ended otherwise */
 export function requireNotEnded(record: KeyRecord, id: string): void {
   const veto = vetoOf(record, id);
   if (veto?.hash !== undefined)
@@ -92,7 +92,12 @@ export function requireNotEnded(record: KeyRecord, id: string): void {
       id,
       `it was vetoed by ${veto.vetoedBy.join(", ")}: write a new statement to another directory`,
     );
-  const { state } = statementWith(record, id) ?? {};
+  const { state, rejected = [] } = statementWith(record, id) ?? {};
+  if (state === "rejected")
+    throw refused(
+      id,
+      `it was rejected on ${rejected.join(", ")}: if you need a guard, run thsm key guard with another --dir`,
+    );
   if (state === "replaced" || state === "outdated") throw outdated(id);
 }
 

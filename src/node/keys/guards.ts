@@ -108,6 +108,7 @@ export class Guards {
       await this.#dropIfRestored(record);
     }
     await this.#accept(key);
+    await this.#reportRejected(key);
     await this.#reportStored(key);
     this.#unfinished.delete(key);
     return this.#state.of(key).text !== before;
@@ -235,6 +236,13 @@ export class Guards {
     await this.#followWaits(key);
   }
 
+  async #reportRejected(key: string): Promise<void> {
+    for (const { guard } of this.#waits.get(key) ?? []) {
+      const isRejected = guard.state === "pending" && this.#verdicts.get(guard.id) === "reject";
+      if (isRejected && this.#isHolder(key)) await this.#publishOnce("guard-rejected", key, guard);
+    }
+  }
+
   /** After a rollback of THSM_KEY, the stored guard may be submitted again. */
   async #reportStored(key: string): Promise<void> {
     const record = this.#recordOf(key);
@@ -318,13 +326,18 @@ export class Guards {
   }
 
   #mayConfirm({ hash, statement }: GuardRecord): boolean {
-    const { cluster, directory, node } = this.#options;
+    const { cluster, directory } = this.#options;
     const dealing = this.#recordOf(statement.keyId)?.dealing;
-    if (dealing === undefined || !holderNames(dealing).includes(node)) return false;
+    if (dealing === undefined || !this.#isHolder(statement.keyId)) return false;
     // Fewer than k holders must not overrule one that still serves.
     const { survivors } = statement.move ?? {};
     if (survivors && whyNotRetired(cluster, dealing, survivors) !== undefined) return false;
     return !directory.hasPublished("guard-confirmed", hash);
+  }
+
+  #isHolder(key: string): boolean {
+    const dealing = this.#recordOf(key)?.dealing;
+    return dealing !== undefined && holderNames(dealing).includes(this.#options.node);
   }
 
   async #publishOnce(
