@@ -15,6 +15,12 @@ import type { KeyEvent, StepEvent } from "../streams/keys.js";
 import { holderNames, wasActivated, type DealingRecord } from "./dealing.js";
 import { endChanges } from "./epochs.js";
 import { guardInForce, guardsOf, needsGuard, statementWith, vetoOf } from "./guard-record.js";
+import {
+  approvingGuards,
+  changesOnlyNodes,
+  possiblyApprovingGuards,
+  vetoDigest,
+} from "./guard-succession.js";
 import { changeViolation, guardMismatch } from "./guard-terms.js";
 import { dealingsOf, type KeyRecord, type Members, type Outcome } from "./key-record.js";
 import { conflict, unauthorised } from "./refusal.js";
@@ -37,7 +43,8 @@ export function deliverStatement(
     const [statement, id] = [parseStatement(event.text), statementId(event.text)];
     if (statement.keyId !== before.keyId) return conflict("the statement is for another key");
     if (!wasActivated(before.dealing.state)) return conflict(`the key is ${before.state}`);
-    if (statement.guard !== before.guardId || vetoOf(before, id)?.hash !== undefined) return before;
+    if (isOutdated(before, statement, event.type) || vetoOf(before, id)?.hash !== undefined)
+      return before;
     return event.type === "statement-submitted"
       ? submit(members, before, event, { id, statement, hash })
       : veto(before, event, { id, statement, hash });
@@ -45,6 +52,17 @@ export function deliverStatement(
     if (error instanceof HsmError) return conflict(error.message);
     throw error;
   }
+}
+
+/** Whether the guard that the statement names no longer counts for this delivery. */
+export function isOutdated(
+  record: KeyRecord,
+  { action, guard }: Statement,
+  type: StepEvent<"deliver">["type"],
+): boolean {
+  if (action === "guard") return guard !== record.guardId;
+  const guards = type === "statement-vetoed" ? possiblyApprovingGuards : approvingGuards;
+  return !guards(record).includes(guard);
 }
 
 type Delivered = Pick<StatementRecord, "id" | "statement" | "hash">;
@@ -86,7 +104,7 @@ function submit(
       (one) =>
         one.client === client &&
         isForAdministrators(one.statement) &&
-        ["pending", "outdated"].includes(one.state),
+        ["pending", "rejected", "outdated"].includes(one.state),
     )
     .slice(0, -maxRequestsPerClient);
   return { ...before, statements: statements.filter((one) => !displaced.includes(one)) };
@@ -145,7 +163,7 @@ function veto(
   const { vetoedBy: earlier = [] } = vetoOf(before, id) ?? {};
   if (earlier.includes(name)) return before;
   const own = before.vetoes.filter(
-    (one) => one.guard === before.guardId && one.vetoedBy.includes(name),
+    (one) => one.guard === statement.guard && one.vetoedBy.includes(name),
   );
   if (own.length >= maxEarlyVetoes && statementWith(before, id) === undefined) {
     return conflict(
@@ -157,7 +175,7 @@ function veto(
   const isFinal = !isForAdministrators(statement) || vetoedBy.length >= quorum;
   const after = withVeto(before, {
     id,
-    guard: before.guardId,
+    guard: statement.guard,
     vetoedBy,
     hash: isFinal ? hash : undefined,
     closed: [],
@@ -204,12 +222,23 @@ export function recordReceipt(
       ? before
       : withStatement(before, id, { bound: [...guard.bound, node] });
   }
-  if (guard?.state !== "pending" || guard.confirmed.includes(node)) return before;
+  // Release 0.3.0 skips rejections, so confirmations must count in spite of them.
+  const isOpen = guard?.state === "pending" || guard?.state === "rejected";
+  if (!isOpen || (type !== "guard-rejected" && guard.confirmed.includes(node))) return before;
   const holders = holderNames(before.dealing);
   if (!holders.includes(node))
     return dealingsOf(before).some(({ parties }) => parties.includes(node))
       ? before
       : unauthorised(`${node} has no share of this key`);
+  if (type === "guard-rejected") return reject(before, guard, node);
+  const { continued = [] } = guard;
+  if (event.type === "guard-continued") {
+    // The digest also differs if a veto has overtaken the event. The approvals then end, which is safe.
+    const counts = changesOnlyNodes(before, guard.statement) && event.vetoes === vetoDigest(before);
+    return counts && !continued.includes(node)
+      ? withStatement(before, id, { continued: [...continued, node] })
+      : before;
+  }
   // The key may have moved, or got a backup, since the approvers read the statement.
   if (guardMismatch(members, before, guard.statement) !== undefined)
     return withStatement(before, id, { state: "outdated" });
@@ -217,15 +246,37 @@ export function recordReceipt(
   if (!areEnough(before.dealing, guard.statement, confirmed)) {
     return withStatement(before, id, { confirmed });
   }
-  const guarded = { ...withGuardId(before, id), wasGuarded: true, isUndestroyable: true };
+  const keepsApprovals = areEnough(before.dealing, guard.statement, continued);
+  const guarded = {
+    ...withGuardId(before, id, keepsApprovals),
+    wasGuarded: true,
+    isUndestroyable: true,
+  };
   return endChanges(
-    withStatement(guarded, id, { confirmed, state: "in-force" }),
+    withStatement(guarded, id, { confirmed, keepsApprovals, state: "in-force" }),
     () => "the key got a new guard",
   );
 }
 
+/** It takes k holders, so that compromised ones can neither end a guard nor silence the warnings about it. */
+function reject(
+  before: KeyRecord,
+  { id, rejected: earlier = [] }: StatementRecord,
+  node: string,
+): KeyRecord {
+  if (earlier.includes(node)) return before;
+  const rejected = [...earlier, node];
+  const holders = holderNames(before.dealing).filter((one) => rejected.includes(one));
+  const isFinal = holders.length >= before.dealing.threshold;
+  return withStatement(before, id, { rejected, ...(isFinal && { state: "rejected" }) });
+}
+
 /** `guardMismatch` allows survivors only under the approvers' authority, so a recovery always needs k holders. */
-function areEnough(dealing: DealingRecord, guard: GuardStatement, confirmed: string[]): boolean {
+function areEnough(
+  dealing: DealingRecord,
+  guard: GuardStatement,
+  confirmed: readonly string[],
+): boolean {
   const holders = holderNames(dealing).filter((node) => confirmed.includes(node));
   if (holders.length >= dealing.threshold) return true;
   const { survivors = [], lost = [] } = guard.move ?? {};
@@ -248,14 +299,16 @@ export function guardChange(before: KeyRecord, after: KeyRecord, hash: string): 
 
 const ends: Partial<Record<StatementState, StatementState>> = {
   pending: "outdated",
+  rejected: "outdated",
   "in-force": "replaced",
 };
 
-function withGuardId(record: KeyRecord, guardId: string): KeyRecord {
-  const statements = record.statements.map((one) => ({
-    ...one,
-    state: ends[one.state] ?? one.state,
-  }));
+function withGuardId(record: KeyRecord, guardId: string, keepsApprovals = false): KeyRecord {
+  const statements = record.statements.map((one) =>
+    keepsApprovals && one.statement.action === "sign"
+      ? one
+      : { ...one, state: ends[one.state] ?? one.state },
+  );
   return { ...record, guardId, statements };
 }
 

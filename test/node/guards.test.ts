@@ -10,7 +10,9 @@ import { approvers, delaySeconds, GuardRig } from "./guard-rig.js";
 import { JointRig, keyId, nodes } from "./joint-rig.js";
 import { memoryCluster } from "./memory-cluster.js";
 import { progressOf } from "../../src/client/guard/progress.js";
-import { deliverVeto } from "../../src/client/guard/deliver.js";
+import { draftMove } from "../../src/client/guard/draft.js";
+import { findingsOfGuards } from "../../src/client/status/guards.js";
+import { deliverVeto, requireNotEnded } from "../../src/client/guard/deliver.js";
 
 const [a1, a2, a3] = approvers;
 const { cluster } = memoryCluster();
@@ -112,6 +114,85 @@ describe("guards on nodes", function () {
         await rig.attempt([1, 2], { redeal: await rig.request(nodes) });
         await rig.recordDealing();
         expect([rig.senders("joint-rejected"), rig.shareCounts[2]]).to.deep.equal([["n3"], 0]);
+      });
+    });
+
+    for (const [when, next] of [
+      ["while the key moves away from it", ["n1", "n2"]],
+      ["in a failed move to it", nodes],
+    ] as const) {
+      it(`await no node that died ${when}, once it is declared lost`, async () => {
+        const two = ["n1", "n2"];
+        if (next === nodes)
+          await rig.complete([1, 2], { redeal: await rig.request(nodes, {}, two) });
+        const redeal = await rig.request(nodes, {}, next);
+        if (next === nodes) await rig.attempt([1, 2], { redeal });
+        rig.running.delete("n3");
+        if (next === nodes) {
+          await rig.recordDealing();
+          await rig.publish("alice", { type: "redeal-ended", proposal: redeal, reason: "late" });
+        } else await rig.complete([1, 2], { redeal });
+        await people.decide(await people.submit(people.guardText()), two);
+        const retired = { parties: cluster.parties.slice(0, 2) };
+        expect(guardGaps(rig.record, retired)?.unbound).to.deep.equal(["n3"]);
+        const text = draftMove(cluster, rig.record, { keyId, nodes: two, lost: ["n3"] })!;
+        await people.decide(await people.submit(text), two);
+        expect(progressOf(cluster, rig.record, statementId(text)).awaits).to.equal("move");
+        await rig.complete([1, 2], {
+          ...guarded(),
+          redeal: await rig.request(two, { lost: ["n3"] }, two),
+        });
+        await people.decide(await people.submit(people.guardText()), two);
+        expect(guardGaps(rig.record, retired)).to.deep.equal(complete);
+      });
+    }
+
+    it("let no request that names a former holder displace one that release 0.3.0 accepts", async () => {
+      const two = ["n1", "n2"];
+      rig.running.delete("n3");
+      await rig.complete([1, 2], { redeal: await rig.request(two, {}, two) });
+      const accepted = await rig.request([], {}, two);
+      for (let count = 0; count < 16; count++)
+        await rig.request([], { lost: ["n3"], reason: `${count}` }, two);
+      expect(rig.record.changes.at(-17)?.hash).to.equal(accepted);
+    });
+
+    describe("and a pending guard", () => {
+      let text: string;
+      const counts = (): unknown[] =>
+        nodes.map((node) => rig.running.get(node)!.custody.pendingGuards.get("administrators"));
+      const warnings = (): string[] =>
+        findingsOfGuards(cluster, [rig.record]).map(({ code }) => code);
+      const say = (node: string, type: string): Promise<string> =>
+        rig.publish(node, {
+          type,
+          proposal: rig.record.statements[0]!.hash,
+          statement: statementId(text),
+        });
+      beforeEach(async () => {
+        text = await people.submit(people.guardText());
+      });
+
+      it("end it, its warning and its metric once k holders have rejected it", async () => {
+        await people.decide(text, ["n1"], "reject");
+        await say("n1", "guard-rejected");
+        expect([warnings(), counts()]).to.deep.equal([["guard-pending"], [1, 1, 1]]);
+        await people.decide(text, ["n2"], "reject");
+        expect([warnings(), counts()]).to.deep.equal([[], [0, 0, 0]]);
+        await people.decide(text);
+        expect(people.receipts("guard-confirmed", text)).to.deep.equal([]);
+        const refusal = await failure(
+          () => requireNotEnded(rig.record, statementId(text)),
+          "ERR_REFUSED_BY_POLICY",
+        );
+        expect(refusal.message).to.include("rejected on n1, n2");
+      });
+
+      it("agree with release 0.3.0 if it is confirmed after all, and warn again", async () => {
+        await people.decide(text, ["n1", "n2"], "reject");
+        for (const node of ["n2", "n3"]) await say(node, "guard-confirmed");
+        await rig.settle();
+        expect([rig.record.guardId, counts()]).to.deep.equal([statementId(text), [1, 1, 1]]);
       });
     });
 
@@ -335,6 +416,83 @@ describe("guards on nodes", function () {
       await rig.complete([1, 2], { ...guarded(), redeal: await rig.request(nodes) });
       expect(guardGaps(rig.record, cluster)).to.deep.equal(complete);
       expect([people.signers(vetoed), await signersOfNew()]).to.deep.equal([[], nodes]);
+    });
+
+    describe("and a change of its nodes", () => {
+      const allow = async (parties: readonly string[], terms: object = {}): Promise<string> => {
+        const text = people.guardText({ move: { lost: [] }, ...terms }, parties);
+        await people.decide(await people.submit(text, [...approvers, stranger]));
+        expect(rig.record.guardId).to.equal(statementId(text));
+        return text;
+      };
+      const move = async (parties: readonly string[]): Promise<void> => {
+        await allow(parties);
+        await rig.complete([1, 2], { ...guarded(), redeal: await rig.request(nodes, {}, parties) });
+      };
+
+      it("keep approvals, submitted or not, and their vetoes", async () => {
+        const [early, late, vetoed] = [people.signText(), people.signText(), people.signText()];
+        await people.submit(early);
+        await people.veto(vetoed);
+        await move(["n1", "n2"]);
+        await move(nodes);
+        for (const text of [late, vetoed]) await people.submit(text, [a1, a2]);
+        expect([early, late, vetoed].map((one) => people.signers(one))).to.deep.equal([
+          nodes,
+          nodes,
+          [],
+        ]);
+        await people.veto(early);
+        expect(people.receipts("statement-closed", early)).to.deep.equal(nodes);
+        expect(people.signers(early)).to.deep.equal([]);
+      });
+
+      it("end approvals if anything else changes too, and bring none back", async () => {
+        const changes = [
+          { approvers: [a1, a2, a3, stranger] },
+          { quorum: 3 },
+          { lookAhead: 200 * 86_400 - 1 },
+          { move: undefined },
+        ];
+        let terms = {};
+        for (const change of changes) {
+          const [early, late] = [await people.submit(people.signText()), people.signText()];
+          await allow(nodes, (terms = { ...terms, ...change }));
+          await allow(nodes, { ...terms, move: { lost: [] } });
+          await people.submit(late);
+          expect([early, late].flatMap((one) => people.signers(one))).to.deep.equal([]);
+        }
+      });
+
+      it("let no node that was absent sign what NATS shows it without the veto", async () => {
+        await move(["n1", "n2"]);
+        const text = await people.submit(people.signText());
+        rig.running.delete("n3");
+        await people.veto(text);
+        await allow(nodes);
+        await rig.rewrite(({ type }) => type !== "statement-vetoed");
+        await rig.restart("n3", {});
+        await rig.complete([1, 2], { ...guarded(), redeal: await rig.request(nodes) });
+        expect(people.receipts("statement-closed", text)).to.deep.equal(["n1", "n2"]);
+        expect([people.signers(text), await signersOfNew()]).to.deep.equal([[], nodes]);
+      });
+
+      it("attest to no history that lacks a stored veto", async () => {
+        await people.veto(people.signText());
+        await rig.rewrite(({ type }) => type !== "statement-vetoed");
+        expect(people.receipts("guard-continued", await allow(nodes))).to.deep.equal([]);
+      });
+
+      it("end approvals under holders of release 0.3.0, and still take a veto", async () => {
+        const text = await people.submit(people.signText());
+        rig.tamper = (body) =>
+          body.type === "guard-continued" && body.node !== "n1" ? undefined : body;
+        await allow(nodes);
+        expect(people.signers(text)).to.deep.equal([]);
+        rig.running.delete("n3");
+        await people.veto(text);
+        expect(progressOf(cluster, rig.record, statementId(text)).nodes).to.deep.equal(["n3"]);
+      });
     });
 
     it("lock a share whose guard file and inventory are lost, until the administrator approves the guard again", async () => {

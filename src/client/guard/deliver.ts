@@ -10,7 +10,7 @@ import {
   statementWith,
   vetoOf,
 } from "../../keys/guard-record.js";
-import { deliverStatement } from "../../keys/guard.js";
+import { deliverStatement, isOutdated } from "../../keys/guard.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { isRefusal } from "../../keys/refusal.js";
 import { formatVersion } from "../../streams/fields.js";
@@ -84,7 +84,7 @@ export async function deliverVeto(
   if (hasEffect(context, record, delivery)) await publish(context, record, delivery, signal);
 }
 
-/** @throws HsmError `ERR_REFUSED_BY_POLICY` if the statement is vetoed; `ERR_CONFLICT` if it has ended otherwise */
+/** @throws HsmError `ERR_REFUSED_BY_POLICY` if the statement is vetoed or rejected; `ERR_CONFLICT` if it has ended otherwise */
 export function requireNotEnded(record: KeyRecord, id: string): void {
   const veto = vetoOf(record, id);
   if (veto?.hash !== undefined)
@@ -92,7 +92,12 @@ export function requireNotEnded(record: KeyRecord, id: string): void {
       id,
       `it was vetoed by ${veto.vetoedBy.join(", ")}: write a new statement to another directory`,
     );
-  const { state } = statementWith(record, id) ?? {};
+  const { state, rejected = [] } = statementWith(record, id) ?? {};
+  if (state === "rejected")
+    throw refused(
+      id,
+      `it was rejected on ${rejected.join(", ")}: if you need a guard, run thsm key guard with another --dir`,
+    );
   if (state === "replaced" || state === "outdated") throw outdated(id);
 }
 
@@ -113,7 +118,7 @@ function hasEffect(
       `${nameOf(id)} is the guard in force, which no veto ends: replace it with thsm key guard`,
     );
   }
-  if (statement.guard !== record.guardId) {
+  if (isOutdated(record, statement, delivery.type)) {
     const isKnown =
       statement.guard === record.hash ||
       statementWith(record, statement.guard)?.state === "replaced" ||
