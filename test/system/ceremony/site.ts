@@ -44,6 +44,7 @@ export interface Zone {
     quarter: number,
     plan: string,
     people: readonly string[],
+    afterApproval?: (zone: Zone) => Promise<void>,
   ) => Promise<{ screens: string[]; signed: string }>;
   /** What the guide has cron do. */
   readonly runCron: () => Promise<void>;
@@ -175,7 +176,7 @@ export class Site {
         ),
       );
     let server = await start();
-    return {
+    const zone: Zone = {
       port,
       clock,
       get server() {
@@ -195,12 +196,13 @@ export class Site {
       async runCron() {
         if (program === "BIND") await guide("offline-ksk-bind").follow("Repeat the import");
       },
-      holdCeremony: async (quarter, plan, people) => {
+      holdCeremony: async (quarter, plan, people, afterApproval) => {
         const files = { q1: `q${quarter}` };
         await guide(`offline-ksk-${page}`, files).follow("Create a request");
         await guide("offline-ksk", files).follow("Announce the ZSKs");
         await guide("offline-ksk", {}, this.#ceremonyHost).follow(plan);
         const screens = await approve(people, files);
+        await afterApproval?.(zone);
         const signed = await guide("offline-ksk", files, this.#ceremonyHost).follow("Sign");
         await guide(`offline-ksk-${page}`, files).follow("Import the response");
         return { screens, signed };
@@ -220,6 +222,7 @@ export class Site {
         return outcome.text;
       },
     };
+    return zone;
   }
 
   #as(name: string): Changes {
@@ -260,7 +263,7 @@ function serverChanges(algorithm: Algorithm, port: number, controlPort: number):
           "ksk-size: 2048": "",
           "zsk-size: 2048": "",
         }),
-    ...(algorithm === "ed25519" ? { 'zsk key-store "thsm"': "zsk" } : {}),
+    ...(algorithm === "ed25519" ? { 'sk key-store "thsm"': "sk" } : {}),
   };
 }
 
