@@ -269,6 +269,7 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
       "keys 13, signatures 13",
     ]);
     await watched.wait(untilAllAreRenewed);
+    await zone.server.stop();
   }
 
   async function replaceKskAndAddProvider(wait: number): Promise<void> {
@@ -320,6 +321,7 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     await watched.delegate(theirDs);
     await watched.wait(2 * dsTtl);
     expect(watched.ds).to.deep.equal([theirDs]);
+    await Promise.all([ours.server.stop(), theirs.server.stop()]);
   }
 
   async function publishKeyFiles(): Promise<WatchedZone> {
