@@ -2,7 +2,7 @@
  * @module docs/guides/existing-zones.md, and the exit in docs/guides/move.md, followed with Knot on a 2-of-3 cluster.
  * A zone that one procedure has converted is the start of the next.
  */
-import { writeFile } from "node:fs/promises";
+import { readFile, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import { day } from "../../../src/cli/ceremony/format.js";
 import type { DoctorFinding } from "../../../src/cli/doctor/doctor-run.js";
@@ -91,18 +91,27 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
   );
 
   story("while it leaves with an online KSK", async () => {
-    const watched = await publishKeyFiles();
-    // Knot still signs, but its database now has keys that the policy's keystore lacks.
-    const doctor =
-      'LD_PRELOAD= thsm --json doctor /etc/knot/knot.conf "$THSM_CONFIG" "$THSM_PKCS11_CONF" || true';
-    const { findings } = JSON.parse(await watched.shell(doctor)) as { findings: DoctorFinding[] };
+    await leave(await publishKeyFiles(), dsTtl);
+  });
+
+  story("and the doctor reports keys that Knot has in another keystore", async () => {
+    // The doctor finds Knot by this path, and uses its daemon. Other tests' Knots have the usual path too.
+    const config = cluster.path("examined-knot.conf");
+    const zone = await startOnline("ed25519", {
+      "knotd --config /etc/knot/knot.conf": `sh -c 'cp /etc/knot/knot.conf ${config}; exec knotd --config ${config}'`,
+    });
+    await zone.guide("move", { "### ": "## " }).follow("Publish the new keys");
+    const doctor = `thsm --json doctor ${config} "$THSM_CONFIG" "$THSM_PKCS11_CONF"`;
+    const { stdout } = await zone.host.run("sh", ["-c", doctor]);
+    const { findings } = JSON.parse(stdout.toString("utf8")) as { findings: DoctorFinding[] };
     const missing = findings
       .filter(({ code }) => code === "KNOT_ZONE")
       .map(({ text }) => /needs the key (\w+)/.exec(text)?.[1]);
-    expect(missing, JSON.stringify(findings)).to.have.members(
-      (await watched.shell("cat new-zsk.id new-ksk.id")).split("\n"),
+    const ids = ["new-zsk.id", "new-ksk.id"].map(async (name) =>
+      (await readFile(zone.path(name), "utf8")).trim(),
     );
-    await leave(watched, dsTtl);
+    expect(missing, JSON.stringify(findings)).to.have.members(await Promise.all(ids));
+    await zone.server.stop();
   });
 
   story("but not if it leaves before the new DS record is in the cache", async () => {
