@@ -733,30 +733,30 @@ static void test_search_while_signing(void)
   EXPECT(p11->C_Finalize(NULL), CKR_OK);
 }
 
-static CK_BYTE *tried_pin;
 static pthread_barrier_t start;
 static atomic_int logins, wrong_pins;
 
-static void *log_in_at_once(void *unused)
+static void *log_in_at_once(void *own_pin)
 {
   CK_SESSION_HANDLE session = open_session(0);
   pthread_barrier_wait(&start);
-  CK_RV result = p11->C_Login(session, CKU_USER, tried_pin, 4);
+  CK_RV result = p11->C_Login(session, CKU_USER, own_pin, 4);
   if (result == CKR_OK) logins++;
   else if (result == CKR_PIN_INCORRECT) wrong_pins++;
   else EXPECT(result, CKR_USER_ALREADY_LOGGED_IN);
-  return unused;
+  return NULL;
 }
 
-/* ARGUMENT: a PIN, with which 24 threads log in together. Prints the counts of logins and of wrong PINs. */
+/* ARGUMENT: PINs of four digits, which 24 threads share out to log in together. Prints the counts of logins and of wrong PINs. */
 static void test_logins_at_once(const char *argument)
 {
   enum { THREADS = 24 };
   pthread_t threads[THREADS];
-  tried_pin = (CK_BYTE *)argument;
   pthread_barrier_init(&start, NULL, THREADS);
   EXPECT(p11->C_Initialize(NULL), CKR_OK);
-  for (int i = 0; i < THREADS; i++) pthread_create(&threads[i], NULL, log_in_at_once, NULL);
+  for (size_t i = 0; i < THREADS; i++) {
+    pthread_create(&threads[i], NULL, log_in_at_once, (void *)(argument + 4 * i % strlen(argument)));
+  }
   for (int i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
   printf("%d %d", logins, wrong_pins);
   EXPECT(p11->C_Finalize(NULL), CKR_OK);

@@ -5,7 +5,7 @@ import { chmodSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Socket } from "node:net";
 import { Bench, buildModule, finished, modulePath } from "./harness.js";
 import { ckr } from "../../src/pkcs11-bridge/ckr.js";
-import { ScriptedDaemon } from "./scripted-daemon.js";
+import { after as answerAfter, ScriptedDaemon } from "./scripted-daemon.js";
 import { isSlow } from "../support/slow.js";
 
 const welcome = Buffer.concat([
@@ -110,7 +110,10 @@ describe("the PKCS#11 module", function () {
   it("has one PIN checked for threads that log in at once, but each wrong PIN", async () => {
     const daemon = await ScriptedDaemon.listen(bench.socket);
     try {
-      expect(await expectScenario("plain", "logins-at-once", "1234")).to.equal("1 0");
+      // A thread that arrives after the check gets CKR_USER_ALREADY_LOGGED_IN. So does one with another PIN.
+      daemon.script = { login: answerAfter(500) };
+      const [logins] = (await expectScenario("plain", "logins-at-once", "12345678")).split(" ");
+      expect(Number(logins)).to.be.within(2, 12);
       expect(daemon.count("login")).to.equal(1);
       daemon.script = { login: () => ckr.PIN_INCORRECT };
       expect(await expectScenario("plain", "logins-at-once", "4321")).to.equal("0 24");

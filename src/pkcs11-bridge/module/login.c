@@ -115,15 +115,20 @@ static CK_RV session_closed(void)
 }
 
 /* Waits while another thread's PIN is checked. If that PIN is correct, this thread needs no check of its own.
- * After a wrong PIN, the next one is checked and counted as usual. Needs the lock. */
-static CK_RV await_turn(const struct target *target, CK_USER_TYPE user)
+ * After a wrong PIN, the next one is checked and counted as usual. `is_shared` tells whether the last check was
+ * of this thread's PIN. Needs the lock. */
+static CK_RV await_turn(const struct target *target, CK_USER_TYPE user, struct bytes pin, bool *is_shared)
 {
-  while (module.generation == target->generation && module.tokens[target->slot].is_logging_in) {
+  const struct token *token = &module.tokens[target->slot];
+  while (module.generation == target->generation && token->pending_pin.size != 0) {
     if (clock_now() >= target->deadline) {
       return REFUSE(CKR_DEVICE_ERROR,
                     "the daemon did not answer another thread's login in time: see the log of thsm-pkcs11d");
     }
+    uint64_t turn = token->turns;
+    bool is_same = token->pending_pin.size == pin.size && memcmp(token->pending_pin.data, pin.data, pin.size) == 0;
     module_wait(target->deadline);
+    *is_shared = is_same && token->turns == turn;
   }
   return module.generation == target->generation ? check_user(target->slot, user) : finalized_meanwhile();
 }
@@ -131,7 +136,7 @@ static CK_RV await_turn(const struct target *target, CK_USER_TYPE user)
 static void end_turn(const struct target *target)
 {
   if (module_enter_again(target->generation) != CKR_OK) return;
-  module.tokens[target->slot].is_logging_in = false;
+  module.tokens[target->slot].pending_pin = (struct bytes){NULL, 0};
   module_wake();
   module_leave();
 }
@@ -185,9 +190,13 @@ CK_RV C_Login(CK_SESSION_HANDLE handle, CK_USER_TYPE user, CK_UTF8CHAR_PTR pin, 
   }
 
   struct target target = module_target(slot);
-  result = await_turn(&target, user);
+  bool is_shared = false;
+  result = await_turn(&target, user, (struct bytes){pin, pin_size}, &is_shared);
+  /* Cascade's bridge logs in on each thread that finds no login, and takes any other result for a wrong PIN. */
+  if (result == CKR_USER_ALREADY_LOGGED_IN && is_shared) return module_leave_with(CKR_OK);
   if (result != CKR_OK) return module_leave_with(result);
-  module.tokens[slot].is_logging_in = true;
+  module.tokens[slot].pending_pin = (struct bytes){pin, pin_size};
+  module.tokens[slot].turns++;
   uint8_t buffer[4 + CONFIG_LABEL_MAX + PIN_MAX];
   struct writer body = writer_over(buffer, sizeof buffer);
   write_text(&body, target.label);

@@ -6,6 +6,7 @@
 #include <stddef.h>
 
 #include "object.h"
+#include "wire.h"
 
 enum { REVISION_SIZE = 16, DESTROYED_KEPT = 16, REPORTED_KEPT = 32 };
 
@@ -19,7 +20,8 @@ struct object_list {
 
 struct token {
   bool logged_in;
-  bool is_logging_in; /* a thread is waiting for the daemon to check a PIN */
+  struct bytes pending_pin; /* in the memory of a thread that is waiting for the daemon to check it */
+  uint64_t turns; /* the number of such checks so far */
   size_t code_size; /* of the recovery code: not 0 while the security officer is logged in */
   bool loaded; /* `keys` holds the daemon's list at `revision`: a saved one while `listed` is 0 */
   /* List requests are numbered. A reply to a request older than `listed` is discarded. */
