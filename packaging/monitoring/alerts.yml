@@ -197,8 +197,8 @@ groups:
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          command: thsm cluster renew
+          summary: '{{ if eq $labels.certificate "ca" }}The CA{{ else }}A certificate{{ end }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
+          command: thsm cluster {{ if eq $labels.certificate "ca" }}change --new-ca{{ else }}renew{{ end }}
           manual: docs/certificates.md#warnings
       - alert: ThsmRecordWaits
         expr: min_over_time(thsm_client_unstored_messages[15m]) > 0 or min_over_time(thsm_node_unpublished_messages[15m]) > 100

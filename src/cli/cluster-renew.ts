@@ -4,16 +4,17 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Command } from "commander";
 import { withOperator, type Operator } from "../client/index.js";
-import { issueCertificates } from "../deployment/cluster-certificates.js";
+import { caFolder, issueCertificates } from "../deployment/cluster-certificates.js";
 import { isRetired, ofRole, readPlan, type ClusterPlan } from "../deployment/cluster-plan.js";
 import type { PublicPart } from "../deployment/public-part.js";
 import { HsmError } from "../errors.js";
 import { readCluster } from "../identity/cluster.js";
 import { reissueOf } from "../identity/reissue.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
+import { readCertificates } from "../streams/certificates.js";
 import { TopicReader } from "../streams/cluster-events.js";
 import { dayMs } from "../util/durations.js";
-import { print, type GlobalOptions } from "./context.js";
+import { print, printMessage, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { requireAuthorities } from "../deployment/workstation.js";
 import { renewInFolders } from "./no-roster/index.js";
@@ -55,7 +56,19 @@ ${exitCodes}`,
     .action(async ({ dir, due }: { dir: string; due?: boolean }) => {
       const renewal = await renewCertificates(dir, due);
       print(program.opts<GlobalOptions>(), renewal, describe(renewal));
+      await warnOfCaExpiry(renewal.dir);
     });
+}
+
+/** A certificate is useless once its CA has expired. The CA of the routes is never the older one. */
+async function warnOfCaExpiry(dir: string): Promise<void> {
+  const { certificateDays } = await import("../deployment/tls.js");
+  for (const { validTo } of await readCertificates(join(dir, caFolder, "ca.crt"))) {
+    if (Date.parse(validTo) >= Date.now() + certificateDays * dayMs) continue;
+    printMessage(
+      `warning: the CA expires on ${new Date(validTo).toISOString().slice(0, 10)}, before a new certificate does, and no member can connect after that. Replace it with thsm cluster change --new-ca, which needs every administrator (docs/members.md)`,
+    );
+  }
 }
 
 function describe({ steps, published }: Renewal): string {

@@ -18,6 +18,8 @@ import forge from "node-forge";
 import { HsmError, reasonOf } from "../errors.js";
 import { dayMs } from "../util/durations.js";
 
+export const certificateDays = 825;
+
 /** PEM. The key is secret: PKCS#8, not encrypted. */
 export interface Certificate {
   readonly cert: string;
@@ -97,7 +99,10 @@ export class Authority {
    * Issues a certificate for the request's key. Name and hosts come from the caller, not from the request.
    * @throws HsmError `ERR_INVALID_ARGUMENT` unless the request is self-signed with a P-256 key
    */
-  certify(request: string, { name, hosts, usage, validDays = 825 }: TlsSubject): string {
+  certify(
+    request: string,
+    { name, hosts, usage, validDays = certificateDays }: TlsSubject,
+  ): string {
     const owner = ownerOf(request);
     if (owner === undefined) {
       throw new HsmError(

@@ -5,6 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
+import { Authority } from "../../src/deployment/tls.js";
+import { dayMs } from "../../src/util/durations.js";
 import { run, succeed } from "../support/run.js";
 
 const thsm = fileURLToPath(new URL("../../programs/thsm.js", import.meta.url));
@@ -15,7 +17,7 @@ describe("a cluster's directory without plan.toml", function () {
   before(() => (dir = mkdtempSync(join(tmpdir(), "thsm-plan-"))));
   after(() => rm(dir, { recursive: true, force: true }));
 
-  it("is told how to go on, and then all certificates are of the CA that members know", async () => {
+  it("is told how to go on, and then all certificates are of the CA that members know, with a warning if they outlive it", async () => {
     const at = (...names: string[]): string => join(dir, ...names);
     const parts: string[] = [];
     await writeFile(at("pin"), "12345678", { mode: 0o600 });
@@ -65,5 +67,16 @@ describe("a cluster's directory without plan.toml", function () {
       );
       await succeed("openssl", ["verify", "-CAfile", ca, at("next", name, "cert.pem")]);
     }
+
+    expect(renewed.text).not.to.include("the CA expires");
+    const { now } = Date;
+    Date.now = () => now() - (3650 - 824) * dayMs;
+    const { cert, key } = Authority.create("old").pem;
+    Date.now = now;
+    await writeFile(at("next", "ca", "ca.crt"), cert);
+    await writeFile(at("next", "ca", "ca.key"), key);
+    const late = await renew("next");
+    expect(late.code, late.text).to.equal(0);
+    expect(late.text).to.match(/warning: the CA expires on .* --new-ca/);
   });
 });

@@ -177,6 +177,36 @@ describe("the alerts for Prometheus", function () {
     }
   });
 
+  it("advise a new CA, and no renewal, if it is the CA that expires", () => {
+    const kinds = [
+      ["own", "A certificate", "thsm cluster renew"],
+      ["ca", "The CA", "thsm cluster change --new-ca"],
+    ];
+    const test = {
+      interval: "1h",
+      input_series: kinds.map(([kind]) => ({
+        series: `thsm_certificate_end_timestamp_seconds{instance="n1",certificate="${kind}"}`,
+        values: "10800x2",
+      })),
+      alert_rule_test: [
+        {
+          alertname: "ThsmCertificateEnds",
+          eval_time: "2h",
+          exp_alerts: kinds.map(([certificate, what, command]) => ({
+            exp_labels: { severity: "ticket", instance: "n1", certificate },
+            exp_annotations: {
+              summary: `${what} of n1 expires in 1h 0m 0s`,
+              command,
+              manual: "docs/certificates.md#warnings",
+            },
+          })),
+        },
+      ],
+    };
+    const content = { rule_files: [file], evaluation_interval: "1h", tests: [test] };
+    inFile(content, (path) => promtool("test", "rules", path));
+  });
+
   it("have a dashboard beside them, whose queries Prometheus takes", () => {
     const dashboard = readFileSync("packaging/monitoring/dashboard.json", "utf8");
     const names = [...dashboard.matchAll(/\bthsm_\w+/g)].map(([name]) => name);
