@@ -101,7 +101,7 @@ async function rebuild(dir: string, bundle: string, clusterFile: string): Promis
     tls: file.authorities.length > 0,
     destroyDelayDays: file.settings.destroyDelayDays,
     ...(keys && {
-      keys: { custodians: keys.custodians, custodianThreshold: keys.custodianThreshold },
+      keys: { custodianThreshold: keys.custodianThreshold, custodians: keys.custodians },
     }),
     ...(threshold && { threshold }),
     ...(listen && { listen }),

@@ -52,7 +52,8 @@ export async function keysIn(
   const custodians = (listed ?? present.custodians ?? []).map(({ name, key }) => ({ name, key }));
   const opening = custodianThreshold ?? present.custodianThreshold ?? 2;
   const fault = custodianSetFault({ custodians, opening });
-  if (fault === undefined) return { keys: { custodians, custodianThreshold: opening } };
+  // A bundle's code depends on this order. Reading plan.toml gives the same one, and so does sorting.
+  if (fault === undefined) return { keys: { custodianThreshold: opening, custodians } };
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
     `${fault}: specify at least ${opening} different custodians with --custodians`,

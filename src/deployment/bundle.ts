@@ -113,5 +113,18 @@ export function bundleCode({ file, cluster }: Bundle): string {
     serversIn(file),
     authorities,
   ];
-  return codeOfHash(hash("sha256", `thsm/v1 bundle\0${JSON.stringify(meaning)}`));
+  return codeOfHash(hash("sha256", `thsm/v1 bundle\0${JSON.stringify(meaning, inOrder)}`));
+}
+
+/** The order in which release 0.3.0 wrote the fields. It wrote `custodians` and `custodianThreshold` in either order. */
+const fieldOrder =
+  `destroyDelayDays keys threshold custodians port listen monitorPort syncAlways storage provisioner
+version role name key identity login archiver hosts tlsRequest routeRequest`.split(/\s/);
+
+/** Tools that store or format JSON may reorder its fields. */
+function inOrder(_: string, value: unknown): unknown {
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return value;
+  const rank = (name: string): number =>
+    fieldOrder.indexOf(name === "custodianThreshold" ? "custodians" : name);
+  return Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => rank(a) - rank(b)));
 }
