@@ -99,7 +99,7 @@ export { formatTailLine, type TailLine } from "./questions/tail-line.js";
 export { tailHistory, type TailFilter, type TailOptions } from "./questions/tail.js";
 export { recoverKeys, type RecoveredKeys, type RecoverOptions } from "./history/recover.js";
 export { exportCertificate, readCertificate } from "./certificate/certificate.js";
-export { certifiedKey, type CertifiedKey } from "./certificate/summary.js";
+export { certifiedKey, isCertified, type CertifiedKey } from "./certificate/summary.js";
 export { verifyCertificate } from "./certificate/verify.js";
 export { runArchive, type ArchiveRun } from "./archive/run.js";
 export {

@@ -28,7 +28,7 @@ export interface KeyFile {
   readonly format: "knot" | "bind";
   /** At least one, in order of time. */
   readonly blocks: readonly Block[];
-  /** When BIND wrote its KSR, give or take its time zone. */
+  /** When BIND wrote its KSR. */
   readonly generated?: number;
 }
 
@@ -132,7 +132,10 @@ export async function parseKeyFile(text: string, kind: KeyFileKind): Promise<Key
     blocks.push({ time, ...contentOf(header, records) });
   }
   const [, date] = /generated at (\w{3} \w{3} .* \d{4}) by /.exec(lines[lastLine - 1] ?? "") ?? [];
-  const generated = Date.parse(`${date} UTC`) / 1000;
+  // BIND writes that date in local time. The first header has its time in both forms, which gives the offset.
+  const [, local] = /\((.*)\)/.exec(lines[(headers[0]?.line ?? 0) - 1] ?? "") ?? [];
+  const afterStartMs = Date.parse(`${date} UTC`) - Date.parse(`${local} UTC`);
+  const generated = (blocks[0]?.time ?? 0) + afterStartMs / 1000;
   return { zone: zone ?? ".", format, blocks, ...(generated > 0 && { generated }) };
 }
 

@@ -20,6 +20,7 @@ import { dayMs } from "../util/durations.js";
 import { parseBytes } from "./bytes.js";
 import { print, printIfTerminal, type GlobalOptions } from "./context.js";
 import { asServiceUser } from "./service-user.js";
+import { parseList } from "./parse.js";
 
 interface Flags {
   readonly storage?: number;
@@ -78,8 +79,8 @@ ${exitCodes}`,
         "take over a distant leader's role for THSM_REQ if the signing clients use this server (initially on)",
       ).choices(["on", "off"]),
     )
-    .option("--block <name>", "disconnect a member, and refuse its login (repeatable)", collect)
-    .option("--unblock <name>", "admit a blocked member again (repeatable)", collect)
+    .option("--block <name>", "disconnect a member, and refuse its login (repeatable)", parseList)
+    .option("--unblock <name>", "admit a blocked member again (repeatable)", parseList)
     .option(
       "--unlock",
       "for a day, let the provisioner change streams and delete consumers, and operators republish token objects",
@@ -213,10 +214,6 @@ function show(options: GlobalOptions, config: AgentConfig, state: AgentState | u
 function parseRetention(text: string): string {
   if (retentionForm.test(text)) return text;
   throw new InvalidArgumentError("expected a number with s, m, h or d, such as 30d");
-}
-
-function collect(name: string, names: readonly string[] = []): string[] {
-  return [...names, name];
 }
 
 function invalid(message: string): HsmError {

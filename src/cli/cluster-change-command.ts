@@ -7,7 +7,7 @@ import { HsmError } from "../errors.js";
 import { archivingOption, quorumOption } from "./cluster-flags.js";
 import { print, type GlobalOptions } from "./context.js";
 import { custodiansOption, custodianThresholdOption } from "./keys-flags.js";
-import { collect, integerBetween, parseToken } from "./parse.js";
+import { parseList, integerBetween, parseToken } from "./parse.js";
 import { changeRoster, describeResult, migrate, type RosterFlags } from "./roster-change.js";
 import { changeCluster, describeSteps, flagsWithoutRoster } from "./no-roster/index.js";
 import { changeAtOnce } from "./dev/change.js";
@@ -37,10 +37,10 @@ export function addChangeCommand(program: Command, cluster: Command): void {
     .option(
       "--retire <name>",
       "retire a member that is permanently gone or compromised (repeatable)",
-      collect,
+      parseList,
       [],
     )
-    .option("--reinstate <node>", "let a retired node serve again (repeatable)", collect, [])
+    .option("--reinstate <node>", "let a retired node serve again (repeatable)", parseList, [])
     .option(
       "--token <name=clients>",
       "set the complete list of a token's clients (repeatable)",

@@ -1,10 +1,12 @@
 /** @module The flags that `thsm init` and `thsm cluster create` share. */
 import { Option } from "commander";
 import { parseBytes } from "./bytes.js";
-import { integerBetween, parseListen, parseMetrics, parseName, parsePort } from "./parse.js";
+import { integerBetween, parseListen, parseMetrics, parseNames } from "./parse.js";
 
 export const portOption = (): Option =>
-  new Option("--port <port>", "the port on which NATS listens").argParser(parsePort).default(4222);
+  new Option("--port <port>", "the port on which NATS listens")
+    .argParser(integerBetween(1, 65_535))
+    .default(4222);
 
 export const listenOption = (): Option =>
   new Option(
@@ -40,9 +42,4 @@ export const archivingOption = (byDefault: string): Option =>
   new Option(
     "--archiving <auditors>",
     `the auditors that archive the audit log, separated by commas, or '' for none (default: ${byDefault})`,
-  ).argParser((text) =>
-    text
-      .split(",")
-      .filter(Boolean)
-      .map((name) => parseName(name)),
-  );
+  ).argParser((text, before?: string[]) => (text === "" ? [] : parseNames(text, before)));

@@ -17,7 +17,7 @@ import { oneLine } from "../util/one-line.js";
 import { keyLogName } from "../streams/key-log.js";
 import { Matches } from "../validation/validators.js";
 import { print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
-import { collect } from "./parse.js";
+import { collect, parseList } from "./parse.js";
 import { showProgress } from "./progress.js";
 import { timeOf } from "./time.js";
 import { currentMembers, folders, isDevelopmentCluster } from "./dev/layout.js";
@@ -53,7 +53,7 @@ export function addRecoverCommand(program: Command, cluster: Command): void {
       "leave out the keys and objects that this retired client has created since --since",
     )
     .option("--since <time>", "with --omit: when the flood began, such as 2026-03-01T12:00:00Z")
-    .option("--keep <keyid>", "with --omit: keep all events of this key (repeatable)", collect)
+    .option("--keep <keyid>", "with --omit: keep all events of this key (repeatable)", parseList)
     .option("--dry-run", "show the result without publishing anything")
     .addHelpText(
       "after",

@@ -237,8 +237,8 @@ export async function chooseKey(
   const tokens = token === undefined ? client.tokens : [token];
   const keys = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
   const byLabel = keys.filter(({ label }) => label === wanted);
-  const isIdStart = /^[0-9a-f]{4,32}$/.test(wanted);
-  const byId = isIdStart ? keys.filter(({ keyId }) => keyId.startsWith(wanted)) : [];
+  const id = wanted.trim().toLowerCase();
+  const byId = /^[0-9a-f]{4,32}$/.test(id) ? keys.filter(({ keyId }) => keyId.startsWith(id)) : [];
   const found = byLabel.length > 0 ? byLabel : byId;
   const [key, another] = found;
   if (key === undefined) {

@@ -4,12 +4,14 @@
  * @module
  */
 import { isIP } from "node:net";
+import { domainToASCII } from "node:url";
 import { InvalidArgumentError, Option } from "commander";
-import { absolute } from "../dns/names.js";
+import { absolute, nameInWire, wireOf } from "../dns/names.js";
 import { memberName } from "../identity/names.js";
 import type { TokenPlan } from "../deployment/cluster-plan.js";
 import { metricsAddress } from "../metrics/endpoint.js";
 import { longestDestroyDelayDays } from "../streams/erasures.js";
+import { secondsIn } from "./time.js";
 
 export function parseName(text: string): string {
   if (!memberName.test(text)) {
@@ -18,11 +20,37 @@ export function parseName(text: string): string {
   return text;
 }
 
-/** Returns the zone name with its final dot. */
+/** A slash occurs in reverse zones (RFC 2317). Other punctuation comes from a list, a URL or quotes, unless it is escaped. */
+const zoneForm = /^(?:[\w.-]|\b\/\b|\\(?:[01]\d\d|2[0-4]\d|25[0-5]|[ -/:-~]))+$/;
+
+/** Returns the zone name with its final dot, and an internationalised name as A-labels. */
 export function parseZone(text: string): string {
-  const zone = absolute(text, ".");
-  if (/^[^\s.]+(\.[^\s.]+)*\.$|^\.$/.test(zone)) return zone;
-  throw new InvalidArgumentError("expected a zone name, such as example.com");
+  const name = text.trim();
+  const isInternational = /\P{ASCII}/u.test(name) && /^[\p{L}\p{M}\p{N}.。_-]+$/u.test(name);
+  const ascii = isInternational ? domainToASCII(name) : name;
+  const zone = absolute(ascii, ".");
+  if (zoneForm.test(ascii) && nameInWire(wireOf(zone), 0)?.name === zone) return zone;
+  throw new InvalidArgumentError(
+    "expected one zone name, such as example.com, with labels of 1 to 63 characters. Write a special character as \\DDD",
+  );
+}
+
+/** Parses one value of a repeatable flag that takes words. An empty item may be an unset shell variable. */
+export function parseList(text: string, before: readonly string[] = []): string[] {
+  const items = text.trim().split(/\s*,\s*|\s+/);
+  if (!items.includes("")) return [...new Set([...before, ...items])];
+  throw new InvalidArgumentError("an item is empty: write the list without blanks, such as a,b,c");
+}
+
+export function parseNames(text: string, before?: readonly string[]): string[] {
+  return parseList(text, before).map((name) => parseName(name));
+}
+
+/** For a filter, in which a label or a prefix would match nothing. */
+export function parseKeyId(text: string): string {
+  const id = text.trim().toLowerCase();
+  if (/^[0-9a-f]{32}$/.test(id)) return id;
+  throw new InvalidArgumentError("expected a key's whole id, as thsm key list shows it");
 }
 
 /** Returns a parser for a decimal number in a range. */
@@ -34,20 +62,15 @@ export function integerBetween(least: number, most: number): (text: string) => n
   };
 }
 
-const unitSeconds: Readonly<Record<string, number>> = { m: 60, h: 3600, d: 86_400, w: 604_800 };
-
 /** Returns seconds. A number needs its unit, because other flags count in days. */
 export function parseDuration(text: string): number {
   if (text === "0") return 0;
-  const [, count, unit = ""] = /^(\d{1,9})([smhdw])$/.exec(text) ?? [];
-  if (count !== undefined) return Number(count) * (unitSeconds[unit] ?? 1);
-  throw new InvalidArgumentError("expected a number with the unit s, m, h, d or w, such as 21d");
-}
-
-export function parsePort(text: string): number {
-  const port = Number(text);
-  if (/^\d{1,5}$/.test(text) && port > 0 && port < 65536) return port;
-  throw new InvalidArgumentError("expected a port, 1 to 65535");
+  // M is a month in Knot's configuration, but a minute in BIND's.
+  const seconds = text.includes("M") ? undefined : secondsIn(text);
+  if (seconds !== undefined) return seconds;
+  throw new InvalidArgumentError(
+    "expected a number with the unit s, m, h, d, w, mo or y, such as 21d",
+  );
 }
 
 /** Parses the NATS servers' listen address: an IP address for all of them, or "host" for each one's own. */
@@ -92,12 +115,9 @@ export function withDashedValues(argv: readonly string[]): string[] {
 
 /** Parses one value of the repeatable --token flag. */
 export function parseToken(text: string, before: readonly TokenPlan[]): readonly TokenPlan[] {
-  const [, name, list] = /^([^=]+)=([^=]+)$/.exec(text) ?? [];
-  const clients = list?.split(",") ?? [];
-  if (name === undefined || ![name, ...clients].every((one) => memberName.test(one))) {
-    throw new InvalidArgumentError("expected a token and its clients, such as dns=alice,bob");
-  }
-  return [...before, { name, clients }];
+  const [, name, list = ""] = /^\s*([^=\s]+)\s*=([^=]+)$/.exec(text) ?? [];
+  if (name !== undefined) return [...before, { name: parseName(name), clients: parseNames(list) }];
+  throw new InvalidArgumentError("expected a token and its clients, such as dns=alice,bob");
 }
 
 /** Normalises a typed fingerprint for comparison. */
@@ -105,7 +125,7 @@ export function bareFingerprint(text: string): string {
   return text.replace(/\s/g, "").toLowerCase();
 }
 
-/** The values of a repeatable flag. */
+/** The values of a repeatable flag that takes files or labels, which may contain commas and blanks. */
 export function collect(value: string, before: readonly string[] = []): string[] {
   return [...before, value];
 }

@@ -52,6 +52,21 @@ function warnOfUnusedConfig(program: Command, action: Command): void {
   process.stderr.write(`warning: --config has no effect on thsm ${name}${hint}\n`);
 }
 
+/** A second value of these looks like an addition, and the command would succeed without the first. */
+const neverRepeated = /^--(zone|ds|dnskey|key|approvers|replace|omit)$/;
+
+/** The last value of a repeated flag counts. Most only cause a warning, because scripts override defaults that way. */
+function checkRepeatedFlags(_: Command, action: Command): void {
+  for (const option of action.options) {
+    const { long = "", short, required } = option;
+    if (!required || Array.isArray(action.getOptionValue(option.attributeName()))) continue;
+    const uses = process.argv.filter((one) => one === short || one.split("=")[0] === long);
+    if (uses.length < 2) continue;
+    if (neverRepeated.test(long)) action.error(`error: ${long} takes one value: specify it once`);
+    process.stderr.write(`warning: ${long} is repeated, and only its last value counts\n`);
+  }
+}
+
 /** The global options and the general help, without any command. */
 export function createProgram(): Command {
   return new Command("thsm")
@@ -67,6 +82,7 @@ export function createProgram(): Command {
     .option("--quiet", "print results only if the exit code is not 0, for cron jobs and timers")
     .option("--debug", "enable debug logging, and show stack traces of errors")
     .hook("preAction", warnOfUnusedConfig)
+    .hook("preAction", checkRepeatedFlags)
     .showHelpAfterError("(add --help to see the usage)")
     .addHelpText(
       "after",

@@ -6,7 +6,7 @@
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { InvalidArgumentError, type Command } from "commander";
+import type { Command } from "commander";
 import type { NatsConnection } from "nats";
 import { formatBytes } from "../util/byte-sizes.js";
 import { readCluster, type Cluster } from "../identity/cluster.js";
@@ -19,6 +19,7 @@ import { developmentLimits, type StreamLimits } from "../streams/settings.js";
 import { parseBytes } from "./bytes.js";
 import { print, printMessage, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
+import { integerBetween } from "./parse.js";
 import { provisioner } from "../deployment/nats-permissions.js";
 
 export interface ProvisionOptions {
@@ -124,10 +125,10 @@ export function addProvisionCommand(program: Command): void {
     .option(
       "--replicas <n>",
       "number of replicas of each stream (default: 3 with three or more NATS servers, otherwise 1)",
-      parseReplicas,
+      integerBetween(1, 5),
     )
     .option("--grow", "increase the capacity of existing streams")
-    .option("--wait <seconds>", "how long to wait for NATS", parseSeconds, 10)
+    .option("--wait <seconds>", "how long to wait for NATS", integerBetween(0, 9999), 10)
     .addHelpText(
       "after",
       `
@@ -193,14 +194,4 @@ interface ProvisionerFile {
 async function readProvisioner(path: string): Promise<ProvisionerFile> {
   const config = await readConfig(ProvisionerConfig, path);
   return { config, cluster: await readCluster(config.cluster) };
-}
-
-function parseReplicas(text: string): number {
-  if (!/^[1-5]$/.test(text)) throw new InvalidArgumentError("expected a number from 1 to 5");
-  return Number(text);
-}
-
-function parseSeconds(text: string): number {
-  if (!/^\d{1,4}$/.test(text)) throw new InvalidArgumentError("expected seconds, 0 to 9999");
-  return Number(text);
 }

@@ -45,10 +45,14 @@ export function certifiedKey(
   };
 }
 
-function requireMatch({ keyId, proposal }: KeyRecord, dnskey: ZoneKey): void {
+export function isCertified({ proposal }: KeyRecord, dnskey: ZoneKey): boolean {
   const isSameAlgorithm = dnssecAlgorithmOf(proposal.algorithm) === dnskey.algorithm;
-  if (isSameAlgorithm && dnskeyNameOf(proposal) === dnskey.publicKey) return;
-  const text = `the certificate is for key ${keyId}, but the DNSKEY with tag ${dnskey.keyTag} has another public key`;
+  return isSameAlgorithm && dnskeyNameOf(proposal) === dnskey.publicKey;
+}
+
+function requireMatch(record: KeyRecord, dnskey: ZoneKey): void {
+  if (isCertified(record, dnskey)) return;
+  const text = `the certificate is for key ${record.keyId}, but the DNSKEY with tag ${dnskey.keyTag} has another public key`;
   throw new HsmError("ERR_AUDIT_MISMATCH", text);
 }
 

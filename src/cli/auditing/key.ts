@@ -2,17 +2,19 @@
 import { Option, type Command } from "commander";
 import {
   certifiedKey,
+  isCertified,
   readCertificate,
   verifyCertificate,
   type CertifiedKey,
 } from "../../audit/index.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
-import { zoneKeyOf, zoneRecords, type ZoneKey } from "../../dns/master-file.js";
+import type { ZoneKey } from "../../dns/master-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
 import { oneLine } from "../../util/one-line.js";
 import { decodeText, readSmallFile } from "../../util/small-file.js";
 import { print, type GlobalOptions } from "../context.js";
+import { dnskeysIn } from "../dnskey-file.js";
 import {
   clusterOf,
   withArithmetic,
@@ -36,7 +38,7 @@ export function addKeyCommand(program: Command, audit: Command): void {
     .argument("<certificate>", "a file from thsm key certificate; with --guards, a key id")
     .option(
       "--dnskey <record>",
-      "one DNSKEY record, or a file that contains it (required for a certificate)",
+      "a DNSKEY record or RRset, or a file that contains it (required for a certificate)",
     )
     .option("--cluster <file>", "cluster.toml (default: in the directory of $THSM_AUDITOR_CONFIG)")
     .option(
@@ -79,12 +81,18 @@ Exit codes:
       if (flags.dnskey === undefined)
         command.error("error: required option '--dnskey <record>' not specified");
       const cluster = await clusterOf(flags.cluster);
-      const [certificate, dnskey] = [await readCertificate(file), await readDnskey(flags.dnskey)];
+      const [certificate, keys] = [await readCertificate(file), await readDnskeys(flags.dnskey)];
       try {
         const record = verifyCertificate(cluster, certificate);
         const backup =
           flags.backup === undefined ? undefined : await readSavedFile(flags.backup, "backup");
-        printCertified(options, certifiedKey(record, dnskey, backup));
+        const dnskey = keys.find((key) => isCertified(record, key));
+        const others = keys.filter((key) => key !== dnskey).map(({ keyTag }) => keyTag);
+        if (dnskey === undefined) {
+          const text = `the certificate is for key ${record.keyId}, but each DNSKEY (tag ${others.join(", ")}) has another public key`;
+          throw new HsmError("ERR_AUDIT_MISMATCH", text);
+        }
+        printCertified(options, certifiedKey(record, dnskey, backup), others);
       } catch (error) {
         if (!(error instanceof HsmError) || error.code !== "ERR_AUDIT_MISMATCH") throw error;
         const { message: reason } = error;
@@ -98,26 +106,17 @@ Exit codes:
     });
 }
 
-/** With several records, a success could be mistaken for a statement about all of them. */
-async function readDnskey(given: string): Promise<ZoneKey> {
+async function readDnskeys(given: string): Promise<ZoneKey[]> {
   try {
     const isRecord = /(?:^|\s)\d+\s+3\s+\S+\s+\S/.test(given);
-    const text = isRecord ? given : decodeText(await readSmallFile(given));
-    // dig +short prints only the record's data.
-    const lines = text.replaceAll(/^(?=\d+\s+3\s)/gm, ". DNSKEY ").split("\n");
-    const keys: (ZoneKey | undefined)[] = [];
-    for await (const record of zoneRecords(lines)) {
-      if (["DNSKEY", "CDNSKEY"].includes(record.type)) keys.push(zoneKeyOf(record));
-    }
-    if (keys.length !== 1) throw new Error(`expected one DNSKEY record, found ${keys.length}`);
-    if (keys[0] === undefined) throw new Error("the record's algorithm is not supported");
-    return keys[0];
+    return await dnskeysIn(isRecord ? given : decodeText(await readSmallFile(given)));
   } catch (cause) {
     throw new HsmError("ERR_INVALID_ARGUMENT", `--dnskey: ${reasonOf(cause)}`, { cause });
   }
 }
 
-function printCertified(options: GlobalOptions, key: CertifiedKey): void {
+/** Names the other keys, so that nobody takes the result for a statement about the whole RRset. */
+function printCertified(options: GlobalOptions, key: CertifiedKey, otherKeyTags: number[]): void {
   const { keyId, label, keyTag, createdAt, threshold, nodes, absent, unconfirmed, backup } = key;
   const lines = [
     `CERTIFIED: the nodes generated the DNSKEY with tag ${keyTag} without a dealer`,
@@ -128,5 +127,7 @@ function printCertified(options: GlobalOptions, key: CertifiedKey): void {
     `  confirmed   ${unconfirmed.length === 0 ? "by all these nodes" : `NOT by ${unconfirmed.join(", ")}: do not publish a DS record yet`}`,
     `  custodians  ${backup === undefined ? "none" : `${custodianSetText(backup)} can obtain the key`}`,
   ];
-  print(options, { version: 1, certified: true, ...key }, lines.map(oneLine).join("\n"));
+  if (otherKeyTags.length > 0) lines.push(`  not covered DNSKEY ${otherKeyTags.join(", ")}`);
+  const result = { version: 1, certified: true, ...key, otherKeyTags };
+  print(options, result, lines.map(oneLine).join("\n"));
 }

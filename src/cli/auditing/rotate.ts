@@ -22,7 +22,7 @@ import {
 } from "../../audit/index.js";
 import { withOperator } from "../../client/index.js";
 import { hourMs } from "../../util/durations.js";
-import { integerBetween } from "../parse.js";
+import { integerBetween, parseList } from "../parse.js";
 import {
   jobsOf,
   showVerifyProgress,
@@ -77,6 +77,7 @@ export function addRotateCommand(program: Command, audit: Command): void {
     .option(
       "--without <node...>",
       "also purge requests that these permanently lost nodes have not read",
+      parseList,
     )
     .option(
       "--accept-findings",

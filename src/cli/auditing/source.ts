@@ -19,6 +19,7 @@ import { loadRosters } from "../../identity/roster-files.js";
 import { readText, settingsError } from "../../identity/settings-file.js";
 import { printMessage } from "../context.js";
 import type { Progress } from "../progress.js";
+import { parseKeyId } from "../parse.js";
 import { timeOf } from "../time.js";
 import { defaultAuditorConfig } from "./default-config.js";
 
@@ -61,6 +62,8 @@ export interface ScopeFlags {
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function scopeOf({ since, until, session, key }: ScopeFlags): AuditScope {
+  if (since !== undefined && until !== undefined && timeOf(since) >= timeOf(until))
+    throw new HsmError("ERR_INVALID_ARGUMENT", "the period is empty: choose a later --until");
   return {
     ...(since === undefined ? {} : { sinceMs: timeOf(since) }),
     ...(until === undefined ? {} : { untilMs: timeOf(until) }),
@@ -115,7 +118,7 @@ export function withScope(command: Command): Command {
     )
     .option("--until <time>", "report only on requests up to this time")
     .option("--session <id>", "report only on this session")
-    .option("--key <id>", "report only on this key");
+    .option("--key <id>", "report only on this key", parseKeyId);
 }
 
 /** Reads the named cluster.toml, or else the auditor's, for commands that do not need the audit log. */

@@ -5,9 +5,10 @@
  */
 import type { Command } from "commander";
 import { formatTailLine, openLive, tailHistory } from "../../audit/index.js";
-import { HsmError } from "../../errors.js";
+import type { HsmError } from "../../errors.js";
 import { auditorOf } from "./source.js";
 import { print, printMessage, type GlobalOptions } from "../context.js";
+import { integerBetween, parseKeyId } from "../parse.js";
 
 interface TailFlags {
   readonly auditor?: string;
@@ -17,7 +18,7 @@ interface TailFlags {
   readonly client?: string;
   readonly node?: string;
   readonly failures?: boolean;
-  readonly last: string;
+  readonly last: number;
 }
 
 export function addTailCommand(program: Command, audit: Command): void {
@@ -31,9 +32,9 @@ export function addTailCommand(program: Command, audit: Command): void {
       "auditor.toml (default: $THSM_AUDITOR_CONFIG, then in /etc/thsm-auditor)",
     )
     .option("--dir <dir>", "directory of a development cluster")
-    .option("--last <n>", "start with the last n stored messages", "10")
+    .option("--last <n>", "start with the last n stored messages", integerBetween(0, 100_000), 10)
     .option("--session <id>", "show only messages about this session")
-    .option("--key <id>", "show only messages about this key")
+    .option("--key <id>", "show only messages about this key", parseKeyId)
     .option("--client <name>", "show only messages from this client, and the answers to it")
     .option("--node <name>", "show only messages from, to or about this node")
     .option("--failures", "show only failures, refusals and misbehaviour")
@@ -61,7 +62,6 @@ Exit codes:
     .action(async (flags: TailFlags) => {
       const options = program.opts<GlobalOptions>();
       const { auditor: _auditor, dir: _dir, last, ...filter } = flags;
-      const count = countOf(last);
       const stopping = new AbortController();
       const end = (): void => stopping.abort();
       const { connection, cluster } = await openLive(auditorOf(flags).configFile);
@@ -74,7 +74,7 @@ Exit codes:
         const { signal } = stopping;
         const lines = tailHistory(connection, cluster, {
           ...filter,
-          last: count,
+          last,
           signal,
           onSilence: reportOutage,
         });
@@ -87,10 +87,4 @@ Exit codes:
 
 function reportOutage({ message }: HsmError): void {
   printMessage(`${message}; waiting for NATS`);
-}
-
-function countOf(text: string): number {
-  const count = Number(text);
-  if (/^\d+$/.test(text) && count <= 100_000) return count;
-  throw new HsmError("ERR_INVALID_ARGUMENT", `--last must be a number up to 100000, not ${text}`);
 }

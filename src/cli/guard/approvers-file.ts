@@ -17,6 +17,9 @@ export async function readApprovers(file: string): Promise<Approver[]> {
   const approvers = text.split("\n").flatMap((line, i) => {
     const [first = "", ...rest] = line.trim().split(/\s+/);
     if (first === "" || first.startsWith("#")) return [];
+    // cat joins the lines of files that lack a final line feed, and the second key would pass for a comment.
+    if (line.split(/\sAAAA/).length > 2)
+      throw invalid(`line ${i + 1} has several keys: put each on a line of its own`);
     // A line of a .pub file has no name, so its comment serves as one.
     const [name = "", type = "", base64 = ""] = keyType.test(first)
       ? [rest.slice(1).join(" "), first, rest[0]]

@@ -13,7 +13,7 @@ import {
   type GlobalOptions,
 } from "../context.js";
 import { printFingerprint } from "../key/redeal.js";
-import { collect, integerBetween } from "../parse.js";
+import { parseList, integerBetween } from "../parse.js";
 
 interface Flags {
   readonly veto?: boolean;
@@ -42,7 +42,7 @@ export function addSubmit(parent: Command, program: Command): void {
     .option(
       "--without <client>",
       "do not wait for this client in a refresh or move (repeatable)",
-      collect,
+      parseList,
       [],
     )
     .addHelpText(

@@ -40,7 +40,7 @@ import { addKeyBackup } from "./backup.js";
 import { addKeyRestore } from "./restore.js";
 import { addKeyCertificate } from "./certificate.js";
 import { addKeyShow, plain } from "./show.js";
-import { collect, integerBetween, parseDuration, parseZone } from "../parse.js";
+import { parseList, integerBetween, parseDuration, parseZone } from "../parse.js";
 import { addKeyGuard } from "./guard.js";
 import { addKeyRedeal } from "./redeal.js";
 
@@ -94,7 +94,11 @@ export function addKeyCommands(program: Command): Command {
       parseAlgorithm,
       "rsa",
     )
-    .option("--bits <n>", "RSA modulus size: 1024 to 4096 (default: 2048)", parseBits)
+    .option(
+      "--bits <n>",
+      "RSA modulus size: 1024 to 4096 (default: 2048)",
+      integerBetween(1024, 4096),
+    )
     .option(
       "--dealerless",
       "fail unless the nodes generate the key, so that no machine ever holds all of it",
@@ -220,10 +224,10 @@ export function withNewKeyFlags(command: Command): Command {
     .option(
       "--encoding <name>",
       `allow only this encoding (repeatable): ${all(encodings)}`,
-      collect,
+      parseList,
     )
-    .option("--hash <name>", `allow only this hash (repeatable): ${all(hashes)}`, collect)
-    .option("--client <name>", "allow only this client of the token (repeatable)", collect)
+    .option("--hash <name>", `allow only this hash (repeatable): ${all(hashes)}`, parseList)
+    .option("--client <name>", "allow only this client of the token (repeatable)", parseList)
     .option(
       "--zone <name>",
       "sign only RRsets of this zone; with RSA and ECDSA, the application must pass the data and not its digest",
@@ -232,9 +236,9 @@ export function withNewKeyFlags(command: Command): Command {
     .option(
       "--types <list>",
       "with --zone: sign only these record types, such as DNSKEY,CDS,CDNSKEY",
-      parseTypes,
+      parseList,
     )
-    .option("--except-types <list>", "with --zone: sign all record types but these", parseTypes)
+    .option("--except-types <list>", "with --zone: sign all record types but these", parseList)
     .option(
       "--max-validity <duration>",
       "with --zone: refuse signatures that expire later than this after signing, such as 15d",
@@ -349,7 +353,7 @@ function policyOf(flags: NewKeyFlags): NonNullable<GenerateKeyOptions["policy"]>
     ...(isAlgorithmUnknown && allHashes.join() === safe.join() ? {} : { hashes: allHashes }),
     proofs,
     ...(maxInputs === undefined ? {} : { maxInputs }),
-    ...(client === undefined ? {} : { clients: distinct(client) }),
+    ...(client === undefined ? {} : { clients: client }),
     ...(rate === undefined ? {} : { rate }),
     ...(zone === undefined ? {} : { zone }),
     ...(types === undefined ? {} : { types }),
@@ -372,10 +376,6 @@ function all(names: readonly string[]): string {
 
 const parseCount = integerBetween(1, 999_999_999);
 
-function parseTypes(text: string, before: readonly string[] = []): string[] {
-  return [...before, ...text.split(",").map((name) => name.trim())];
-}
-
 function parseRate(text: string): RateLimit {
   const [signatures, perSeconds, more] = text.split("/");
   if (perSeconds === undefined || more !== undefined) {
@@ -396,13 +396,6 @@ function describeProgress({ step, done, total }: KeygenProgress): string {
     active: "active",
   };
   return texts[step];
-}
-
-function parseBits(text: string): number {
-  if (!/^\d{4}$/.test(text) || Number(text) < 1024 || Number(text) > 4096) {
-    throw new InvalidArgumentError("expected 1024 to 4096");
-  }
-  return Number(text);
 }
 
 function parseHex(text: string): Uint8Array {

@@ -3,13 +3,14 @@
  *
  * @module
  */
-import { InvalidArgumentError, type Command } from "commander";
+import type { Command } from "commander";
 import { algorithmName } from "../../dns/names.js";
 import type { DnskeyInfo, ImportedKey } from "../../client/index.js";
 import { oneLine } from "../../util/one-line.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { print, readPassphrases, printMessage, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
+import { integerBetween } from "../parse.js";
 import { plain } from "./show.js";
 import {
   showDealing,
@@ -38,7 +39,11 @@ export function addKeyImport(key: Command, program: Command): void {
       "--passphrase-source <file>",
       "read the passphrase of an encrypted key from this file (default: prompt)",
     )
-    .option("--expect-tag <tag>", "refuse the key unless its DNSKEY has this key tag", parseTag)
+    .option(
+      "--expect-tag <tag>",
+      "refuse the key unless its DNSKEY has this key tag",
+      integerBetween(0, 65_535),
+    )
     .option("--allow-short", "also accept an RSA modulus of 1024 to 2047 bits")
     .addHelpText(
       "after",
@@ -116,9 +121,4 @@ function dnskeyText({ zone, flags, algorithm, keyTag }: DnskeyInfo): string {
 
 function shellWord(path: string): string {
   return /^[\w./+:@%~-]+$/.test(path) ? path : `'${path.replaceAll("'", String.raw`'\''`)}'`;
-}
-
-function parseTag(text: string): number {
-  if (/^\d{1,5}$/.test(text) && Number(text) < 65_536) return Number(text);
-  throw new InvalidArgumentError("expected a key tag, 0 to 65535");
 }

@@ -17,7 +17,7 @@ import {
   withClient,
   type GlobalOptions,
 } from "../context.js";
-import { collect, integerBetween } from "../parse.js";
+import { parseList, integerBetween } from "../parse.js";
 import { dayMs } from "../../util/durations.js";
 import { describeReceipts, keysOf, labelsOf } from "./redeal.js";
 
@@ -42,7 +42,7 @@ export function addKeyRefresh(key: Command, program: Command): void {
       integerBetween(1, 99_999),
     )
     .option("--token <name>", "select only keys of this token")
-    .option("--without <client>", "do not wait for this client (repeatable)", collect, [])
+    .option("--without <client>", "do not wait for this client (repeatable)", parseList, [])
     .addHelpText(
       "after",
       `

@@ -14,8 +14,8 @@ import { readRequest } from "../../custodians/restore-request.js";
 import { HsmError } from "../../errors.js";
 import { backupFiles } from "./backup-flags.js";
 import { configFile, printMessage, warnOfUnusedFlag, type GlobalOptions } from "../context.js";
-import { collect, parseZone } from "../parse.js";
-import { parseNames, showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
+import { parseList, parseNames, parseZone } from "../parse.js";
+import { showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
 import { describeRequest } from "../restore-request.js";
 
 /** The default wait in minutes. Requests and answers may travel by courier. */
@@ -51,7 +51,7 @@ export function addKeyRestore(key: Command, program: Command): void {
       .option(
         "--lost <node>",
         "a node that is permanently gone, with its share (repeatable)",
-        collect,
+        parseList,
         [],
       )
       .option(
@@ -67,6 +67,7 @@ export function addKeyRestore(key: Command, program: Command): void {
       .option(
         "--client <names...>",
         "with --as-new: the clients that may use the new keys (default: as in the backup)",
+        parseList,
       )
       .option("--zone <name>", "show the keys' DS records for this zone", parseZone)
       .option("--rehearse", "reconstruct the keys to test the backups, but change nothing"),

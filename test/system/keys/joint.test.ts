@@ -288,7 +288,11 @@ describe("keys without a dealer", function () {
       expect(code).to.equal(0);
       expect((await audit(own)).code).to.equal(0);
       expect((await audit(other)).code).to.equal(3);
-      expect((await audit(`${own}\n${other}`)).text).to.contain("found 2");
+      const ofRrset = await audit(`${other}\n${own}`);
+      expect(ofRrset.text)
+        .to.include(text.trim())
+        .and.match(/not covered DNSKEY \d+\n$/);
+      expect(ofRrset.code).to.equal(0);
     });
 
     it("of a P-384 key matches its DNSKEY of algorithm 14", async () => {
