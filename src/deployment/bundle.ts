@@ -124,7 +124,9 @@ version role name key identity login archiver hosts tlsRequest routeRequest`.spl
 /** Tools that store or format JSON may reorder its fields. */
 function inOrder(_: string, value: unknown): unknown {
   if (typeof value !== "object" || value === null || Array.isArray(value)) return value;
-  const rank = (name: string): number =>
-    fieldOrder.indexOf(name === "custodianThreshold" ? "custodians" : name);
   return Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => rank(a) - rank(b)));
+}
+
+function rank(name: string): number {
+  return fieldOrder.indexOf(name === "custodianThreshold" ? "custodians" : name);
 }
