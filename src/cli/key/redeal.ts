@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { InvalidArgumentError, type Command } from "commander";
+import type { Command } from "commander";
 import {
   oneLine,
   type ApprovalFingerprint,
@@ -18,7 +18,6 @@ import {
 } from "../../client/index.js";
 import { HsmError } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
-import { memberName } from "../../identity/names.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { newBackupWarnings } from "./backup-margin.js";
 import {
@@ -32,7 +31,7 @@ import {
   type GlobalOptions,
 } from "../context.js";
 import { prepareMove } from "../guard/drafts.js";
-import { collect, integerBetween } from "../parse.js";
+import { integerBetween, parseList, parseNames } from "../parse.js";
 
 export interface RedealFlags {
   readonly token?: string;
@@ -82,7 +81,7 @@ export function addKeyRedeal(key: Command, program: Command): void {
       .option(
         "--client <name>",
         "allow only this client to sign afterwards (repeatable)",
-        collect,
+        parseList,
         [],
       )
       .option(
@@ -90,11 +89,11 @@ export function addKeyRedeal(key: Command, program: Command): void {
         "the nodes that will hold the keys, such as n1,n2,n3 (default: all nodes)",
         parseNames,
       )
-      .option("--lost <node>", "a node that is permanently gone (repeatable)", collect, [])
+      .option("--lost <node>", "a node that is permanently gone (repeatable)", parseList, [])
       .option(
         "--repair <node>",
         "a node whose share is missing or damaged (repeatable)",
-        collect,
+        parseList,
         [],
       ),
   );
@@ -203,7 +202,7 @@ export function withRedealFlags(command: Command, wait: number): Command {
       integerBetween(1, 99_999),
     )
     .option("--reason <text>", "the reason, which is shown to those who approve")
-    .option("--without <client>", "do not wait for this client (repeatable)", collect, [])
+    .option("--without <client>", "do not wait for this client (repeatable)", parseList, [])
     .option("--wait <minutes>", "how long to wait for approvals", integerBetween(1, 99_999), wait);
 }
 
@@ -449,10 +448,4 @@ function describePending({ pending, unconfirmed, retaining }: OpenReceipts): str
   return unconfirmed.length === 0
     ? `these nodes will erase their older shares when they are running: ${pending.join(", ")}. After a restore, they wait for their deletion delay, or for thsm node erase`
     : `older shares are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;
-}
-
-export function parseNames(text: string): string[] {
-  const names = text.split(",");
-  if (names.every((name) => memberName.test(name))) return names;
-  throw new InvalidArgumentError("expected node names, such as n1,n2,n3");
 }
