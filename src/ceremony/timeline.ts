@@ -66,9 +66,10 @@ export function handoverOf(
   for (const [i, stage] of stagesOf(plan, previous)
     .filter(({ end, isPrevious }) => !isPrevious || end > since)
     .entries()) {
-    // Without CDS records, the parent may trust any one of the first signers.
+    // Unless earlier CDS records say more, the parent may trust any one of the first signers.
+    if (i === 0 && !(stage.isPrevious && stage.requested))
+      delegations.push(...stage.signers.map((key) => [key]));
     if (stage.requested !== undefined) delegations.push(stage.requested);
-    else if (i === 0) delegations.push(...stage.signers.map((key) => [key]));
     const [key] = delegations.flatMap((ds) => withoutSigner(ds, stage) ?? []);
     if (key !== undefined && !stage.isPrevious) return { tag: key.tag, time: stage.time };
   }

@@ -42,4 +42,6 @@ export const archivingOption = (byDefault: string): Option =>
   new Option(
     "--archiving <auditors>",
     `the auditors that archive the audit log, separated by commas, or '' for none (default: ${byDefault})`,
-  ).argParser((text, before?: string[]) => (text === "" ? [] : parseNames(text, before)));
+  ).argParser((text) =>
+    text.split(",").flatMap((part) => (part.trim() === "" ? [] : parseNames(part))),
+  );

@@ -42,8 +42,9 @@ export function parseList(text: string, before: readonly string[] = []): string[
   throw new InvalidArgumentError("an item is empty: write the list without blanks, such as a,b,c");
 }
 
-export function parseNames(text: string, before?: readonly string[]): string[] {
-  return parseList(text, before).map((name) => parseName(name));
+/** For a flag that states a complete list. A second one replaces it, and must not add nodes to it. */
+export function parseNames(text: string): string[] {
+  return parseList(text).map((name) => parseName(name));
 }
 
 /** For a filter, in which a label or a prefix would match nothing. */

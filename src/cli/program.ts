@@ -59,9 +59,13 @@ const neverRepeated = /^--(zone|ds|dnskey|key|approvers|replace|omit)$/;
 function checkRepeatedFlags(_: Command, action: Command): void {
   for (const option of action.options) {
     const { long = "", short, required } = option;
-    if (!required || Array.isArray(action.getOptionValue(option.attributeName()))) continue;
-    const uses = process.argv.filter((one) => one === short || one.split("=")[0] === long);
-    if (uses.length < 2) continue;
+    const isList = Array.isArray(action.getOptionValue(option.attributeName()));
+    if (!required || (isList && !/^--(nodes|archiving)$/.test(long))) continue;
+    const values = process.argv.flatMap((one, i) => {
+      if (one === short || one === long) return process.argv[i + 1];
+      return one.startsWith(`${long}=`) ? one.slice(long.length + 1) : [];
+    });
+    if (new Set(values).size < 2) continue;
     if (neverRepeated.test(long)) action.error(`error: ${long} takes one value: specify it once`);
     process.stderr.write(`warning: ${long} is repeated, and only its last value counts\n`);
   }

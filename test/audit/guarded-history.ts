@@ -75,15 +75,17 @@ export class GuardedHistory extends HistoryBuilder {
   }
 
   /** Bundles of 21 days that begin on these days. Each statement has another TTL. */
-  signText(days: readonly number[] = [0]): string {
+  signText(days: readonly number[] = [0], zskTag?: number): string {
     const head = this.#head();
-    const rrsets = { ttl: ++this.#ttl, keys: [head.key.tag], cds: [head.key.tag] };
+    const zsks = zskTag === undefined ? [] : [{ ...head.key, flags: 256, tag: zskTag }];
+    const dnskeys = [head.key, ...zsks];
+    const rrsets = { ttl: ++this.#ttl, keys: dnskeys.map(({ tag }) => tag), cds: [head.key.tag] };
     const bundles = days.map((from) => ({
       inception: this.start + from * day,
       expiration: this.start + (from + 21) * day,
       ...rrsets,
     }));
-    return formatStatement({ action: "sign", ...head, dnskeys: [head.key], bundles });
+    return formatStatement({ action: "sign", ...head, dnskeys, bundles });
   }
 
   submit(text: string, by: readonly SshSigner[] = approvers): string {

@@ -189,6 +189,8 @@ describe("the plan of a ceremony", () => {
 
   it("finds a KSK that leaves although no CDS record has replaced it", async () => {
     const sign = [role(ksk, 0, 30), role(next, 12)];
+    const both = await examplePlan({ sign: [role(ksk, 0, 1), role(next)], cds: [role(next)] });
+    expect(handoverOf(both)).to.include({ tag: keyTagOf(ksk) });
     for (const cds of [[], [role(ksk, 0, 5)]])
       expect(handoverOf(await examplePlan({ sign, cds }))).to.include({ tag: keyTagOf(ksk) });
   });

@@ -67,6 +67,19 @@ describe("typed and pasted input", function () {
     expect(() => parseToken("dns=“a”", [])).to.throw(InvalidArgumentError);
   });
 
+  it("reads the dates of date(1) and JavaScript if they name their time zone", () => {
+    for (const text of [
+      "Mon Mar  1 02:00:00 PM UTC 2027",
+      "Mon Mar  1 09:00:00 EST 2027",
+      "March 1, 2027 14:00 UTC",
+      "Mon 01 Mar 2027 02:00:00 PM UTC",
+      "Mon Mar 01 2027 15:00:00 GMT+0100 (Central European Standard Time)",
+    ])
+      expect(timeOf(text), text).to.equal(Date.UTC(2027, 2, 1, 14));
+    for (const text of ["February 30, 2027 14:00 UTC", "01/02/2027 14:00 UTC"])
+      expect(() => timeOf(text), text).to.throw("not a valid time");
+  });
+
   it("reads a time in each unambiguous form", () => {
     for (const text of [
       "2027-03-01T12:00",
@@ -141,6 +154,10 @@ describe("typed and pasted input", function () {
         ])
       ).text;
     expect(await guard("--zone", "a.com", "--zone=b.com")).to.include("--zone takes one value");
+    expect(await guard("--zone", "a.com", "--zone=a.com")).to.not.include("--zone");
+    const lists = ["--config", dir, "key", "redeal", "k", "--nodes", "n1,n2", "--nodes", "n2,n3"];
+    const { text } = await run(process.execPath, [thsmProgram, ...lists]);
+    expect(text).to.include("--nodes is repeated, and only its last value counts");
     expect(await guard("--delay", "1d", "--delay", "2d")).to.include("--delay is repeated");
   });
 

@@ -1,6 +1,6 @@
 /** @module What `thsm status` reports on locked and guarded keys. */
 import { expect } from "chai";
-import { statementId } from "../../src/ceremony/statement-text.js";
+import { parseStatement, statementId } from "../../src/ceremony/statement-text.js";
 import { approvalsOf } from "../../src/client/status/approvals.js";
 import { findingsOfGuards, guardedKeysOf, withMoveAdvice } from "../../src/client/status/guards.js";
 import { day, GuardedHistory } from "../audit/guarded-history.js";
@@ -75,6 +75,32 @@ describe("thsm status on guarded keys", () => {
     expect(on(0)).to.include({ end: 41, warns: false, notes: "" });
     const days = [19, 20, 50, 61, 79, 80, 500];
     expect(days.filter((today) => on(today).warns)).to.deep.equal([20, 50, 80, 500]);
+  });
+
+  it("does not count the bundles that a later, shorter SKR has replaced", () => {
+    history.guard();
+    report(history.submit(history.signText([0, 20, 40, 60, 80])), 101);
+    report(history.submit(history.signText([10, 20])), 41);
+    expect(on(15)).to.include({ end: 41, warns: true });
+  });
+
+  it("warns if the ZSK changes between two SKRs, at a time that neither covers", () => {
+    const { tag } = parseStatement(history.guardText()).key;
+    history.guard();
+    report(history.submit(history.signText([0, 20], tag ^ 1)), 41);
+    report(history.submit(history.signText([35, 55, 75], tag ^ 1)), 96);
+    expect(on(25)).to.include({ end: 96, warns: false });
+    report(history.submit(history.signText([35, 55, 75], tag ^ 2)), 96);
+    expect(on(25)).to.include({ end: 96, warns: true });
+    expect(on(36).warns).to.equal(false);
+  });
+
+  it("warns about a KSK that was in use before its guard, until it has signed an SKR", () => {
+    history = new GuardedHistory("open");
+    history.guard();
+    expect(on(0)).to.include({ end: undefined, warns: true });
+    report(history.submit(history.signText([0, 20, 40])), 61);
+    expect(on(0).warns).to.equal(false);
   });
 
   it("does not count vetoed bundles", () => {

@@ -6,6 +6,7 @@ import { inceptionOffset } from "../../ceremony/plan.js";
 import { statementTime } from "../../ceremony/statement-text.js";
 import type { Bundle } from "../../ceremony/statement.js";
 import { guardsOf, signStatementsOf } from "../../keys/guard-record.js";
+import { originOf } from "../../keys/guard-terms.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { SignRecord } from "../../keys/statement-record.js";
 import { dayMs } from "../../util/durations.js";
@@ -34,22 +35,22 @@ export function approvalsOf(records: readonly KeyRecord[], nowMs: number): Appro
   for (const [zone, keys] of groupKeys(records, zoneOf)) {
     const active = keys.filter(({ state }) => state === "active");
     if (active.length === 0) continue;
-    const statements = keys.flatMap((record) =>
+    const stocks = keys.map((record) =>
       signStatementsOf(record)
         .filter(({ statement }) => statement.zone === zone)
         .map((one) => stockOf(record, one, nowMs / 1000)),
     );
-    const run = runOf(
-      statements.flatMap(({ bundles }) => bundles),
-      nowMs / 1000,
-    );
+    const statements = stocks.flat();
+    const run = runOf(stocks.flatMap(importedFrom), nowMs / 1000);
     const times = run && {
       approvedUntil: statementTime(run.end),
       renewBefore: statementTime(run.renewBefore),
     };
     found.zones.push({ zone, ...times });
     found.notes.push(...statements.flatMap(({ note }) => note ?? []));
-    if (statements.length === 0 || 1000 * (run?.renewBefore ?? 0) - nowMs > warningMs) continue;
+    // A key that was born open may sign a zone already, with an SKR from before its guard.
+    const isInUse = statements.length > 0 || active.some((one) => originOf(one).born === "open");
+    if (!isInUse || 1000 * (run?.renewBefore ?? 0) - nowMs > warningMs) continue;
     const what =
       times === undefined
         ? "has no signed bundle"
@@ -118,16 +119,29 @@ function stockOf(
   };
 }
 
+/** The import of an SKR removes the stored bundles from its first one on, even if it ends before them. */
+function importedFrom(stocks: readonly Stock[]): SignedBundle[] {
+  return stocks.reduce<SignedBundle[]>((stored, { bundles }) => {
+    const start = bundles[0]?.inception ?? Infinity;
+    const kept = stored.filter(({ inception }) => inception < start);
+    return [...kept, ...bundles];
+  }, []);
+}
+
 /** The bundles up to the next gap. */
 function runOf(
   bundles: readonly SignedBundle[],
   now: number,
 ): { end: number; renewBefore: number } | undefined {
-  let [end, renewBefore] = [0, 0];
+  let [end, renewBefore, keys, isInterrupted] = [0, 0, "", false];
   for (const bundle of bundles.toSorted(byInception)) {
     if (end > 0 && bundle.inception > Math.max(end, now)) break;
+    // The keys change between two SKRs, at a time that neither of them covers.
+    isInterrupted ||=
+      end > 0 && bundle.inception > Math.max(renewBefore, now) && bundle.keys.join() !== keys;
     end = Math.max(end, bundle.expiration);
-    renewBefore = Math.max(renewBefore, bundle.renewBefore);
+    if (!isInterrupted) renewBefore = Math.max(renewBefore, bundle.renewBefore);
+    keys = bundle.keys.join();
   }
   return end > 0 ? { end, renewBefore } : undefined;
 }

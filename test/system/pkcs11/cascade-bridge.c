@@ -112,7 +112,10 @@ static void check_out(struct pooled *one)
   if (one->session == 0) CALL(C_OpenSession(slot, CKF_SERIAL_SESSION | CKF_RW_SESSION, NULL, NULL, &one->session));
   CALL(C_GetSessionInfo(one->session, &info));
   CALL(C_GetSessionInfo(one->session, &info));
-  if (info.state != CKS_RW_USER_FUNCTIONS) CALL(C_Login(one->session, CKU_USER, (CK_BYTE *)pin, strlen(pin)));
+  if (info.state == CKS_RW_USER_FUNCTIONS) return;
+  /* With any token, another thread's login can end between the two calls. The bridge then fails the request. */
+  CK_RV result = p11->C_Login(one->session, CKU_USER, (CK_BYTE *)pin, strlen(pin));
+  REQUIRE(result == CKR_OK || result == CKR_USER_ALREADY_LOGGED_IN);
 }
 
 static CK_ULONG find(CK_SESSION_HANDLE session, CK_ATTRIBUTE *template, CK_ULONG size, CK_OBJECT_HANDLE *first)
