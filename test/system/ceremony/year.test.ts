@@ -197,19 +197,25 @@ function range(start: number, end: number, step: number): number[] {
  * are due, and has renewed its signatures. Returns the tags of the ZSKs that sign.
  */
 async function caughtUp(
-  { port, clock, runCron }: Zone,
+  { port, clock, runCron, server }: Zone,
   bundles: readonly Block[],
 ): Promise<string[]> {
   const questions = [
     ...["DNSKEY", "CDS", "CDNSKEY", "NS"].map((type) => `example.com ${type}`),
     ...["www", "n0"].map((name) => `${name}.example.com A`),
   ];
+  let read = server.said.length;
   await runCron();
   let answers = "";
   const rrsigs = (): RegExpExecArray[] => [
     ...answers.matchAll(/IN\s+RRSIG\s+(\w+) \d+ \d+ \d+ (\d+) \d+ (\d+)/g),
   ];
   await until("the server has caught up", async () => {
+    // If an import coincides with re-signing, BIND postpones that by five minutes, which must pass on its clock.
+    if (server.said.includes("add_sigs -> no available SKR bundle", read)) {
+      read = server.said.length;
+      clock.advanceTo(clock.now + 301);
+    }
     answers = await dig(port, ...questions);
     const served = [...answers.matchAll(/IN\s+C?DNSKEY\s+\d+ 3 \d+ (\S+)/g)].map(
       ([, key = ""]) => key,
