@@ -95,7 +95,7 @@ export interface GuardStatement extends StatementHead, GuardHolders {
   /** If present, the holders are those to which the key may move. */
   readonly move?: {
     readonly lost: readonly string[];
-    /** All other holders, if they are fewer than k. Their confirmations then bring the guard into force. */
+    /** All other holders, if they are fewer than k, or the holders of an earlier dealing. Their confirmations then bring the guard into force. */
     readonly survivors?: readonly string[] | undefined;
     /** Holders that may get a new share without proving that of this epoch. */
     readonly repair?: { readonly nodes: readonly string[]; readonly epoch: number } | undefined;

@@ -4,7 +4,8 @@
  */
 import { hash } from "node:crypto";
 import { formatStatement } from "../ceremony/statement-text.js";
-import type { GuardStatement } from "../ceremony/statement.js";
+import type { GuardStatement, Statement } from "../ceremony/statement.js";
+import type { StepEvent } from "../streams/keys.js";
 import type { KeyRecord } from "./key-record.js";
 import type { GuardRecord } from "./statement-record.js";
 
@@ -25,6 +26,17 @@ export function approvingGuards(record: KeyRecord, id: string = record.guardId):
 /** As `approvingGuards`, in any history that NATS could show a node. Vetoes must allow for all of those. */
 export function possiblyApprovingGuards(record: KeyRecord, id: string = record.guardId): string[] {
   return lineOf(record, id, ({ statement }) => changesOnlyNodes(record, statement));
+}
+
+/** Whether the guard that the statement names no longer counts for this delivery. */
+export function isOutdated(
+  record: KeyRecord,
+  { action, guard }: Statement,
+  type: StepEvent<"deliver">["type"],
+): boolean {
+  if (action === "guard") return guard !== record.guardId;
+  const guards = type === "statement-vetoed" ? possiblyApprovingGuards : approvingGuards;
+  return !guards(record).includes(guard);
 }
 
 function lineOf(record: KeyRecord, id: string, keeps: (guard: GuardRecord) => boolean): string[] {

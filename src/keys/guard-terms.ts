@@ -15,7 +15,7 @@ import { identityFingerprint } from "../identity/console.js";
 import { custodianFingerprint } from "../identity/custodian.js";
 import { jointSchemeOf } from "../scheme/schemes.js";
 import type { Proposal } from "../streams/key-event.js";
-import type { DealingRecord } from "./dealing.js";
+import { holderNames, type DealingRecord } from "./dealing.js";
 import { exposuresOf } from "./exposure.js";
 import {
   isImportedProposal,
@@ -34,7 +34,7 @@ import {
 } from "./key-record.js";
 import { allowsType, mechanismOf } from "./limits.js";
 import { dnskeyOf, publicKeyObject } from "./public-key.js";
-import { optionsOf, repairedHolders } from "./redeal.js";
+import { canRedealFromEarlier, optionsOf, repairedHolders } from "./redeal.js";
 
 /** The key as the KSK of a zone, by default with its usual DNSSEC algorithm. Undefined if it cannot have that algorithm. */
 export function kskOf(
@@ -129,6 +129,22 @@ export function guardMismatch(
   if (expected.join() !== holderLines(guard).join())
     return "its threshold, nodes or backups are not those on record";
   return policyMismatch(proposal, guard);
+}
+
+/**
+ * The nodes that decide on a guard, and how many it takes. If the new holders of a move have failed, those of the earlier
+ * dealing do. The guard must then list survivors, so that release 0.3.0 skips it as a whole.
+ */
+export function confirmersOf(
+  record: KeyRecord,
+  { move }: GuardStatement,
+): { nodes: string[]; needed: number; isEarlier: boolean } {
+  const earlier =
+    move?.survivors &&
+    record.others.findLast((one) => canRedealFromEarlier(record, one, move.lost));
+  const dealing = earlier ?? record.dealing;
+  const needed = Math.max(dealing.threshold, record.dealing.threshold);
+  return { nodes: holderNames(dealing), needed, isEarlier: earlier !== undefined };
 }
 
 /** A guard can never be removed, so one that the key's policy contradicts would disable the key. */

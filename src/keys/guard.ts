@@ -12,16 +12,11 @@ import {
 } from "../ceremony/statement.js";
 import { HsmError } from "../errors.js";
 import type { KeyEvent, StepEvent } from "../streams/keys.js";
-import { holderNames, wasActivated, type DealingRecord } from "./dealing.js";
+import { wasActivated } from "./dealing.js";
 import { endChanges } from "./epochs.js";
 import { guardInForce, guardsOf, needsGuard, statementWith, vetoOf } from "./guard-record.js";
-import {
-  approvingGuards,
-  changesOnlyNodes,
-  possiblyApprovingGuards,
-  vetoDigest,
-} from "./guard-succession.js";
-import { changeViolation, guardMismatch } from "./guard-terms.js";
+import { changesOnlyNodes, isOutdated, vetoDigest } from "./guard-succession.js";
+import { changeViolation, confirmersOf, guardMismatch } from "./guard-terms.js";
 import { dealingsOf, type KeyRecord, type Members, type Outcome } from "./key-record.js";
 import { conflict, unauthorised } from "./refusal.js";
 import type { StatementRecord, StatementState, VetoRecord } from "./statement-record.js";
@@ -52,17 +47,6 @@ export function deliverStatement(
     if (error instanceof HsmError) return conflict(error.message);
     throw error;
   }
-}
-
-/** Whether the guard that the statement names no longer counts for this delivery. */
-export function isOutdated(
-  record: KeyRecord,
-  { action, guard }: Statement,
-  type: StepEvent<"deliver">["type"],
-): boolean {
-  if (action === "guard") return guard !== record.guardId;
-  const guards = type === "statement-vetoed" ? possiblyApprovingGuards : approvingGuards;
-  return !guards(record).includes(guard);
 }
 
 type Delivered = Pick<StatementRecord, "id" | "statement" | "hash">;
@@ -225,12 +209,17 @@ export function recordReceipt(
   // Release 0.3.0 skips rejections, so confirmations must count in spite of them.
   const isOpen = guard?.state === "pending" || guard?.state === "rejected";
   if (!isOpen || (type !== "guard-rejected" && guard.confirmed.includes(node))) return before;
-  const holders = holderNames(before.dealing);
-  if (!holders.includes(node))
+  const { nodes, needed } = confirmersOf(before, guard.statement);
+  if (!nodes.includes(node))
     return dealingsOf(before).some(({ parties }) => parties.includes(node))
       ? before
       : unauthorised(`${node} has no share of this key`);
-  if (type === "guard-rejected") return reject(before, guard, node);
+  if (type === "guard-rejected") {
+    const rejected = [...new Set([...(guard.rejected ?? []), node])];
+    // It takes k holders, so that compromised ones can neither end a guard nor silence the warnings about it.
+    const isFinal = nodes.filter((one) => rejected.includes(one)).length >= needed;
+    return withStatement(before, id, { rejected, state: isFinal ? "rejected" : guard.state });
+  }
   const { continued = [] } = guard;
   if (event.type === "guard-continued") {
     // The digest also differs if a veto has overtaken the event. The approvals then end, which is safe.
@@ -243,10 +232,10 @@ export function recordReceipt(
   if (guardMismatch(members, before, guard.statement) !== undefined)
     return withStatement(before, id, { state: "outdated" });
   const confirmed = [...guard.confirmed, node];
-  if (!areEnough(before.dealing, guard.statement, confirmed)) {
+  if (!areEnough(before, guard.statement, confirmed)) {
     return withStatement(before, id, { confirmed });
   }
-  const keepsApprovals = areEnough(before.dealing, guard.statement, continued);
+  const keepsApprovals = areEnough(before, guard.statement, continued);
   const guarded = {
     ...withGuardId(before, id, keepsApprovals),
     wasGuarded: true,
@@ -258,30 +247,14 @@ export function recordReceipt(
   );
 }
 
-/** It takes k holders, so that compromised ones can neither end a guard nor silence the warnings about it. */
-function reject(
-  before: KeyRecord,
-  { id, rejected: earlier = [] }: StatementRecord,
-  node: string,
-): KeyRecord {
-  if (earlier.includes(node)) return before;
-  const rejected = [...earlier, node];
-  const holders = holderNames(before.dealing).filter((one) => rejected.includes(one));
-  const isFinal = holders.length >= before.dealing.threshold;
-  return withStatement(before, id, { rejected, ...(isFinal && { state: "rejected" }) });
-}
-
 /** `guardMismatch` allows survivors only under the approvers' authority, so a recovery always needs k holders. */
-function areEnough(
-  dealing: DealingRecord,
-  guard: GuardStatement,
-  confirmed: readonly string[],
-): boolean {
-  const holders = holderNames(dealing).filter((node) => confirmed.includes(node));
-  if (holders.length >= dealing.threshold) return true;
+function areEnough(record: KeyRecord, guard: GuardStatement, by: readonly string[]): boolean {
+  const { nodes, needed } = confirmersOf(record, guard);
+  const holders = nodes.filter((node) => by.includes(node));
+  if (holders.length >= needed) return true;
   const { survivors = [], lost = [] } = guard.move ?? {};
   return (
-    survivorsFault(dealing, survivors, lost) === undefined &&
+    survivorsFault(record.dealing, survivors, lost) === undefined &&
     survivors.every((node) => holders.includes(node))
   );
 }

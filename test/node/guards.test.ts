@@ -447,6 +447,31 @@ describe("guards on nodes", function () {
         expect(people.signers(early)).to.deep.equal([]);
       });
 
+      it("go back to the earlier holders if a new one dies before it confirms its share", async () => {
+        const [before, after] = [
+          ["n1", "n2"],
+          ["n1", "n3"],
+        ];
+        await move(before);
+        await allow(after);
+        rig.tamper = (body) =>
+          body.type === "joint-confirmed" && body.node === "n3" ? undefined : body;
+        await rig.complete([1, 2], { ...guarded(), redeal: await rig.request(nodes, {}, after) });
+        rig.running.delete("n3");
+        const text = draftMove(cluster, rig.record, { keyId, nodes: before, lost: ["n3"] })!;
+        await people.decide(await people.submit(text), ["n1"]);
+        expect(progressOf(cluster, rig.record, statementId(text))).to.deep.include({
+          awaits: "confirmations",
+          nodes: ["n2"],
+        });
+        await people.decide(text, ["n2"]);
+        const { hash: proposal } = rig.record.others.at(-1)!;
+        const redeal = await rig.request(before, { proposal, lost: ["n3"] }, before);
+        await rig.complete([1, 2], { ...guarded(), proposal, redeal });
+        expect(rig.record.dealing.parties).to.deep.equal(before);
+        expect(guardGaps(rig.record, cluster)).to.deep.equal(complete);
+      });
+
       it("end approvals if anything else changes too, and bring none back", async () => {
         const changes = [
           { approvers: [a1, a2, a3, stranger] },

@@ -220,11 +220,9 @@ async function redeal(
     const { reason = "another choice of nodes", without, lost, wait } = flags;
     const wanted = new Set(requests.map(({ keyId }) => keyId));
     const keys = (await Promise.all(client.tokens.map((token) => client.keys(token)))).flat();
-    requireEffect(
-      lost,
-      keys.filter(({ keyId }) => wanted.has(keyId)),
-    );
-    const resharable = keys.filter((one) => wanted.has(one.keyId) && one.usesResharing === true);
+    const chosen = keys.filter(({ keyId }) => wanted.has(keyId));
+    requireEffect(lost, chosen);
+    const resharable = chosen.filter((one) => one.usesResharing === true);
     if (!usesDealer) for (const { keyId } of resharable) reshared.add(keyId);
     for (const warning of resharingWarnings(resharable, usesDealer)) printMessage(oneLine(warning));
     const timeoutMs = wait * 60_000;

@@ -10,7 +10,8 @@ import {
   statementWith,
   vetoOf,
 } from "../../keys/guard-record.js";
-import { deliverStatement, isOutdated } from "../../keys/guard.js";
+import { isOutdated } from "../../keys/guard-succession.js";
+import { deliverStatement } from "../../keys/guard.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { isRefusal } from "../../keys/refusal.js";
 import { formatVersion } from "../../streams/fields.js";

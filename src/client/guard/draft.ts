@@ -61,19 +61,19 @@ export function draftGuard(
     quorum,
     approvers,
     ...holdersOf(cluster, record, move && { ...move, parties: move.nodes }),
-    ...(move && { move: lossesOf(move) }),
+    ...(move && { move: lossesOf(record, move) }),
   };
   const mismatch = guardMismatch(cluster, record, guard);
   if (mismatch !== undefined) refuse(record, `this guard does not fit: ${mismatch}`);
   return formatStatement(guard);
 }
 
-function lossesOf(plan: RedealPlan): NonNullable<GuardStatement["move"]> {
-  const { lost, survivors, absent, record } = plan;
+function lossesOf(present: KeyRecord, plan: RedealPlan): NonNullable<GuardStatement["move"]> {
+  const { lost, survivors, holders, absent, record } = plan;
   const nodes = repairedHolders(record.dealing, absent);
   return {
     lost,
-    survivors,
+    survivors: record.dealing.hash === present.dealing.hash ? survivors : holders,
     ...(nodes.length > 0 && { repair: { nodes, epoch: record.dealing.epoch } }),
   };
 }

@@ -11,7 +11,7 @@ import {
   statementWith,
   vetoOf,
 } from "../../keys/guard-record.js";
-import { holdersOf } from "../../keys/guard-terms.js";
+import { confirmersOf, holdersOf } from "../../keys/guard-terms.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { StatementInfo, StatementProgress } from "../api.js";
 
@@ -45,7 +45,7 @@ function nextStep(cluster: Cluster, record: KeyRecord, id: string): Step | undef
   }
   const { statement, state, confirmed = [] } = statementWith(record, id) ?? {};
   if (statement?.action !== "guard") return undefined;
-  const holders = holderNames(record.dealing).filter(
+  const holders = confirmersOf(record, statement).nodes.filter(
     (node) => statement.move?.lost.includes(node) !== true,
   );
   if (state === "pending")

@@ -8,9 +8,9 @@ import type { Cluster } from "../../identity/cluster.js";
 import { NodeConsole, type ConsoleVerdict } from "../../identity/console.js";
 import { guardsFolder, type GuardListing, type ShownGuard } from "../../identity/guard-console.js";
 import { eraseDrafts, syncDirectory } from "../../identity/secret-file.js";
-import { holderNames } from "../../keys/dealing.js";
 import { guardInForce, guardsOf } from "../../keys/guard-record.js";
 import { changesOnlyNodes, vetoDigest } from "../../keys/guard-succession.js";
+import { confirmersOf } from "../../keys/guard-terms.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { unconfirmedNodes } from "../../keys/settlement.js";
 import type { GuardRecord } from "../../keys/statement-record.js";
@@ -237,9 +237,12 @@ export class Guards {
   }
 
   async #reportRejected(key: string): Promise<void> {
+    const record = this.#recordOf(key);
     for (const { guard } of this.#waits.get(key) ?? []) {
-      const isRejected = guard.state === "pending" && this.#verdicts.get(guard.id) === "reject";
-      if (isRejected && this.#isHolder(key)) await this.#publishOnce("guard-rejected", key, guard);
+      if (!record || guard.state !== "pending" || this.#verdicts.get(guard.id) !== "reject")
+        continue;
+      if (confirmersOf(record, guard.statement).nodes.includes(this.#options.node))
+        await this.#publishOnce("guard-rejected", key, guard);
     }
   }
 
@@ -326,18 +329,14 @@ export class Guards {
   }
 
   #mayConfirm({ hash, statement }: GuardRecord): boolean {
-    const { cluster, directory } = this.#options;
-    const dealing = this.#recordOf(statement.keyId)?.dealing;
-    if (dealing === undefined || !this.#isHolder(statement.keyId)) return false;
+    const { cluster, directory, node } = this.#options;
+    const record = this.#recordOf(statement.keyId);
+    if (record === undefined) return false;
+    const { nodes, isEarlier } = confirmersOf(record, statement);
     // Fewer than k holders must not overrule one that still serves.
-    const { survivors } = statement.move ?? {};
-    if (survivors && whyNotRetired(cluster, dealing, survivors) !== undefined) return false;
-    return !directory.hasPublished("guard-confirmed", hash);
-  }
-
-  #isHolder(key: string): boolean {
-    const dealing = this.#recordOf(key)?.dealing;
-    return dealing !== undefined && holderNames(dealing).includes(this.#options.node);
+    const survivors = isEarlier ? undefined : statement.move?.survivors;
+    if (survivors && whyNotRetired(cluster, record.dealing, survivors) !== undefined) return false;
+    return nodes.includes(node) && !directory.hasPublished("guard-confirmed", hash);
   }
 
   async #publishOnce(
