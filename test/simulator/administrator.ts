@@ -44,6 +44,13 @@ export function approveGuard(world: World, name: string, { id, administrators }:
   );
 }
 
+export function rejectGuard(world: World, name: string, { id, rejectedBy }: Written): void {
+  rejectedBy.add(name);
+  runConsole(world.node(name), ["reject", id]).catch((error: unknown) =>
+    noteFailure(world, name, error),
+  );
+}
+
 function noteFailure(world: World, name: string, error: unknown): void {
   world.trace?.(`    ${name}: thsm node approve: ${describeError(error)}`);
   // A power cut may remove the draft of the verdict.
@@ -51,12 +58,16 @@ function noteFailure(world: World, name: string, error: unknown): void {
     world.violate("defect", describeError(error));
 }
 
-async function runApprove({ dataDir }: SimulatedNode, flags: readonly string[]): Promise<void> {
+function runApprove(node: SimulatedNode, flags: readonly string[]): Promise<void> {
+  return runConsole(node, ["approve", "--allow-dealer", ...flags]);
+}
+
+async function runConsole({ dataDir }: SimulatedNode, command: readonly string[]): Promise<void> {
   const config = join(dataDir, "node.toml");
   await writeFile(config, `dataDir = "${dataDir}"\n`);
   const program = new Command().option("--config <file>").option("--quiet");
   addConsoleCommands(program.command("node"), program);
-  const words = ["--quiet", "--config", config, "node", "approve", "--allow-dealer", ...flags];
+  const words = ["--quiet", "--config", config, "node", ...command];
   await program.parseAsync(words, { from: "user" });
   // A quiet command would print its result when this process fails.
   process.removeAllListeners("exit");

@@ -10,6 +10,7 @@ import { needsResharing, type DealingRecord } from "../../src/keys/dealing.js";
 import { nextEpoch } from "../../src/keys/epochs.js";
 import { usesResharing } from "../../src/keys/resharing.js";
 import { cutReason } from "../../src/streams/fields.js";
+import { requiringVersion } from "../../src/streams/key-event.js";
 import { createSealingKey } from "../../src/streams/sealing.js";
 import { shareMessage } from "../../src/streams/share-channel.js";
 import { approve } from "./administrator.js";
@@ -38,6 +39,8 @@ export interface NewKey extends Sharing {
   readonly hasCustodians: boolean;
   /** Applies only to a joint generation. */
   readonly isLocked?: boolean;
+  /** Fields of the first proposal, which include signing limits. */
+  readonly restrictions?: object | undefined;
   /** Parties that a joint generation leaves out. */
   readonly absent?: readonly string[];
   /** Makes it a session key. */
@@ -60,9 +63,12 @@ export class Dealer {
   readonly #world: World;
   readonly #client: SimulatedClient;
   readonly #key: string;
+  readonly #weakening: object;
   readonly #deadline = AbortSignal.timeout(dealLifetimeMs);
 
-  constructor(world: World, client: SimulatedClient, key: string) {
+  /** A compromised client changes the fields in `weakening` in its dealings. */
+  constructor(world: World, client: SimulatedClient, key: string, weakening: object = {}) {
+    this.#weakening = weakening;
     this.#world = world;
     this.#client = client;
     this.#key = key;
@@ -72,7 +78,12 @@ export class Dealer {
     const fault = generationFault(this.#client.bus.cluster.keys, wanted.threshold, undefined);
     if (fault === undefined && !wanted.isImported) return await this.#generateJointly(wanted);
     const imported = wanted.isImported ? { imported: true } : {};
-    const proposal = await this.#say({ ...firstProposal(wanted), ...imported });
+    const limited = wanted.restrictions && {
+      version: requiringVersion,
+      requires: ["limits"],
+      ...wanted.restrictions,
+    };
+    const proposal = await this.#say({ ...firstProposal(wanted), ...imported, ...limited });
     await this.#orEnd("abandoned", proposal, async () => {
       for (const event of attributesOf(wanted, proposal)) await this.#say(event);
       await this.#distribute(proposal);
@@ -175,9 +186,14 @@ export class Dealer {
 
   async #generateJointly(wanted: NewKey): Promise<void> {
     const { parties, absent = [], threshold } = wanted;
-    const proposal = await this.#say(
-      blankProposal(wanted, wanted.isLocked === true ? ["guard"] : []),
-    );
+    const features = [
+      ...(wanted.isLocked === true ? ["guard"] : []),
+      ...(wanted.restrictions ? ["limits"] : []),
+    ];
+    const proposal = await this.#say({
+      ...blankProposal(wanted, features),
+      ...wanted.restrictions,
+    });
     const dealers = parties.flatMap((node, index) => (absent.includes(node) ? [] : index + 1));
     const backup = wanted.hasCustodians ? custodianSetFields(custodians) : {};
     const dealing = await this.#dealJointly(
@@ -314,7 +330,10 @@ export class Dealer {
   }
 
   #say(fields: object): Promise<string> {
-    return this.#client.say(this.#key, fields);
+    return this.#client.say(
+      this.#key,
+      "epoch" in fields ? { ...fields, ...this.#weakening } : fields,
+    );
   }
 
   #until<T>(test: (record: KeyRecord) => T | false | undefined): Promise<T> {

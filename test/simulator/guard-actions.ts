@@ -7,27 +7,29 @@ import {
   type StatementHead,
 } from "../../src/ceremony/statement.js";
 import { holderNames } from "../../src/keys/dealing.js";
-import { guardInForce } from "../../src/keys/guard-record.js";
+import { guardInForce, statementWith } from "../../src/keys/guard-record.js";
+import { vetoDigest } from "../../src/keys/guard-succession.js";
 import { holdersOf, kskOf, originOf } from "../../src/keys/guard-terms.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { successionOf } from "../../src/keys/replacement.js";
 import { sshSignerOf, type SshSigner } from "../support/ssh-signer.js";
 import { pickKey, type Action, type Actions } from "./action.js";
-import { approveGuard } from "./administrator.js";
+import { approveGuard, rejectGuard } from "./administrator.js";
 import { asNode } from "./attacker.js";
 import type { SimulatedClient } from "./client.js";
 import { Dealer, type Sharing } from "./dealer.js";
 import type { Dice } from "./dice.js";
 import { guardDelaySeconds, sharesSigning, type Written } from "./guard-ledger.js";
 import { pickSharing, wait } from "./operations.js";
+import { seconds } from "./roster-actions.js";
 import type { World } from "./world.js";
 
-const approvers = ["a1", "a2", "a3"].map((name) => sshSignerOf(name));
+export const approvers: readonly SshSigner[] = ["a1", "a2", "a3"].map((name) => sshSignerOf(name));
 const [honest, compromised] = [approvers.slice(0, 2), approvers.slice(2)];
 const zone = "example.com.";
 
 /** One client's dealings with the statements of one key. Every client may be the attacker's, so it delivers them all. */
-class Ceremonies {
+export class Ceremonies {
   readonly world: World;
   readonly client: SimulatedClient;
   readonly #first: KeyRecord;
@@ -56,7 +58,7 @@ class Ceremonies {
       keys: tags,
       cds: tags,
     };
-    return this.#write({ action: "sign", ...head, dnskeys: [head.key], bundles: [bundle] }, by);
+    return this.write({ action: "sign", ...head, dnskeys: [head.key], bundles: [bundle] }, by);
   }
 
   guard(by: readonly SshSigner[], terms: Partial<GuardStatement> = {}, move?: Sharing): Written {
@@ -73,7 +75,7 @@ class Ceremonies {
       ...originOf(record),
       ...holdersOf(this.world.cluster, record, move),
     };
-    return this.#write({ action: "guard", ...this.#head(), ...people, ...holders, ...terms }, by);
+    return this.write({ action: "guard", ...this.#head(), ...people, ...holders, ...terms }, by);
   }
 
   /** Has the administrators of these nodes approve it once their consoles show it. Hostile nodes confirm at once. */
@@ -82,8 +84,11 @@ class Ceremonies {
     const { text, approvals, id, statement } = written;
     this.#say({ type: "statement-submitted", text, approvals }, (proposal) => {
       if (statement.action === "sign" || world.haveFaultsEnded) return;
+      const attestation = { type: "guard-continued", vetoes: vetoDigest(this.record) };
+      const receipts = [...(statement.move ? [attestation] : []), { type: "guard-confirmed" }];
       for (const { name } of world.hostile)
-        asNode(world, name, statement.keyId, { type: "guard-confirmed", proposal, statement: id });
+        for (const one of receipts)
+          asNode(world, name, statement.keyId, { ...one, proposal, statement: id });
     });
     await world.run();
     await world.tick(1000);
@@ -122,13 +127,17 @@ class Ceremonies {
     };
   }
 
-  #write(statement: Statement, by: readonly SshSigner[]): Written {
+  write(statement: Statement, by: readonly SshSigner[]): Written {
     const text = formatStatement(statement);
     const signed = {
       approvals: by.map((one) => one.sign(text)),
       isApproved: new Set(by).size >= 2,
     };
-    const seen = { administrators: new Set<string>(), closedBy: new Set<string>() };
+    const seen = {
+      administrators: new Set<string>(),
+      closedBy: new Set<string>(),
+      rejectedBy: new Set<string>(),
+    };
     const written = {
       id: statementId(text),
       text,
@@ -177,9 +186,14 @@ async function moveUnderGuard(
   sharing: Sharing,
   lost: string[],
   isApproved: boolean,
+  terms: Partial<GuardStatement> = {},
 ): Promise<string> {
   const { world, client } = key;
-  const done = await submitGuard(key, dice, key.guard(approvers, { move: { lost } }, sharing));
+  const done = await submitGuard(
+    key,
+    dice,
+    key.guard(approvers, { ...terms, move: { lost } }, sharing),
+  );
   await world.run();
   const { record } = key;
   const holders = holderNames(record.dealing).filter((node) => !lost.includes(node));
@@ -200,6 +214,28 @@ export const guardActions: Actions = {
     const sharing =
       parties.length < all.length ? { threshold, parties: all } : pickSharing(world, dice);
     return await moveUnderGuard(key, dice, sharing, [], true);
+  }),
+  "move with other terms": onKey((key, dice) => {
+    const terms = dice.pick([{ approvers: honest }, { maxValidity: 2 * 86_400 }]);
+    return moveUnderGuard(key, dice, key.record.dealing, [], true, terms);
+  }),
+  "unwanted guard": onKey(async (key, dice) => {
+    const { world } = key;
+    const written = key.guard(approvers, { authority: "administrators" });
+    await key.submit(written);
+    const { hash: proposal = "" } = statementWith(key.record, written.id) ?? {};
+    for (const { name } of proposal === "" ? [] : world.hostile)
+      asNode(world, name, key.record.keyId, {
+        type: "guard-rejected",
+        proposal,
+        statement: written.id,
+      });
+    const rejecting = dice
+      .some(world.honest, dice.below(world.honest.length + 1))
+      .map(({ name }) => name);
+    for (const node of rejecting) rejectGuard(world, node, written);
+    await seconds(world, 2);
+    return `guard ${written.id.slice(0, 6)} is rejected on [${rejecting.join()}], and by the hostile nodes`;
   }),
   "follow under a guard": onKey(async (key, dice) => {
     const { threshold, parties: before } = key.record.dealing;
@@ -239,12 +275,8 @@ export const guardActions: Actions = {
 };
 
 /** Whatever has happened, a recovery by the honest administrators lets a guarded key sign again. */
-export async function checkGuardRecovery(
-  world: World,
-  client: SimulatedClient,
-  record: KeyRecord,
-): Promise<void> {
-  const key = new Ceremonies(world, client, record);
+export async function checkGuardRecovery(key: Ceremonies): Promise<void> {
+  const { world, record } = key;
   await key.submit(
     key.guard(approvers, { authority: "administrators" }),
     world.honest.map(({ name }) => name),

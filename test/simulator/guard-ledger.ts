@@ -6,6 +6,7 @@
  *   A guard that changes only the nodes inherits those approvals that an honest holder had not closed when it attested to the vetoes.
  * - It replaces its guard only with two of: that guard's approvers, its administrator, and the whole delay.
  * - It deals only to the nodes of its guard, and never releases its share.
+ * - No guard ends as rejected unless an honest administrator has rejected it.
  * - Its receipts survive a power cut.
  */
 import { hash as digestOf } from "node:crypto";
@@ -28,6 +29,7 @@ export interface Written {
   /** The nodes whose administrators have approved it, and those that have reported its veto as stored. */
   readonly administrators: Set<string>;
   readonly closedBy: Set<string>;
+  readonly rejectedBy: Set<string>;
 }
 
 export class GuardLedger {
@@ -74,6 +76,7 @@ export class GuardLedger {
 
   /** Call this after each step. */
   checkSigning(): void {
+    this.#checkRejected();
     for (const node of this.#world.honest) {
       for (const written of this.statements.values()) {
         const { statement, isApproved, closedBy } = written;
@@ -105,6 +108,7 @@ export class GuardLedger {
     const isTrue = {
       "statement-closed": closed.includes(statement) && stored !== written,
       "guard-continued": written.statement.guard === stored?.id,
+      "guard-rejected": written.rejectedBy.has(node.name),
       "guard-confirmed": stored === written || this.#authority(node, stored, written) !== undefined,
       "guard-bound": hasShare ? stored === written : closed.includes(written.statement.guard),
     }[type];
@@ -126,6 +130,17 @@ export class GuardLedger {
       this.#violate(node, "deals in a way that its guard does not describe");
     } else
       this.#reach(node, parties === undefined ? "guarded key refreshed" : "guarded key reshared");
+  }
+
+  #checkRejected(): void {
+    const world = this.#world;
+    const records = [...world.clients.values()].flatMap(({ keys }) => [...keys.all()]);
+    for (const { id, state } of records.flatMap(({ statements }) => statements)) {
+      if (state !== "rejected") continue;
+      const { rejectedBy } = this.statements.get(id)!;
+      if (world.honest.some(({ name }) => rejectedBy.has(name))) world.reach("guard rejected");
+      else world.violate("guard", `hostile nodes have ended guard ${id.slice(0, 6)}`);
+    }
   }
 
   #countsUnder(guard: Written | undefined, written: Written): boolean {
@@ -186,7 +201,7 @@ export function sharesSigning(node: SimulatedNode, { statement }: Written): stri
 }
 
 /** The lines of a guard that a change of nodes must leave as they are. */
-export function termsOf(guard: Written | undefined): string | undefined {
+function termsOf(guard: Written | undefined): string | undefined {
   return guard?.text.replaceAll(/^(guard|nonce|authority|node|move|survivors|repair) .*\n/gm, "");
 }
 

@@ -16,6 +16,7 @@ export interface Mutation {
 const rule = "node/keys/erasure-rule.js";
 const waits = "node/keys/waits.js";
 const participant = "node/keys/joint-participant.js";
+const guardRules = "keys/guard.js";
 const guardChecks = "node/keys/guard-checks.js";
 
 function one(caughtBy: Mutation["caughtBy"], ...edit: Edit): Mutation {
@@ -129,6 +130,54 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     guardChecks,
     " && !closed.includes(id)",
     "",
+  ),
+  "approvals outlive a move only with the attested vetoes": one(
+    "veto hidden from a new holder",
+    guardRules,
+    " && event.vetoes === vetoDigest(before)",
+    "",
+  ),
+  "approvals outlive only a change of nodes": one(
+    3_000_031,
+    "keys/guard-succession.js",
+    "formatStatement(moved) === formatStatement(next)",
+    "true",
+  ),
+  "hostile nodes cannot reject a guard alone": one(
+    3_000_021,
+    guardRules,
+    "rejected.includes(one)).length >= needed",
+    "true).length > 0",
+  ),
+  "exit: rejections end a guard": one(
+    3_000_006,
+    "node/keys/guards.js",
+    "await this.#reportRejected(key)",
+    "",
+  ),
+  "exit: a former holder can be declared lost": one(
+    3_000_000,
+    "keys/redeal.js",
+    ", ...sharingNodes(before)",
+    "",
+  ),
+  "exit: earlier holders confirm a guard after a failed handover": one(
+    3_000_017,
+    "keys/guard-terms.js",
+    "earlier ?? record.dealing",
+    "record.dealing",
+  ),
+  "protection: a dealing keeps the key's restrictions": one(
+    15,
+    "keys/epochs.js",
+    "changed === undefined ?",
+    "true ?",
+  ),
+  "protection: a restored key is locked": one(
+    3_000_068,
+    guardRules,
+    "withGuardId(after, dealing.hash)",
+    "withGuardId({ ...after, wasGuarded: false, dealing: { ...dealing, requires: [] } }, dealing.hash)",
   ),
   // A node deals only while its own guard is the one that the rules apply.
   "the node or the rules limit a resharing to the guard's nodes": {

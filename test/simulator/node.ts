@@ -97,6 +97,11 @@ export class SimulatedNode {
     return this.#serving?.custody.kept ?? [];
   }
 
+  /** The metric behind the alert `ThsmGuardPending`. */
+  get pendingGuards(): number {
+    return [...(this.#serving?.custody.pendingGuards.values() ?? [])].reduce((a, b) => a + b, 0);
+  }
+
   /** The dealings whose shares `thsm status` counts on: the node is a holder, and does not report the share missing. */
   get countedOn(): string[] {
     if (this.#serving === undefined) return [];

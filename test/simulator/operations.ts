@@ -11,6 +11,7 @@ import { order } from "./administrator.js";
 import type { SimulatedClient } from "./client.js";
 import { Dealer, type NewKey, type Sharing } from "./dealer.js";
 import type { Dice } from "./dice.js";
+import { restrictions } from "./protections.js";
 import type { World } from "./world.js";
 
 const letGoMs = 40_000;
@@ -231,6 +232,8 @@ export function generate(
     isUndestroyable: world.destroyDelaySeconds > 0 && dice.oneIn(8),
     hasCustodians: dice.oneIn(2),
     isLocked: world.guards !== undefined && dice.oneIn(2),
+    // It takes no dice, so that the seeds that have found defects keep their plans.
+    restrictions: key < "c" ? restrictions : undefined,
     bond,
   };
   const spare = world.honest

@@ -5,6 +5,7 @@ import { Dice } from "./dice.js";
 import { brokerFaults, machineFaults } from "./faults.js";
 import { jointAttacks } from "./joint-attacks.js";
 import { jointOperations, longActions, operations } from "./operations.js";
+import { protectionActions } from "./protections.js";
 import { sessionActions } from "./sessions.js";
 import type { Setup } from "./world.js";
 import { rosterActions } from "./roster-actions.js";
@@ -19,6 +20,7 @@ export const actions: Actions = {
   ...longActions,
   ...rosterActions,
   ...guardActions,
+  ...protectionActions,
 };
 
 /** Actions that bear on each other, each list in its natural order. */
@@ -93,6 +95,19 @@ const mixedTopics: typeof topics = [
   ["replace a node", "restore", "guard", "ceremony"],
 ];
 
+const protectionTopics: typeof topics = [
+  ["drop a restriction", "wait", "drop a restriction"],
+  ["refresh", "drop a restriction", "restore"],
+];
+
+const exitTopics: typeof topics = [
+  ["ceremony", "move under a guard", "veto", "submit again"],
+  ["ceremony", "veto", "move under a guard", "roll back", "submit again"],
+  ["ceremony", "move with other terms", "move under a guard"],
+  ["unwanted guard", "submit again", "unwanted guard"],
+  ["unwanted guard", "move under a guard", "roll back"],
+];
+
 export interface Step {
   readonly action: string;
   /** For a step that is none of `actions`. */
@@ -110,7 +125,16 @@ export interface Plan {
 
 export function planOf(seed: number): Plan {
   if (seed >= firstLossSeed) return lossPlanOf(seed);
-  const [plan, dice] = [planWithoutRoster(seed), new Dice(-seed)];
+  const dice = new Dice(-seed);
+  const plan = planOfFamily(seed, dice);
+  // These steps come last and concern only some seeds, so the seeds that have found defects keep their plans.
+  if (seed % 20 === 15) return withTopics(plan, 2, protectionTopics, dice);
+  const hasExitTopics = plan.setup.hasGuards === true && [1, 6, 7].includes(seed % 10);
+  return hasExitTopics ? withTopics(plan, 2, exitTopics, dice) : plan;
+}
+
+function planOfFamily(seed: number, dice: Dice): Plan {
+  const plan = planWithoutRoster(seed);
   if (seed >= firstMixedSeed)
     return withTopics(withRoster(withGuards(plan, dice)), 2, mixedTopics, dice);
   if (seed >= firstGuardSeed) return withTopics(withGuards(plan, dice), 2, guardTopics, dice);

@@ -7,6 +7,7 @@
  */
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { canRedealFromEarlier } from "../../src/keys/redeal.js";
+import { guardInForce } from "../../src/keys/guard-record.js";
 import { holderNames } from "../../src/keys/dealing.js";
 import type { SimulatedClient } from "./client.js";
 import { Dealer } from "./dealer.js";
@@ -15,7 +16,8 @@ import { nameOf, type Key } from "./ledger.js";
 import { keep, wait } from "./operations.js";
 import { recoverStore } from "./store-recovery.js";
 import type { World } from "./world.js";
-import { checkGuardRecovery } from "./guard-actions.js";
+import { checkCompletion, checkRejections, redealGuarded } from "./exits.js";
+import { Ceremonies, checkGuardRecovery } from "./guard-actions.js";
 
 export async function checkRecovery(world: World): Promise<void> {
   const { broker, ledger, invariants } = world;
@@ -96,7 +98,11 @@ async function checkSigning(world: World, client: SimulatedClient, key: Key): Pr
   );
   if (signers.length >= world.setup.threshold) {
     world.reach("signs after the faults");
-    if (world.guards !== undefined) await checkGuardRecovery(world, client, record!);
+    if (world.guards === undefined) return;
+    world.protections.checkRecovered(client, record!);
+    const ceremonies = new Ceremonies(world, client, record!);
+    for (const check of [checkRejections, checkGuardRecovery, checkCompletion])
+      if (world.violation === undefined) await check(ceremonies);
   } else {
     const state = `${record?.state ?? "unknown"} with ${signers.length} honest signers`;
     world.violate("recovery", `${nameOf(key.first)} is ${state} after the faults`);
@@ -116,6 +122,12 @@ async function replaceHostileHolders(
   const lost = hostile.filter((node) =>
     [...base.parties, ...record.dealing.parties].includes(node),
   );
+  if (guardInForce(record) !== undefined) {
+    for (const node of world.hostile) node.stop();
+    await redealGuarded(new Ceremonies(world, client, record), parties, lost);
+    for (const node of world.hostile) world.startNode(node);
+    return world.reach("guarded key moved back");
+  }
   const approvers = holderNames(base).filter((node) => !hostile.includes(node));
   const move = { parties, threshold: world.setup.threshold, base, lost, approvers };
   world.command(client, () => new Dealer(world, client, record.keyId).redeal(record, move));

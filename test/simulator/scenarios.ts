@@ -9,11 +9,13 @@ import { reasonAfter } from "../../src/streams/erasures.js";
 import { asNode, proofOf } from "./attacker.js";
 import type { Store } from "./broker.js";
 import { repair } from "./faults.js";
+import { approvers, Ceremonies } from "./guard-actions.js";
 import { JointAttempt } from "./joint-attempt.js";
 import { bodyOf } from "./members.js";
 import type { SimulatedNode } from "./node.js";
 import { wait } from "./operations.js";
 import type { Plan } from "./plan.js";
+import { seconds } from "./roster-actions.js";
 import { dealNumbers } from "./scheme.js";
 import {
   generate,
@@ -21,6 +23,7 @@ import {
   refresh,
   requireSigning,
   requireSuccess,
+  reshare,
   scripted,
   show,
 } from "./script.js";
@@ -259,6 +262,34 @@ async function askNode(
   return (await console.read("report"))!;
 }
 
+/** n3 has never seen a veto, and gets its share in a history that lacks it. */
+async function vetoHiddenFromNewHolder(world: World): Promise<void> {
+  const key = (): Ceremonies =>
+    new Ceremonies(world, world.clients.get("alice")!, recordOf(world)!);
+  await key().submit(key().guard(approvers), two);
+  await seconds(world, 2);
+  const written = key().sign(approvers);
+  await key().submit(written);
+  await world.run();
+  world.node("n3").stop();
+  key().veto(written, approvers.slice(0, 1));
+  await seconds(world, 2);
+  requirePremise(written.closedBy.size === 2, "both holders store the veto");
+  await key().submit(
+    key().guard(approvers, { move: { lost: [] } }, { parties: three, threshold: 2 }),
+    two,
+  );
+  await seconds(world, 2);
+  const messages = world.broker.main.messages.filter(
+    (one) => bodyOf(one).type !== "statement-vetoed",
+  );
+  loseStore(world);
+  for (const message of messages) world.broker.append(world.broker.main, message);
+  await show(world, world.broker.main, true);
+  await requireSuccess(world, () => reshare(world, three));
+  requirePremise(!written.closedBy.has("n3"), "n3 never reads the veto");
+}
+
 const [two, three] = [
   ["n1", "n2"],
   ["n1", "n2", "n3"],
@@ -271,6 +302,7 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   "late revival": withKey(three, lateRevival, { destroyDelaySeconds: 30 }),
   "destruction in a false history": withKey(three, destructionInFalseHistory),
   "lost record of activity": withKey(three, lostActivityRecord),
+  "veto hidden from a new holder": withKey(two, vetoHiddenFromNewHolder, { hasGuards: true }),
   "wrong record": withKey(three, wrongRecord),
   "padded key log": withKey(three, paddedKeyLog, { hostileNodes: 1 }),
   "forged confirmation, no spare share": withKey(two, forgedConfirmation),

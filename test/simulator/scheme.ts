@@ -6,7 +6,8 @@ import { hash as digestOf, randomBytes } from "node:crypto";
 import { addScheme, type PublicRecord, type Refresh } from "../../src/scheme/index.js";
 import { toy, ToyKey } from "../keys/toy-scheme.js";
 
-export const schemeName = { algorithm: "toy", scheme: "tags" } as const;
+/** Signing limits need a real algorithm's name. */
+export const schemeName = { algorithm: "ed25519", scheme: "tags" } as const;
 const pointLength = 32;
 const tagLength = 16;
 
@@ -41,6 +42,7 @@ export function refreshed(numbers: Uint8Array, pieces: readonly Uint8Array[]): B
 
 class TaggedKey extends ToyKey {
   override readonly scheme = schemeName.scheme;
+  override readonly algorithm = schemeName.algorithm;
   override readonly record: PublicRecord;
   readonly point: Uint8Array;
 
@@ -70,4 +72,9 @@ export const refresh: Refresh = {
   isPiece: (_key, _party, commitments, piece) => Buffer.concat(commitments).equals(piece),
 };
 
-addScheme({ ...toy, ...schemeName, open: (record) => new TaggedKey(record), refresh });
+/** The planning of a redeal only asks whether a scheme has this function. */
+function recover(): never {
+  throw new TypeError("the simulator's dealers reconstruct no key");
+}
+
+addScheme({ ...toy, recover, ...schemeName, open: (record) => new TaggedKey(record), refresh });

@@ -36,12 +36,14 @@ export async function simulate(plan: Plan, trace?: (line: string) => void): Prom
     await world.run(hops);
     world.invariants.checkStatus();
     world.guards?.checkSigning();
+    world.protections.check();
   }
   if (world.violation === undefined) {
     story.push("the faults end");
     trace?.("the faults end:");
     world.entropy = new Dice((plan.steps[0]?.salt ?? 0) + 2);
     await checkRecovery(world);
+    world.protections.check();
   }
   const digest = digestOf("sha256", [...world.ledger.events.keys()].join(), "hex");
   const settled = world.ledger.settled.flatMap(({ body }) => body.purpose ?? []);

@@ -40,6 +40,8 @@ const states = [
   "signs after the faults",
   "started from a snapshot",
   "dealings forgotten",
+  ...["refresh", "redeal", "restore"].map((one) => `limits outlive a ${one}`),
+  "redeal without a restriction",
 ];
 
 const jointStates = [
@@ -117,6 +119,14 @@ describe("the simulator of the key life cycle", () => {
       "joint-confirmed forged",
       "history accepted",
       "guard recovered",
+      "approved RRset signed after a move",
+      ...["refresh", "redeal", "restore"].map((one) => `guard or lock outlives a ${one}`),
+      "guard outlives the faults",
+      "guard rejected",
+      "pending guard ended",
+      "former holder declared lost",
+      "guarded key moved back",
+      "guard and vetoes complete",
     );
   }).timeout(jointSeeds * 4000);
 
@@ -132,6 +142,7 @@ describe("the simulator of the key life cycle", () => {
     ];
     expect(summary.reached).to.include.keys(
       ...onNewNode.map((state) => `${state} on a new node`),
+      "guard and vetoes complete",
       "skr-expected",
       "skr-written",
       "replacement without the approvers",

@@ -15,6 +15,8 @@ export type Invariant =
   | "honest reports"
   | "membership"
   | "guard"
+  | "protection"
+  | "exit"
   | "recovery"
   | "defect";
 

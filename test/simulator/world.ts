@@ -14,6 +14,7 @@ import { Ledger } from "./ledger.js";
 import { bodyOf, clusterOf, type Body } from "./members.js";
 import { SimulatedNode } from "./node.js";
 import type { Invariant, Surroundings } from "./surroundings.js";
+import { Protections } from "./protections.js";
 import { RosterLedger } from "./roster-ledger.js";
 import { GuardLedger } from "./guard-ledger.js";
 
@@ -57,6 +58,7 @@ export class World implements Surroundings {
   readonly hostile: readonly SimulatedNode[];
   readonly clients: Map<string, SimulatedClient> = new Map<string, SimulatedClient>();
   /** The key ids that honest clients have used. */
+  readonly protections: Protections = new Protections(this);
   readonly keyIds: string[] = [];
   readonly reached: Set<string> = new Set<string>();
   /** The clients of the token in the newest cluster.toml. */
