@@ -59,7 +59,7 @@ describe("a wish to deal a key anew", () => {
   });
 
   it("says how many nodes an ECDSA key needs", async () => {
-    const proposal = { ...record.proposal, algorithm: "p256", scheme: "prss" };
+    const proposal = Object.assign({}, record.proposal, { algorithm: "p256", scheme: "prss" });
     const key = { ...record, proposal, dealing: { ...record.dealing, proposal, threshold: 3 } };
     const plan = (): unknown => planRedeal(cluster, key, { keyId, nodes: ["n1", "n3"] }, {});
     expect((await failure(plan, "ERR_INVALID_ARGUMENT")).message).to.include("at least 3 nodes");

@@ -3,7 +3,6 @@
  * about a key's guards, vetoes and moves. The retired and hostile nodes are gone for good, and in some runs an honest one is too.
  */
 import { parseStatement } from "../../src/ceremony/statement-text.js";
-import type { GuardStatement } from "../../src/ceremony/statement.js";
 import { draftMove } from "../../src/client/guard/draft.js";
 import { progressOf } from "../../src/client/guard/progress.js";
 import { planRedeal } from "../../src/client/redeal/plan.js";
@@ -99,7 +98,7 @@ export async function redealGuarded(
     const text = draftMove(cluster, key.record, { ...wish, lost });
     if (text !== undefined)
       await key.submit(
-        key.write(parseStatement(text) as GuardStatement, approvers),
+        key.write(parseStatement(text), approvers),
         world.nodeNames.filter((name) => world.node(name).isResponsive && !lost.includes(name)),
       );
     await seconds(world, 1);
