@@ -192,6 +192,9 @@ function range(start: number, end: number, step: number): number[] {
   return Array.from({ length: Math.ceil((end - start) / step) }, (_, i) => start + i * step);
 }
 
+/** How much of each server's log `caughtUp` has acted on. */
+const readOf = new WeakMap<object, number>();
+
 /**
  * Waits until the server has done the work of the time that the clock skipped: it serves the keys that
  * are due, and has renewed its signatures. Returns the tags of the ZSKs that sign.
@@ -204,17 +207,16 @@ async function caughtUp(
     ...["DNSKEY", "CDS", "CDNSKEY", "NS"].map((type) => `example.com ${type}`),
     ...["www", "n0"].map((name) => `${name}.example.com A`),
   ];
-  let read = server.said.length;
   await runCron();
   let answers = "";
   const rrsigs = (): RegExpExecArray[] => [
     ...answers.matchAll(/IN\s+RRSIG\s+(\w+) \d+ \d+ \d+ (\d+) \d+ (\d+)/g),
   ];
   await until("the server has caught up", async () => {
-    // If an import coincides with re-signing, BIND postpones that by five minutes, which must pass on its clock.
-    if (server.said.includes("add_sigs -> no available SKR bundle", read)) {
-      read = server.said.length;
-      clock.advanceTo(clock.now + 301);
+    // If an import coincides with signing, BIND postpones that by up to ten minutes, which must pass on its clock.
+    if (server.said.includes("no available SKR bundle", readOf.get(server))) {
+      readOf.set(server, server.said.length);
+      clock.advanceTo(clock.now + 601);
     }
     answers = await dig(port, ...questions);
     const served = [...answers.matchAll(/IN\s+C?DNSKEY\s+\d+ 3 \d+ (\S+)/g)].map(
