@@ -367,6 +367,12 @@ describe("guards on nodes", function () {
       ).to.deep.equal([]);
     });
 
+    it("reject a vetoed guard that a rollback has made pending again", async () => {
+      await people.veto(await people.submit(people.guardText()));
+      await rig.rewrite(({ type }) => type !== "statement-vetoed");
+      expect(rig.record.statements.at(-1)?.state).to.equal("rejected");
+    });
+
     it("obey an administrator's rejection, and count no time while the process is frozen", async () => {
       const text = await people.submit(people.guardText());
       await people.decide(text, ["n3"], "reject");

@@ -52,6 +52,8 @@ export interface Move extends Sharing {
   readonly lost: readonly string[];
   /** The nodes whose administrators approve. Undefined for a restore by custodians. */
   readonly approvers: readonly string[] | undefined;
+  /** For a resharing: the parties that have no share to prove. */
+  readonly absent?: readonly string[];
   /** `--dealer`. */
   readonly wantsDealer?: boolean;
   /** A resharing also makes a backup. */
@@ -140,6 +142,7 @@ export class Dealer {
       move.wantsDealer !== true &&
       usesResharing(this.#client.bus.cluster, record);
     const backup = move.hasCustodians === true ? custodianSetFields(custodians) : {};
+    const absent = move.absent?.length === 0 ? undefined : move.absent;
     const redealRequest = await this.#say({
       ...(restores === undefined
         ? { type: "redeal-proposed" }
@@ -152,7 +155,7 @@ export class Dealer {
       reason: "simulated",
       sealingKey,
       expires: this.#world.clock.time(dealLifetimeMs),
-      ...(isJoint ? { type: "reshare-proposed", sealingKey: undefined, ...backup } : {}),
+      ...(isJoint ? { type: "reshare-proposed", sealingKey: undefined, absent, ...backup } : {}),
     });
     await this.#orEnd("redeal-ended", redealRequest, async () => {
       if (isJoint) return await this.#reshare(redealRequest, base, approvers);

@@ -282,6 +282,9 @@ export async function checkGuardRecovery(key: Ceremonies): Promise<void> {
     world.honest.map(({ name }) => name),
   );
   await wait(world, 3);
+  // A node takes the guards that it has missed one at a time, and its wait for this one starts again after each.
+  for (let missed = 0; missed < 4 && world.honest.some((one) => one.pendingGuards > 0); missed++)
+    await wait(world, 3);
   const written = key.sign(honest);
   await key.submit(written);
   world.guards?.checkSigning();

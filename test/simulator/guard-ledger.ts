@@ -6,7 +6,7 @@
  *   A guard that changes only the nodes inherits those approvals that an honest holder had not closed when it attested to the vetoes.
  * - It replaces its guard only with two of: that guard's approvers, its administrator, and the whole delay.
  * - It deals only to the nodes of its guard, and never releases its share.
- * - No guard ends as rejected unless an honest administrator has rejected it.
+ * - No guard ends as rejected unless an honest administrator has rejected it, or an honest node has stored its veto.
  * - Its receipts survive a power cut.
  */
 import { hash as digestOf } from "node:crypto";
@@ -100,6 +100,7 @@ export class GuardLedger {
     this.#reach(node, type);
     if (type === "statement-closed") written.closedBy.add(node.name);
     const { closed } = stateOn(node, key);
+    if (type === "guard-rejected" && closed.includes(statement)) written.rejectedBy.add(node.name);
     if (type === "guard-continued")
       this.#attested.set(written, [...(this.#attested.get(written) ?? []), closed]);
     const hasShare = [...this.#world.ledger.of(node.name).shares].some(

@@ -152,7 +152,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
   "exit: rejections end a guard": one(
     3_000_006,
     "node/keys/guards.js",
-    "await this.#reportRejected(key)",
+    "await this.#reportRejected(record)",
     "",
   ),
   "exit: a former holder can be declared lost": one(

@@ -89,7 +89,7 @@ async function checkSigning(world: World, client: SimulatedClient, key: Key): Pr
     keep(world, client, before);
     await world.run();
   }
-  await replaceHostileHolders(world, client, recordOf());
+  if (!(await replaceHostileHolders(world, client, recordOf()))) return;
   const record = recordOf();
   if (key.isEnding) return;
   const holders = record?.state === "active" ? holderNames(record.dealing) : [];
@@ -109,28 +109,35 @@ async function checkSigning(world: World, client: SimulatedClient, key: Key): Pr
   }
 }
 
-/** docs/recovery.md, "After a restore that nobody ordered". The command chooses the earlier dealing in the same way. */
+/**
+ * docs/recovery.md, "After a restore that nobody ordered". The command chooses the earlier dealing in the same way.
+ * Returns false if the roster has retired too many of its holders, so that only a restore helps.
+ */
 async function replaceHostileHolders(
   world: World,
   client: SimulatedClient,
   record: KeyRecord | undefined,
-): Promise<void> {
+): Promise<boolean> {
   const hostile = world.hostile.map(({ name }) => name);
   const base = record?.others.findLast((one) => canRedealFromEarlier(record, one, hostile));
-  if (record?.state !== "active" || base === undefined) return;
+  if (record?.state !== "active" || base === undefined) return true;
   const parties = world.serving(world.honest).map(({ name }) => name);
   const lost = hostile.filter((node) =>
     [...base.parties, ...record.dealing.parties].includes(node),
   );
   if (guardInForce(record) !== undefined) {
+    if (holderNames(base).filter((node) => parties.includes(node)).length < base.threshold)
+      return false;
     for (const node of world.hostile) node.stop();
     await redealGuarded(new Ceremonies(world, client, record), parties, lost);
     for (const node of world.hostile) world.startNode(node);
-    return world.reach("guarded key moved back");
+    world.reach("guarded key moved back");
+    return true;
   }
   const approvers = holderNames(base).filter((node) => !hostile.includes(node));
   const move = { parties, threshold: world.setup.threshold, base, lost, approvers };
   world.command(client, () => new Dealer(world, client, record.keyId).redeal(record, move));
   await world.run();
   world.reach("hostile holders replaced");
+  return true;
 }

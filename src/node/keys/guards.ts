@@ -106,9 +106,9 @@ export class Guards {
       await this.#closeVetoed(record);
       await this.#reportNoShare(record);
       await this.#dropIfRestored(record);
+      await this.#reportRejected(record);
     }
     await this.#accept(key);
-    await this.#reportRejected(key);
     await this.#reportStored(key);
     this.#unfinished.delete(key);
     return this.#state.of(key).text !== before;
@@ -236,13 +236,13 @@ export class Guards {
     await this.#followWaits(key);
   }
 
-  async #reportRejected(key: string): Promise<void> {
-    const record = this.#recordOf(key);
-    for (const { guard } of this.#waits.get(key) ?? []) {
-      if (!record || guard.state !== "pending" || this.#verdicts.get(guard.id) !== "reject")
-        continue;
-      if (confirmersOf(record, guard.statement).nodes.includes(this.#options.node))
-        await this.#publishOnce("guard-rejected", key, guard);
+  /** A rollback can make a vetoed guard pending again. No console shows it, so the node rejects it by itself. */
+  async #reportRejected(record: KeyRecord): Promise<void> {
+    const { closed } = this.#state.of(record.keyId);
+    for (const guard of guardsOf(record).filter(({ state }) => state === "pending")) {
+      const isRejected = this.#verdicts.get(guard.id) === "reject" || closed.includes(guard.id);
+      if (isRejected && confirmersOf(record, guard.statement).nodes.includes(this.#options.node))
+        await this.#publishOnce("guard-rejected", record.keyId, guard);
     }
   }
 
