@@ -121,6 +121,8 @@ function isBetter(earlier: Version, later: Version): boolean {
   if ([...earlier.decisions].every((hash) => later.decisions.has(hash))) return false;
   // The later history has lost decisions. In doubt the key stays, because a client can destroy it again.
   if (isInUse(old) !== isInUse(next)) return isInUse(old);
+  // The nodes have stored the guard, and sign nothing in a history without it.
+  if (old.wasGuarded !== next.wasGuarded) return old.wasGuarded;
   return [...later.decisions].every((hash) => earlier.decisions.has(hash));
 }
 

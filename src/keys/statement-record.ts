@@ -26,11 +26,10 @@ export interface StatementRecord<Kind extends Statement = Statement> {
   readonly time: string;
   /** The names of those who approved it. */
   readonly approvedBy: readonly string[];
-  /** For a guard: the holders that have agreed to it, and the nodes that have stored it. */
+  /** For a guard: the holders that have agreed to it or rejected it, and the nodes that have stored it. */
   readonly confirmed: readonly string[];
-  readonly bound: readonly string[];
-  /** For a guard: the holders whose administrators have rejected it. */
   readonly rejected?: readonly string[];
+  readonly bound: readonly string[];
   /** For a guard that changes only the nodes: the holders that have attested to the vetoes, and whether they were enough. */
   readonly continued?: readonly string[];
   readonly keepsApprovals?: boolean;

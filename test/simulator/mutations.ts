@@ -179,6 +179,12 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "withGuardId(after, dealing.hash)",
     "withGuardId({ ...after, wasGuarded: false, dealing: { ...dealing, requires: [] } }, dealing.hash)",
   ),
+  "protection: a recovery prefers the history with the guard": one(
+    4_000_053,
+    "keys/histories.js",
+    "old.wasGuarded !== next.wasGuarded",
+    "false",
+  ),
   // A node deals only while its own guard is the one that the rules apply.
   "the node or the rules limit a resharing to the guard's nodes": {
     edits: [

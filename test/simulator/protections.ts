@@ -85,9 +85,7 @@ export class Protections {
 
   /** After the recovery, a guard or lock that all honest holders had stored is listed again. */
   checkRecovered(client: SimulatedClient, record: KeyRecord): void {
-    const { guards, honest, broker } = this.#world;
-    // Without a recovery of the store, an overwritten event may hide the guard until it is submitted again.
-    if (broker.hasLied && !broker.hasLostEvents) return;
+    const { guards, honest } = this.#world;
     const holders = honest.filter(({ name }) => holderNames(record.dealing).includes(name));
     if (!holders.every((node) => guards?.storedOn(node, record.keyId) !== undefined)) return;
     if (isGuarded(plain(client.keys.info(record)))) this.#world.reach("guard outlives the faults");
