@@ -152,7 +152,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
   "exit: rejections end a guard": one(
     3_000_006,
     "node/keys/guards.js",
-    "await this.#reportRejected(key)",
+    "await this.#reportRejected(record)",
     "",
   ),
   "exit: a former holder can be declared lost": one(
@@ -178,6 +178,12 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     guardRules,
     "withGuardId(after, dealing.hash)",
     "withGuardId({ ...after, wasGuarded: false, dealing: { ...dealing, requires: [] } }, dealing.hash)",
+  ),
+  "protection: a recovery prefers the history with the guard": one(
+    4_000_053,
+    "keys/histories.js",
+    "old.wasGuarded !== next.wasGuarded",
+    "false",
   ),
   // A node deals only while its own guard is the one that the rules apply.
   "the node or the rules limit a resharing to the guard's nodes": {
