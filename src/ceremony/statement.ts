@@ -115,6 +115,13 @@ export function isSameKey(one: StatementKey, other: StatementKey | undefined): b
   return (["tag", "flags", "algorithm", "digest"] as const).every((of) => one[of] === other?.[of]);
 }
 
+export function listsSha1(statement: Statement): boolean {
+  return (
+    statement.action === "sign" &&
+    statement.dnskeys.some(({ algorithm }) => !statementAlgorithms.includes(algorithm))
+  );
+}
+
 /** Why the lines of a statement contradict each other, or exceed a limit. Undefined if they do not. */
 export function statementFault(statement: Statement): string | undefined {
   const { zone, key } = statement;

@@ -67,12 +67,13 @@ export function openRedeal(
     return conflict("its threshold, parties and identities are inconsistent");
   }
   const present = [...base.parties, ...dealing.parties];
-  const sharing = [...present, ...sharingNodes(before)];
+  const { restores, custodians, clients, survivors } = optionsOf(start.request);
+  // No holder approves a restore, so a forged one must not hide a former holder from later guards.
+  const sharing = restores === undefined ? [...present, ...sharingNodes(before)] : present;
   const other = lost.find((node) => !sharing.includes(node) || parties.includes(node));
   if (other !== undefined) {
     return conflict(`${other} cannot be declared lost: it holds no share, or is a new holder`);
   }
-  const { restores, custodians, clients, survivors } = optionsOf(start.request);
   const fault = custodians && custodianSetFault(custodians);
   if (fault !== undefined) return conflict(fault);
   const changesClientsOrCustodians = custodians !== undefined || clients !== undefined;

@@ -45,6 +45,8 @@ export interface VetoRecord {
   readonly id: string;
   /** The guard that the statement names. */
   readonly guard: string;
+  /** Release 0.3.0 skips such vetoes. They have their own quota, so that they displace no other in a replay. */
+  readonly needsUpgrade: boolean;
   readonly vetoedBy: readonly string[];
   /** Hash of the event that ended the statement. Undefined while a recovery has fewer than m vetoes. */
   readonly hash: string | undefined;

@@ -65,6 +65,7 @@ export function planSharing(
   record: KeyRecord,
   request: Pick<RedealTerms, "nodes" | "clients"> & { readonly threshold?: number | undefined },
   declaredLost: readonly string[],
+  former: readonly string[] = [],
 ): Omit<RedealPlan, "approvers" | "needed"> {
   const { nodes, clients } = request;
   const { dealing, proposal } = record;
@@ -105,8 +106,6 @@ export function planSharing(
   if (outsider !== undefined)
     refuse(record, `${outsider} is not a client of token ${proposal.token}`);
   const gone = lostNodes(cluster, declaredLost);
-  // Release 0.3.0 skips a request that names a former holder, so only the operator may add one.
-  const former = sharingNodes(present).filter((node) => declaredLost.includes(node));
   const lost = [...new Set([...dealing.parties, ...present.dealing.parties, ...former])].filter(
     (node) => gone.includes(node),
   );
@@ -136,7 +135,9 @@ export function planRedeal(
   const dealing =
     present.others.findLast((one) => canRedealFromEarlier(present, one, gone)) ?? present.dealing;
   const record = recordIn(present, dealing);
-  const sharing = planSharing(cluster, present, record, request, declaredLost);
+  // Release 0.3.0 skips a request that names a former holder, so only the operator may add one.
+  const former = sharingNodes(present).filter((node) => declaredLost.includes(node));
+  const sharing = planSharing(cluster, present, record, request, declaredLost, former);
   const { lost, threshold, clients } = sharing;
   const { repair = [] } = request;
   const leaving = repair.find((node) => !request.nodes.includes(node));

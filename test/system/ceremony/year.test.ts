@@ -166,7 +166,9 @@ describe(`a year of key ceremonies with ${programs.join(" and ")}`, function () 
 
 /** A step that happens once, when all zones have arrived. A zone that fails cancels it, so that the others do not wait. */
 function together(step: (zone: Zone) => Promise<void>) {
-  let [arrived, start, cancel] = [0, (_: Zone): void => {}, (): void => {}];
+  let arrived = 0;
+  let start!: (zone: Zone) => void;
+  let cancel!: () => void;
   const done = new Promise<Zone>((resolve, reject) => {
     [start, cancel] = [resolve, () => reject(new Error("another zone has failed"))];
   }).then(step);
