@@ -115,11 +115,11 @@ export function isSameKey(one: StatementKey, other: StatementKey | undefined): b
   return (["tag", "flags", "algorithm", "digest"] as const).every((of) => one[of] === other?.[of]);
 }
 
-export function listsSha1(statement: Statement): boolean {
-  return (
-    statement.action === "sign" &&
-    statement.dnskeys.some(({ algorithm }) => !statementAlgorithms.includes(algorithm))
-  );
+/** Whether release 0.3.0 cannot parse the statement. */
+export function needsUpgrade(statement: Statement): boolean {
+  return statement.action === "sign"
+    ? statement.dnskeys.some(({ algorithm }) => !statementAlgorithms.includes(algorithm))
+    : (statement.move?.survivors ?? statement.move?.repair) !== undefined;
 }
 
 /** Why the lines of a statement contradict each other, or exceed a limit. Undefined if they do not. */

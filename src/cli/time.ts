@@ -48,12 +48,14 @@ export function timeOf(text: string): number {
   const dayText = `${year}-${month}-${date}`;
   const ms = Date.parse(`${dayText}T${hour}:${minute}:${second}${offset ?? "+00"}:${rest}`);
   if (!Number.isNaN(ms) && new Date(dayText).toJSON()?.startsWith(dayText)) return ms;
-  // A month's name and a time zone leave nothing to guess. The day must exist.
+  // A month's name and a time zone leave nothing to guess. The day must exist, and the year must be stated.
   const [, first, last] = /^(?:\D+ (\d\d?),? |(?:\w+,? )?(\d\d?) [A-Z])/.exec(spaced) ?? [];
   const [written = ""] =
     /\b(?:UTC?|GMT|[ECMP][SD]T)\b(?:[+-]\d{4})?| [+-]\d{4}\b/.exec(spaced) ?? [];
   const asUtc = new Date(spaced.replace(written, " UTC"));
-  if (written !== "" && asUtc.getUTCDate() === Number(first ?? last)) return Date.parse(spaced);
+  const hasYear = spaced.split(" ").includes(`${asUtc.getUTCFullYear()}`);
+  if (written !== "" && hasYear && asUtc.getUTCDate() === Number(first ?? last))
+    return Date.parse(spaced);
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
     `${JSON.stringify(text)} is not a valid time: use a date that exists, in the form 2027-03-01 or 2027-03-01T12:00 for UTC, or 2027-03-01T13:00+01:00`,

@@ -6,7 +6,7 @@ import { approvalNamespace, sshSigner, vetoNamespace } from "../ceremony/ssh-sig
 import { parseStatement, statementId } from "../ceremony/statement-text.js";
 import {
   isSameKey,
-  listsSha1,
+  needsUpgrade,
   type Approver,
   type GuardStatement,
   type Statement,
@@ -147,12 +147,10 @@ function veto(
     return conflict("the veto is not signed by a present approver of the key");
   const { vetoedBy: earlier = [] } = vetoOf(before, id) ?? {};
   if (earlier.includes(name)) return before;
-  const needsUpgrade = listsSha1(statement);
+  const isNew = needsUpgrade(statement);
   const own = before.vetoes.filter(
     (one) =>
-      one.guard === statement.guard &&
-      one.vetoedBy.includes(name) &&
-      one.needsUpgrade === needsUpgrade,
+      one.guard === statement.guard && one.vetoedBy.includes(name) && one.needsUpgrade === isNew,
   );
   if (own.length >= maxEarlyVetoes && statementWith(before, id) === undefined) {
     return conflict(
@@ -165,7 +163,7 @@ function veto(
   const after = withVeto(before, {
     id,
     guard: statement.guard,
-    needsUpgrade,
+    needsUpgrade: isNew,
     vetoedBy,
     hash: isFinal ? hash : undefined,
     closed: [],

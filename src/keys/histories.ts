@@ -8,6 +8,7 @@ import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";
 import { parseSubject } from "../streams/subjects.js";
+import { guardsOf } from "./guard-record.js";
 import { dealingsOf, redealsOf, type KeyRecord } from "./key-record.js";
 import { KeyTracker } from "./key-tracker.js";
 
@@ -123,7 +124,15 @@ function isBetter(earlier: Version, later: Version): boolean {
   if (isInUse(old) !== isInUse(next)) return isInUse(old);
   // The nodes have stored the guard, and sign nothing in a history without it.
   if (old.wasGuarded !== next.wasGuarded) return old.wasGuarded;
+  const [had, has] = [guardIdsOf(old), guardIdsOf(next)];
+  if (had.length > has.length && has.every((id) => had.includes(id))) return true;
   return [...later.decisions].every((hash) => earlier.decisions.has(hash));
+}
+
+function guardIdsOf(record: KeyRecord): string[] {
+  return guardsOf(record).flatMap(({ id, state }) =>
+    state === "in-force" || state === "replaced" ? id : [],
+  );
 }
 
 function wasActive({ state }: KeyRecord): boolean {

@@ -10,7 +10,7 @@ import { softwareVersion } from "../package.js";
 import { clusterDigest } from "./cluster-digest.js";
 
 /** Increase this with every change to the saved state, or to the rules that produce it. */
-const stateVersion = 8;
+const stateVersion = 9;
 const maxBytes = 512 << 20;
 const digestBytes = 32;
 

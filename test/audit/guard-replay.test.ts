@@ -3,8 +3,10 @@ import { expect } from "chai";
 import { formatStatement, parseStatement, statementId } from "../../src/ceremony/statement-text.js";
 import type { SignStatement } from "../../src/ceremony/statement.js";
 import { sharingNodes, vetoOf } from "../../src/keys/guard-record.js";
+import { oneHistory } from "../../src/keys/histories.js";
 import type { KeyRecord, RedealRequest } from "../../src/keys/key-record.js";
 import { openRedeal } from "../../src/keys/redeal.js";
+import { assembleMessage } from "../../src/streams/envelope.js";
 import { GuardedHistory } from "./guarded-history.js";
 
 describe("the rules for guards since release 0.3.0", () => {
@@ -23,6 +25,34 @@ describe("the rules for guards since release 0.3.0", () => {
     const text = history.signText();
     history.veto(text);
     expect(vetoOf(history.record, statementId(text))?.hash).to.be.a("string");
+  });
+
+  it("let no vetoes of guards with a repair displace another veto", () => {
+    const history = new GuardedHistory();
+    history.guard();
+    const repair = { nodes: history.nodes.slice(0, 1), epoch: 0 };
+    for (let i = 0; i < 256; i++)
+      history.veto(history.guardText({ move: { lost: [], repair }, delay: i }));
+    expect(history.record.vetoes).to.have.length(256);
+    history.veto(history.signText());
+    expect(history.record.vetoes).to.have.length(257);
+  });
+
+  it("recover the history that has the key's newest guard", () => {
+    const history = new GuardedHistory();
+    history.guard();
+    const shared = history.streams.THSM_KEY.length;
+    history.guard();
+    const statement = statementId(history.signText());
+    history.clientKeyEvent("skr-expected", { proposal: history.record.hash, statement });
+    const log = history.streams.THSM_KEY.map((one) => ({
+      ...one,
+      ...assembleMessage("THSM_KEY", one.subject, one.payload, one.signature),
+    }));
+    // NATS has put the last event in the place of the second guard.
+    const overwriting = { ...log.pop()!, seq: shared + 1 };
+    const recovered = oneHistory(history.cluster, [...log, overwriting]);
+    expect(recovered.map(({ hash }) => hash)).to.include(log.at(-1)!.hash);
   });
 
   it("let a redeal declare a former holder lost, but not a restore", () => {

@@ -76,7 +76,7 @@ describe("typed and pasted input", function () {
       "Mon Mar 01 2027 15:00:00 GMT+0100 (Central European Standard Time)",
     ])
       expect(timeOf(text), text).to.equal(Date.UTC(2027, 2, 1, 14));
-    for (const text of ["February 30, 2027 14:00 UTC", "01/02/2027 14:00 UTC"])
+    for (const text of ["February 30, 2027 14:00 UTC", "01/02/2027 14:00 UTC", "March 1 12:00 UTC"])
       expect(() => timeOf(text), text).to.throw("not a valid time");
   });
 

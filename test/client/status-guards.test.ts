@@ -80,8 +80,27 @@ describe("thsm status on guarded keys", () => {
   it("does not count the bundles that a later, shorter SKR has replaced", () => {
     history.guard();
     report(history.submit(history.signText([0, 20, 40, 60, 80])), 101);
-    report(history.submit(history.signText([10, 20])), 41);
+    const short = history.submit(history.signText([10, 20]));
+    report(short, 41);
     expect(on(15)).to.include({ end: 41, warns: true });
+    history.veto(short);
+    expect(on(15)).to.include({ end: 21, warns: true });
+  });
+
+  it("does not count the bundles of a KSK that a shorter SKR has dropped", () => {
+    const successor = new GuardedHistory();
+    for (const one of [history, successor]) one.guard();
+    history.submit(history.signText([0, 20, 40, 60, 80]));
+    successor.submit(successor.signText([10, 20]));
+    // Both histories have the same key, so the successor's bundles get another tag.
+    const statements = successor.record.statements.map((one) => {
+      if (one.statement.action !== "sign") return one;
+      const bundles = one.statement.bundles.map((bundle) => ({ ...bundle, keys: [70_000] }));
+      const statement = { ...one.statement, keyId: "other", bundles };
+      return { ...one, statement, time: new Date(Date.parse(one.time) + 60_000).toISOString() };
+    });
+    const records = [{ ...successor.record, statements }, history.record];
+    expect(on(15, records)).to.include({ end: 41, warns: true });
   });
 
   it("warns if the ZSK changes between two SKRs, at a time that neither covers", () => {

@@ -182,8 +182,8 @@ export const mutations: Readonly<Record<string, Mutation>> = {
   "protection: a recovery prefers the history with the guard": one(
     4_000_053,
     "keys/histories.js",
-    "old.wasGuarded !== next.wasGuarded",
-    "false",
+    "if (old.wasGuarded !== next.wasGuarded)",
+    "return [...later.decisions].every((hash) => earlier.decisions.has(hash)); if (false)",
   ),
   // A node deals only while its own guard is the one that the rules apply.
   "the node or the rules limit a resharing to the guard's nodes": {

@@ -35,13 +35,12 @@ export function approvalsOf(records: readonly KeyRecord[], nowMs: number): Appro
   for (const [zone, keys] of groupKeys(records, zoneOf)) {
     const active = keys.filter(({ state }) => state === "active");
     if (active.length === 0) continue;
-    const stocks = keys.map((record) =>
+    const statements = keys.flatMap((record) =>
       signStatementsOf(record)
         .filter(({ statement }) => statement.zone === zone)
-        .map((one) => stockOf(record, one, nowMs / 1000)),
+        .map((one) => ({ ...stockOf(record, one, nowMs / 1000), source: one })),
     );
-    const statements = stocks.flat();
-    const run = runOf(stocks.flatMap(importedFrom), nowMs / 1000);
+    const run = runOf(importedFrom(statements), nowMs / 1000);
     const times = run && {
       approvedUntil: statementTime(run.end),
       renewBefore: statementTime(run.renewBefore),
@@ -120,12 +119,23 @@ function stockOf(
 }
 
 /** The import of an SKR removes the stored bundles from its first one on, even if it ends before them. */
-function importedFrom(stocks: readonly Stock[]): SignedBundle[] {
-  return stocks.reduce<SignedBundle[]>((stored, { bundles }) => {
-    const start = bundles[0]?.inception ?? Infinity;
-    const kept = stored.filter(({ inception }) => inception < start);
-    return [...kept, ...bundles];
-  }, []);
+function importedFrom(stocks: readonly (Stock & { source: SignRecord })[]): SignedBundle[] {
+  const ordered = stocks.toSorted((a, b) => Date.parse(a.source.time) - Date.parse(b.source.time));
+  const imports = ordered.map(({ bundles, source: { statement, signedUntil = 0 } }) => {
+    const all = statement.bundles.toSorted(byInception);
+    // A veto does not undo an import.
+    const start = bundles.length > 0 || signedUntil > 0 ? all[0]?.inception : undefined;
+    return { keyId: statement.keyId, start, lastKeys: all.at(-1)?.keys ?? [] };
+  });
+  return ordered.flatMap(({ bundles, source: { statement: own } }, i) => {
+    const starts = imports
+      .slice(i + 1)
+      // The statement of another KSK that still lists this one may belong to the same SKR.
+      .filter(({ keyId, lastKeys }) => keyId === own.keyId || !lastKeys.includes(own.key.tag))
+      .flatMap(({ start }) => start ?? []);
+    const end = Math.min(...starts);
+    return bundles.filter(({ inception }) => inception < end);
+  });
 }
 
 /** The bundles up to the next gap. */
