@@ -53,7 +53,7 @@ export function timeOf(text: string): number {
   const [written = ""] =
     /\b(?:UTC?|GMT|[ECMP][SD]T)\b(?:[+-]\d{4})?| [+-]\d{4}\b/.exec(spaced) ?? [];
   const asUtc = new Date(spaced.replace(written, " UTC"));
-  const hasYear = spaced.split(" ").includes(`${asUtc.getUTCFullYear()}`);
+  const hasYear = spaced.split(/[ ,]/).includes(`${asUtc.getUTCFullYear()}`);
   if (written !== "" && hasYear && asUtc.getUTCDate() === Number(first ?? last))
     return Date.parse(spaced);
   throw new HsmError(

@@ -8,7 +8,7 @@ import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";
 import { parseSubject } from "../streams/subjects.js";
-import { guardsOf } from "./guard-record.js";
+import { guardsOf, vetoOf } from "./guard-record.js";
 import { dealingsOf, redealsOf, type KeyRecord } from "./key-record.js";
 import { KeyTracker } from "./key-tracker.js";
 
@@ -125,7 +125,9 @@ function isBetter(earlier: Version, later: Version): boolean {
   // The nodes have stored the guard, and sign nothing in a history without it.
   if (old.wasGuarded !== next.wasGuarded) return old.wasGuarded;
   const [had, has] = [guardIdsOf(old), guardIdsOf(next)];
-  if (had.length > has.length && has.every((id) => had.includes(id))) return true;
+  // After a rollback, the nodes may have stored a veto of that guard instead.
+  const isVetoed = had.some((id) => vetoOf(next, id)?.hash !== undefined);
+  if (had.length > has.length && has.every((id) => had.includes(id)) && !isVetoed) return true;
   return [...later.decisions].every((hash) => earlier.decisions.has(hash));
 }
 

@@ -9,6 +9,12 @@ import { openRedeal } from "../../src/keys/redeal.js";
 import { assembleMessage } from "../../src/streams/envelope.js";
 import { GuardedHistory } from "./guarded-history.js";
 
+const logOf = ({ streams }: GuardedHistory) =>
+  streams.THSM_KEY.map((one) => ({
+    ...one,
+    ...assembleMessage("THSM_KEY", one.subject, one.payload, one.signature),
+  }));
+
 describe("the rules for guards since release 0.3.0", () => {
   it("let no vetoes of statements with SHA-1 keys displace another veto", () => {
     const history = new GuardedHistory();
@@ -45,14 +51,24 @@ describe("the rules for guards since release 0.3.0", () => {
     history.guard();
     const statement = statementId(history.signText());
     history.clientKeyEvent("skr-expected", { proposal: history.record.hash, statement });
-    const log = history.streams.THSM_KEY.map((one) => ({
-      ...one,
-      ...assembleMessage("THSM_KEY", one.subject, one.payload, one.signature),
-    }));
+    const log = logOf(history);
     // NATS has put the last event in the place of the second guard.
     const overwriting = { ...log.pop()!, seq: shared + 1 };
     const recovered = oneHistory(history.cluster, [...log, overwriting]);
     expect(recovered.map(({ hash }) => hash)).to.include(log.at(-1)!.hash);
+  });
+
+  it("recover the history in which a rolled-back guard was vetoed", () => {
+    const history = new GuardedHistory();
+    history.guard();
+    const text = history.submit(history.guardText());
+    const shared = history.streams.THSM_KEY.length;
+    history.receipts("guard-confirmed", text, history.nodes);
+    history.veto(text);
+    const log = logOf(history);
+    const veto = { ...log.pop()!, seq: shared + 1 };
+    const recovered = oneHistory(history.cluster, [...log, veto]).map(({ hash }) => hash);
+    expect(recovered).to.include(veto.hash).and.not.include(log.at(-1)!.hash);
   });
 
   it("let a redeal declare a former holder lost, but not a restore", () => {

@@ -72,6 +72,7 @@ describe("typed and pasted input", function () {
       "Mon Mar  1 02:00:00 PM UTC 2027",
       "Mon Mar  1 09:00:00 EST 2027",
       "March 1, 2027 14:00 UTC",
+      "March 1, 2027, 14:00 UTC",
       "Mon 01 Mar 2027 02:00:00 PM UTC",
       "Mon Mar 01 2027 15:00:00 GMT+0100 (Central European Standard Time)",
     ])

@@ -87,6 +87,16 @@ describe("thsm status on guarded keys", () => {
     expect(on(15)).to.include({ end: 21, warns: true });
   });
 
+  it("does not order SKRs by their submitters' clocks", () => {
+    history.guard();
+    history.submit(history.signText([0, 20]));
+    history.submit(history.signText([10, 30, 50]));
+    const statements = history.record.statements.map((one, i) =>
+      i === 1 ? { ...one, time: "2099-01-01T00:00:00.000Z" } : one,
+    );
+    expect(on(15, [{ ...history.record, statements }])).to.include({ end: 71, warns: false });
+  });
+
   it("does not count the bundles of a KSK that a shorter SKR has dropped", () => {
     const successor = new GuardedHistory();
     for (const one of [history, successor]) one.guard();
@@ -97,7 +107,7 @@ describe("thsm status on guarded keys", () => {
       if (one.statement.action !== "sign") return one;
       const bundles = one.statement.bundles.map((bundle) => ({ ...bundle, keys: [70_000] }));
       const statement = { ...one.statement, keyId: "other", bundles };
-      return { ...one, statement, time: new Date(Date.parse(one.time) + 60_000).toISOString() };
+      return { ...one, statement };
     });
     const records = [{ ...successor.record, statements }, history.record];
     expect(on(15, records)).to.include({ end: 41, warns: true });

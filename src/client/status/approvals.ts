@@ -120,18 +120,19 @@ function stockOf(
 
 /** The import of an SKR removes the stored bundles from its first one on, even if it ends before them. */
 function importedFrom(stocks: readonly (Stock & { source: SignRecord })[]): SignedBundle[] {
-  const ordered = stocks.toSorted((a, b) => Date.parse(a.source.time) - Date.parse(b.source.time));
-  const imports = ordered.map(({ bundles, source: { statement, signedUntil = 0 } }) => {
+  const imports = stocks.map(({ bundles, source: { statement, signedUntil = 0 } }) => {
     const all = statement.bundles.toSorted(byInception);
     // A veto does not undo an import.
     const start = bundles.length > 0 || signedUntil > 0 ? all[0]?.inception : undefined;
     return { keyId: statement.keyId, start, lastKeys: all.at(-1)?.keys ?? [] };
   });
-  return ordered.flatMap(({ bundles, source: { statement: own } }, i) => {
+  return stocks.flatMap(({ bundles, source: { statement: own } }, i) => {
+    const ownStart = bundles[0]?.inception ?? Infinity;
+    // Only one key's statements have a known order. Another KSK's replaces this one if it begins later and drops this key.
     const starts = imports
-      .slice(i + 1)
-      // The statement of another KSK that still lists this one may belong to the same SKR.
-      .filter(({ keyId, lastKeys }) => keyId === own.keyId || !lastKeys.includes(own.key.tag))
+      .filter(({ keyId, start = 0, lastKeys }, at) =>
+        keyId === own.keyId ? at > i : start > ownStart && !lastKeys.includes(own.key.tag),
+      )
       .flatMap(({ start }) => start ?? []);
     const end = Math.min(...starts);
     return bundles.filter(({ inception }) => inception < end);
