@@ -39,7 +39,9 @@ export function parseZone(text: string): string {
 export function parseList(text: string, before: readonly string[] = []): string[] {
   const items = text.trim().split(/\s*,\s*|\s+/);
   if (!items.includes("")) return [...new Set([...before, ...items])];
-  throw new InvalidArgumentError("an item is empty: write the list without blanks, such as a,b,c");
+  throw new InvalidArgumentError(
+    "an item is empty: remove the extra comma, or set the missing shell variable",
+  );
 }
 
 /** For a flag that states a complete list. A second one replaces it, and must not add nodes to it. */

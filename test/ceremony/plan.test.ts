@@ -215,6 +215,10 @@ describe("the plan of a ceremony", () => {
   it("counts --until from a BIND request only if that began when it was made", async () => {
     const parse = (text: string): Promise<KeyFile> => parseKeyFile(text, "KeySigningRequest");
     expect(parseUntil("+6mo", await parse(ksrs.bind))).to.equal(start + 180 * day);
+    // BIND writes local time, here 13 hours ahead of UTC.
+    const east = await parse(ksrs.bind.replace(/(?<=generated at .*)01:54/, "14:54"));
+    expect(east.generated).to.equal(start + 13 * 3600);
+    expect(parseUntil("+6mo", east)).to.equal(start + 180 * day);
     for (const date of ["Tue Sep 29 01:54:37 2026", "some day"]) {
       const ahead = await parse(ksrs.bind.replace(/(?<=generated at ).* 2026/, date));
       await failure(() => parseUntil("+180d", ahead), "ERR_INVALID_ARGUMENT");

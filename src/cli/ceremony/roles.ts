@@ -23,7 +23,8 @@ export function parseRole(text: string, start: number): Role<string> {
 export function parseUntil(text: string, { format, blocks, generated = NaN }: KeyFile): number {
   const start = blocks[0]?.time ?? 0;
   if (format === "knot" || !text.trim().startsWith("+")) return parseTime(text, start);
-  if (Math.abs(start - generated) < day) return parseTime(text, generated);
+  // `generated` is in the name server's local time, and a deadline that is too early is the safer error.
+  if (Math.abs(start - generated) < day) return parseTime(text, Math.min(start, generated));
   throw refusal(
     `this KSR begins at ${statementTime(start)}, but dnssec-ksr counts -e from when it ran: give --until as a date, such as 2027-03-01`,
   );
