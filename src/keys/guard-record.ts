@@ -26,6 +26,10 @@ export function guardInForce(record: KeyRecord): GuardRecord | undefined {
   return guardsOf(record).find(({ state }) => state === "in-force");
 }
 
+export function wasInForce({ state }: GuardRecord): boolean {
+  return state === "in-force" || state === "replaced";
+}
+
 export function signStatementsOf({ statements }: KeyRecord): SignRecord[] {
   return statements.filter((one): one is SignRecord => one.statement.action === "sign");
 }

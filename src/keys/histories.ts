@@ -8,7 +8,7 @@ import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { claimedSender, type StoredMessage } from "../streams/envelope.js";
 import { parseSubject } from "../streams/subjects.js";
-import { guardsOf, vetoOf } from "./guard-record.js";
+import { guardsOf, vetoOf, wasInForce } from "./guard-record.js";
 import { dealingsOf, redealsOf, type KeyRecord } from "./key-record.js";
 import { KeyTracker } from "./key-tracker.js";
 
@@ -132,9 +132,9 @@ function isBetter(earlier: Version, later: Version): boolean {
 }
 
 function guardIdsOf(record: KeyRecord): string[] {
-  return guardsOf(record).flatMap(({ id, state }) =>
-    state === "in-force" || state === "replaced" ? id : [],
-  );
+  return guardsOf(record)
+    .filter(wasInForce)
+    .map(({ id }) => id);
 }
 
 function wasActive({ state }: KeyRecord): boolean {

@@ -93,9 +93,9 @@ export async function redealGuarded(
 ): Promise<void> {
   const { world, client } = key;
   const { cluster } = client.bus;
-  const wish = { keyId: key.record.keyId, nodes, threshold: world.setup.threshold };
+  const request = { keyId: key.record.keyId, nodes, threshold: world.setup.threshold };
   try {
-    const text = draftMove(cluster, key.record, { ...wish, lost });
+    const text = draftMove(cluster, key.record, { ...request, lost });
     if (text !== undefined)
       await key.submit(
         key.write(parseStatement(text), approvers),
@@ -107,7 +107,7 @@ export async function redealGuarded(
     if (world.honest.some(({ pendingGuards }) => pendingGuards > 0)) await wait(world, 3);
     const { record } = key;
     const declared = guardInForce(record)?.statement.move?.lost ?? [];
-    const plan = planRedeal(cluster, record, wish, { lost: declared });
+    const plan = planRedeal(cluster, record, request, { lost: declared });
     const terms = { ...plan, parties: nodes, base: plan.record.dealing };
     world.command(client, () => new Dealer(world, client, record.keyId).redeal(record, terms));
     await world.run();

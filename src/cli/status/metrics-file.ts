@@ -13,7 +13,7 @@ import {
 } from "../../client/index.js";
 import { describeError, HsmError } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
-import { metricsText, type Metric } from "../../metrics/open-metrics.js";
+import { metricsText, type Metric, type Sample } from "../../metrics/open-metrics.js";
 
 /**
  * Replaces the file atomically.
@@ -29,6 +29,10 @@ export async function writeMetrics(file: string, metrics: readonly Metric[]): Pr
 }
 
 const signing = { works: 1, partly: 0, fails: 0, unknown: undefined } as const;
+
+function zoneTime(zone: string, time: string | undefined): Sample {
+  return { labels: { zone }, value: time === undefined ? undefined : Date.parse(time) / 1000 };
+}
 
 /** Only `standing` is available while the member cannot connect to any NATS server. */
 export function statusMetrics(
@@ -75,19 +79,13 @@ export function statusMetrics(
       name: "thsm_cluster_approvals_end_timestamp_seconds",
       type: "gauge",
       help: "Time at which the signed bundles of the zone's guarded keys end, as a Unix timestamp.",
-      samples: approvals.map(({ zone, approvedUntil }) => ({
-        labels: { zone },
-        value: approvedUntil === undefined ? undefined : Date.parse(approvedUntil) / 1000,
-      })),
+      samples: approvals.map(({ zone, approvedUntil }) => zoneTime(zone, approvedUntil)),
     },
     {
       name: "thsm_cluster_approvals_renew_timestamp_seconds",
       type: "gauge",
       help: "Time before which the zone's name server needs the next SKR, as a Unix timestamp.",
-      samples: approvals.map(({ zone, renewBefore }) => ({
-        labels: { zone },
-        value: renewBefore === undefined ? undefined : Date.parse(renewBefore) / 1000,
-      })),
+      samples: approvals.map(({ zone, renewBefore }) => zoneTime(zone, renewBefore)),
     },
     {
       name: "thsm_cluster_warnings",

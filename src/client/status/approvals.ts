@@ -5,7 +5,7 @@
 import { inceptionOffset } from "../../ceremony/plan.js";
 import { statementTime } from "../../ceremony/statement-text.js";
 import type { Bundle } from "../../ceremony/statement.js";
-import { guardsOf, signStatementsOf } from "../../keys/guard-record.js";
+import { guardsOf, signStatementsOf, wasInForce } from "../../keys/guard-record.js";
 import { originOf } from "../../keys/guard-terms.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { SignRecord } from "../../keys/statement-record.js";
@@ -68,8 +68,7 @@ export function approvalsOf(records: readonly KeyRecord[], nowMs: number): Appro
 
 /** A restored key is locked, but its zone still needs signatures. */
 function zoneOf(record: KeyRecord): string | undefined {
-  return guardsOf(record).findLast(({ state }) => state === "in-force" || state === "replaced")
-    ?.statement.zone;
+  return guardsOf(record).findLast(wasInForce)?.statement.zone;
 }
 
 interface SignedBundle extends Bundle {

@@ -6,7 +6,7 @@ import { hash } from "node:crypto";
 import type { Cluster } from "../../identity/cluster.js";
 import type { StateReport } from "../../identity/confirmation-console.js";
 import { codeOfHash } from "../../identity/roster-change.js";
-import { guardInForce, guardsOf, needsGuard } from "../../keys/guard-record.js";
+import { guardInForce, guardsOf, needsGuard, wasInForce } from "../../keys/guard-record.js";
 import { vetoedIn } from "../../keys/guard-succession.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { GuardState } from "./guard-state.js";
@@ -74,8 +74,8 @@ export function hides(
   const { guard, closed } = stored;
   if (record === undefined) return guard !== undefined || closed.length > 0;
   // A statement that is merely submitted shows neither that it came into force, nor that it was vetoed.
-  const enforced = guardsOf(record).flatMap(({ id, state, statement }) =>
-    state === "in-force" || state === "replaced" ? [id, statement.guard] : statement.guard,
+  const enforced = guardsOf(record).flatMap((one) =>
+    wasInForce(one) ? [one.id, one.statement.guard] : one.statement.guard,
   );
   const ended = new Set([record.hash, ...enforced, ...vetoedIn(record)]);
   return (
