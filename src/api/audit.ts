@@ -1,5 +1,6 @@
 /** @module The entry point `threshold-hsm/audit`: reading, verifying and querying the audit log. */
 export {
+  type Acknowledgement,
   type Advice,
   adviceFor,
   type AuditedEvent,

@@ -6,21 +6,25 @@ import { HsmError, reasonOf } from "../errors.js";
 import { readCluster, type Cluster } from "../identity/cluster.js";
 import { silentLogger, type Logger } from "../log.js";
 import { readIdentityFile } from "../identity/identity-file.js";
+import type { IdentityKey } from "../identity/identity-key.js";
 import { readConfig } from "../identity/settings-file.js";
 import { guardInbound } from "../streams/inbound.js";
 import { StreamReader } from "../streams/read.js";
 import { Receipts } from "../streams/receipts.js";
 import { Archive, type ArchiveOptions } from "./archive/archive.js";
 import { receiptFile, segmentNumber } from "./archive/segment.js";
+import type { Acknowledgement } from "./checks/acknowledged.js";
+import { readAcknowledgements, writeAcknowledgement } from "./history/acknowledgements.js";
 import { unlessOvertaken } from "./history/overtaken.js";
-import { readBookmark, writeBookmark, type Bookkeeper } from "./history/bookmark.js";
+import { readBookmark, writeBookmark } from "./history/bookmark.js";
+import type { Bookkeeper } from "./history/signed-line.js";
 import type { Mark } from "./history/positions.js";
 import { checkedExport } from "./history/export.js";
 import { joinedHistory } from "./history/joined.js";
 import { liveHistory, type HistorySource } from "./history/sources.js";
 import { connectMember, MemberConfig, type MemberFile } from "../members/member.js";
 
-/** `identityFile` signs bookmarks. Default: identity.json beside auditor.toml. */
+/** `identityFile` signs bookmarks and acknowledgements. Default: identity.json beside auditor.toml. */
 class AuditorConfig extends MemberConfig {}
 
 export interface HistoryOptions {
@@ -43,6 +47,8 @@ export interface OpenHistory {
   readonly cluster: Cluster;
   /** Opens the auditor's bookmark file, which need not exist yet. @see readBookmark */
   bookmark(path: string): Promise<OpenBookmark>;
+  /** Signs and stores an acknowledgement for later audits, and returns its path. */
+  acknowledge(what: Pick<Acknowledgement, "reason" | "findings">): Promise<string>;
   close(): Promise<void>;
 }
 
@@ -61,35 +67,44 @@ const connectMs = 10_000;
  * @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, `ERR_BROKER_UNREACHABLE`
  */
 export async function openHistory(options: HistoryOptions): Promise<OpenHistory> {
-  const history = await openSource(options);
-  const before = options.with ?? [];
-  if (before.length === 0) return history;
-  return { ...history, source: joinedHistory([...before.map(checkedExport), history.source]) };
+  const { configFile, with: before = [] } = options;
+  const { config, cluster } = await readAuditor(configFile);
+  const owner = { cluster, auditor: config.name };
+  const { source, close } = await openSource(options, { config, cluster });
+  const key = (): Promise<IdentityKey> => openAuditorKey(configFile, { config, cluster });
+  const all = before.length === 0 ? source : joinedHistory([...before.map(checkedExport), source]);
+  return {
+    source: { ...all, acknowledgements: await readAcknowledgements(configFile, owner) },
+    cluster,
+    // The identity is opened first, so that a missing one fails before an audit of several hours.
+    bookmark: async (path) => await openBookmark(path, owner, await key()),
+    acknowledge: async (what) => await writeAcknowledgement(configFile, what, owner, await key()),
+    close,
+  };
 }
 
-async function openSource(options: HistoryOptions): Promise<OpenHistory> {
-  const { configFile, exportDir, server, archive, log = silentLogger } = options;
-  const { config, cluster } = await readAuditor(configFile);
-  const bookmark = (path: string): Promise<OpenBookmark> =>
-    openBookmark(path, { cluster, auditor: config.name }, identityFileOf(config, configFile));
+async function openSource(
+  { exportDir, server, archive, log = silentLogger }: HistoryOptions,
+  { config, cluster }: MemberFile,
+): Promise<{ source: HistorySource; close: () => Promise<void> }> {
   const owner = { cluster, auditor: config.name };
   if (typeof archive === "string" && !existsSync(archive)) {
     throw new HsmError("ERR_INVALID_ARGUMENT", `the archive ${archive} does not exist`);
   }
   if (exportDir !== undefined) {
     const source = await withArchive(await offlineSource(exportDir, owner), archive, owner);
-    return { source, cluster, bookmark, close: () => Promise.resolve() };
+    return { source, close: () => Promise.resolve() };
   }
   if (server !== undefined) {
     const scratch = await connectScratch(server);
     // Messages that were in flight when the copy was taken never arrive there.
     const source = await withArchive({ ...liveHistory(scratch), isLive: false }, archive, owner);
-    return { source, cluster, bookmark, close: () => scratch.close() };
+    return { source, close: () => scratch.close() };
   }
   const connection = await connectMember({ config, cluster }, log);
   try {
     const source = await liveSource(connection, archive ?? config.archive, owner);
-    return { source, cluster, bookmark, close: () => connection.close() };
+    return { source, close: () => connection.close() };
   } catch (error) {
     await connection.close();
     throw error;
@@ -164,10 +179,8 @@ export async function connectScratch(server: string): Promise<NatsConnection> {
 async function openBookmark(
   path: string,
   owner: Bookkeeper,
-  identityFile: string,
+  key: IdentityKey,
 ): Promise<OpenBookmark> {
-  // Open the identity first, so that a missing one fails before an audit of several hours.
-  const key = (await readIdentityFile(identityFile)).openUnprotected();
   let remembered: Mark | undefined;
   return {
     mark: await readBookmark(path, owner),
@@ -178,8 +191,13 @@ async function openBookmark(
   };
 }
 
-export function identityFileOf({ identityFile }: MemberConfig, configFile: string): string {
-  return identityFile ?? join(dirname(configFile), "identity.json");
+/** @throws HsmError `ERR_INVALID_CONFIG` unless the key is the one that the cluster has for this auditor */
+export async function openAuditorKey(path: string, member: MemberFile): Promise<IdentityKey> {
+  const { name, identityFile = join(dirname(path), "identity.json") } = member.config;
+  const key = (await readIdentityFile(identityFile)).openUnprotected();
+  if (key.publicKey.text === member.cluster.find("auditor", name)?.identity.text) return key;
+  const text = `${path}: identityFile is not the identity of auditor ${name}`;
+  throw new HsmError("ERR_INVALID_CONFIG", text);
 }
 
 export async function readAuditor(path: string): Promise<MemberFile> {

@@ -27,6 +27,7 @@ export {
   type Proof,
   type ProofVerdict,
 } from "./checkpoints/proofs.js";
+export { findingId, type Acknowledgement } from "./checks/acknowledged.js";
 export { adviceFor, type Advice } from "./checks/advice.js";
 export { severities, type Finding, type FindingCode, type Severity } from "./checks/findings.js";
 export {
@@ -65,7 +66,8 @@ export type {
   AuditSummary,
   VerifyProgress,
 } from "./checks/audit-items.js";
-export { readBookmark, writeBookmark, type Bookkeeper } from "./history/bookmark.js";
+export { readBookmark, writeBookmark } from "./history/bookmark.js";
+export type { Bookkeeper } from "./history/signed-line.js";
 export type { Mark, Position } from "./history/positions.js";
 export {
   isForeign,

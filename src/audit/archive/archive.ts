@@ -92,9 +92,9 @@ export class Archive {
     return this.#highest + this.#imports.length + this.#faults.length === 0;
   }
 
-  /** Whether damage has been found so far. Files are checked only when they are needed. */
-  get isDamaged(): boolean {
-    return this.#faults.length > 0;
+  /** How many faults have been found so far. Files are checked only when they are needed. */
+  get faults(): number {
+    return this.#faults.length;
   }
 
   /** Reads the next segment's receipt. */
@@ -175,10 +175,10 @@ export class Archive {
       ...this.#faults.map((text): Damage => ({ code: "AUDIT_ARCHIVE_DAMAGED", stream, text })),
       ...this.#segments
         .filter(({ receipt }) => receipt.diverged)
-        .map(({ receipt: { segment, time } }): Damage => {
+        .map(({ receipt: { segment, time }, message }): Damage => {
           const before = join(this.directory, segmentName(segment - 1));
           const text = `at ${time}, the streams no longer had the entries that were archived before: the store was replaced or rolled back; read the earlier history with --offline ${before}`;
-          return { code: "AUDIT_ARCHIVE_DIVERGED", stream, text, time };
+          return { code: "AUDIT_ARCHIVE_DIVERGED", stream, text, time, basis: message.hash };
         }),
     ];
   }

@@ -5,7 +5,6 @@
 import { mkdir } from "node:fs/promises";
 import { dirname } from "node:path";
 import { HsmError, reasonOf } from "../../errors.js";
-import { readIdentityFile } from "../../identity/identity-file.js";
 import { lockDirectory, type Release } from "../../identity/process-lock.js";
 import { syncDirectory } from "../../identity/secret-file.js";
 import { silentLogger } from "../../log.js";
@@ -14,7 +13,7 @@ import { StreamReader } from "../../streams/read.js";
 import { fractionOf, rangeOf, Receipts } from "../../streams/receipts.js";
 import { rotatedStreams } from "../../streams/shrink.js";
 import { dayMs, hourMs } from "../../util/durations.js";
-import { identityFileOf, readAuditor } from "../auditor.js";
+import { openAuditorKey, readAuditor } from "../auditor.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
 import type { AuditReport } from "../checks/report.js";
 import { appendSegment, hasDiverged, importExport, type Archiver } from "./append.js";
@@ -76,13 +75,7 @@ export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun
         `specify the archive's directory: set archive in ${configFile}, or use --archive`,
       );
     }
-    const key = (await readIdentityFile(identityFileOf(config, configFile))).openUnprotected();
-    if (key.publicKey.text !== cluster.find("auditor", auditor)?.identity.text) {
-      throw new HsmError(
-        "ERR_INVALID_CONFIG",
-        `${configFile}: identityFile is not the identity of auditor ${auditor}`,
-      );
-    }
+    const key = await openAuditorKey(configFile, { config, cluster });
     release = await lock(directory);
     if (imports.length > 0) await forgetLastAudit(directory);
     for (const exported of imports) await importExport(directory, exported);
@@ -107,7 +100,7 @@ async function run(archiver: Archiver, options: ArchiveRunOptions): Promise<Arch
     isForced ||
     last === undefined ||
     Math.abs(Date.parse(time) - Date.parse(last.time)) >= dailyMs ||
-    (archive.isDamaged && last.findings === 0);
+    (archive.faults > (last.faults ?? 0) && last.findings === 0);
   const isDue = isAuditDue() || (await isSegmentDue(archiver));
   if (isDue) await appendSegment(archiver, diverged, (at) => onProgress?.("exported", at));
   const newest = archive.segments.at(-1);
@@ -116,7 +109,7 @@ async function run(archiver: Archiver, options: ArchiveRunOptions): Promise<Arch
     receipt: await handOver(archiver, newest, handOverMs),
   };
   const audit = isAuditDue()
-    ? await auditArchive(archiver, time, {
+    ? await auditArchive(archiver, options.configFile, time, {
         threads,
         onProgress: (at) => onProgress?.("verified", at),
       })

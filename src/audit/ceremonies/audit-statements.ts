@@ -1,7 +1,7 @@
 /** @module Audits one key, and returns the transcripts of its statements. */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { Finding } from "../checks/findings.js";
+import { isReported, type Finding } from "../checks/findings.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import type { HistorySource } from "../history/sources.js";
 import { KeyOperations, type KeyOperation } from "../questions/key-operations.js";
@@ -11,8 +11,10 @@ import { Transcripts } from "./transcripts.js";
 export interface AuditedStatements {
   readonly transcripts: readonly Transcript[];
   readonly operations: readonly KeyOperation[];
-  /** About this key, or about the audit log as a whole. Without notes. */
+  /** About this key, or about the audit log as a whole. The only notes are acknowledged findings. */
   readonly findings: readonly Finding[];
+  /** How many of them are not acknowledged. */
+  readonly open: number;
   /** The oldest requests were trimmed or purged, so RRSIGs may be missing. */
   readonly isPartial: boolean;
 }
@@ -37,7 +39,7 @@ export async function auditStatements(
   for (; step.done !== true; step = await run.next()) {
     const item = step.value;
     if (item.type === "event") operations.add(item.event);
-    if (item.type === "finding" && item.finding.severity === "finding") findings.push(item.finding);
+    if (item.type === "finding" && isReported(item.finding)) findings.push(item.finding);
     transcripts.add(item);
   }
   const { messages, last } = step.value.streams.THSM_REQ;
@@ -45,6 +47,7 @@ export async function auditStatements(
     transcripts: transcripts.list().filter(({ statement }) => statement.keyId === key),
     operations: operations.list().filter((one) => one.key === key),
     findings,
+    open: step.value.findings,
     isPartial: messages < last,
   };
 }

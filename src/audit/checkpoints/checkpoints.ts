@@ -117,7 +117,7 @@ export class CheckpointCheck {
     for (const claim of claims.toSorted((one, other) => one.size - other.size)) {
       if (claim.size > this.#leaves.size) {
         const what = `covers ${claim.size} requests, but THSM_REQ has only ${this.#leaves.size}: the stream was truncated`;
-        this.#reportFinding("AUDIT_CHECKPOINT_BEYOND_STREAM", claim, what);
+        this.#reportFinding("AUDIT_CHECKPOINT_BEYOND_STREAM", claim, what, claim.root);
         continue;
       }
       if (this.#start === undefined || claim.size < this.#start.size) {
@@ -160,7 +160,7 @@ export class CheckpointCheck {
         this.#attestedAt.set(node, Math.max(ms, this.#attestedAt.get(node) ?? 0));
       return;
     }
-    if (this.#leaves.lacksBeginning) {
+    if (this.#leaves.lacksBeginning && this.#start?.size === 0) {
       if (this.#incomparable.has(node)) return;
       this.#incomparable.add(node);
     }
@@ -213,9 +213,10 @@ export class CheckpointCheck {
     return named;
   }
 
-  #reportFinding(code: FindingCode, { seq, node, who }: Claim, what: string): void {
+  #reportFinding(code: FindingCode, { seq, node, who }: Claim, what: string, basis = what): void {
     this.#report({
       code,
+      basis: `${who} ${basis}`,
       stream: "THSM_AUDIT",
       seq,
       ...(node === undefined ? {} : { node }),

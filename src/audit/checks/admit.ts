@@ -107,6 +107,7 @@ export function admit(
       stream,
       seq: [entry.seq],
       text: `entry ${entry.seq} of ${stream}, ${where}: ${wrong.message}`,
+      ...("message" in entry && { basis: `${entry.message.hash} ${entry.message.time}` }),
     });
     return undefined;
   }

@@ -219,8 +219,9 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_ARCHIVE_DIVERGED: of(
     "The streams lost or changed entries that the auditor had archived. Archiving has continued with the new history.",
-    "Unless you have restored or recreated the store, follow docs/incidents.md, “The audit log was altered”.",
+    "If you have restored or recreated the store, run `thsm audit acknowledge`. Otherwise follow docs/incidents.md, “The audit log was altered”.",
   ),
+  AUDIT_ACKNOWLEDGED: of("This auditor has acknowledged a finding or note.", nothing),
   AUDIT_ROSTER_CHANGED: of(
     "A quorum of node administrators approved a change of the members or tokens.",
     "Compare the change with your records.",

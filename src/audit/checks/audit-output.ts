@@ -2,6 +2,7 @@
  * @module Collects an audit's output: it defers findings that may be premature, applies the scope, and counts
  * by code.
  */
+import type { Acknowledged } from "./acknowledged.js";
 import type { AuditItem, AuditSummary } from "./audit-items.js";
 import {
   isAbsence,
@@ -26,6 +27,7 @@ export type Beginning = SequenceCheck["beginning"];
 export class AuditOutput {
   readonly #bounds: HistoryBounds;
   readonly #scope: AuditScope | undefined;
+  readonly #acknowledged: Acknowledged;
   readonly #byCode = new Map<FindingCode, number>();
   readonly #totals = { finding: 0, note: 0 };
   readonly #recent: Recent;
@@ -46,10 +48,12 @@ export class AuditOutput {
     bounds: HistoryBounds,
     scope: AuditScope | undefined,
     nowMs: number | undefined,
+    acknowledged: Acknowledged,
     beginning: () => Beginning = () => "there",
     archived: (stream: KeptStream) => number = () => 0,
   ) {
     this.#archived = archived;
+    this.#acknowledged = acknowledged;
     this.#bounds = bounds;
     this.#beginning = beginning;
     this.#scope = scope;
@@ -84,7 +88,9 @@ export class AuditOutput {
       ({ stream, seq }) => stream === "THSM_DEAL" || (seq[0] ?? 0) <= this.#recent.settled(stream),
     );
     // The gap itself is reported, with the export that it needs. An audit with that export runs these checks.
-    if (this.#beginning() === "let-go") this.#notJudged += this.#maybePurged.length;
+    // Once the gap is acknowledged, skipping them would hide later findings.
+    if (this.#beginning() === "let-go" && this.#totals.finding > 0)
+      this.#notJudged += this.#maybePurged.length;
     else for (const facts of this.#maybePurged) this.#emit(facts);
     this.#maybePurged = [];
   }
@@ -119,8 +125,8 @@ export class AuditOutput {
       this.#outOfScope++;
       return;
     }
-    const finding = toFinding(facts);
-    this.#byCode.set(facts.code, (this.#byCode.get(facts.code) ?? 0) + 1);
+    const finding = this.#acknowledged.apply(toFinding(facts));
+    this.#byCode.set(finding.code, (this.#byCode.get(finding.code) ?? 0) + 1);
     this.#totals[finding.severity]++;
     this.add({ type: "finding", finding });
   }

@@ -4,6 +4,7 @@
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
+import { Acknowledged } from "./acknowledged.js";
 import { Blames } from "./blames.js";
 import type { AuditOptions } from "./audit-options.js";
 import type {
@@ -30,7 +31,8 @@ import { Trimming } from "./trimming.js";
 import { Sessions } from "./sessions.js";
 import type { Signing } from "./signing-record.js";
 import { Signings } from "./signings.js";
-import { byStream, type Damage, type HistoryBounds } from "../history/sources.js";
+import type { Damage, HistoryBounds, HistorySource } from "../history/sources.js";
+import { byStream } from "../history/sources.js";
 import { AuditOutput, type Beginning } from "./audit-output.js";
 import { isSigned, jobOf, reportSigning } from "./signing-findings.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
@@ -71,15 +73,16 @@ export class Audit {
   readonly #positions: Positions | undefined;
   readonly #again: Record<KeptStream, number[]> = byStream(() => []);
 
-  /** `nowMs` is when the bounds were read. Pass it only for live streams. */
-  constructor(cluster: Cluster, bounds: HistoryBounds, options: AuditOptions, nowMs?: number) {
+  /** Call this right after reading `bounds` from the source. */
+  constructor(cluster: Cluster, bounds: HistoryBounds, options: AuditOptions, from: HistorySource) {
     this.#cluster = cluster;
     this.#bounds = bounds;
     this.#options = options;
     this.#output = new AuditOutput(
       bounds,
       options.scope,
-      nowMs,
+      from.isLive === true ? Date.now() : undefined,
+      new Acknowledged(from.acknowledgements),
       () => this.#beginning(),
       (stream) => this.#trimming.archived(stream),
     );

@@ -72,6 +72,7 @@ export const severities = {
   AUDIT_TRIMMED: "note",
   AUDIT_ARCHIVE_DAMAGED: "finding",
   AUDIT_ARCHIVE_DIVERGED: "finding",
+  AUDIT_ACKNOWLEDGED: "note",
 
   AUDIT_ROSTER_CHANGED: "note",
   AUDIT_ROSTER_BY_HAND: "note",
@@ -92,6 +93,8 @@ export interface FindingFacts {
   readonly seq: readonly number[];
   /** One sentence for a person. */
   readonly text: string;
+  /** Replaces `text` in the finding's id, if the text varies between audits or fits other findings too. */
+  readonly basis?: string;
   readonly node?: string;
   readonly client?: string;
   readonly key?: string;
@@ -103,6 +106,8 @@ export interface FindingFacts {
 
 export interface Finding extends FindingFacts {
   readonly severity: Severity;
+  /** Set for `AUDIT_ACKNOWLEDGED`. `code` is that of the original finding. */
+  readonly acknowledged?: { code: FindingCode; auditor: string; time: string; reason: string };
 }
 
 /** Receives the findings of a check. */
@@ -147,6 +152,11 @@ const explainedByRotation: ReadonlySet<FindingCode> = new Set<FindingCode>([
 
 export function mayBeDueToRotation(code: FindingCode): boolean {
   return explainedByRotation.has(code);
+}
+
+/** Whether a report that omits notes still lists this. */
+export function isReported({ severity, acknowledged }: Finding): boolean {
+  return severity === "finding" || acknowledged !== undefined;
 }
 
 export function toFinding(facts: FindingFacts): Finding {

@@ -106,6 +106,7 @@ export class SequenceCheck {
       stream: this.#stream,
       seq: from === to ? [from] : [from, to],
       text: `${this.#stream}: ${which} missing${why}`,
+      basis: "missing",
     });
   }
 }

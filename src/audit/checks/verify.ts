@@ -59,8 +59,7 @@ export async function* replayHistory(
   // First, because threads take a while to start.
   const arithmetic = openArithmetic(cluster, options.threads ?? 1);
   try {
-    const nowMs = source.isLive === true ? Date.now() : undefined;
-    const audit = new Audit(cluster, await source.bounds(), options, nowMs);
+    const audit = new Audit(cluster, await source.bounds(), options, source);
     const pipeline = new Pipeline(audit, arithmetic);
     for (const streams of [["THSM_KEY"], ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"]] as const) {
       for await (const batch of inBatches(merge(source, streams))) {

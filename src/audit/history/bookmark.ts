@@ -1,17 +1,15 @@
 /**
- * @module A bookmark is an auditor's signed record of what it has read: one line of JSON and one with a
- * signature. An attacker who can edit the file but lacks the auditor's identity key cannot make a later audit
- * skip anything.
+ * @module A bookmark is an auditor's signed record of what it has read. An attacker who can edit the file but
+ * lacks the auditor's identity key cannot make a later audit skip anything.
  */
 import { codeOf, HsmError } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
-import type { Cluster } from "../../identity/cluster.js";
-import { fromBase64url, toBase64url } from "../../util/encoding.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { memberName } from "../../identity/names.js";
 import { parseJson, validated } from "../../validation/validate.js";
 import type { Mark, Position } from "./positions.js";
 import { readSmallFile } from "../../util/small-file.js";
+import { signedLine, signLine, type Bookkeeper } from "./signed-line.js";
 import { byStream } from "./sources.js";
 import type { KeptStream } from "../../streams/subjects.js";
 import {
@@ -57,12 +55,6 @@ class AgainFields {
   @IsArray() @ArrayMaxSize(maxAgain) @IsInt({ each: true }) readonly seqs!: number[];
 }
 
-/** The owner of a bookmark. */
-export interface Bookkeeper {
-  readonly cluster: Cluster;
-  readonly auditor: string;
-}
-
 /**
  * The mark in a file; undefined when there is no file.
  * @throws HsmError `ERR_UNTRUSTED_FILE` unless the auditor of this cluster signed it
@@ -78,9 +70,8 @@ export async function readBookmark(
     if (codeOf(cause) === "ENOENT") return undefined;
     throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read the bookmark ${path}`, { cause });
   }
-  const [line = "", signature = ""] = text.split("\n");
-  const { identity } = cluster.find("auditor", auditor) ?? {};
-  if (identity?.verify(signedBytes(line), bytesOf(signature)) !== true) {
+  const line = signedLine(domain, text, { cluster, auditor });
+  if (line === undefined) {
     throw new HsmError(
       "ERR_UNTRUSTED_FILE",
       `the bookmark ${path} is not signed by auditor ${auditor} of cluster ${cluster.name}; remove it to start with a full audit`,
@@ -129,23 +120,10 @@ export async function writeBookmark(
     );
   }
   const head = { version: 1, cluster: cluster.name, auditor };
-  const line = JSON.stringify({ ...head, time, recombined, streams, again });
-  const signature = toBase64url(key.sign(signedBytes(line)));
+  const text = signLine(domain, { ...head, time, recombined, streams, again }, key);
   try {
-    await writeFileDurably(path, `${line}\n${signature}\n`);
+    await writeFileDurably(path, text);
   } catch (cause) {
     throw new HsmError("ERR_INVALID_ARGUMENT", `cannot write the bookmark ${path}`, { cause });
-  }
-}
-
-function signedBytes(line: string): Buffer {
-  return Buffer.from(domain + line, "utf8");
-}
-
-function bytesOf(signature: string): Uint8Array {
-  try {
-    return fromBase64url(signature, "signature");
-  } catch {
-    return new Uint8Array();
   }
 }

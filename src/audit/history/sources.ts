@@ -13,6 +13,8 @@ import {
   streamNames,
   type KeptStream,
 } from "../../streams/subjects.js";
+import type { Acknowledgement } from "../checks/acknowledged.js";
+import type { FindingFacts } from "../checks/findings.js";
 
 /** One value for each kept stream. */
 export function byStream<T>(of: (stream: KeptStream) => T): Record<KeptStream, T> {
@@ -47,15 +49,14 @@ export interface HistorySource {
   entries(stream: KeptStream, from?: number): AsyncIterable<Entry>;
   /** Differences between a copy and its manifest. No other check detects changes to unsigned data. */
   damage?(): Promise<readonly Damage[]>;
+  /** Those of the auditor who opened the source. Their signatures are already verified. */
+  readonly acknowledgements?: readonly Acknowledgement[] | undefined;
 }
 
-export interface Damage {
+export interface Damage extends Pick<FindingFacts, "text" | "basis" | "time"> {
   /** Default `AUDIT_EXPORT_DAMAGED`. */
   readonly code?: "AUDIT_ARCHIVE_DAMAGED" | "AUDIT_ARCHIVE_DIVERGED";
-  readonly time?: string;
   readonly stream: KeptStream;
-  /** One sentence for a person. */
-  readonly text: string;
 }
 
 /** What each stream captures. */

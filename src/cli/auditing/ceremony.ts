@@ -105,7 +105,7 @@ async function writeTranscript(
     for (const [name, text] of files) await writePublicFile(join(flags.out, name), text);
     const wrote = `Wrote the transcript to ${oneLine(flags.out)}. To verify it, run in that directory:`;
     print(options, result, [...summary, wrote, ...commands].join("\n"));
-    if (findings.length + (skr?.differences.length ?? 0) > 0) process.exitCode = findingsExitCode;
+    if (audited.open + (skr?.differences.length ?? 0) > 0) process.exitCode = findingsExitCode;
   });
 }
 

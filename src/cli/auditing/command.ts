@@ -14,6 +14,7 @@ import {
 } from "../../audit/index.js";
 import { oneLine, readEvidence, weigh } from "../../client/index.js";
 import { HsmError } from "../../errors.js";
+import { addAcknowledgeCommand } from "./acknowledge.js";
 import { addArchiveCommand } from "./archive.js";
 import { addCeremonyCommand } from "./ceremony.js";
 import { addCheckpointCommand, readCheckpoints } from "./checkpoint.js";
@@ -142,8 +143,9 @@ Exit codes:
         let step = await run.next();
         while (step.done !== true) {
           const finding = step.value;
+          const isShown = options.quiet !== true && finding.acknowledged !== undefined;
           if (options.json === true) findings.push(finding);
-          else if (finding.severity === "finding" || flags.notes === true) {
+          else if (finding.severity === "finding" || isShown || flags.notes === true) {
             process.stdout.write(`${formatFinding(finding)}\n`);
           }
           step = await run.next();
@@ -200,6 +202,7 @@ Exit codes:
       process.exitCode = assessment.guilt === undefined ? 3 : 0;
     });
 
+  addAcknowledgeCommand(program, audit);
   addCheckpointCommand(program, audit);
   addExportCommands(program, audit);
   addProofCommands(program, audit);

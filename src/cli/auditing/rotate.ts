@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { existsSync } from "node:fs";
 import { access, constants, mkdir, statfs } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { InvalidArgumentError, type Command } from "commander";
@@ -121,7 +122,7 @@ Exit codes:
       const operatorFile = operatorConfigOf(flags.operator, dir);
       await withHistory({ ...flags, with: [], archive: false }, async ({ source, cluster }) => {
         const progress = showProgress();
-        if (!(await isCompleteExport(target))) {
+        if (!existsSync(join(target, "manifest.json"))) {
           await requireReady(target, provisionerFile, operatorFile);
           await writeHistory(source, target, {
             compress: true,
@@ -133,8 +134,9 @@ Exit codes:
         // Verify the export and not the streams, because only the export remains after the purge.
         const exported = exportedHistory(target);
         const whole = joinedHistory([...(flags.with ?? []).map(checkedExport), exported]);
+        const { acknowledgements } = source;
         const findings: Finding[] = [];
-        const run = verifyHistory(whole, cluster, {
+        const run = verifyHistory({ ...whole, acknowledgements }, cluster, {
           threads: jobsOf(flags.jobs),
           onProgress: showVerifyProgress(progress),
         });
@@ -201,15 +203,6 @@ async function requireReady(
 
 function mebibytes(bytes: number): number {
   return Math.ceil(bytes / 2 ** 20) * 2 ** 20;
-}
-
-async function isCompleteExport(directory: string): Promise<boolean> {
-  try {
-    await access(join(directory, "manifest.json"));
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 function parseHours(text: string): number {

@@ -42,10 +42,10 @@ export function summaryLines(transcript: Transcript): string[] {
   ];
 }
 
-export function auditLines({ findings, isPartial }: AuditedStatements): string[] {
+export function auditLines({ findings, open, isPartial }: AuditedStatements): string[] {
   return [
     ...findings.map(formatFinding),
-    `The audit of this key has ${counted(findings.length, "finding")}.`,
+    `The audit of this key has ${counted(open, "finding")}.`,
     ...(isPartial
       ? ["Older requests were not read, so RRSIGs may be missing: add --archive or --with."]
       : []),
@@ -60,7 +60,7 @@ export async function printGuardHistory(
 ): Promise<void> {
   await withHistory(flags, async (history) => {
     const audited = await auditKey(history, key, flags);
-    const { transcripts, operations, findings } = audited;
+    const { transcripts, operations, open } = audited;
     const entries = [
       ...transcripts.map((one) => ({ seq: one.seq, text: summaryLines(one).join("\n") })),
       ...operations.map(({ seq, kind, client, time, text }) => ({
@@ -74,6 +74,6 @@ export async function printGuardHistory(
       auditLines(audited).join("\n"),
     ];
     print(options, { version: 1, ...audited }, paragraphs.join("\n\n"));
-    if (findings.length > 0) process.exitCode = findingsExitCode;
+    if (open > 0) process.exitCode = findingsExitCode;
   });
 }

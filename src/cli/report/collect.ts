@@ -49,7 +49,7 @@ export async function collectReport(
   const culprits = new Set<string>();
   const suspects = new Set<string>();
   const named = new Set<string>();
-  const listed = { finding: 0, note: 0 };
+  const listed = { finding: 0, note: 0, acknowledged: 0 };
   const run = replayHistory(source, cluster, { ...options, events: true, signings: true });
   let step = await run.next();
   while (step.done !== true) {
@@ -57,8 +57,10 @@ export async function collectReport(
     if (item.type === "event") operations.add(item.event);
     transcripts.add(item);
     if (item.type === "finding") {
-      const { code, node, severity } = item.finding;
-      if (listed[severity]++ < maxListed) findings.push(item.finding);
+      const { acknowledged, node, severity } = item.finding;
+      const { code } = acknowledged ?? item.finding;
+      if (listed[acknowledged ? "acknowledged" : severity]++ < maxListed)
+        findings.push(item.finding);
       if (node !== undefined && proofs.includes(code)) culprits.add(node);
       if (node !== undefined && code === "AUDIT_SUSPECT_SHARE") suspects.add(node);
       if (node !== undefined && severity === "finding") named.add(node);

@@ -14,7 +14,7 @@ export function verdict({ summary, isRecombined }: Report): Html {
   const messages = Object.values(summary.streams).reduce((sum, one) => sum + one.messages, 0);
   const isClean = findings === 0;
   const title = isClean
-    ? "No problems found"
+    ? `No problems found${summary.byCode.AUDIT_ACKNOWLEDGED === undefined ? "" : " that are not acknowledged"}`
     : `${counted(findings, "finding")}: the audit log is not clean`;
   const made = isRecombined
     ? `${count(signaturesRecombined)} of them were recombined from the recorded shares`

@@ -8,6 +8,8 @@ import { handOverSubject } from "../../../src/streams/receipts.js";
 import { limitsFor } from "../../../src/streams/settings.js";
 import { infoOf, isShrunk, restoreLimits, shrink } from "../../../src/streams/shrink.js";
 import { nodeNames } from "../../node/harness.js";
+import { thsmProgram } from "../../support/dev-cluster.js";
+import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { startRig, type Rig } from "./rig.js";
 
@@ -84,6 +86,23 @@ describe("disrupted archiving", function () {
     for (const name of nodeNames) await acceptHistory(hosts.at(name, "data"));
     await Promise.all(nodeNames.map((name) => rig.startNode(name)));
     await rig.sign(5);
+
+    // The nodes republish in the background, which would change the list between the two commands.
+    for (const node of rig.nodes.values()) await node.kill();
+    await archive();
+    const acknowledge = ["--json", "audit", "acknowledge", "--auditor", rig.auditorFile];
+    const listed = await run(process.execPath, [thsmProgram, ...acknowledge]);
+    const list = JSON.parse(listed.stdout.toString()) as { code: string };
+    const confirm = ["--confirm", list.code, "--reason", "the store was lost"];
+    const signed = await run(process.execPath, [thsmProgram, ...acknowledge, ...confirm]);
+    expect(signed.code, signed.text).to.equal(0);
+    const after = await archive();
+    expect(after.findings, JSON.stringify(after.audit?.findings)).to.equal(0);
+    expect(after.audit?.findings.map((one) => one.acknowledged?.code)).to.include(
+      "AUDIT_ARCHIVE_DIVERGED",
+    );
+    expect((await rig.audit()).findings).to.deep.equal([]);
+
     await shrink(admin, "THSM_REQ", 2);
     await restoreLimits(admin, "THSM_REQ");
     const { byCode } = (await rig.audit({ archive: false })).summary;

@@ -1,0 +1,52 @@
+/** @module `thsm audit acknowledge`: lists findings, and signs the list once the auditor confirms it. */
+import { hash } from "node:crypto";
+import type { Command } from "commander";
+import { findingId, formatFinding, verifyHistory, type Finding } from "../../audit/index.js";
+import { HsmError } from "../../errors.js";
+import { print, type GlobalOptions } from "../context.js";
+import { findingsExitCode } from "../exit-codes.js";
+import { jobsOf, withHistory, withSource, type SourceFlags } from "./source.js";
+
+type Flags = SourceFlags & Partial<Record<"reason" | "confirm", string>>;
+
+export function addAcknowledgeCommand(program: Command, audit: Command): void {
+  withSource(audit.command("acknowledge"))
+    .description("sign a list of findings, so that this auditor's audits report them as notes")
+    .argument("[selection...]", "codes or ids of findings or notes (default: all findings)")
+    .option("--reason <text>", "why these findings need no further action")
+    .option("--confirm <code>", "sign the list with this code (default: print it, and exit with 3)")
+    .action(async (selection: string[], { reason = "", confirm, ...flags }: Flags) => {
+      if (confirm !== undefined && reason.trim() === "")
+        throw new HsmError("ERR_INVALID_ARGUMENT", "specify a reason with --reason");
+      const [options, threads] = [program.opts<GlobalOptions>(), jobsOf(undefined)];
+      await withHistory(flags, async (history) => {
+        const findings: Finding[] = [];
+        for await (const one of verifyHistory(history.source, history.cluster, { threads }))
+          if (isSelected(one, selection)) findings.push(one);
+        if (findings.length === 0)
+          throw new HsmError("ERR_INVALID_ARGUMENT", "nothing matches: see thsm audit verify");
+        const code = hash("sha256", findings.map(findingId).toSorted().join()).slice(0, 32);
+        if (confirm !== undefined && confirm !== code)
+          throw new HsmError("ERR_CONFLICT", "the list has changed: repeat without --confirm");
+        const file = confirm && (await history.acknowledge({ reason, findings }));
+        const lines = [
+          ...findings.map((one) => `${shortId(one)} ${formatFinding(one)}`),
+          file === undefined
+            ? `To acknowledge this list, repeat the command with --confirm ${code} --reason TEXT`
+            : `Wrote ${file}. If this auditor archives, run thsm audit archive --now`,
+        ];
+        print(options, { version: 1, findings, code, file }, lines.join("\n"));
+        if (file === undefined) process.exitCode = findingsExitCode;
+      });
+    });
+}
+
+function isSelected(finding: Finding, selection: readonly string[]): boolean {
+  if (selection.length === 0) return finding.severity === "finding";
+  const isNamed = selection.includes(finding.code) || selection.includes(shortId(finding));
+  return isNamed && finding.acknowledged === undefined;
+}
+
+function shortId(finding: Finding): string {
+  return findingId(finding).slice(0, 12);
+}
