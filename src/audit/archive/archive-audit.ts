@@ -1,10 +1,11 @@
-/** @module Audits a whole archive with a bookmark, and remembers the outcome until the next audit. */
+/** @module Audits an archive, daily in part and weekly as a whole, and remembers the outcome until the next audit. */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import { IsCount, IsTime, MayBeAbsent } from "../../streams/fields.js";
+import { dayMs } from "../../util/durations.js";
 import { parseJson, validated } from "../../validation/validate.js";
 import { isReported, type Finding } from "../checks/findings.js";
 import { auditReport, type AuditReport } from "../checks/report.js";
@@ -17,12 +18,20 @@ import type { Archiver } from "./append.js";
 
 /** The report lists this many. `thsm audit verify` prints all. */
 const maxFindings = 1000;
+/** The first daily audit after this time reads everything, so damage is found within a week. */
+const wholeAfterMs = 6 * dayMs;
+
+/** `fromSegment` is absent after an audit of the whole archive. */
+export type ArchiveAudit = AuditReport & { readonly fromSegment?: number };
+type Verified = { report: AuditReport; mark: Mark | undefined };
 
 export class LastAudit {
   @IsTime() readonly time!: string;
   @IsCount() readonly findings!: number;
   /** The archive's faults that this audit saw. Acknowledged ones must not make every run audit again. */
   @MayBeAbsent() @IsCount() readonly faults?: number;
+  /** The newest segment that it read. */
+  @MayBeAbsent() @IsCount() readonly segment?: number;
 }
 
 function outcomeFile(directory: string): string {
@@ -47,40 +56,42 @@ export async function auditArchive(
   configFile: string,
   time: string,
   options: VerifyOptions,
-): Promise<AuditReport> {
+): Promise<ArchiveAudit> {
   const { archive, cluster } = archiver;
-  const { directory } = archive;
+  const last = await readLastAudit(archive.directory);
   const acknowledgements = await readAcknowledgements(configFile, archiver);
-  const source = { ...archive.source, acknowledgements };
-  const path = join(directory, "bookmark");
+  const audit = (source: HistorySource, bookmark?: Mark): Promise<Verified> =>
+    verify({ ...source, acknowledgements }, cluster, { ...options, ...(bookmark && { bookmark }) });
+  const path = join(archive.directory, "bookmark");
   // This bookmark only saves time, because the receipts protect the segments. It stops matching when parts are added
   // before its end, superseded or damaged, and then everything is verified again.
   const bookmark = await readBookmark(path, archiver).catch(() => undefined);
-  let { report, mark } = await verify(source, cluster, {
-    ...options,
-    ...(bookmark && { bookmark }),
-  });
+  const isRecent = Math.abs(Date.now() - Date.parse(bookmark?.time ?? "")) < wholeAfterMs;
+  const start = archive.segments.find(({ receipt }) => receipt.segment === last?.segment);
+  // Only an audit of everything reports findings, so none is lost because its entries are no longer read.
+  const isDaily = isRecent && last?.findings === 0 && start !== undefined;
+  const part = isDaily && (await audit(archive.since(start)).catch(() => undefined));
+  const isEnough = part && part.report.clean && archive.faults <= (last.faults ?? 0);
+  let { report, mark } = isEnough ? part : await audit(archive.source, bookmark);
   if (mark === undefined || report.summary.byCode.AUDIT_ROLLED_BACK !== undefined)
-    ({ report, mark } = await verify(source, cluster, options));
-  // A failure to save it must not hide the findings.
-  if (mark !== undefined)
+    ({ report, mark } = await audit(archive.source));
+  const faults = isEnough ? last.faults : archive.faults;
+  const outcome = { time, findings: report.summary.findings, faults, segment: archive.highest };
+  await writeFileDurably(outcomeFile(archive.directory), `${JSON.stringify(outcome)}\n`, 0o644);
+  // It is saved last, because it lets the next audits skip old entries. A failure must not hide the findings.
+  if (mark !== undefined && !isEnough)
     await writeBookmark(path, mark, archiver, archiver.key).catch(() => undefined);
-  const outcome: LastAudit = { time, findings: report.summary.findings, faults: archive.faults };
-  await writeFileDurably(outcomeFile(directory), `${JSON.stringify(outcome)}\n`, 0o644);
-  return report;
+  return isEnough ? { ...report, fromSegment: start.receipt.segment } : report;
 }
 
 async function verify(
   source: HistorySource,
   cluster: Cluster,
   options: VerifyOptions,
-): Promise<{ report: AuditReport; mark: Mark | undefined }> {
+): Promise<Verified> {
   let mark: Mark | undefined;
   const findings: Finding[] = [];
-  const run = verifyHistory(source, cluster, {
-    ...options,
-    onMark: (next) => (mark = next),
-  });
+  const run = verifyHistory(source, cluster, { ...options, onMark: (next) => (mark = next) });
   for (;;) {
     const { done, value } = await run.next();
     if (done === true) return { report: auditReport(value, findings), mark };

@@ -142,10 +142,18 @@ export class Archive {
     };
   }
 
-  async *#entries(stream: KeptStream, from = 1): AsyncGenerator<Entry> {
+  /** All of THSM_KEY, and the other streams from this segment on. Opens no other file of the earlier segments. */
+  since(audited: Segment): HistorySource {
+    const entries = (stream: KeptStream): AsyncGenerator<Entry> =>
+      this.#entries(stream, stream === "THSM_KEY" ? 1 : audited.bounds[stream].first, audited);
+    return { bounds: () => this.source.bounds(), entries, audited };
+  }
+
+  async *#entries(stream: KeptStream, from = 1, audited?: Segment): AsyncGenerator<Entry> {
     let next = from;
     for (const { part, last } of this.#ranges(stream)) {
-      if (last < next || !(await this.#isIntact(part))) continue;
+      const isOld = stream === "THSM_KEY" && last <= (audited?.bounds[stream].last ?? 0);
+      if (last < next || !(isOld || (await this.#isIntact(part)))) continue;
       for await (const entry of exportedHistory(part.directory).entries(stream, next)) {
         if (entry.seq > last) break;
         next = entry.seq + 1;

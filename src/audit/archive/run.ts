@@ -1,6 +1,6 @@
 /**
  * @module One run of `thsm audit archive`. The receipt is handed over before the audit: findings never block it, and an
- * audit takes longer as the archive grows, while the streams may be filling.
+ * audit of everything takes longer as the archive grows, while the streams may be filling.
  */
 import { mkdir } from "node:fs/promises";
 import { dirname } from "node:path";
@@ -15,10 +15,14 @@ import { rotatedStreams } from "../../streams/shrink.js";
 import { dayMs, hourMs } from "../../util/durations.js";
 import { openAuditorKey, readAuditor } from "../auditor.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
-import type { AuditReport } from "../checks/report.js";
 import { appendSegment, hasDiverged, importExport, type Archiver } from "./append.js";
 import { Archive } from "./archive.js";
-import { auditArchive, forgetLastAudit, readLastAudit } from "./archive-audit.js";
+import {
+  auditArchive,
+  forgetLastAudit,
+  readLastAudit,
+  type ArchiveAudit,
+} from "./archive-audit.js";
 import { handOver, type HandOver } from "./hand-over.js";
 
 /** Slightly less than a day, so that an hourly timer stays at the same hour. */
@@ -47,7 +51,7 @@ export interface ArchiveRun {
   readonly segment?: string;
   readonly receipt?: HandOver;
   /** Absent if no audit was due. */
-  readonly audit?: AuditReport;
+  readonly audit?: ArchiveAudit;
   /** Of the latest audit, which may be that of an earlier run. */
   readonly findings: number;
 }
@@ -94,10 +98,9 @@ async function run(archiver: Archiver, options: ArchiveRunOptions): Promise<Arch
   const { archive } = archiver;
   const time = new Date().toISOString();
   const diverged = await hasDiverged(archiver);
-  if (diverged) await forgetLastAudit(archive.directory);
+  if (diverged || isForced) await forgetLastAudit(archive.directory);
   const last = await readLastAudit(archive.directory);
   const isAuditDue = (): boolean =>
-    isForced ||
     last === undefined ||
     Math.abs(Date.parse(time) - Date.parse(last.time)) >= dailyMs ||
     (archive.faults > (last.faults ?? 0) && last.findings === 0);

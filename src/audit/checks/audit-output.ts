@@ -149,8 +149,9 @@ export class AuditOutput {
   #isDueToTrimming({ code, stream, seq: [seq = 0] }: FindingFacts): boolean {
     if (code === "AUDIT_CHECKPOINT_WRONG_ROOT" || stream === "THSM_DEAL") return false;
     if (!mayBeDueToRotation(code) && code !== "AUDIT_REQUEST_WITHOUT_RESULT") return false;
-    // Sessions and keys outlive the retention period.
-    return seq <= this.#archived(stream) || /^AUDIT_(SESSION|KEY)_/.test(code);
+    // Sessions and keys outlive the retention period. Only a previous audit shows which keys are new.
+    const outliving = this.#archived("THSM_KEY") > 0 ? /^AUDIT_SESSION_/ : /^AUDIT_(SESSION|KEY)_/;
+    return seq <= this.#archived(stream) || outliving.test(code);
   }
 
   #flushUnsettled(isSettled: (facts: FindingFacts) => boolean): void {

@@ -88,7 +88,7 @@ export class Audit {
     );
     const { report } = this.#output;
     this.#report = report;
-    this.#trimming = new Trimming(cluster, report);
+    this.#trimming = new Trimming(cluster, report, from.audited);
     const isMarked = options.bookmark !== undefined || options.onMark !== undefined;
     this.#positions = isMarked ? new Positions(options.bookmark, report) : undefined;
     const sequence = (stream: KeptStream): SequenceCheck =>

@@ -7,7 +7,7 @@ import type { Archived } from "../../streams/receipt-event.js";
 import { rangeOf, witnessedTree } from "../../streams/receipts.js";
 import { rotatedStreams } from "../../streams/shrink.js";
 import type { KeptStream } from "../../streams/subjects.js";
-import { byStream } from "../history/sources.js";
+import { byStream, type HistorySource } from "../history/sources.js";
 import type { Read } from "./admit.js";
 import type { Reporter } from "./findings.js";
 import { describeReceipt } from "./purge-text.js";
@@ -15,6 +15,7 @@ import { describeReceipt } from "./purge-text.js";
 export class Trimming {
   readonly #cluster: Cluster;
   readonly #report: Reporter;
+  readonly #audited: HistorySource["audited"];
   readonly #receipts: Archived[] = [];
   readonly #newest = new Map<string, Read<Archived>>();
   /** The last entry that all archiving auditors had at some time. */
@@ -22,7 +23,8 @@ export class Trimming {
   /** Up to here, every entry is in some auditor's archive. */
   readonly #unbroken = byStream(() => 0);
 
-  constructor(cluster: Cluster, report: Reporter) {
+  constructor(cluster: Cluster, report: Reporter, audited: HistorySource["audited"]) {
+    this.#audited = audited;
     this.#cluster = cluster;
     this.#report = report;
   }
@@ -40,8 +42,9 @@ export class Trimming {
     }
   }
 
-  /** The last entry that the receipts account for, or 0. */
+  /** The last entry that the receipts, or else the previous audit, account for, or 0. */
   archived(stream: KeptStream): number {
+    if (this.#audited !== undefined) return this.#audited.bounds[stream].settled;
     return Math.min(this.#agreed[stream], this.#unbroken[stream]);
   }
 
@@ -51,7 +54,7 @@ export class Trimming {
 
   /** The tree of the first receipt's checkpoint that covers at least this many requests. */
   treeCovering(size: number): GrowingTree | undefined {
-    for (const receipt of this.#receipts) {
+    for (const receipt of this.#audited ? [this.#audited.receipt] : this.#receipts) {
       if (rangeOf(receipt, "THSM_REQ").last < size) continue;
       const tree = witnessedTree(this.#cluster, receipt);
       if (tree !== undefined && tree.size >= size) return tree;

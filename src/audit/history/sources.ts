@@ -5,6 +5,7 @@
 import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { StreamReader, type Entry } from "../../streams/read.js";
+import type { Archived } from "../../streams/receipt-event.js";
 import {
   allAudit,
   allKeys,
@@ -51,6 +52,8 @@ export interface HistorySource {
   damage?(): Promise<readonly Damage[]>;
   /** Those of the auditor who opened the source. Their signatures are already verified. */
   readonly acknowledgements?: readonly Acknowledgement[] | undefined;
+  /** The segment with which a clean audit ended. Earlier entries may be left out, as if they were trimmed. */
+  readonly audited?: { readonly bounds: HistoryBounds; readonly receipt: Archived };
 }
 
 export interface Damage extends Pick<FindingFacts, "text" | "basis" | "time"> {

@@ -32,7 +32,7 @@ export function addArchiveCommand(program: Command, audit: Command): void {
       "auditor.toml (default: $THSM_AUDITOR_CONFIG, then in /etc/thsm-auditor)",
     )
     .option("--archive <dir>", "the archive (default: archive in auditor.toml)")
-    .option("--now", "archive and audit even if nothing is due")
+    .option("--now", "archive, and audit the whole archive, even if nothing is due")
     .option(
       "--import <dir...>",
       "first copy these exports of earlier rotations, or another auditor's segments, into the archive",
@@ -49,8 +49,8 @@ export function addArchiveCommand(program: Command, audit: Command): void {
 A timer runs this command every hour. Once a day, and whenever new entries take
 15 % of a stream, it exports them as a segment, reads that back, and hands a
 signed receipt to the agents of the NATS servers. The agents trim only entries
-that every archiving auditor has. Once a day, the command also audits the whole
-archive. Findings do not stop archiving.
+that every archiving auditor has. Once a day, the command also audits the new
+segments, and once a week the whole archive. Findings do not stop archiving.
 
 The command does nothing unless the roster marks this auditor as archiving. If
 it is interrupted, run it again. See docs/storage.md.
@@ -148,7 +148,9 @@ function describeRun({
   const lines = [
     `${outcome === "archived" ? "wrote" : "nothing is due after"} ${segment}; ${receiptTexts[receipt]}`,
   ];
-  if (audit !== undefined)
+  if (audit?.fromSegment !== undefined)
+    lines.push(`the audit from segment ${audit.fromSegment} on is clean: --now audits all`);
+  else if (audit !== undefined)
     lines.push(...audit.findings.map(formatFinding), formatSummary(audit.summary).trimEnd());
   else if (findings > 0)
     lines.push(`the latest audit had ${findings} findings: add --now to audit again`);

@@ -1,0 +1,79 @@
+/** @module The daily audit of an archive reads only the newest segments, and loses no finding by that. */
+import { readFile, rename, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import type { ArchiveAudit } from "../../../src/audit/archive/archive-audit.js";
+import { openHistory, readBookmark, runArchive, writeBookmark } from "../../../src/audit/index.js";
+import { dayMs } from "../../../src/util/durations.js";
+import { procedure } from "../../support/steps.js";
+import { startRig, type Rig } from "./rig.js";
+
+describe("the daily audit of an archive", function () {
+  this.timeout(120_000);
+  let rig: Rig;
+  before(async () => (rig = await startRig(400)));
+  after(() => rig.stop());
+
+  const ago = (days: number): string => new Date(Date.now() - days * dayMs).toISOString();
+  const codesOf = ({ findings }: ArchiveAudit): string[] => findings.map(({ code }) => code);
+
+  async function nextDay(): Promise<ArchiveAudit> {
+    const file = join(rig.archive, "last-audit.json");
+    const last = JSON.parse(await readFile(file, "utf8")) as object;
+    await writeFile(file, JSON.stringify({ ...last, time: ago(1) }));
+    return (await runArchive({ configFile: rig.auditorFile })).audit!;
+  }
+
+  async function acknowledge({ findings }: ArchiveAudit): Promise<void> {
+    const history = await openHistory({ configFile: rig.auditorFile });
+    const open = findings.filter(({ severity }) => severity === "finding");
+    await history.acknowledge({ reason: "a test", findings: open });
+    await history.close();
+  }
+
+  const step = procedure();
+
+  step("reads the new segment and the one before", async () => {
+    await rig.sign(20);
+    await runArchive({ configFile: rig.auditorFile });
+    for (const fromSegment of [1, 2]) {
+      await rig.sign(3);
+      const audit = await nextDay();
+      expect(audit).to.include({ fromSegment, clean: true });
+      if (fromSegment === 2) expect(audit.summary.requests).to.be.within(6, 10);
+    }
+  });
+
+  step("repeats a finding until it is acknowledged, however old its entry is", async () => {
+    const client = await rig.hosts.connect("alice");
+    const subject = `thsm.v1.audit.client.alice.${"A".repeat(22)}`;
+    await client.request(subject, "junk", { timeout: 60_000 });
+    await nextDay();
+    await nextDay();
+    const audit = await nextDay();
+    expect(codesOf(audit)).to.deep.equal(["AUDIT_BAD_SIGNATURE"]);
+    await acknowledge(audit);
+    expect(codesOf(await nextDay())).to.deep.equal(["AUDIT_ACKNOWLEDGED"]);
+    expect(await nextDay()).to.include({ clean: true, fromSegment: 7 });
+  });
+
+  step("reads everything once a week", async () => {
+    const [path, owner] = [join(rig.archive, "bookmark"), { cluster: rig.cluster, auditor: "aud" }];
+    const mark = (await readBookmark(path, owner))!;
+    await writeBookmark(path, { ...mark, time: ago(6) }, owner, rig.key("aud"));
+    expect(await nextDay()).not.to.have.property("fromSegment");
+  });
+
+  step("finds damage to an old segment", async () => {
+    await writeFile(join(rig.archive, "000001", "THSM_SHARE.ndjson.gz"), "damaged");
+    expect(codesOf(await nextDay())).to.include("AUDIT_ARCHIVE_DAMAGED");
+  });
+
+  step("does not audit every hour for damage that is acknowledged", async () => {
+    await rename(join(rig.archive, "000001"), join(rig.dir, "lost"));
+    await acknowledge(await nextDay());
+    expect(await nextDay()).to.include({ clean: true });
+    const idle = await runArchive({ configFile: rig.auditorFile });
+    expect(idle).to.include({ outcome: "not-due", findings: 0 });
+  });
+});
