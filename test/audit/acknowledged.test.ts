@@ -33,7 +33,7 @@ function rotated(history: HistoryBuilder, upTo: number): void {
 function answerWithoutRequest(history: HistoryBuilder): void {
   const session = history.openSession();
   const asked = history.request(session);
-  history.answer(1, { ...asked, body: { ...asked.body, rid: history.id() } });
+  history.answer(1, asked, { rid: history.id() });
 }
 
 describe("an acknowledgement", () => {

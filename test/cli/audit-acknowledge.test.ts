@@ -28,7 +28,7 @@ describe("thsm audit acknowledge", function () {
     const members = history.clusterFile();
     const [eva] = members.auditor as { identity: string }[];
     const other = { name: "ole", identity: eva!.identity, login: `U${"B".repeat(55)}` };
-    const changed = { ...members, auditor: [{ ...eva!, identity }, other] };
+    const changed = Object.assign(members, { auditor: [{ ...eva!, identity }, other] });
     await writeFile(command.path("cluster.toml"), stringify(changed));
     cluster = new Cluster(changed, "/");
   });
