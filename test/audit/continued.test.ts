@@ -34,7 +34,7 @@ async function codesAfter(
     entries: (stream) => all.entries(stream, stream === "THSM_KEY" ? 1 : old[stream].last + 1),
     audited,
   };
-  const cluster = new Cluster({ ...history.clusterFile(), roster: { quorum: 2 } }, "/");
+  const cluster = new Cluster(Object.assign(history.clusterFile(), { roster: { quorum: 2 } }), "/");
   return (await auditedSource(source, cluster)).codes;
 }
 
