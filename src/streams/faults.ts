@@ -12,6 +12,7 @@ export const faultCodes = [
   "certificate-ends",
   "stream-missing",
   "stream-full",
+  "stream-filling",
   "stream-misconfigured",
   "server-away",
 ] as const;
@@ -50,6 +51,13 @@ export function isClusterFault({ code }: Fault): boolean {
 
 /** The size of a typical request or answer with its headers. A stream with less free space refuses them. */
 const usualBytes = 2048;
+/** The part of THSM_KEY that is kept for destructions, rosters, receipts and the rescue of keys. */
+const reserve = 0.1;
+export const reserveFault: Fault = {
+  code: "stream-filling",
+  stops: "nothing",
+  text: "THSM_KEY has reached its reserve of 10 %, so no key is generated, imported or refreshed: run thsm agent set --storage SIZE on each NATS server, or thsm provision --grow --keys SIZE (docs/storage.md, “Enlarge the streams”)",
+};
 const declared = streamSettings(developmentLimits, 1);
 
 /** `stops` is `signing` if the stream refuses messages, whether or not signing needs this stream. */
@@ -80,6 +88,8 @@ export function streamFaultsOf({ config, state }: Pick<StreamInfo, "config" | "s
     const text = `${name} is full and refuses messages (docs/troubleshooting.md, “A full stream”)`;
     faults.push({ code: "stream-full", stops: "signing", text });
   }
+  const used = config.max_bytes > 0 ? state.bytes / config.max_bytes : 0;
+  if (name === streamNames.keys && used >= 1 - reserve) faults.push(reserveFault);
   if (refusing.length + drifted.length > 0) {
     faults.push({
       code: "stream-misconfigured",

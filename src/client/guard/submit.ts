@@ -96,8 +96,9 @@ async function replaceShares(
   const { keyId, state, dealing } = record;
   if (state !== "active") return `the key is ${state}: run thsm key keep ${keyId}`;
   const { without = [], waitMs: timeoutMs = defaultWaitMs, enrollmentMs, onFingerprint } = options;
-  if (awaits === "refresh")
-    return (await refreshKeys(context, { keyIds: [keyId], without }, signal))[0]?.failure;
+  // Without this refresh, shares from before the guard would stay valid.
+  const refresh = { keyIds: [keyId], without, mayUseReserve: true };
+  if (awaits === "refresh") return (await refreshKeys(context, refresh, signal))[0]?.failure;
   const { threshold = dealing.threshold, move } = guardInForce(record)?.statement ?? {};
   const repair = move?.repair?.epoch === dealing.epoch ? move.repair.nodes : [];
   const request = {

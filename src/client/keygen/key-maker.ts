@@ -13,6 +13,7 @@ import type { Bus } from "../bus.js";
 import type { ClientConfig } from "../config.js";
 import type { Session } from "../session.js";
 import { requireCapability, type Need } from "../capabilities.js";
+import { reserveRefusal } from "../changes/key-reserve.js";
 import { Dealer } from "../dealer/dealer.js";
 import { isLossAccepted, lossWarning } from "../status/key-loss.js";
 import { publishDecision } from "../keys/decisions.js";
@@ -121,11 +122,12 @@ export class KeyMaker {
     await this.#context.sweep();
     const operationId = job.options.operationId ?? randomBytes(16);
     const joint = dealer === undefined ? this.#jointGeneration(bus, job) : undefined;
-    const make = (keyId: string): Promise<KeyRecord | undefined> =>
-      joint?.attempt(keyId) ??
-      (dealer === undefined
-        ? this.#generate(bus, keyId, job)
-        : this.#deal(bus, keyId, job, dealer));
+    const make = async (keyId: string): Promise<KeyRecord | undefined> => {
+      const refusal = await reserveRefusal(bus, this.signalOf(job.options, job.deadlineMs));
+      if (refusal !== undefined && job.options.mayUseReserve !== true) throw refusal;
+      if (dealer !== undefined) return await this.#deal(bus, keyId, job, dealer);
+      return await (joint?.attempt(keyId) ?? this.#generate(bus, keyId, job));
+    };
     for (let attempt = 1; ;) {
       const keyId = keyIdOf(this.#client, operationId, attempt);
       const record = bus.keys.record(keyId);

@@ -72,6 +72,8 @@ export function schemeFor({ algorithm = "rsa" }: Pick<GenerateKeyOptions, "algor
 /** The options for a generated or imported key. */
 export interface NewKeyOptions extends GenerateKeyOptions {
   readonly isImported?: boolean;
+  /** The key is restored from a backup, so it may use the reserve of THSM_KEY. */
+  readonly mayUseReserve?: boolean;
   /** Capabilities that its nodes must have. */
   readonly requires?: readonly string[] | undefined;
 }

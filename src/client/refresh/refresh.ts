@@ -2,6 +2,7 @@
  * @module Refreshes keys: the holders deal sub-shares to each other. The client computes the next public record from their
  * commitments, but learns no secret.
  */
+import { describeError } from "../../errors.js";
 import { needsResharing, type DealingRecord } from "../../keys/dealing.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { usesResharing } from "../../keys/resharing.js";
@@ -20,6 +21,7 @@ import {
 } from "../changes/driver.js";
 import { Disputes } from "../changes/disputes.js";
 import { dealJointly, type JointOrder } from "../changes/joint.js";
+import { reserveRefusal } from "../changes/key-reserve.js";
 import { namesOf, withoutRepeats } from "../changes/progress.js";
 import { awaitReceipts } from "../changes/receipts.js";
 import { awaitHeartbeats } from "../changes/waiting.js";
@@ -39,15 +41,20 @@ const testMs = 15_000;
 /** @throws HsmError as `HsmClient.refreshKeys` */
 export async function refreshKeys(
   context: ChangeContext,
-  options: RefreshOptions,
+  options: RefreshOptions & { readonly mayUseReserve?: boolean },
   signal: AbortSignal,
 ): Promise<RefreshResult[]> {
   const { bus, cluster } = context;
   for (const keyId of options.keyIds) activeRecord(bus, keyId);
   const results: Omit<RefreshResult, "pending" | "unconfirmed">[] = [];
   for (const keyId of options.keyIds) {
+    const refusal = options.mayUseReserve === true ? undefined : await reserveRefusal(bus, signal);
+    // Once a key has been refreshed, the caller needs the results.
+    if (refusal !== undefined && results.length === 0) throw refusal;
     const record = activeRecord(bus, keyId);
-    const blocker = whyNotRefreshable(record, usesResharing(cluster, record));
+    const blocker = refusal
+      ? describeError(refusal)
+      : whyNotRefreshable(record, usesResharing(cluster, record));
     const failure = blocker ?? (await refreshKey(context, options, keyId, signal));
     const { epoch } = bus.keys.record(keyId)?.dealing ?? { epoch: 0 };
     results.push({ keyId, epoch, ...(failure === undefined ? {} : { failure }) });

@@ -174,6 +174,7 @@ function keyOptionsOf(
     id: fromHex(id, "id"),
     ...(kind === undefined ? {} : { algorithm: kind }),
     isImported: imported,
+    mayUseReserve: true,
     requires: isLocked ? [...(file.requires ?? []), "guard", "restored"] : file.requires,
     policy: {
       encodings: encodings.filter((name) => file.encodings.includes(name)),
