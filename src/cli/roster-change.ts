@@ -23,7 +23,7 @@ import { codeOfHash, proposalHash } from "../identity/roster-change.js";
 import { describeChange } from "../identity/roster-text.js";
 import { readIfPresent } from "../identity/secret-file.js";
 import { dayMs } from "../util/durations.js";
-import { printMessage } from "./context.js";
+import { printMessage, prompted } from "./context.js";
 import { keysIn, type KeysFlags } from "./keys-flags.js";
 import { chooseThreshold } from "./parties.js";
 import {
@@ -95,6 +95,7 @@ export async function changeRoster(
       ...settingsSteps,
     ]);
   }
+  await confirmEndOfArchiving(newestOf(rosters), flags);
   const proposal = await proposalOf(workstation, added, flags);
   const earlier = rosters.filter(({ hash }) => hash !== proposalHash(proposal));
   const before = newestOf(earlier);
@@ -114,6 +115,18 @@ export async function changeRoster(
         ])
       : await propose(workstation, [before, next], flags.wait ?? 60, steps);
   return { ...result, added: shown };
+}
+
+/** Scripts must keep working, so only a terminal is asked, and only if the flags leave the end implicit. */
+async function confirmEndOfArchiving({ archiving }: Roster, flags: RosterFlags): Promise<void> {
+  const isEnding = archiving.length > 0 && archiving.every((name) => flags.retire.includes(name));
+  if (!isEnding || flags.archiving !== undefined) return;
+  printMessage(
+    "warning: this change leaves no archiving auditor, so the streams will fill until signing stops. Name a successor with --archiving NAME, or confirm with --archiving ''",
+  );
+  if (!process.stdin.isTTY || !process.stderr.isTTY) return;
+  if ((await prompted('End archiving? Type "yes": ')).trim() !== "yes")
+    throw new HsmError("ERR_ABORTED", "nothing was changed: repeat the command with --archiving");
 }
 
 /** A repeated command must not split the machines between two new CAs. */

@@ -1,4 +1,4 @@
-/** @module Warns of archiving auditors without a recent receipt, each of which stops all trimming. */
+/** @module Warns if archiving has ended, or an archiving auditor has no recent receipt. Either stops all trimming. */
 import type { Cluster } from "../../identity/cluster.js";
 import type { StreamReader } from "../../streams/read.js";
 import { Receipts } from "../../streams/receipts.js";
@@ -16,7 +16,7 @@ export async function findingsOfArchives(
   nowMs: number = Date.now(),
 ): Promise<StatusFinding[]> {
   const archiving = cluster.roster?.archiving ?? [];
-  if (archiving.length === 0) return [];
+  if (archiving.length === 0) return findingsOfEnd(cluster);
   const receipts = await new Receipts(cluster, reader).update();
   const findings: StatusFinding[] = [];
   for (const auditor of archiving) {
@@ -37,6 +37,14 @@ export async function findingsOfArchives(
     });
   }
   return findings;
+}
+
+/** A roster that names no archiving auditors in so many words shows that the end is intended. */
+function findingsOfEnd({ rosters }: Cluster): StatusFinding[] {
+  const last = rosters.findLast((one) => one.archiving.length > 0 || one.change?.archiving);
+  if (last === undefined || last.archiving.length === 0) return [];
+  const text = `no auditor has archived since the retirement of ${last.archiving.join(", ")}, so the streams are not trimmed: run thsm cluster change --archiving NAME, or confirm the end with --archiving ''`;
+  return [{ code: "archiving-ended", text }];
 }
 
 /** NaN while THSM_KEY is empty. */

@@ -16,6 +16,7 @@ export const warningCodes = [
   "stream-filling",
   "stream-misconfigured",
   "archive-overdue",
+  "archiving-ended",
   "consumer-missing",
   "permission-denied",
   "cannot-publish",
