@@ -37,7 +37,7 @@ groups:
           command: thsm status
           manual: docs/monitoring.md#status
       - alert: ThsmStatusWarns
-        expr: max by (code) (thsm_cluster_warnings{code!~"archive-overdue|approvals-end"}) > 0
+        expr: max by (code) (thsm_cluster_warnings{code!~"archive-overdue|archive-behind|approvals-end"}) > 0
         for: 2h
         labels: { severity: ticket }
         annotations:
@@ -187,6 +187,14 @@ groups:
           summary: "{{ $labels.stream }} is {{ $value | humanizePercentage }} full"
           command: thsm status
           manual: docs/troubleshooting.md#a-full-stream
+      - alert: ThsmArchiveBehind
+        expr: max by (stream) (thsm_stream_unarchived_ratio) >= 0.5
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Entries that are not archived take {{ $value | humanizePercentage }} of {{ $labels.stream }}"
+          command: thsm audit archive --now
+          manual: docs/storage.md#what-is-not-yet-archived
       - alert: ThsmArchiveOverdue
         expr: max(thsm_cluster_warnings{code="archive-overdue"}) > 0
         for: 2h

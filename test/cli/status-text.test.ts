@@ -82,6 +82,17 @@ describe("the layout of thsm status", () => {
     ]);
   });
 
+  it("shows what is not archived", () => {
+    const unarchived = { messages: 4, fraction: 0.125 };
+    const streams = [{ stream: "THSM_REQ", messages: 8, bytes: 1, maxBytes: 4, unarchived }];
+    expect(formatStatus({ ...status, streams }, true)).to.include(
+      "FULL IN  NOT ARCHIVED\nTHSM_REQ  8         25.0 %  -        4 (12.5 %)",
+    );
+    expect(formatStatus({ ...status, streams }, false)).to.include(
+      "THSM_REQ   8 messages, 25.0 % full, not archived: 4 (12.5 %)",
+    );
+  });
+
   it("keeps one labelled line for each node and stream for scripts", () => {
     expect(formatStatus(status, false).split("\n")).to.deep.equal([
       ...head,

@@ -139,6 +139,18 @@ export function statusMetrics(
       samples: byStream(({ lastsMs }) => (lastsMs === undefined ? undefined : lastsMs / 1000)),
     },
     {
+      name: "thsm_stream_unarchived_messages",
+      type: "gauge",
+      help: "Entries of the stream that an archiving auditor lacks.",
+      samples: byStream(({ unarchived }) => unarchived?.messages),
+    },
+    {
+      name: "thsm_stream_unarchived_ratio",
+      type: "gauge",
+      help: "Estimated fraction of the stream's capacity that unarchived entries take.",
+      samples: byStream(({ unarchived }) => unarchived?.fraction),
+    },
+    {
       name: "thsm_cluster_status_timestamp_seconds",
       type: "gauge",
       help: "Time of the last status check, as a Unix timestamp.",

@@ -132,7 +132,8 @@ function uptime(seconds: number): string {
 function streamLine(one: StreamStatus): string {
   const days = daysLeft(one);
   const forecast = days === undefined ? "" : `, full in ${days} days`;
-  return `${one.stream.padEnd(10)} ${one.messages} messages, ${percentUsed(one)} % full${forecast}`;
+  const rest = one.unarchived === undefined ? "" : `, not archived: ${unarchivedText(one)}`;
+  return `${one.stream.padEnd(10)} ${one.messages} messages, ${percentUsed(one)} % full${forecast}${rest}`;
 }
 
 function streamTable(streams: readonly StreamStatus[]): string[] {
@@ -140,9 +141,15 @@ function streamTable(streams: readonly StreamStatus[]): string[] {
   const rows = streams.map((one) => {
     const days = daysLeft(one);
     const used = one.maxBytes > 0 ? `${percentUsed(one)} %` : "-";
-    return [one.stream, String(one.messages), used, days === undefined ? "-" : `${days} days`];
+    const forecast = days === undefined ? "-" : `${days} days`;
+    return [one.stream, String(one.messages), used, forecast, unarchivedText(one)];
   });
-  return alignColumns([["STREAM", "MESSAGES", "USED", "FULL IN"], ...rows]);
+  const last = streams.some(({ unarchived }) => unarchived) ? "NOT ARCHIVED" : "";
+  return alignColumns([["STREAM", "MESSAGES", "USED", "FULL IN", last], ...rows]);
+}
+
+function unarchivedText({ unarchived: rest }: StreamStatus): string {
+  return rest === undefined ? "" : `${rest.messages} (${(100 * rest.fraction).toFixed(1)} %)`;
 }
 
 function percentUsed({ bytes, maxBytes }: StreamStatus): string {

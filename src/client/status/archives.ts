@@ -1,10 +1,13 @@
-/** @module Warns if archiving has ended, or an archiving auditor has no recent receipt. Either stops all trimming. */
+/** @module Measures what is not yet archived, and warns if archiving has ended or an auditor has no recent receipt. */
+import type { StreamInfo } from "@nats-io/jetstream";
 import type { Cluster } from "../../identity/cluster.js";
 import type { StreamReader } from "../../streams/read.js";
-import { Receipts } from "../../streams/receipts.js";
+import { rangeOf, Receipts } from "../../streams/receipts.js";
+import { rotatedStreams } from "../../streams/shrink.js";
 import { allKeys, streamNames } from "../../streams/subjects.js";
 import { dayMs, hourMs } from "../../util/durations.js";
 import type { StatusFinding } from "./findings.js";
+import type { StreamStatus } from "./types.js";
 
 const overdueMs = 2 * dayMs;
 /** In a new cluster, the hourly timer may not have run yet. */
@@ -14,10 +17,11 @@ export async function findingsOfArchives(
   cluster: Cluster,
   reader: StreamReader,
   nowMs: number = Date.now(),
+  receipts: Receipts = new Receipts(cluster, reader),
 ): Promise<StatusFinding[]> {
   const archiving = cluster.roster?.archiving ?? [];
   if (archiving.length === 0) return findingsOfEnd(cluster);
-  const receipts = await new Receipts(cluster, reader).update();
+  await receipts.update();
   const findings: StatusFinding[] = [];
   for (const auditor of archiving) {
     const stored = receipts.of(auditor);
@@ -37,6 +41,24 @@ export async function findingsOfArchives(
     });
   }
   return findings;
+}
+
+export function unarchivedOf(
+  { config, state }: Pick<StreamInfo, "config" | "state">,
+  { roster }: Cluster,
+  receipts: Pick<Receipts, "of"> | undefined,
+): Pick<StreamStatus, "unarchived"> {
+  const stream = rotatedStreams.find((one) => one === config.name);
+  if (stream === undefined || receipts === undefined || !roster?.archiving.length) return {};
+  const ranges = roster.archiving.map((name) =>
+    rangeOf(receipts.of(name)?.event ?? { streams: [] }, stream),
+  );
+  const first = Math.max(state.first_seq, ...ranges.map((one) => one.first));
+  // A receipt that reaches beyond the stream's end is of another history.
+  const last = Math.min(...ranges.map((one) => (one.last > state.last_seq ? 0 : one.last)));
+  const messages = Math.max(0, state.messages - Math.max(0, last - first + 1));
+  const used = config.max_bytes > 0 ? state.bytes / config.max_bytes : 0;
+  return { unarchived: { messages, fraction: (used * messages) / Math.max(1, state.messages) } };
 }
 
 /** A roster that names no archiving auditors in so many words shows that the end is intended. */

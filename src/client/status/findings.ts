@@ -16,6 +16,7 @@ export const warningCodes = [
   "stream-filling",
   "stream-misconfigured",
   "archive-overdue",
+  "archive-behind",
   "archiving-ended",
   "consumer-missing",
   "permission-denied",

@@ -12,6 +12,7 @@ import { retentionOf } from "../../keys/destruction.js";
 import type { KeyRecord, KeyState } from "../../keys/key-record.js";
 import type { KeyTracker } from "../../keys/key-tracker.js";
 import { StreamReader } from "../../streams/read.js";
+import { Receipts } from "../../streams/receipts.js";
 import { clusterDigest } from "../../streams/cluster-digest.js";
 import { reportsOf } from "../../streams/heartbeats.js";
 import type { NodeReport } from "../../streams/beats.js";
@@ -45,7 +46,7 @@ import type { BlameStatus, ClusterStatus, NodeStatus, OlderShares } from "./type
 import { findingsOf, notesOf } from "./warnings.js";
 import { observeAgents, type AgentsSeen } from "./agents.js";
 import { overdueCertificate } from "../../streams/renewals.js";
-import { findingsOfArchives } from "./archives.js";
+import { findingsOfArchives, unarchivedOf } from "./archives.js";
 import { approvalsOf, type Approvals } from "./approvals.js";
 import { findingsOfGuards, guardedKeysOf } from "./guards.js";
 import { readKeys } from "./key-state.js";
@@ -147,6 +148,8 @@ interface Observed {
   readonly endings: readonly string[];
   readonly retiredConsumers: readonly string[];
   readonly archives: readonly StatusFinding[];
+  /** Undefined if they could not be read. */
+  readonly receipts: Receipts | undefined;
   readonly agents: AgentsSeen;
   readonly isLimited: boolean;
 }
@@ -160,14 +163,15 @@ async function observe(
   const reader = new StreamReader(connection);
   const isEveryServerUp = greeted.every(({ absence }) => absence === undefined);
   const { heard, settled } = listen(member, isQuick && role !== "auditor");
-  const [blames = [], lives, streams, endings, retiredConsumers, archives = [], agents] =
+  const receipts = new Receipts(member.cluster, reader);
+  const [blames = [], lives, streams, endings, retiredConsumers, archives, agents] =
     await Promise.all([
       unlessUnreachable(blamesOf(member, reader)),
       unlessUnreachable(readKeys(member, reader, stateDirectory).then(summaryOf)),
       lookAtStreams(member, isEveryServerUp),
       certificateWarnings(member),
       notesOnRetiredConsumers(member),
-      unlessUnreachable(findingsOfArchives(member.cluster, reader)),
+      unlessUnreachable(findingsOfArchives(member.cluster, reader, Date.now(), receipts)),
       role === "operator" ? observeAgents(member.cluster, connection, greeted) : { findings: [] },
       settled,
     ]);
@@ -195,7 +199,8 @@ async function observe(
     streams,
     endings,
     retiredConsumers,
-    archives,
+    archives: archives ?? [],
+    receipts: archives && receipts,
     agents,
     isLimited: await areSubscriptionsLimited(member),
   };
@@ -300,7 +305,9 @@ async function collectStatus(
   const observed = await observe(member, greeted, viewpoint);
   const { nodes, blames, lives } = observed;
   const { standing, margins, findings: judged } = judge(member, observed, viewpoint);
-  const streams = observed.streams.views.flatMap(({ info }) => (info ? [statusOf(info)] : []));
+  const streams = observed.streams.views.flatMap(({ info }) =>
+    info ? [{ ...statusOf(info), ...unarchivedOf(info, cluster, observed.receipts) }] : [],
+  );
   const server = connection.info?.version ?? "unknown";
   const found = { nodes, blames, server, ...(role === "client" ? {} : { streams }) };
   const olderShares = lives?.older ?? [];

@@ -74,6 +74,8 @@ export interface StreamStatus {
   readonly maxBytes: number;
   /** The time until the stream is full at its average growth rate. Absent if unknown. */
   readonly lastsMs?: number;
+  /** The entries that an archiving auditor lacks, and an estimate of their fraction of the capacity. Only for trimmed streams. */
+  readonly unarchived?: { readonly messages: number; readonly fraction: number };
   /** The NATS servers that should have a replica, but are down or unreachable. */
   readonly away?: readonly string[];
 }

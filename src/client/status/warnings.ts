@@ -8,6 +8,8 @@ import type { StatusFinding, WarningCode } from "./findings.js";
 import type { ClusterStatus, NodeStatus, OlderShares } from "./types.js";
 
 const alarmShare = 0.8;
+/** A segment is due at 15 %, and the hour until the next run may add 25 %. */
+const unarchivedShare = 0.5;
 
 interface ServerView {
   readonly standing?: Standing;
@@ -56,6 +58,14 @@ export function findingsOf({
       streams
         .filter(({ bytes, maxBytes }) => maxBytes > 0 && bytes >= alarmShare * maxBytes)
         .map((one) => `${one.stream} is ${Math.floor((100 * one.bytes) / one.maxBytes)} % full`),
+    ),
+    ...coded(
+      "archive-behind",
+      streams.flatMap(({ stream, unarchived: { fraction = 0 } = {} }) =>
+        fraction < unarchivedShare
+          ? []
+          : `${stream} is ${Math.floor(100 * fraction)} % full of entries that are not archived: run thsm audit archive --now on each archiving auditor`,
+      ),
     ),
   ];
 }

@@ -123,6 +123,11 @@ const cases: Readonly<Record<string, Case>> = {
   },
   ThsmRecordWaits: { series: { thsm_client_unstored_messages: "0x9 5x30" }, at: 30, notAt: 12 },
   ThsmAuditFinding: { series: { thsm_audit_findings: "0x9 2x9" }, at: 11, notAt: 9 },
+  ThsmArchiveBehind: {
+    series: { 'thsm_stream_unarchived_ratio{stream="THSM_REQ"}': "0.4x29 0.6x30" },
+    at: 50,
+    notAt: 40,
+  },
   ThsmArchiveOverdue: {
     series: { 'thsm_cluster_warnings{code="archive-overdue"}': "0x9 1x150" },
     at: 140,

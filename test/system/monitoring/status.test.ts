@@ -250,7 +250,7 @@ describe("thsm status", function () {
       const { config, state } = await streams.info("THSM_AUDIT");
       await streams.update("THSM_AUDIT", { max_bytes: state.bytes + 1000 });
       const full = comesTo("fails stream-full", [client]).then(() =>
-        comesTo("fails stream-filling stream-full", [operator]),
+        comesTo("fails stream-filling archive-behind stream-full", [operator]),
       );
       await andThen(full, () => streams.update("THSM_AUDIT", { max_bytes: config.max_bytes }));
       const [, [stream, settings] = []] = nodeConsumers("n3");

@@ -1,0 +1,59 @@
+/** @module What `thsm status` derives from rosters and receipts. */
+import type { StreamInfo } from "@nats-io/jetstream";
+import { expect } from "chai";
+import { unarchivedOf } from "../../src/client/status/archives.js";
+import { findingsOf } from "../../src/client/status/warnings.js";
+import type { StoredReceipt } from "../../src/streams/receipts.js";
+import { entryOf, rosterCluster } from "../support/rosters.js";
+
+describe("the unarchived part of a stream", () => {
+  const cluster = rosterCluster({
+    auditor: ["aud", "aud2"].map(entryOf),
+    roster: { quorum: 3, archiving: ["aud", "aud2"] },
+  });
+  /** A full stream with the entries 101 to 200. */
+  const full = (name: string): StreamInfo =>
+    ({
+      config: { name, max_bytes: 1000 },
+      state: { first_seq: 101, last_seq: 200, messages: 100, bytes: 1000 },
+    }) as StreamInfo;
+  const receiptsOf = (ranges: Record<string, string>) => ({
+    of: (auditor: string) =>
+      auditor in ranges
+        ? ({ event: { streams: [`THSM_REQ ${ranges[auditor]} 0`] } } as unknown as StoredReceipt)
+        : undefined,
+  });
+
+  for (const [title, ranges, messages] of [
+    ["is empty if all auditors have everything", { aud: "1 200", aud2: "101 200" }, 0],
+    ["follows the slowest auditor", { aud: "1 200", aud2: "1 170" }, 30],
+    ["includes entries before an archive's start", { aud: "1 190", aud2: "121 200" }, 30],
+    ["excludes entries that the stream no longer has", { aud: "1 200", aud2: "1 50" }, 100],
+    ["is everything without a receipt", { aud: "1 200" }, 100],
+    ["is everything after a rollback", { aud: "1 200", aud2: "1 201" }, 100],
+  ] as const) {
+    it(title, () => {
+      expect(unarchivedOf(full("THSM_REQ"), cluster, receiptsOf(ranges))).to.deep.equal({
+        unarchived: { messages, fraction: messages / 100 },
+      });
+    });
+  }
+
+  it("is unknown without trimming, archiving auditors or readable receipts", () => {
+    const without = rosterCluster({ roster: { quorum: 3, archiving: [] } });
+    expect([
+      unarchivedOf(full("THSM_KEY"), cluster, receiptsOf({})),
+      unarchivedOf(full("THSM_REQ"), without, receiptsOf({})),
+      unarchivedOf(full("THSM_REQ"), cluster, undefined),
+    ]).to.deep.equal([{}, {}, {}]);
+  });
+
+  it("causes a warning from half of the capacity on", () => {
+    const codes = (fraction: number): string[] => {
+      const unarchived = { messages: 1, fraction };
+      const streams = [{ stream: "THSM_REQ", messages: 1, bytes: 6, maxBytes: 10, unarchived }];
+      return findingsOf({ nodes: [], blames: [], streams }).map(({ code }) => code);
+    };
+    expect([codes(0.49), codes(0.5)]).to.deep.equal([[], ["archive-behind"]]);
+  });
+});
