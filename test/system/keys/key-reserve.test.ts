@@ -1,0 +1,105 @@
+/** @module The last tenth of THSM_KEY takes no new keys and no refreshes, but everything that saves or destroys a key. */
+import { randomBytes } from "node:crypto";
+import { mkdirSync, readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect } from "chai";
+import { clusterStatus, type HsmClient, type KeyInfo } from "../../../src/client/index.js";
+import { readRequest } from "../../../src/custodians/restore-request.js";
+import { openMember } from "../../../src/members/member.js";
+import { StreamReader } from "../../../src/streams/read.js";
+import { developmentLimits } from "../../../src/streams/settings.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { failure } from "../../support/errors.js";
+import { configOf, sayAt } from "../../support/new-nodes.js";
+import { procedure } from "../../support/steps.js";
+import { until } from "../../support/until.js";
+
+const capacity = 2 << 20;
+
+describe("the reserve of THSM_KEY", function () {
+  this.timeout(120_000);
+  let cluster: TestCluster;
+  let client: HsmClient;
+  let key: KeyInfo;
+  const operationId = randomBytes(16);
+  const wish = { token: "dns", label: "first", algorithm: "ed25519" } as const;
+
+  before(async () => {
+    // An agent would enlarge the stream.
+    const limits = { ...developmentLimits, keys: capacity };
+    const options = { parties: 3, threshold: 2, daemon: false, agent: false, dealerless: false };
+    cluster = await TestCluster.start({ ...options, limits });
+    client = await cluster.client();
+  });
+  after(async () => {
+    await client.close();
+    await cluster.close();
+  });
+
+  async function thsm(...parameters: string[]): Promise<void> {
+    const { code, text } = await cluster.thsm(...parameters);
+    expect(code, text).to.equal(0);
+  }
+
+  async function fill(fraction: number): Promise<void> {
+    const operator = await openMember(cluster.env["THSM_OPERATOR_CONFIG"] ?? "");
+    const reader = new StreamReader(operator.connection);
+    while ((await reader.state("THSM_KEY"))!.usage!.bytes < fraction * capacity)
+      await operator.connection.request("thsm.v1.key.junk", Buffer.alloc(16_000), {
+        timeout: 60_000,
+      });
+    await operator.connection.close();
+  }
+
+  const step = procedure();
+
+  step("is not in the way below 90 %", async () => {
+    await fill(0.86);
+    for (const name of ["anna", "bert"]) {
+      mkdirSync(cluster.path(name));
+      const files = ["--out", cluster.path(name), "--code-out", cluster.path(`${name}.code`)];
+      await thsm("custodian", "create", "--name", name, ...files);
+    }
+    const custodians = ["anna", "bert"].map((name) => cluster.path(name, `${name}.custodian.toml`));
+    const backup = ["--custodians", ...custodians, "--backup", cluster.path("backups")];
+    await thsm("key", "generate", "--label", "saved", "--algorithm", "ed25519", ...backup);
+    key = await client.generateKey({ ...wish, operationId });
+  });
+
+  step("refuses new keys and refreshes, and names the remedy", async () => {
+    await fill(0.9);
+    await until("the nodes report it", async () => {
+      const { findings } = await clusterStatus(cluster.env["THSM_CONFIG"] ?? "", { isQuick: true });
+      return findings.some(({ code }) => code === "stream-filling");
+    });
+    await failure(client.generateKey({ ...wish, label: "second" }), "ERR_STREAM_FULL");
+    await failure(client.refreshKeys({ keyIds: [key.keyId] }), "ERR_STREAM_FULL");
+    const { text } = await cluster.thsm("key", "generate", "--label", "third");
+    expect(text).to.match(/thsm agent set --storage.*ERR_STREAM_FULL/);
+    expect(await client.generateKey({ ...wish, operationId })).to.include({ keyId: key.keyId });
+  });
+
+  step("takes a redeal", async () => {
+    const running = thsm("key", "redeal", key.keyId, "--reason", "rescue");
+    await Promise.all([running, ...["n1", "n2"].map((n) => sayAt(configOf(cluster, n), "rescue"))]);
+  });
+
+  step("takes a destruction and a restore", async () => {
+    await thsm("key", "destroy", "saved");
+    const [exchange, backups] = [cluster.path("exchange"), cluster.path("backups")];
+    mkdirSync(exchange);
+    const file = join(backups, readdirSync(backups)[0] ?? "");
+    const restoring = thsm("key", "restore", "--exchange", exchange, "--as-new", file);
+    const name = (): string | undefined =>
+      readdirSync(exchange).find((one) => one.endsWith(".request"));
+    await Promise.race([restoring, until("there is a request", () => name() !== undefined)]);
+    const request = join(exchange, name() ?? "");
+    const { fingerprint } = readRequest(readFileSync(request));
+    for (const one of ["anna", "bert"]) {
+      const own = ["--key", cluster.path(one, `${one}.custodian.key`)];
+      const code = ["--code-source", cluster.path(`${one}.code`)];
+      await thsm("custodian", "approve", ...own, ...code, "--fingerprint", fingerprint, request);
+    }
+    await restoring;
+  });
+});
