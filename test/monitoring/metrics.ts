@@ -10,7 +10,14 @@ import { daemonMetrics } from "../../src/pkcs11-bridge/metrics.js";
 const histogram = new Histogram();
 const ends = { own: 0, ca: 0 };
 const room = { bytes: 1, maxBytes: 2, since: "2026-01-01T00:00:00Z" };
-const stream: StreamStatus = { stream: "THSM_REQ", messages: 1, bytes: 1, maxBytes: 2, lastsMs: 1, unarchived: { messages: 1, fraction: 0.5 } };
+const stream: StreamStatus = {
+  stream: "THSM_REQ",
+  messages: 1,
+  bytes: 1,
+  maxBytes: 2,
+  lastsMs: 1,
+  unarchived: { messages: 1, fraction: 0.5 },
+};
 
 const margins: KeyMargin[] = [
   {
