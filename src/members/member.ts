@@ -11,7 +11,7 @@ import { Setting } from "../validation/setting.js";
 import type { TlsFiles } from "../streams/certificates.js";
 import { connectNats } from "../streams/connection.js";
 import { leaderProbe } from "../streams/probe.js";
-import { IsArray, IsOptional, IsString, Matches } from "../validation/validators.js";
+import { IsArray, IsBoolean, IsOptional, IsString, Matches } from "../validation/validators.js";
 import { keepRosters } from "../identity/roster-files.js";
 import { syncRosters } from "../keys/roster-tracker.js";
 import { StreamReader } from "../streams/read.js";
@@ -47,6 +47,14 @@ export class MemberConfig extends LoginSettings {
   @IsOptional()
   @IsPath()
   readonly archive?: string;
+
+  @Setting(
+    "an auditor's receipts list the nodes' archived messages, for their `journalDays`; first upgrade all members and agents",
+    "false",
+  )
+  @IsOptional()
+  @IsBoolean()
+  readonly confirmJournals?: boolean;
 
   @AcceptedKeyLoss()
   readonly acceptKeyLoss?: string[];

@@ -7,7 +7,16 @@ import { logLevels, type LogLevel } from "../log.js";
 import { MetricsAddress } from "../metrics/endpoint.js";
 import { Setting } from "../validation/setting.js";
 import { longestDestroyDelayDays } from "../streams/erasures.js";
-import { IsBoolean, IsIn, IsInt, IsNumber, Matches, Max, Min } from "../validation/validators.js";
+import {
+  IsBoolean,
+  IsIn,
+  IsInt,
+  IsNumber,
+  IsOptional,
+  Matches,
+  Max,
+  Min,
+} from "../validation/validators.js";
 
 export class NodeFile extends LoginSettings {
   @Setting("the node's name in cluster.toml")
@@ -63,6 +72,15 @@ export class NodeFile extends LoginSettings {
   )
   @IsBoolean()
   readonly requireConstantTime: boolean = false;
+
+  @Setting(
+    "delete journal files after this many days, if every archive has them; the auditors need `confirmJournals`",
+    "keep all",
+  )
+  @IsOptional()
+  @IsInt()
+  @Min(1)
+  readonly journalDays?: number;
 
   @MetricsAddress()
   readonly metrics?: string;

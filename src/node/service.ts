@@ -14,6 +14,7 @@ import type { Logger } from "../log.js";
 import { consume, type Junk } from "../streams/consume.js";
 import { Publisher } from "../streams/publish.js";
 import { StreamReader } from "../streams/read.js";
+import { Receipts } from "../streams/receipts.js";
 import { nodeConsumer } from "../streams/settings.js";
 import { streamNames } from "../streams/subjects.js";
 import { Announcements } from "./monitoring/announcements.js";
@@ -36,6 +37,7 @@ import { checkMs, Health } from "./monitoring/health.js";
 import { HistoryGuard, rememberedRequests } from "./storage/history-guard.js";
 import { IgnoredMessages } from "./monitoring/ignored.js";
 import { Journal } from "./storage/journal.js";
+import { pruneJournal } from "./storage/journal-pruning.js";
 import { readBacklog, type Backlog } from "./storage/backlog.js";
 import { KeyDirectory, type KeyEntry } from "./keys/key-directory.js";
 import { KeyLog } from "./keys/key-log.js";
@@ -59,6 +61,7 @@ const ignoredMs = 60_000;
 const forgetMs = 5000;
 const drainMs = 5000;
 const compareMs = 5000;
+const pruneMs = 3_600_000;
 
 export interface NodeOptions extends BrokerOptions {
   readonly key: IdentityKey;
@@ -425,7 +428,17 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     );
   };
   const resume = new CheckpointResume(options.cluster, parts.reader, checkpoints);
+  const receipts = new Receipts(options.cluster, parts.reader);
+  const prune = async (): Promise<void> => {
+    const { journalDays: days, dataDir } = config;
+    if (days === undefined) return;
+    await receipts.update();
+    const own = { node, days, directory: join(dataDir, "journal"), published: outbox.published };
+    await pruneJournal({ ...own, cluster: options.cluster, journal: parts.journal, receipts, log });
+  };
+  void prune().catch(logFailure);
   const timers = [
+    setInterval(() => void prune().catch(logFailure), pruneMs),
     setInterval(() => announcements.beat(), beatMs),
     setInterval(() => void health.check(), checkMs),
     setInterval(() => void custody.tick(), beatMs),

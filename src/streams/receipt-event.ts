@@ -9,6 +9,7 @@ import {
   IsText,
   IsTime,
   IsVersion,
+  MayBeAbsent,
 } from "./fields.js";
 
 export class Archived {
@@ -31,5 +32,25 @@ export class Archived {
   /** A checkpoint that a majority of the nodes signed, or "", and the roots of its full Merkle subtrees. */
   @IsText(8192) readonly checkpoint!: string;
   @IsList(/^[0-9a-f]{64}$/, 0, 53, 64) readonly subtrees!: readonly string[];
+  /** "NODE FIRST LAST PREV HASH" for each `ChainRun`. Release 0.3.0 rejects the field, so it needs `confirmJournals`. */
+  @MayBeAbsent()
+  @IsList(/^[\w-]{1,64} \d{1,15} \d{1,15} [0-9a-f]{64} [0-9a-f]{64}$/, 0, 256, 226)
+  readonly chains?: readonly string[] | undefined;
   @IsTime() readonly time!: string;
+}
+
+/** Linked messages of a node that the archive has. `prev` is the hash before the first, and `hash` that of the last. */
+export interface ChainRun {
+  readonly node: string;
+  readonly first: number;
+  readonly last: number;
+  readonly prev: string;
+  readonly hash: string;
+}
+
+export function chainRunsOf({ chains = [] }: Pick<Archived, "chains">): ChainRun[] {
+  return chains.map((line) => {
+    const [node = "", first, last, prev = "", hash = ""] = line.split(" ");
+    return { node, first: Number(first), last: Number(last), prev, hash };
+  });
 }
