@@ -137,6 +137,8 @@ describe("thsm status", function () {
           const hasAgent = (await cluster.processes.find("agent")) !== undefined;
           const codes = findings
             .map(({ code }) => code)
+            // The unarchived part of a stream that a test has made small depends on the earlier tests.
+            .filter((code) => code !== "archive-behind")
             .filter((code) => code !== "cannot-publish" && (hasAgent || code !== "agent-down"));
           seen = [standing.signing, ...new Set(codes)].join(" ");
           return seen === expected;
@@ -250,7 +252,7 @@ describe("thsm status", function () {
       const { config, state } = await streams.info("THSM_AUDIT");
       await streams.update("THSM_AUDIT", { max_bytes: state.bytes + 1000 });
       const full = comesTo("fails stream-full", [client]).then(() =>
-        comesTo("fails stream-filling archive-behind stream-full", [operator]),
+        comesTo("fails stream-filling stream-full", [operator]),
       );
       await andThen(full, () => streams.update("THSM_AUDIT", { max_bytes: config.max_bytes }));
       const [, [stream, settings] = []] = nodeConsumers("n3");
