@@ -22,6 +22,7 @@ import { exportedHistory, fileOf } from "../history/ndjson.js";
 import { byStream, liveHistory, type HistorySource } from "../history/sources.js";
 import { unlessOvertaken } from "../history/overtaken.js";
 import { importPrefix, type Archive } from "./archive.js";
+import { chainsFor } from "./node-chains.js";
 import { checkpointFor } from "./receipt-checkpoint.js";
 import { boundsDigest, segmentName, writeReceipt } from "./segment.js";
 
@@ -34,6 +35,7 @@ export interface Archiver {
   readonly reader: StreamReader;
   readonly receipts: Receipts;
   readonly archive: Archive;
+  readonly confirmJournals?: boolean | undefined;
 }
 
 /** Whether the streams lack an entry that the newest segment ends with. */
@@ -89,6 +91,7 @@ export async function appendSegment(
     diverged,
     checkpoint,
     subtrees,
+    chains: archiver.confirmJournals ? await chainsFor(archive, written, cluster) : undefined,
   });
   await writeReceipt(partial, receipt);
   await commit(archive.directory, segmentName(segment));

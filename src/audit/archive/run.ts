@@ -86,7 +86,8 @@ export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun
     const reader = new StreamReader(connection);
     const receipts = await new Receipts(cluster, reader).update();
     const archive = await Archive.open({ directory, cluster, auditor, receipts });
-    return await run({ auditor, key, cluster, connection, reader, receipts, archive }, options);
+    const archiver = { auditor, key, cluster, connection, reader, receipts, archive };
+    return await run({ ...archiver, confirmJournals: config.confirmJournals }, options);
   } finally {
     await connection.close();
     await release?.();
