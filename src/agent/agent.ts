@@ -3,7 +3,7 @@
  * wait for NATS, so `--block` and a roster installed by hand also work while the streams do not.
  */
 import { rm } from "node:fs/promises";
-import { agentFiles, isUnlocked } from "../deployment/agent-config.js";
+import { agentConfigOf, agentFiles, isUnlocked } from "../deployment/agent-config.js";
 import { settingsDigest, type AgentState } from "../deployment/agent-state.js";
 import { serverConfOf } from "../deployment/server-conf.js";
 import { asHsmError, reasonOf } from "../errors.js";
@@ -12,6 +12,7 @@ import { storeRosters } from "../identity/roster-files.js";
 import { eraseDrafts, writeFileDurably } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { overdueCertificate } from "../streams/renewals.js";
+import { Budgets } from "./budgets.js";
 import { LocalFiles } from "./local-files.js";
 import { Reloader } from "./reloader.js";
 import { pause, runSession, type AgentContext } from "./session.js";
@@ -32,6 +33,7 @@ export async function runAgent(
   const warnings = new Warnings(log);
   const context: AgentContext = { files, warnings, log };
   const reloader = new Reloader(files.path("serverConf"), log);
+  const budgets = new Budgets(context);
   let outdated = new AbortController();
   const sessions = (async () => {
     while (!signal.aborted) {
@@ -52,6 +54,8 @@ export async function runAgent(
     await warnings.attempt("store the roster", () =>
       storeRosters(files.cluster, files.path("cluster")),
     );
+    // Outside the session, because a member that holds all connections also keeps the agent out.
+    await warnings.attempt("check the budgets", () => budgets.pass());
     let isReloading = false;
     await warnings.attempt(
       "configure the server",
@@ -101,7 +105,8 @@ async function configure(context: AgentContext, reloader: Reloader): Promise<boo
   const { files, warnings, log } = context;
   const { config, cluster } = files;
   const roster = `${cluster.roster?.version} ${cluster.roster?.hash}`;
-  const conf = await serverConfOf(files.dir, config, cluster);
+  const refused = [...config.blocked, ...(context.suspended ?? [])];
+  const conf = await serverConfOf(files.dir, agentConfigOf(config, { blocked: refused }), cluster);
   const blocked = config.blocked.filter((name) =>
     cluster.members.some((one) => one.name === name && !one.retired),
   );

@@ -7,6 +7,7 @@ import type { Logger } from "../log.js";
 import { StreamReader } from "../streams/read.js";
 import { canChooseLeader } from "../streams/server-versions.js";
 import { parseSubject, sharesTo, streamNames } from "../streams/subjects.js";
+import { listConnections } from "./connection-list.js";
 import { initialPlacement, planLeader, type Observation } from "./leader-plan.js";
 
 const stream = streamNames.requests;
@@ -72,16 +73,9 @@ export class LeaderPlacer {
     if (entry === undefined || !("message" in entry)) return undefined;
     const subject = unlessRefused(() => parseSubject(entry.message.subject));
     if (subject?.kind !== "request") return undefined;
-    const reply = await this.#call<{ server: { name: string }; data: { num_connections: number } }>(
-      placementCalls.connections,
-      {
-        server_name: server,
-        exact_match: true,
-        filter_subject: sharesTo(subject.client, subject.session),
-      },
-    );
-    // nats-server 2.11.0 ignores `exact_match`, so a server with a longer name may reply first.
-    return reply.server.name === server ? reply.data.num_connections > 0 : undefined;
+    const filter = { filter_subject: sharesTo(subject.client, subject.session) };
+    const listed = await listConnections(this.#connection, server, filter);
+    return listed && listed.length > 0;
   }
 
   /** Never retries, because a repeated step-down would cause a second election. */

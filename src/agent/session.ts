@@ -54,6 +54,7 @@ export interface AgentContext {
   readonly log: Logger;
   loaded?: Loaded;
   streams?: StreamKeeper;
+  suspended?: readonly string[];
   connection?: NatsConnection | undefined;
 }
 

@@ -127,6 +127,11 @@ export class AgentConfig {
   @Matches(memberName, { each: true })
   readonly blocked: readonly string[] = [];
 
+  @Setting("whether to suspend a member that exceeds its budget, or only to report it", "true")
+  @IsOptional()
+  @IsBoolean()
+  readonly enforceBudgets?: boolean | undefined;
+
   @Setting("until when the provisioner may change streams; `thsm agent set --unlock`")
   @IsOptional()
   @Matches(/^\d{4}-\d\d-\d\dT[\d:.]+Z$/)

@@ -5,7 +5,7 @@
 import { agentBeatSubject } from "../streams/agent-beats.js";
 import { handOverSubject } from "../streams/receipts.js";
 import { rotatedStreams } from "../streams/shrink.js";
-import { keptStreams, keySubject, streamNames } from "../streams/subjects.js";
+import { allBeats, keptStreams, keySubject, streamNames } from "../streams/subjects.js";
 import type { NatsPermissions } from "./nats-permissions.js";
 
 export interface AgentInput {
@@ -23,7 +23,7 @@ export interface AgentInput {
   readonly isUnlocked: boolean;
 }
 
-/** For the placement of the leader. The first needs no system user, and lists only the connections of the caller's account. */
+/** For the placement of the leader. The first also serves the budgets, needs no system user, and lists only the connections of the caller's account. */
 export const placementCalls = {
   connections: "$SYS.REQ.ACCOUNT.PING.CONNZ",
   stepDown: "$JS.API.STREAM.LEADER.STEPDOWN.THSM_REQ",
@@ -61,7 +61,7 @@ export function agentPermissions(agent: AgentInput): NatsPermissions {
         ...deletions(agent.formerNodes),
       ],
     },
-    subscribe: { allow: [`_INBOX_${agent.user.name}.>`, agentBeatSubject("*")] },
+    subscribe: { allow: [`_INBOX_${agent.user.name}.>`, agentBeatSubject("*"), allBeats] },
   };
 }
 

@@ -82,7 +82,7 @@ const failures: readonly (readonly [RegExp, FailureKind, cause: string, advice: 
     /Authorization Violation|Authentication (Expired|Revoked)/i,
     "login",
     "the server rejects the login",
-    "check that loginFile is this member's, that the member is not retired or blocked, and that the server has loaded the current server.conf",
+    "check that loginFile is this member's, that the member is not retired, blocked or suspended, and that the server has loaded the current server.conf",
   ],
   [
     /maximum (account active )?connections/i,

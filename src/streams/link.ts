@@ -37,6 +37,9 @@ const idleTicks = 10;
 export const dialMs = 2000;
 const maxDialMs = 10_000;
 const greetMs = 1000;
+/** Each attempt occupies one of the server's connections, so a member whose login is refused this often dials slowly. */
+const maxRejections = 8;
+const rejectedWaitMs = 3000;
 
 /** Tracks one caller's requests that only a stream's leader can answer. */
 export class LeaderRequests {
@@ -99,6 +102,8 @@ export class Link {
   #sinceAnswer = 0;
   #isAsking = false;
   #dials = 0;
+  #rejections = 0;
+  readonly #usualWaitMs: number;
   #sinceMs = performance.now();
 
   /** `servers` are those that the configuration names. Without `probe`, an idle link stays on a leaderless server. */
@@ -111,6 +116,7 @@ export class Link {
     this.#probe = probe;
     this.#connection = connection;
     this.#log = log;
+    this.#usualWaitMs = connection.protocol.options.reconnectTimeWait ?? 0;
     const known = connection.protocol.servers;
     const listed = new Set(known.getServers().map(({ src }) => src));
     // The library drops servers that did not respond at the start.
@@ -179,6 +185,8 @@ export class Link {
     this.#logged.clear();
     this.#searches.pause();
     this.#dials = 0;
+    this.#rejections = 0;
+    this.#connection.protocol.options.reconnectTimeWait = this.#usualWaitMs;
     this.#sinceMs = performance.now();
     this.#connection.protocol.options.timeout = dialMs;
     this.#putOthersFirst();
@@ -194,6 +202,8 @@ export class Link {
         const servers = [server.listen];
         const { kind, cause, advice } = explainFailure(error);
         this.failure = describeFailure(servers, error);
+        if (kind === "login" && ++this.#rejections >= maxRejections)
+          protocol.options.reconnectTimeWait = rejectedWaitMs;
         if (!this.#logged.has(`${server.listen} ${kind}`) && !this.#connection.isClosed()) {
           this.#log.warn(
             { event: "cannot-connect-to-nats", servers, error: `${cause}; ${advice}` },

@@ -1,0 +1,57 @@
+/** @module Follows the keys and the other nodes' heartbeats, to tell whether signing can do without one node. */
+import type { NatsConnection, Subscription } from "nats";
+import { unlessRefused } from "../errors.js";
+import type { Cluster } from "../identity/cluster.js";
+import { KeyTracker } from "../keys/key-tracker.js";
+import { listenForHeartbeats, reportsOf } from "../streams/heartbeats.js";
+import { StreamReader } from "../streams/read.js";
+import { formatSubject, streamNames } from "../streams/subjects.js";
+import { isSpare } from "./budget-plan.js";
+
+/** Nodes send a heartbeat every second. */
+const silenceMs = 4000;
+
+export interface QuorumWatch {
+  readonly node: string;
+  readonly nats: NatsConnection;
+  /** False until THSM_KEY has been read. Each call starts to read its newer events. */
+  readonly isSpare: () => boolean;
+  readonly close: () => void;
+}
+
+export function watchQuorum(cluster: Cluster, nats: NatsConnection, node: string): QuorumWatch {
+  const signers = new Map<string, (keyId: string) => boolean>();
+  const subscriptions = cluster.nodes.flatMap(({ name }): Subscription[] => {
+    // One subject each, because `node` may be flooding its own.
+    if (name === node) return [];
+    const subject = formatSubject({ kind: "beat", node: name });
+    const source = { subscribe: (_all: string, options = {}) => nats.subscribe(subject, options) };
+    const subscription = listenForHeartbeats(cluster, source, ({ halted, lacks }) => {
+      const untilMs = (halted ?? lacks) === undefined ? performance.now() + silenceMs : 0;
+      const { missing = [] } = reportsOf(source).get(name) ?? {};
+      signers.set(name, (keyId) => performance.now() < untilMs && !missing.includes(keyId));
+    });
+    return [subscription];
+  });
+  const [reader, keys] = [new StreamReader(nats), new KeyTracker(cluster)];
+  let [applied, isKnown] = [0, false];
+  let reading: Promise<unknown> | undefined;
+  const read = async (): Promise<void> => {
+    const { last = 0 } = (await reader.state(streamNames.keys)) ?? {};
+    for await (const entry of reader.replay(streamNames.keys, applied + 1, last)) {
+      if ("message" in entry) unlessRefused(() => keys.apply(entry.message));
+      applied = entry.seq;
+    }
+    isKnown = true;
+  };
+  return {
+    node,
+    nats,
+    isSpare: () => {
+      reading ??= Promise.allSettled([read()]).then(() => (reading = undefined));
+      const active = [...keys.all()].filter(({ state }) => state === "active");
+      return isKnown && isSpare(node, active, (name, key) => signers.get(name)?.(key) === true);
+    },
+    close: () => subscriptions.forEach((one) => one.unsubscribe()),
+  };
+}
