@@ -105,7 +105,7 @@ async function configure(context: AgentContext, reloader: Reloader): Promise<boo
   const { files, warnings, log } = context;
   const { config, cluster } = files;
   const roster = `${cluster.roster?.version} ${cluster.roster?.hash}`;
-  const refused = [...config.blocked, ...(context.suspended ?? [])];
+  const refused = [...config.blocked, ...(context.suspended?.all ?? [])];
   const conf = await serverConfOf(files.dir, agentConfigOf(config, { blocked: refused }), cluster);
   const blocked = config.blocked.filter((name) =>
     cluster.members.some((one) => one.name === name && !one.retired),

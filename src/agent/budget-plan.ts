@@ -1,17 +1,26 @@
 /** @module Decides from a server's list of connections whether a member is over its budget, and suspends it. No I/O. */
+import type { Stats } from "nats";
+import { burstUnits, costOf, unitsPerSecond } from "../streams/budget.js";
 
 /** Half of what a server accepts. */
 export const maxConnections = 128;
 const maxLoginsPerSecond = 20;
+/** Up to this many of our processes on one login each add a budget. */
+const maxProcesses = 4;
+/** Other programs have no outbox to send. */
+const foreignBurstUnits = 10_000;
 const firstPeriodMs = 60_000;
 const maxPeriodMs = 16 * 60_000;
 /** How long an excess stays reported without a suspension. */
 const reportMs = 30_000;
 
+type Counters = Partial<Record<`${"in" | "out"}_${"msgs" | "bytes"}`, number>>;
+
 /** An entry of nats-server's CONNZ. Only a closed connection has a `reason`. */
-export interface Listed {
+export interface Listed extends Counters {
   readonly authorized_user?: string;
   readonly cid: number;
+  readonly name?: string;
   readonly reason?: string;
 }
 
@@ -22,9 +31,11 @@ export interface Readings {
   readonly seconds: number;
 }
 
-export type Excess = "connections" | "logins";
+type Member = Readonly<{ login: string; role: string; maySuspend: boolean }>;
+export type Excess = "connections" | "logins" | "traffic";
 
 export interface Standing {
+  readonly debt: number;
   /** What the latest readings showed. */
   readonly seen?: Excess | undefined;
   readonly reported?: { readonly excess: Excess; readonly untilMs: number } | undefined;
@@ -33,16 +44,16 @@ export interface Standing {
   readonly periodMs: number;
 }
 
-export const goodStanding: Standing = { untilMs: -Infinity, periodMs: 0 };
+export const goodStanding: Standing = { debt: 0, untilMs: -Infinity, periodMs: 0 };
 
 /** Without `maySuspend`, a suspension ends at once. `readings` is undefined if the server did not respond. */
 export function judge(
   before: Standing,
-  member: { readonly login: string; readonly maySuspend: boolean },
+  member: Member,
   readings: Readings | undefined,
   nowMs: number,
 ): Standing {
-  const measured = readings && measure(member.login, readings);
+  const measured = readings && measure(member, readings, before.debt);
   // One reading can misattribute a connection that is just closing.
   const isSure = measured?.seen === "connections" || measured?.seen === before.seen;
   const excess = isSure ? measured?.seen : undefined;
@@ -58,7 +69,8 @@ export function judge(
   return { ...before, ...measured, reported, untilMs, periodMs };
 }
 
-function measure(login: string, { before, now, seconds }: Readings): Partial<Standing> {
+function measure({ login, role }: Member, readings: Readings, owed: number): Partial<Standing> {
+  const { before, now, seconds } = readings;
   // A second CONNECT puts any login on a connection. The server then closes it, but not for these reasons.
   const own = [...now.values()].filter(
     ({ authorized_user: user, reason = "Client Closed" }) =>
@@ -67,7 +79,20 @@ function measure(login: string, { before, now, seconds }: Readings): Partial<Sta
   const open = own.filter(({ reason }) => reason === undefined);
   if (open.length > maxConnections) return { seen: "connections" };
   const logins = own.filter(({ cid, reason }) => reason !== undefined && !before.has(cid));
-  return { seen: logins.length > maxLoginsPerSecond * seconds ? "logins" : undefined };
+  const cost = (one: Listed): number => costOf(role, statsOf(one), statsOf(before.get(one.cid)));
+  const spent = own.reduce((sum, one) => sum + cost(one), 0);
+  const isOurs = own.every((one) => one.name?.startsWith("thsm ") === true || cost(one) <= 0);
+  const budgets = isOurs ? Math.min(maxProcesses, open.length + logins.length) || 1 : 1;
+  const limit = isOurs ? budgets * burstUnits : foreignBurstUnits;
+  const debt = Math.max(0, owed + spent - budgets * unitsPerSecond * seconds);
+  // Operators do not pace a recovery.
+  if (debt > limit && role !== "operator") return { debt: limit, seen: "traffic" };
+  return { debt, seen: logins.length > maxLoginsPerSecond * seconds ? "logins" : undefined };
+}
+
+/** The server's input is the member's output. */
+function statsOf({ in_msgs = 0, in_bytes = 0, out_msgs = 0, out_bytes = 0 }: Counters = {}): Stats {
+  return { outMsgs: in_msgs, outBytes: in_bytes, inMsgs: out_msgs, inBytes: out_bytes };
 }
 
 /** Whether each of these keys of which `node` has a share keeps its quorum without that node. */

@@ -1,7 +1,7 @@
 /** @module Applies `budget-plan.ts` to every member. Suspensions are kept only in memory, so a restart of the agent ends them. */
 import { isConnected } from "../streams/connection.js";
 import { goodStanding, judge, maxConnections } from "./budget-plan.js";
-import type { Excess, Listed, Readings, Standing } from "./budget-plan.js";
+import type { Excess, Readings, Standing } from "./budget-plan.js";
 import { listConnections, listOverHttp } from "./connection-list.js";
 import { watchQuorum, type QuorumWatch } from "./quorum-watch.js";
 import type { AgentContext } from "./session.js";
@@ -11,6 +11,7 @@ const newestClosed = { state: 1, sort: "stop", limit: 64 };
 const texts: Readonly<Record<Excess, string>> = {
   connections: `holds more than ${maxConnections} connections`,
   logins: "connects too often",
+  traffic: "publishes more than its budget",
 };
 
 export class Budgets {
@@ -24,36 +25,38 @@ export class Budgets {
   }
 
   async pass(): Promise<void> {
-    const { files, warnings } = this.#context;
+    const { files, warnings, livePeers } = this.#context;
+    const { enforceBudgets = true } = files.config;
     const readings = await this.#read().catch(() => undefined);
-    const [nowMs, spare] = [performance.now(), this.#spareNode()];
-    const [suspended, reports]: [string[], string[]] = [[], []];
+    // Otherwise a member would continue on each server in turn.
+    const elsewhere = livePeers?.().flatMap((peer) => peer.suspended ?? []) ?? [];
+    const [nowMs, spare] = [performance.now(), this.#spareNode(elsewhere)];
+    const [all, own, reports]: [string[], string[], string[]] = [[], [], []];
     for (const { name, role, login } of files.cluster.members.filter(({ retired }) => !retired)) {
-      const maySuspend =
-        files.config.enforceBudgets !== false && (role !== "node" || name === spare);
+      const maySuspend = enforceBudgets && (role !== "node" || name === spare);
       const before = this.#standings.get(name) ?? goodStanding;
-      const standing = judge(before, { login, maySuspend }, readings, nowMs);
+      const standing = judge(before, { login, role, maySuspend }, readings, nowMs);
       this.#standings.set(name, standing);
       const isOut = nowMs < standing.untilMs;
-      if (isOut) suspended.push(name);
+      if (isOut) own.push(name);
+      if (isOut || (maySuspend && elsewhere.includes(name))) all.push(name);
       const action = isOut
         ? `and is suspended for ${standing.periodMs / 60_000} min: stop that program, then wait or run systemctl restart thsm-agent`
         : `but is not suspended: stop that program, or run thsm agent set --block ${name}`;
       if (standing.reported) reports.push(`${name} ${texts[standing.reported.excess]}, ${action}`);
     }
-    this.#context.suspended = suspended;
+    this.#context.suspended = { all, own };
     warnings.set("budget", reports.length > 0 ? reports.join(". ") : undefined);
   }
 
   async #read(): Promise<Readings | undefined> {
     const { connection, files } = this.#context;
     const { name, monitorPort } = files.config;
-    let lists: (Listed[] | undefined)[] = [undefined];
-    if (connection !== undefined && isConnected(connection))
-      lists = await Promise.all(
-        [{}, newestClosed].map((one) => listConnections(connection, name, one)),
-      );
-    else if (monitorPort !== undefined) lists = [await listOverHttp(monitorPort)];
+    const lists = await Promise.all(
+      connection !== undefined && isConnected(connection)
+        ? [{}, newestClosed].map((filter) => listConnections(connection, name, filter))
+        : [listOverHttp(monitorPort)],
+    );
     if (lists.includes(undefined)) return undefined;
     const now = new Map(lists.flatMap((list = []) => list.map((one) => [one.cid, one] as const)));
     // The first list is compared with itself, because it covers an unknown time.
@@ -63,18 +66,16 @@ export class Budgets {
   }
 
   /** The one node that may be suspended now. Reading the keys takes time and memory, so it waits for a suspect. */
-  #spareNode(): string | undefined {
+  #spareNode(elsewhere: readonly string[]): string | undefined {
     const { files, connection } = this.#context;
-    const isSuspect = (node: string): boolean => this.#standings.get(node)?.reported !== undefined;
-    if (
-      this.#watch !== undefined &&
-      (this.#watch.nats !== connection || !isSuspect(this.#watch.node))
-    ) {
-      this.#watch.close();
+    const suspect = files.cluster.nodes.find(
+      ({ name }) => elsewhere.includes(name) || this.#standings.get(name)?.reported,
+    )?.name;
+    if (this.#watch?.nats !== connection || this.#watch?.node !== suspect) {
+      this.#watch?.close();
       this.#watch = undefined;
     }
-    const suspect = files.cluster.nodes.find(({ name }) => isSuspect(name));
-    if (suspect && connection) this.#watch ??= watchQuorum(files.cluster, connection, suspect.name);
-    return this.#watch?.isSpare() === true ? this.#watch.node : undefined;
+    if (suspect && connection) this.#watch ??= watchQuorum(files.cluster, connection, suspect);
+    return this.#watch?.isSpare() === true ? suspect : undefined;
   }
 }

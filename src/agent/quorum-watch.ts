@@ -1,5 +1,5 @@
 /** @module Follows the keys and the other nodes' heartbeats, to tell whether signing can do without one node. */
-import type { NatsConnection, Subscription } from "nats";
+import type { NatsConnection } from "nats";
 import { unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { KeyTracker } from "../keys/key-tracker.js";
@@ -21,17 +21,16 @@ export interface QuorumWatch {
 
 export function watchQuorum(cluster: Cluster, nats: NatsConnection, node: string): QuorumWatch {
   const signers = new Map<string, (keyId: string) => boolean>();
-  const subscriptions = cluster.nodes.flatMap(({ name }): Subscription[] => {
+  const others = cluster.nodes.filter(({ name }) => name !== node);
+  const subscriptions = others.map(({ name }) => {
     // One subject each, because `node` may be flooding its own.
-    if (name === node) return [];
     const subject = formatSubject({ kind: "beat", node: name });
     const source = { subscribe: (_all: string, options = {}) => nats.subscribe(subject, options) };
-    const subscription = listenForHeartbeats(cluster, source, ({ halted, lacks }) => {
+    return listenForHeartbeats(cluster, source, ({ halted, lacks }) => {
       const untilMs = (halted ?? lacks) === undefined ? performance.now() + silenceMs : 0;
       const { missing = [] } = reportsOf(source).get(name) ?? {};
       signers.set(name, (keyId) => performance.now() < untilMs && !missing.includes(keyId));
     });
-    return [subscription];
   });
   const [reader, keys] = [new StreamReader(nats), new KeyTracker(cluster)];
   let [applied, isKnown] = [0, false];

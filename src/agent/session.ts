@@ -54,7 +54,9 @@ export interface AgentContext {
   readonly log: Logger;
   loaded?: Loaded;
   streams?: StreamKeeper;
-  suspended?: readonly string[];
+  /** The members that the server must not admit, and those of them that this agent has found itself. */
+  suspended?: { readonly all: string[]; readonly own: string[] };
+  livePeers?: () => AgentBeat[];
   connection?: NatsConnection | undefined;
 }
 
@@ -146,6 +148,7 @@ async function tasksOf(
     [...heard.values()].flatMap(({ beat, at }) =>
       performance.now() - at < silenceMs ? [beat] : [],
     );
+  context.livePeers = livePeers;
   const placer = new LeaderPlacer(connection, log);
   let rosters: { readonly topic: TopicReader; readonly since: number } | undefined;
   return {
@@ -206,7 +209,7 @@ function storageWarning(
 }
 
 function sendHeartbeat(
-  { files: { config }, loaded, warnings }: AgentContext,
+  { files: { config }, loaded, warnings, suspended }: AgentContext,
   connection: NatsConnection,
 ): void {
   const beat: AgentBeat = {
@@ -216,6 +219,7 @@ function sendHeartbeat(
     roster: loaded?.roster ?? "",
     storage: loaded?.config.storage ?? 0,
     software: softwareVersion,
+    suspended: suspended?.own ?? [],
     warnings: warnings.all,
   };
   if (isConnected(connection))

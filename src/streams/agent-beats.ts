@@ -1,6 +1,7 @@
 /** @module The agents' heartbeats. An agent has no identity key, so they are unsigned, and any NATS server can forge them. */
 import type { NatsConnection, Subscription } from "nats";
 import { unlessRefused } from "../errors.js";
+import { memberName } from "../identity/names.js";
 import { parseJson, validated } from "../validation/validate.js";
 import {
   ArrayMaxSize,
@@ -11,7 +12,7 @@ import {
   MaxLength,
 } from "../validation/validators.js";
 import { softwareForm } from "./beats.js";
-import { formatVersion, IsName, IsVersion, MayBeAbsent } from "./fields.js";
+import { formatVersion, IsList, IsName, IsVersion, MayBeAbsent } from "./fields.js";
 
 export const agentBeatMs = 500;
 
@@ -30,6 +31,8 @@ export class AgentBeat {
   @IsInt() readonly storage!: number;
   /** The agent's version. Release 0.3.0, the first with agents, neither sends nor reads it. */
   @MayBeAbsent() @Matches(softwareForm) readonly software?: string;
+  /** The members that this agent has suspended. Release 0.3.0 neither sends nor reads it. */
+  @MayBeAbsent() @IsList(memberName, 0, 1024, 64) readonly suspended?: readonly string[];
   @IsArray()
   @ArrayMaxSize(16)
   @IsString({ each: true })

@@ -19,7 +19,7 @@ import { expiringFiles, rejectionOf, type TlsFiles } from "./certificates.js";
 import { describeFailure, explainFailure } from "./connect-failure.js";
 import { addressOf, limitErrorOf } from "./greetings.js";
 import { guardInbound } from "./inbound.js";
-import { dialMs, Link, linkOf } from "./link.js";
+import { dialMs, Link, linkOf, retryMs } from "./link.js";
 import { readLogin } from "./login.js";
 import { distantMs, nearerServer } from "./nearest.js";
 import type { LeaderProbe } from "./probe.js";
@@ -44,7 +44,6 @@ export interface NatsOptions {
 }
 
 const firstTryMs = 5000;
-const retryMs = 250;
 const rejectionMs = 1000;
 
 // The library does not expose a connection's inbox prefix.

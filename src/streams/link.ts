@@ -37,6 +37,7 @@ const idleTicks = 10;
 export const dialMs = 2000;
 const maxDialMs = 10_000;
 const greetMs = 1000;
+export const retryMs = 250;
 /** Each attempt occupies one of the server's connections, so a member whose login is refused this often dials slowly. */
 const maxRejections = 8;
 const rejectedWaitMs = 3000;
@@ -103,7 +104,6 @@ export class Link {
   #isAsking = false;
   #dials = 0;
   #rejections = 0;
-  readonly #usualWaitMs: number;
   #sinceMs = performance.now();
 
   /** `servers` are those that the configuration names. Without `probe`, an idle link stays on a leaderless server. */
@@ -116,7 +116,6 @@ export class Link {
     this.#probe = probe;
     this.#connection = connection;
     this.#log = log;
-    this.#usualWaitMs = connection.protocol.options.reconnectTimeWait ?? 0;
     const known = connection.protocol.servers;
     const listed = new Set(known.getServers().map(({ src }) => src));
     // The library drops servers that did not respond at the start.
@@ -186,7 +185,7 @@ export class Link {
     this.#searches.pause();
     this.#dials = 0;
     this.#rejections = 0;
-    this.#connection.protocol.options.reconnectTimeWait = this.#usualWaitMs;
+    this.#connection.protocol.options.reconnectTimeWait = retryMs;
     this.#sinceMs = performance.now();
     this.#connection.protocol.options.timeout = dialMs;
     this.#putOthersFirst();

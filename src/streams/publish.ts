@@ -6,6 +6,7 @@ import { randomUUID } from "node:crypto";
 import type { Msg, NatsConnection } from "nats";
 import { HsmError, type HsmErrorCode } from "../errors.js";
 import { readAck, type RefusedAck } from "./acks.js";
+import { paceOf } from "./budget.js";
 import { isConnected, diagnoseConnection, onPublishDenied } from "./connection.js";
 import { messageHeaders, type SignedMessage } from "./envelope.js";
 import { linkOf, type LeaderRequests } from "./link.js";
@@ -86,6 +87,7 @@ export class Publisher {
   readonly #reader: StreamReader;
   readonly #inbox: string;
   readonly #leaderRequests: LeaderRequests | undefined;
+  readonly #isWithinBudget: (() => boolean) | undefined;
   readonly #waiting = new Map<string, PendingPublish>();
   /** When each stream last acknowledged a message. */
   readonly #lastAckMs = new Map<string, number>();
@@ -93,7 +95,8 @@ export class Publisher {
   #sweeper: NodeJS.Timeout | undefined;
   #isClosed = false;
 
-  constructor(connection: NatsConnection, reader: StreamReader, name: string) {
+  constructor(connection: NatsConnection, reader: StreamReader, name: string, pacedAs?: string) {
+    this.#isWithinBudget = pacedAs === undefined ? undefined : paceOf(connection, pacedAs);
     this.#connection = connection;
     this.#reader = reader;
     this.#inbox = `_INBOX_${name}.${randomUUID()}`;
@@ -162,6 +165,7 @@ export class Publisher {
   #send(id: string, waiting: PendingPublish): void {
     // The library would buffer every attempt during an outage, and send them all afterwards.
     if (!isConnected(this.#connection) && !this.#connection.isClosed()) return;
+    if (this.#isWithinBudget?.() === false) return;
     const now = performance.now();
     if (waiting.renewAt !== undefined && now >= waiting.renewAt) {
       waiting.renewals += 1;

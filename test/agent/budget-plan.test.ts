@@ -11,6 +11,7 @@ import {
 /** Bob's standing on a server that is read once a second. */
 class Server {
   standing: Standing = goodStanding;
+  role = "client";
   maySuspend = true;
   nowMs = 0;
   #before = new Map<number, Listed>();
@@ -36,7 +37,7 @@ class Server {
   read(list?: readonly Listed[], seconds = 1): this {
     this.nowMs += seconds * 1000;
     const now = list && new Map(list.map((one) => [one.cid, one]));
-    const member = { login: "bob", maySuspend: this.maySuspend };
+    const member = { login: "bob", role: this.role, maySuspend: this.maySuspend };
     const readings = now && { before: this.#before, now, seconds };
     this.standing = judge(this.standing, member, readings, this.nowMs);
     this.#before = now ?? this.#before;
@@ -77,6 +78,86 @@ describe("the budget of a login", () => {
         server.read(server.connections(64, { reason })).read(server.connections(64, { reason }));
         expect(server.reported, reason).to.equal(undefined);
       }
+    });
+  });
+
+  describe("for traffic", () => {
+    /** Per second, as the server counts: `in` is what the member sends. */
+    type Rates = Pick<Listed, "name" | "in_msgs" | "in_bytes" | "out_msgs" | "out_bytes">;
+    const sending = (count: number, size: number, replySize?: number): Rates => ({
+      in_msgs: count,
+      in_bytes: count * size,
+      ...(replySize !== undefined && { out_msgs: count, out_bytes: count * replySize }),
+    });
+    const ours = (rates: Rates): Rates => ({ ...rates, name: "thsm bob" });
+
+    /** After how many seconds of this traffic, one connection for each rate, bob is suspended. */
+    function suspendedAfter(seconds: number, ...rates: Rates[]): number | undefined {
+      for (let second = 1; second <= seconds; second++) {
+        const list = rates.map((one, cid) => ({
+          ...one,
+          cid,
+          authorized_user: "bob",
+          in_msgs: (one.in_msgs ?? 0) * second,
+          in_bytes: (one.in_bytes ?? 0) * second,
+          out_msgs: (one.out_msgs ?? 0) * second,
+          out_bytes: (one.out_bytes ?? 0) * second,
+        }));
+        if (server.read(list).isSuspended) return second;
+      }
+      return undefined;
+    }
+
+    const floods: Record<string, Rates[]> = {
+      "empty messages": [sending(50_000, 0)],
+      "acknowledged messages": [sending(30_000, 200, 35)],
+      "large messages": [sending(1000, 100_000, 35)],
+      "many connections": Array(100).fill(sending(500, 100)),
+      "a program beside the daemon": [ours(sending(10, 700, 1500)), sending(20_000, 100)],
+      "our own software": [ours(sending(100_000, 100))],
+    };
+    for (const [what, rates] of Object.entries(floods)) {
+      for (const role of ["client", "node"]) {
+        it(`suspends a ${role} at the second reading of a flood of ${what}`, () => {
+          server.role = role;
+          expect(suspendedAfter(60, ...rates)).to.equal(2);
+        });
+      }
+    }
+
+    it("suspends for a slow flood once its burst is spent", () => {
+      expect(suspendedAfter(60, sending(3000, 0))).to.equal(12);
+    });
+
+    const honest: Record<string, [role: string, seconds: number, ...Rates[]]> = {
+      "signing at any speed": ["client", 600, ours(sending(50_000, 760, 1500))],
+      "a replay of empty entries": ["client", 600, ours(sending(50_000, 14, 127))],
+      "the full outbox of release 0.3.0": ["client", 1, ours(sending(50_000, 670, 35))],
+      "the same, over five seconds": ["client", 5, ours(sending(10_000, 670, 35))],
+      "eight paced processes": ["client", 600, ...Array(8).fill(ours(sending(1000, 0)))],
+      "a node that acknowledges another's flood": ["node", 600, ours(sending(40_000, 4, 0))],
+      "an operator's recovery": ["operator", 600, sending(10_000, 2000, 35)],
+    };
+    for (const [what, [role, seconds, ...rates]] of Object.entries(honest)) {
+      it(`allows ${what}`, () => {
+        server.role = role;
+        expect(suspendedAfter(seconds, ...rates)).to.equal(undefined);
+        expect(server.standing.seen).to.equal(undefined);
+      });
+    }
+
+    it("does not suspend for one reading, however large", () => {
+      const list = server.connections(1, sending(1e9, 1000));
+      expect(server.read(list).read(list)).to.include({ isSuspended: false, reported: undefined });
+    });
+
+    it("counts connections that were closed between two readings", () => {
+      const brief = (): Listed[] =>
+        server.connections(2, { ...sending(20_000, 100), reason: "Client Closed" });
+      expect(server.read(brief()).read(brief())).to.include({
+        isSuspended: true,
+        reported: "traffic",
+      });
     });
   });
 

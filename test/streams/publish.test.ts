@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { provisioner } from "../../src/deployment/nats-permissions.js";
+import { burstUnits } from "../../src/streams/budget.js";
 import { isConnected } from "../../src/streams/connection.js";
 import { signMessage } from "../../src/streams/envelope.js";
 import { provision } from "../../src/streams/provision.js";
@@ -38,6 +39,19 @@ describe("publishing into a stream", () => {
 
   const noticeLoss = (): Promise<unknown> =>
     eventually("the loss of the server", () => !isConnected(connection));
+
+  it("holds a message back while the member is over its pace, and then stores it", async () => {
+    const own = await cluster.connect("alice");
+    const paced = new Publisher(own, new StreamReader(own), "alice", "client");
+    const real = own.stats.bind(own);
+    own.stats = () => ({ ...real(), outMsgs: real().outMsgs + 100 * burstUnits });
+    const sent = real().outMsgs;
+    const stored = paced.publish(request(cluster.key("alice")));
+    expect(real().outMsgs).to.equal(sent);
+    own.stats = real;
+    await stored.finally(() => paced.close());
+    await own.close();
+  });
 
   it("stores 2,000 messages exactly once although the server is killed in the middle", async function () {
     this.timeout(120_000);

@@ -12,6 +12,7 @@ import { beatMs } from "../../src/node/monitoring/heartbeats.js";
 import { developmentLimits } from "../../src/streams/settings.js";
 import { TestCluster } from "../../test/support/dev-cluster.js";
 import { until } from "../../test/support/until.js";
+import { configureAgent } from "../faults/install.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { addClients, makeKeys, signBeside } from "./crowd.js";
 import { fill } from "./fill.js";
@@ -73,6 +74,8 @@ async function measure(wanted: Options): Promise<void> {
   }
   const cluster = await TestCluster.start({ parties: names.length, threshold: 2, limits });
   try {
+    // `fill` is a flood.
+    await configureAgent(join(cluster.dir, "nats"), { enforceBudgets: false });
     const { client, key } = await firstKey(cluster);
     const before = await starts(cluster);
     if (wanted.messages > 0) await fillStreams(cluster, key, wanted.messages);
