@@ -35,6 +35,7 @@ describe("the table of failover times", () => {
       "5 s plus the outage": "0.0 s",
       "10 s plus the outage": "0.0 s, 3 timed out",
       "25 s": "0.0 s",
+      "30 s": "0.0 s",
     });
   });
 

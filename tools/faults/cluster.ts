@@ -8,9 +8,11 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { readAgentState } from "../../src/deployment/agent-state.js";
+import { readCluster } from "../../src/identity/cluster.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { programOf } from "../../test/support/agents.js";
 import { compile } from "../../test/support/compile.js";
+import { eventually } from "../../test/support/eventually.js";
 import { run, type Outcome } from "../../test/support/run.js";
 import type { KeyType } from "../bench/sign-load.js";
 import { CallLog, type Call } from "./calls.js";
@@ -23,6 +25,7 @@ const built = fileURLToPath(new URL("../..", import.meta.url));
 export const pkcs11Module: string = join(built, "module/libthsm-pkcs11.so");
 export const daemonName = "daemon";
 const label = "load";
+const floodStorage = 600 << 20;
 /** As in thsm-nats.service. */
 const serverEnv = { GOGC: "50" };
 /** Each caller's pause between calls: short enough to catch every fault, and long enough not to load the machine. */
@@ -82,6 +85,35 @@ export class FaultCluster {
       await configureAgent(this.#path("cluster", server), { placeLeader });
       await this.service(agentOf(server)).restart();
     }
+  }
+
+  /** Without room for it, a flood would fill a stream before an agent could suspend its sender. */
+  async enlargeStreams(): Promise<void> {
+    const dirs = serverNames.map((server) => this.#path("cluster", server));
+    for (const dir of dirs) await configureAgent(dir, { storage: floodStorage });
+    const isLarge = async (): Promise<boolean> =>
+      (await Promise.all(dirs.map(readAgentState))).some(
+        (state) => (state?.capacity ?? 0) > floodStorage / 2,
+      );
+    await eventually("larger streams", isLarge, 60_000);
+  }
+
+  /** Starts test/support/flooder.ts with a member's login. */
+  async startFlooder(member: string, ...how: string[]): Promise<Service> {
+    const dir = this.#path("cluster", member);
+    const { servers } = await readCluster(join(dir, "cluster.toml"));
+    const command = [
+      process.execPath,
+      join(built, "test/support/flooder.js"),
+      dir,
+      member,
+      servers.join(),
+      ...how,
+    ];
+    const plan = { name: "flooder", log: this.#path("log", "flooder"), restartMs: 3_600_000 };
+    const flooder = new Service({ ...plan, command: this.network.on(clientHost, ...command) });
+    flooder.start();
+    return flooder;
   }
 
   /** The agents' warnings that do not end within a minute. */
@@ -145,6 +177,10 @@ export class FaultCluster {
     const library = fileURLToPath(new URL("library-load.js", import.meta.url));
     const given = [this.clientConfig, this.#pinFile, label, "2", pause, this.#path("library")];
     this.#add("library-load", clientHost, [process.execPath, library, ...given], 1000);
+    await this.resumeLoads();
+  }
+
+  async resumeLoads(): Promise<void> {
     for (const name of ["module-load", "library-load"]) this.service(name).start();
     await this.signsAgain(Date.now());
   }

@@ -5,6 +5,8 @@ export const nodeNames: readonly string[] = ["n1", "n2", "n3", "n4", "n5"];
 /** The host of the PKCS#11 daemon and the applications. */
 export const clientHost = "client";
 export const auditorHost = "auditor";
+/** A second client on the first one's host, whose login only the floods use. */
+export const flooderName = "runaway";
 export const allHosts: readonly string[] = [...serverNames, ...nodeNames, clientHost, auditorHost];
 
 export const sites: Readonly<Record<string, readonly string[]>> = {

@@ -11,6 +11,8 @@ import { allHosts, clientHost, nodeNames, serverNames } from "./hosts.js";
 export interface Injection {
   /** The machines that the client cannot reach. */
   readonly unreachable: readonly string[];
+  /** What `thsm status` should have named, where the fault asks for itself. */
+  readonly unnamed?: readonly string[];
   /** More for the log of the run. */
   readonly note?: string;
   /** When the client was cut off, where that is over already. */

@@ -17,7 +17,7 @@ import { programOf } from "../../test/support/agents.js";
 import { versionOf } from "../../test/support/nats-servers.js";
 import { reservePort } from "../../test/support/ports.js";
 import { succeed } from "../../test/support/run.js";
-import { allHosts, auditorHost, clientHost, nodeNames, serverNames } from "./hosts.js";
+import { allHosts, auditorHost, clientHost, flooderName, nodeNames, serverNames } from "./hosts.js";
 import type { Network } from "./network.js";
 
 export const pin = "faults-123456";
@@ -33,22 +33,27 @@ export interface ClusterOptions {
   /** The interval of `thsm audit archive`. */
   readonly archiveSeconds: number;
   readonly agents: Partial<AgentConfig>;
+  readonly hasFlooder?: boolean;
 }
 
 /** Returns each server's monitoring port. */
 export async function install(options: ClusterOptions): Promise<ReadonlyMap<string, number>> {
   const { dir, network, natsServer, storage } = options;
-  const { bundle = "", code = "" } = await createCluster(await createIdentities(options), {
-    out: join(dir, "admin"),
-    name: "faults",
-    token: [{ name: "dns", clients: [clientHost] }],
-    bundles: true,
-    port: await reservePort(),
-    storage,
-    // 2.9 does not start with this setting.
-    syncAlways: !versionOf(natsServer).startsWith("2.9."),
-  });
-  for (const host of allHosts) {
+  const flooders = options.hasFlooder === true ? [flooderName] : [];
+  const { bundle = "", code = "" } = await createCluster(
+    await createIdentities(options, flooders),
+    {
+      out: join(dir, "admin"),
+      name: "faults",
+      token: [{ name: "dns", clients: [clientHost, ...flooders] }],
+      bundles: true,
+      port: await reservePort(),
+      storage,
+      // 2.9 does not start with this setting.
+      syncAlways: !versionOf(natsServer).startsWith("2.9."),
+    },
+  );
+  for (const host of [...allHosts, ...flooders]) {
     const data = join(dir, "data", host);
     await mkdir(data, { recursive: true, mode: 0o700 });
     if (network.isOurs && host in diskSizes) {
@@ -81,7 +86,10 @@ export async function install(options: ClusterOptions): Promise<ReadonlyMap<stri
 }
 
 /** Returns the public files. */
-async function createIdentities({ dir, network }: ClusterOptions): Promise<string[]> {
+async function createIdentities(
+  { dir, network }: ClusterOptions,
+  flooders: readonly string[],
+): Promise<string[]> {
   const pinSource = join(dir, "pin");
   await writeFile(pinSource, `${pin}\n`, { mode: 0o600 });
   const hosts = [
@@ -89,7 +97,7 @@ async function createIdentities({ dir, network }: ClusterOptions): Promise<strin
       (name) => ({ role: "server", name, host: [network.address(name)] }) as const,
     ),
     ...nodeNames.map((name) => ({ role: "node", name }) as const),
-    { role: "client", name: clientHost, pinSource } as const,
+    ...[clientHost, ...flooders].map((name) => ({ role: "client", name, pinSource }) as const),
     { role: "auditor", name: auditorHost } as const,
   ];
   const created = await Promise.all(

@@ -54,25 +54,34 @@ async function run(): Promise<boolean> {
   print(
     "starting three servers with agents, five nodes, an auditor, the PKCS#11 daemon, and two programs that sign",
   );
-  const cluster = await FaultCluster.start({ dir, network, natsServer, ...archiving });
+  const faults = (plan.isSmall ? smallSchedule : schedule).filter(({ name }) =>
+    plan.faults.includes(name),
+  );
+  const floods = faults.filter(({ isFlood }) => isFlood);
+  const hasFlooder = floods.length > 0;
+  const cluster = await FaultCluster.start({ dir, network, natsServer, hasFlooder, ...archiving });
   await cluster.startMembers();
   await cluster.startLoads(keyTypeOf(plan.key));
   await cluster.startArchiving();
   const world = new World(cluster, new Chance("faults"));
   await mkdir(join(dir, "status"));
   const courses: Course[] = [];
-  const all = plan.isSmall ? smallSchedule : schedule;
-  for (const fault of all.filter(({ name }) => plan.faults.includes(name))) {
+  const inject = async (fault: Fault): Promise<void> => {
     courses.push(await suffer(world, fault));
     const outcome = judgeAll(courses, await cluster.calls()).at(-1);
     if (outcome !== undefined) print(describe(outcome));
-  }
+  };
+  for (const fault of faults.filter(({ isFlood }) => !isFlood)) await inject(fault);
   print("ending the programs, verifying the history");
   await cluster.endLoads();
+  const findings = await examine(cluster, await cluster.calls(), await cluster.publicKey());
+  print(await describeAgents(cluster));
+  // The limit on memory does not hold during a flood.
+  const { peaks } = cluster;
+  if (hasFlooder) await cluster.resumeLoads();
+  for (const fault of floods) await inject(fault);
   const calls = await cluster.calls();
   const outcomes = judgeAll(courses, calls);
-  const findings = await examine(cluster, calls, await cluster.publicKey());
-  print(await describeAgents(cluster));
   await writeFile(
     join(dir, "result.json"),
     JSON.stringify({ outcomes, findings } satisfies RunResult),
@@ -80,7 +89,7 @@ async function run(): Promise<boolean> {
   return report(
     outcomes,
     findings,
-    cluster.peaks,
+    peaks,
     calls.filter(({ signature }) => signature !== undefined).length,
   );
 }
@@ -91,7 +100,7 @@ async function suffer(world: World, fault: Fault): Promise<Course> {
   const { seconds = 0 } = fault;
   print(`${fault.name}: ${describeFault(fault)}`);
   const begin = Date.now();
-  const { unreachable, note = "", heal, outages } = await fault.inject(world);
+  const { unreachable, note = "", heal, outages, unnamed: missed = [] } = await fault.inject(world);
   const isToAsk = seconds >= 2 * (askMs / 1000);
   const asked = isToAsk ? askStatus(cluster, fault, unreachable) : Promise.resolve([]);
   await sleep(begin + seconds * 1000 - Date.now());
@@ -103,7 +112,7 @@ async function suffer(world: World, fault: Fault): Promise<Course> {
   await cluster.healthy();
   const isSigning = await cluster.signsAgain(Date.now());
   await sleep(restMs);
-  const unnamed = await asked;
+  const unnamed = [...missed, ...(await asked)];
   const parts = [unreachable.join(" "), note, isSigning ? "" : "NOT EVERYBODY SIGNS again"];
   const summary = parts.filter((one) => one !== "").join("; ");
   const whole = fault.promised.isOutage === true ? [{ from: begin, to: healed }] : [];

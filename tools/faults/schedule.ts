@@ -1,12 +1,14 @@
 /** @module The list of faults, each with its limits for signing calls. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { daemonName } from "./cluster.js";
+import { flood, type Misuse } from "./floods.js";
 import { over, type Injection, type World } from "./injections.js";
 import {
   agentNames,
   agentOf,
   auditorHost,
   clientHost,
+  flooderName,
   nodeNames,
   serverNames,
   sites,
@@ -42,6 +44,8 @@ export interface Fault {
   readonly isInSmall?: true;
   /** It lasts until every caller has signed again, instead of `seconds`. */
   readonly lastsUntilSigning?: true;
+  /** It leaves junk in the streams, so it comes after the audit. */
+  readonly isFlood?: true;
   /** Not to be had on a loopback. */
   readonly needsNetwork?: true;
   inject(world: World): Promise<Injection>;
@@ -53,6 +57,16 @@ const killServer = (name: string): Fault => ({
   seconds: 10,
   promised: election,
   inject: (world) => world.kill(name),
+});
+
+const runaway = (name: string, member: string, how: Misuse, what: string): Fault => ({
+  name,
+  what,
+  seconds: 30,
+  lastsUntilSigning: true,
+  isFlood: true,
+  promised: { waitS: 30 },
+  inject: (world) => flood(world, member, how),
 });
 
 export const schedule: readonly Fault[] = [
@@ -348,6 +362,11 @@ export const schedule: readonly Fault[] = [
     promised: { waitS: 25 },
     inject: storm,
   },
+  runaway("client-holds", flooderName, "hold", "another client opens connections and closes none"),
+  runaway("client-connects", flooderName, "churn", "another client connects as fast as it can"),
+  runaway("client-floods", flooderName, "publish", "another client publishes as fast as it can"),
+  runaway("node-holds", "n4", "hold", "a node opens connections and closes none"),
+  runaway("node-floods", "n3", "publish", "a node publishes as fast as it can"),
 ];
 
 /** For people. */

@@ -1,0 +1,106 @@
+/** One server with its agent, and programs that misuse a member's login. */
+import { spawn } from "node:child_process";
+import { fileURLToPath } from "node:url";
+import { expect } from "chai";
+import { connect, type HsmClient } from "../../../src/client/index.js";
+import {
+  agentConfigOf,
+  readAgentConfig,
+  writeAgentConfig,
+} from "../../../src/deployment/agent-config.js";
+import { serverConfOf } from "../../../src/deployment/server-conf.js";
+import { writeFileDurably } from "../../../src/identity/secret-file.js";
+import { silentLogger } from "../../../src/log.js";
+import { AgentCluster } from "../../support/agents.js";
+import { failure } from "../../support/errors.js";
+import { needs, slow } from "../../support/needs.js";
+import { reservePort } from "../../support/ports.js";
+import { procedure } from "../../support/steps.js";
+
+const flooder = fileURLToPath(new URL("../../support/flooder.js", import.meta.url));
+
+describe("the budget of a login", function () {
+  this.timeout(180_000);
+  const site = new AgentCluster({ storage: 512 << 20 });
+  const step = procedure();
+  let client: HsmClient | undefined;
+  let sign: () => Promise<unknown>;
+  after(async () => {
+    await client?.close();
+    await site.close();
+  });
+
+  const misuse = (name: string, ...how: string[]): void => {
+    const args = [flooder, site.at(name), name, site.cluster.servers[0]!, ...how];
+    site.processes.set(`flooder-${name}`, spawn(process.execPath, args, { stdio: "ignore" }));
+  };
+  const warning = (pattern: RegExp) =>
+    site.until(`${pattern}`, async () =>
+      (await site.state())?.warnings.find((one) => pattern.test(one)),
+    );
+  const noWarning = (pattern: RegExp) =>
+    site.until(`no ${pattern}`, async () => {
+      const state = await site.state();
+      return !!state?.roster && !state.warnings.some((one) => pattern.test(one));
+    });
+
+  step("starts a cluster with a key of 2 of 3 nodes", async () => {
+    await site.install();
+    const file = site.at("s1/agent.toml");
+    const config = agentConfigOf(await readAgentConfig(file), { monitorPort: await reservePort() });
+    await writeAgentConfig(file, config);
+    const { text } = await serverConfOf(site.at("s1"), config, site.cluster);
+    await writeFileDurably(site.at("s1/server.conf"), text, 0o644);
+    await site.start();
+    site.startNodes();
+    for (const node of ["n1", "n2", "n3"])
+      await site.until(node, () => site.logs.get(node)?.includes('"serving"'));
+    const alice = (client = await connect({
+      configFile: site.at("alice/client.toml"),
+      log: silentLogger,
+    }));
+    await alice.unlock("1234");
+    const { keyId } = await alice.generateKey({ token: "zones", label: "k", algorithm: "ed25519" });
+    const session = await alice.openSession("zones", "test");
+    sign = () => session.sign({ keyId, encoding: "eddsa", data: Buffer.from("text") });
+    await sign();
+  });
+
+  step("suspends a client that holds the connections, and names it in the status", async () => {
+    misuse("bob", "hold", "140");
+    await warning(/bob holds more than 128 connections, and is suspended/);
+    await site.stop("flooder-bob");
+    const { text } = await site.thsm(
+      "op/operator.toml",
+      "status",
+      "--as",
+      site.at("op/operator.toml"),
+    );
+    expect(text).to.include("bob holds more than 128 connections");
+    await failure(site.connect("bob"), "ERR_BROKER_UNREACHABLE");
+    await sign();
+  });
+
+  step("suspends a node that floods, until the key needs it", async () => {
+    // This subject has no stream, and no subscriber whose speed would matter.
+    misuse("n3", "publish", "20000000", "thsm.v1.round.n3.none.x");
+    await warning(/n3 publishes more than its budget, and is suspended/);
+    await site.until("n3 to lose NATS", () => site.logs.get("n3")?.includes('"nats-lost"'));
+    await site.stop("flooder-n3");
+    await sign();
+    await site.stop("n2");
+    await noWarning(/n3 [^.]*is suspended/);
+    await sign();
+  });
+
+  needs(slow).it("frees a full server that does not admit its agent", async () => {
+    await site.stop("agent-s1");
+    misuse("alice", "hold", "300");
+    await site.until("a full server", () => site.logs.get("s1")?.includes("maximum connections"));
+    site.startAgent("s1");
+    await warning(/alice holds more than 128 connections, and is suspended/);
+    await site.stop("flooder-alice");
+    await noWarning(/cannot connect/);
+    await site.connect("bob");
+  });
+});
