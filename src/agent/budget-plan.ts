@@ -1,5 +1,7 @@
 /** @module Decides from a server's list of connections whether a member is over its budget, and suspends it. No I/O. */
 import type { Stats } from "nats";
+import { holderNames } from "../keys/dealing.js";
+import type { KeyRecord } from "../keys/key-record.js";
 import { burstUnits, costOf, unitsPerSecond } from "../streams/budget.js";
 
 /** Half of what a server accepts. */
@@ -20,6 +22,8 @@ type Counters = Partial<Record<`${"in" | "out"}_${"msgs" | "bytes"}`, number>>;
 export interface Listed extends Counters {
   readonly authorized_user?: string;
   readonly cid: number;
+  /** A server that has restarted uses the same values of `cid` again. */
+  readonly start?: string;
   readonly name?: string;
   readonly reason?: string;
 }
@@ -78,8 +82,10 @@ function measure({ login, role }: Member, readings: Readings, owed: number): Par
   );
   const open = own.filter(({ reason }) => reason === undefined);
   if (open.length > maxConnections) return { seen: "connections" };
-  const logins = own.filter(({ cid, reason }) => reason !== undefined && !before.has(cid));
-  const cost = (one: Listed): number => costOf(role, statsOf(one), statsOf(before.get(one.cid)));
+  const earlier = ({ cid, start }: Listed): Listed | undefined =>
+    before.get(cid)?.start === start ? before.get(cid) : undefined;
+  const logins = own.filter((one) => one.reason !== undefined && earlier(one) === undefined);
+  const cost = (one: Listed): number => costOf(role, statsOf(one), statsOf(earlier(one)));
   const spent = own.reduce((sum, one) => sum + cost(one), 0);
   const isOurs = own.every((one) => one.name?.startsWith("thsm ") === true || cost(one) <= 0);
   const budgets = isOurs ? Math.min(maxProcesses, open.length + logins.length) || 1 : 1;
@@ -98,11 +104,12 @@ function statsOf({ in_msgs = 0, in_bytes = 0, out_msgs = 0, out_bytes = 0 }: Cou
 /** Whether each of these keys of which `node` has a share keeps its quorum without that node. */
 export function isSpare(
   node: string,
-  keys: readonly { keyId: string; dealing: { parties: readonly string[]; threshold: number } }[],
+  keys: readonly Pick<KeyRecord, "keyId" | "dealing">[],
   canSign: (holder: string, keyId: string) => boolean,
 ): boolean {
-  return keys.every(({ keyId, dealing: { parties, threshold } }) => {
-    const others = parties.filter((holder) => holder !== node && canSign(holder, keyId));
-    return !parties.includes(node) || others.length >= threshold;
+  return keys.every(({ keyId, dealing }) => {
+    const holders = holderNames(dealing);
+    const others = holders.filter((holder) => holder !== node && canSign(holder, keyId));
+    return !holders.includes(node) || others.length >= dealing.threshold;
   });
 }

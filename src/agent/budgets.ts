@@ -67,10 +67,12 @@ export class Budgets {
 
   /** The one node that may be suspended now. Reading the keys takes time and memory, so it waits for a suspect. */
   #spareNode(elsewhere: readonly string[]): string | undefined {
-    const { files, connection } = this.#context;
-    const suspect = files.cluster.nodes.find(
-      ({ name }) => elsewhere.includes(name) || this.#standings.get(name)?.reported,
-    )?.name;
+    const { files, connection, suspended } = this.#context;
+    const names = files.cluster.nodes.flatMap(({ name, retired }) => (retired ? [] : name));
+    // A node that is suspended stays the suspect, so that another one cannot release it.
+    const suspect =
+      names.find((name) => [...(suspended?.own ?? []), ...elsewhere].includes(name)) ??
+      names.find((name) => (this.#standings.get(name)?.reported?.excess ?? "logins") !== "logins");
     if (this.#watch?.nats !== connection || this.#watch?.node !== suspect) {
       this.#watch?.close();
       this.#watch = undefined;

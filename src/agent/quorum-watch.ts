@@ -3,6 +3,7 @@ import type { NatsConnection } from "nats";
 import { unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { KeyTracker } from "../keys/key-tracker.js";
+import { parseFault } from "../streams/faults.js";
 import { listenForHeartbeats, reportsOf } from "../streams/heartbeats.js";
 import { StreamReader } from "../streams/read.js";
 import { formatSubject, streamNames } from "../streams/subjects.js";
@@ -10,6 +11,7 @@ import { isSpare } from "./budget-plan.js";
 
 /** Nodes send a heartbeat every second. */
 const silenceMs = 4000;
+const maxAgeMs = 30_000;
 
 export interface QuorumWatch {
   readonly node: string;
@@ -26,10 +28,19 @@ export function watchQuorum(cluster: Cluster, nats: NatsConnection, node: string
     // One subject each, because `node` may be flooding its own.
     const subject = formatSubject({ kind: "beat", node: name });
     const source = { subscribe: (_all: string, options = {}) => nats.subscribe(subject, options) };
-    return listenForHeartbeats(cluster, source, ({ halted, lacks }) => {
-      const untilMs = (halted ?? lacks) === undefined ? performance.now() + silenceMs : 0;
-      const { missing = [] } = reportsOf(source).get(name) ?? {};
-      signers.set(name, (keyId) => performance.now() < untilMs && !missing.includes(keyId));
+    let [newest, aliveUntilMs, stuckUntilMs] = ["", 0, 0];
+    signers.set(name, (keyId) => {
+      const { missing = [], faults = [] } = reportsOf(source).get(name) ?? {};
+      const isSound = faults.every((fault) => parseFault(fault).stops === "nothing");
+      const isUp = stuckUntilMs < performance.now() && performance.now() < aliveUntilMs;
+      return isUp && isSound && !missing.includes(keyId);
+    });
+    return listenForHeartbeats(cluster, source, ({ halted, lacks, time }) => {
+      // A replayed heartbeat must not make a dead node count. A wrong clock only prevents a suspension.
+      if (time < newest || Math.abs(Date.now() - Date.parse(time)) > maxAgeMs) return;
+      if ((halted ?? lacks) !== undefined) stuckUntilMs = performance.now() + silenceMs;
+      else if (time > newest) aliveUntilMs = performance.now() + silenceMs;
+      newest = time;
     });
   });
   const [reader, keys] = [new StreamReader(nats), new KeyTracker(cluster)];

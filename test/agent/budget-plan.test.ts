@@ -7,6 +7,7 @@ import {
   type Listed,
   type Standing,
 } from "../../src/agent/budget-plan.js";
+import type { DealingRecord } from "../../src/keys/dealing.js";
 
 /** Bob's standing on a server that is read once a second. */
 class Server {
@@ -146,6 +147,13 @@ describe("the budget of a login", () => {
       });
     }
 
+    it("does not compare a connection with that of the same number before a restart", () => {
+      const connection = (start: string, out_bytes: number): Listed[] => [
+        { cid: 1, authorized_user: "bob", name: "thsm bob", start, out_bytes },
+      ];
+      expect(server.read(connection("a", 1e8)).read(connection("b", 0)).standing.debt).to.equal(0);
+    });
+
     it("does not suspend for one reading, however large", () => {
       const list = server.connections(1, sending(1e9, 1000));
       expect(server.read(list).read(list)).to.include({ isSuspended: false, reported: undefined });
@@ -190,7 +198,11 @@ describe("the budget of a login", () => {
   describe("a node is spare", () => {
     const key = (threshold: number, ...parties: string[]) => ({
       keyId: `${threshold} of ${parties.length}`,
-      dealing: { threshold, parties },
+      dealing: {
+        threshold,
+        parties,
+        holders: parties.map((_, i) => i + 1),
+      } as unknown as DealingRecord,
     });
     const usual = key(2, "n1", "n2", "n3");
 
@@ -200,6 +212,12 @@ describe("the budget of a login", () => {
 
     it("unless one key needs all its holders", () => {
       expect(isSpare("n1", [usual, key(3, "n1", "n2", "n3")], () => true)).to.equal(false);
+    });
+
+    it("unless another party never got its share", () => {
+      const { keyId, dealing } = key(3, "n1", "n2", "n3", "n4");
+      const short = { keyId, dealing: { ...dealing, holders: [1, 2, 3] } };
+      expect(isSpare("n1", [short], () => true)).to.equal(false);
     });
 
     it("unless another holder cannot sign", () => {
