@@ -59,7 +59,6 @@ describe("the budget of a login", function () {
       configFile: site.at("alice/client.toml"),
       log: silentLogger,
     }));
-    await alice.unlock("1234");
     const { keyId } = await alice.generateKey({ token: "zones", label: "k", algorithm: "ed25519" });
     const session = await alice.openSession("zones", "test");
     sign = () => session.sign({ keyId, encoding: "eddsa", data: Buffer.from("text") });
