@@ -193,7 +193,7 @@ async function resumeJournal(
   const backlog = await readBacklog(journal, markerPath, log);
   const answers = new Answers();
   await answers.restore(journal, now(), config.maxRequestLifetimeMs + config.clockToleranceMs);
-  const publisher = new Publisher(connection, reader, node);
+  const publisher = new Publisher(connection, reader, node, options.cluster.roster && "node");
   undo.push(() => publisher.close());
   // After a confirmation the other nodes erase their earlier shares, so the dealing's record must be on this disk.
   const beforeConfirming = (): Promise<void> => keyLog.sync();
