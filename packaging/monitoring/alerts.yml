@@ -173,7 +173,7 @@ groups:
       - alert: ThsmStreamFills
         expr: >
           min by (stream) (thsm_stream_room_seconds) < 14 * 86400
-          or max by (stream) (thsm_stream_size_bytes / thsm_stream_limit_bytes) > 0.8
+          or max by (stream) (thsm_stream_size_bytes / thsm_stream_limit_bytes unless thsm_stream_evicts == 1) > 0.8
         for: 1h
         labels: { severity: ticket }
         annotations:
@@ -181,7 +181,7 @@ groups:
           command: thsm status
           manual: docs/storage.md#stream-capacity
       - alert: ThsmStreamFull
-        expr: max by (stream) (thsm_stream_size_bytes / thsm_stream_limit_bytes) > 0.95
+        expr: max by (stream) (thsm_stream_size_bytes / thsm_stream_limit_bytes unless thsm_stream_evicts == 1) > 0.95
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.stream }} is {{ $value | humanizePercentage }} full"

@@ -22,6 +22,7 @@ import {
 } from "../streams/agent-beats.js";
 import { TopicReader } from "../streams/cluster-events.js";
 import { connectNats, isConnected } from "../streams/connection.js";
+import { agreedMode, type WhenFull } from "../streams/eviction.js";
 import { formatVersion } from "../streams/fields.js";
 import { StreamReader } from "../streams/read.js";
 import { Renewals } from "../streams/renewals.js";
@@ -163,6 +164,7 @@ async function tasksOf(
       const peers = livePeers();
       if (context.loaded === undefined) return;
       context.warnings.set("storage", storageWarning(context.loaded, peers));
+      context.warnings.set("when-full", whenFullWarning(context.loaded, peers));
       await keeper.maintain(goalOf(context.loaded, peers));
     },
     "place the leader": () =>
@@ -192,6 +194,7 @@ function goalOf({ agent, config, roster }: Loaded, peers: readonly AgentBeat[]):
     servers: hosts.length,
     storage,
     commonStorage: others.length === hosts.length - 1 ? Math.min(storage, ...others) : undefined,
+    whenFull: agreedMode([modeOf(config), ...peers.map((peer) => peer.whenFull)], hosts.length),
     isRosterAgreed: peers.every((peer) => peer.roster === roster),
     rank: peers.filter(({ index }) => index < hosts.indexOf(host)).length,
   };
@@ -208,6 +211,18 @@ function storageWarning(
   );
 }
 
+function modeOf({ whenFull = "refuse" }: AgentConfig): WhenFull {
+  return whenFull;
+}
+
+function whenFullWarning({ config }: Loaded, peers: readonly AgentBeat[]): string | undefined {
+  const other = peers.find((peer) => peer.whenFull !== "evict");
+  if (modeOf(config) !== "evict" || other === undefined) return undefined;
+  return other.whenFull === undefined
+    ? `it is set to evict, but full streams refuse entries until the agent of ${other.server} is upgraded`
+    : `it is set to evict, but ${other.server} is set to refuse, and the majority decides: run thsm agent set --when-full with the same mode on every server`;
+}
+
 function sendHeartbeat(
   { files: { config }, loaded, warnings, suspended }: AgentContext,
   connection: NatsConnection,
@@ -219,6 +234,7 @@ function sendHeartbeat(
     roster: loaded?.roster ?? "",
     storage: loaded?.config.storage ?? 0,
     software: softwareVersion,
+    whenFull: modeOf(config),
     suspended: suspended?.own ?? [],
     warnings: warnings.all,
   };

@@ -1,15 +1,15 @@
 /**
- * @module Creates the streams once, grows them, and maintains the nodes' consumers. It never recreates a lost stream:
+ * @module Creates the streams once, maintains their settings and the nodes' consumers. It never recreates a lost stream:
  * an empty one would hide the loss, and get in the way of restoring the store.
  */
 import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import {
-  DiscardPolicy,
   JetStreamApiCodes,
   JetStreamApiError,
   type JetStreamManager,
+  type StreamConfig,
   type StreamInfo,
 } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
@@ -17,6 +17,7 @@ import type { AgentInput } from "../deployment/agent-permissions.js";
 import { HsmError } from "../errors.js";
 import { syncDirectory } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
+import { discardFor, evicts, rotatedStreams, type WhenFull } from "../streams/eviction.js";
 import {
   limitsFor,
   nodeConsumer,
@@ -25,6 +26,7 @@ import {
   streamSettings,
   type StreamLimits,
 } from "../streams/settings.js";
+import { isShrunk } from "../streams/shrink.js";
 import { streamNames } from "../streams/subjects.js";
 
 export interface StreamGoal {
@@ -34,6 +36,8 @@ export interface StreamGoal {
   readonly storage: number;
   /** The lowest storage of all servers. Undefined while an agent is silent. */
   readonly commonStorage: number | undefined;
+  /** Undefined while no mode has a majority. The streams then stay as they are. */
+  readonly whenFull: WhenFull | undefined;
   /** No running agent has another roster, in which a former node might be reinstated. */
   readonly isRosterAgreed: boolean;
   /** This agent's position among the running ones. Later ones wait longer, so that they rarely act at once. */
@@ -72,7 +76,11 @@ export class StreamKeeper {
     }
     this.capacity = [...streams.values()].reduce((sum, { config }) => sum + config.max_bytes, 0);
     const growth = this.#growthSteps(goal, streams);
-    const steps = [...(await this.#consumerSteps(goal)), ...growth];
+    const steps = [
+      ...(await this.#consumerSteps(goal)),
+      ...growth,
+      ...this.#modeSteps(goal, streams),
+    ];
     this.#dueSince = steps.length === 0 ? undefined : (this.#dueSince ?? performance.now());
     if (performance.now() < (this.#dueSince ?? Infinity) + goal.rank * rankMs) return;
     for (const step of steps) await step();
@@ -96,7 +104,7 @@ export class StreamKeeper {
   }
 
   async #create(
-    { storage, commonStorage, servers }: StreamGoal,
+    { storage, commonStorage, servers, whenFull = "refuse" }: StreamGoal,
     streams: Map<string, StreamInfo>,
   ): Promise<void> {
     // Consumers come last. With one, this is a running cluster whose server was reinstalled from its first bundle.
@@ -107,7 +115,8 @@ export class StreamKeeper {
       true,
     )) {
       if (isInUse || streams.has(name)) continue;
-      streams.set(name, await this.#manager.streams.add({ name, ...settings }));
+      const discard = discardFor(name, whenFull);
+      streams.set(name, await this.#manager.streams.add({ name, ...settings, discard }));
       this.#log.info(
         { event: "stream-created", stream: name, bytes: settings.max_bytes },
         "created a stream",
@@ -175,14 +184,34 @@ export class StreamKeeper {
     );
     return growth.map(([kind, bytes]) => async () => {
       const stream = streamNames[kind];
-      // An update writes back all settings, which may include the temporary limit of a trim.
-      await this.#manager.streams.update(stream, {
-        max_bytes: bytes,
-        max_msgs: -1,
-        discard: DiscardPolicy.New,
-      });
+      const mode = evicts(streams.get(stream)?.config ?? {}) ? "evict" : "refuse";
+      await this.#update(stream, mode, { max_bytes: bytes });
       this.#log.info({ event: "stream-grown", stream, bytes }, "raised a stream's capacity");
     });
+  }
+
+  #modeSteps(
+    { whenFull }: StreamGoal,
+    streams: ReadonlyMap<string, StreamInfo>,
+  ): (() => Promise<void>)[] {
+    return rotatedStreams.flatMap((stream) => {
+      const info = streams.get(stream);
+      if (whenFull === undefined || info === undefined || isShrunk(info)) return [];
+      if (info.config.discard === discardFor(stream, whenFull)) return [];
+      return async () => {
+        await this.#update(stream, whenFull);
+        this.#log.warn(
+          { event: "stream-mode-changed", stream, whenFull },
+          "changed what a stream does when it is full",
+        );
+      };
+    });
+  }
+
+  /** An update writes back all settings, which may include the temporary limit of a trim. */
+  async #update(stream: string, mode: WhenFull, more: Partial<StreamConfig> = {}): Promise<void> {
+    const discard = discardFor(stream, mode);
+    await this.#manager.streams.update(stream, { ...more, max_msgs: -1, discard });
   }
 }
 

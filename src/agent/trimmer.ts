@@ -19,15 +19,8 @@ import {
   Receipts,
   witnessedTree,
 } from "../streams/receipts.js";
-import {
-  infoOf,
-  isShrunk,
-  purge,
-  restoreLimits,
-  rotatedStreams,
-  shrink,
-  type RotatedStream,
-} from "../streams/shrink.js";
+import { evicts, rotatedStreams, type RotatedStream } from "../streams/eviction.js";
+import { infoOf, isShrunk, purge, restoreLimits, shrink } from "../streams/shrink.js";
 import { critical, filling, planTrim } from "./trim-plan.js";
 import { admitReceipt, isReply } from "./trim-receipts.js";
 import { keepsUp } from "../streams/replicas.js";
@@ -150,6 +143,8 @@ export class Trimmer {
     const archiving = cluster.roster?.archiving ?? [];
     if (archiving.length === 0) return;
     const info = await infoOf(connection, stream);
+    // Eviction removes the oldest entries, which are the archived ones, on each server in the same order.
+    if (info.config.deny_purge && evicts(info.config)) return;
     const used = usageOf(info);
     const isLeader = (info.cluster?.leader ?? serverName) === serverName;
     if (info.state.messages === 0 || (!isLeader && used < takeOver)) return;
@@ -204,7 +199,8 @@ export class Trimmer {
     // The stream has grown during the planning.
     const current = await infoOf(connection, stream);
     const entries = current.state.last_seq - upTo;
-    if (entries < last - upTo || !this.#mayShrink(stream, current)) return false;
+    if (entries < last - upTo || evicts(current.config)) return false;
+    if (!this.#mayShrink(stream, current)) return false;
     try {
       await shrink(connection, stream, entries);
     } finally {

@@ -15,9 +15,11 @@ import {
 import { readAgentState, settingsDigest, type AgentState } from "../deployment/agent-state.js";
 import { HsmError, reasonOf } from "../errors.js";
 import { readCluster } from "../identity/cluster.js";
+import type { WhenFull } from "../streams/eviction.js";
 import { formatBytes } from "../util/byte-sizes.js";
 import { dayMs } from "../util/durations.js";
 import { parseBytes } from "./bytes.js";
+import { whenFullOption } from "./cluster-flags.js";
 import { print, printIfTerminal, type GlobalOptions } from "./context.js";
 import { asServiceUser } from "./service-user.js";
 import { parseList } from "./parse.js";
@@ -25,6 +27,7 @@ import { parseList } from "./parse.js";
 interface Flags {
   readonly storage?: number;
   readonly retention?: string;
+  readonly whenFull?: WhenFull;
   readonly placeLeader?: "on" | "off";
   readonly block?: readonly string[];
   readonly unblock?: readonly string[];
@@ -73,6 +76,7 @@ ${exitCodes}`,
       "how long archived entries stay in the streams, such as 12h (initially 30d)",
       parseRetention,
     )
+    .addOption(whenFullOption("applies once most servers have it"))
     .addOption(
       new Option(
         "--place-leader <mode>",
@@ -94,9 +98,11 @@ server, as root or as the server's user. No restart is needed. The command
 changes the agent.toml given by --config (default: ${defaultConfig}).
 
 Warning: while a server is unlocked, the provisioner can erase the audit log.
+Before --when-full evict, upgrade all members and agents (docs/storage.md).
 
 Examples:
   thsm agent set --storage 200GiB
+  thsm agent set --when-full evict
   thsm agent set --block alice
 
 ${exitCodes}`,
@@ -124,6 +130,8 @@ async function change(file: string, flags: Flags): Promise<AgentConfig> {
     storage,
     retention,
     blocked: [...new Set([...old.blocked, ...block])].filter((name) => !unblock.includes(name)),
+    // Release 0.3.0 reads the file again once the setting is absent.
+    ...(flags.whenFull && { whenFull: flags.whenFull === "evict" ? "evict" : undefined }),
     ...(flags.placeLeader && { placeLeader: flags.placeLeader === "on" }),
     ...(flags.unlock && { unlockedUntil: new Date(Date.now() + dayMs).toISOString() }),
     ...(flags.lock && { unlockedUntil: undefined }),
@@ -173,7 +181,7 @@ async function whenApplied(dir: string, config: AgentConfig): Promise<AgentState
 }
 
 function show(options: GlobalOptions, config: AgentConfig, state: AgentState | undefined): void {
-  const { name, storage, retention, placeLeader, blocked } = config;
+  const { name, storage, retention, whenFull = "refuse", placeLeader, blocked } = config;
   const [isRunning, isApplied] = [state !== undefined, state?.settings === settingsDigest(config)];
   const unlockedUntil = isUnlocked(config, Date.now()) ? config.unlockedUntil : undefined;
   const roster = parseInt(state?.roster ?? "", 10) || undefined;
@@ -186,6 +194,7 @@ function show(options: GlobalOptions, config: AgentConfig, state: AgentState | u
     `roster     ${roster ?? "unknown"}`,
     `storage    ${formatBytes(storage)}`,
     `retention  ${retention}`,
+    `when full  ${whenFull}`,
     `placement  ${placeLeader ? "on" : "off"}`,
     `blocked    ${blocked.join(", ") || "nobody"}`,
     `unlocked   ${unlockedUntil === undefined ? "no" : `until ${unlockedUntil}`}`,
@@ -202,6 +211,7 @@ function show(options: GlobalOptions, config: AgentConfig, state: AgentState | u
       roster,
       storage,
       retention,
+      whenFull,
       placeLeader,
       blocked,
       unlockedUntil,

@@ -1,5 +1,6 @@
 /** @module The flags that `thsm init` and `thsm cluster create` share. */
 import { Option } from "commander";
+import { whenFullModes } from "../streams/eviction.js";
 import { parseBytes } from "./bytes.js";
 import { integerBetween, parseListen, parseMetrics, parseNames } from "./parse.js";
 
@@ -19,6 +20,12 @@ export const storageOption = (): Option =>
     "--storage <size>",
     "disk space for the streams on each NATS server (default: 2GiB)",
   ).argParser(parseBytes);
+
+export const whenFullOption = (byDefault: string): Option =>
+  new Option(
+    "--when-full <mode>",
+    `whether full streams evict their oldest entries, so that signing continues, or refuse new ones, so that nothing is lost (${byDefault})`,
+  ).choices(whenFullModes);
 
 export const syncAlwaysOption = (): Option =>
   new Option(

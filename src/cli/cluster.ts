@@ -23,6 +23,7 @@ import {
   type RosterTerms,
   type WrittenBundle,
 } from "../deployment/workstation.js";
+import type { WhenFull } from "../streams/eviction.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import {
@@ -43,6 +44,7 @@ import {
   portOption,
   storageOption,
   syncAlwaysOption,
+  whenFullOption,
 } from "./cluster-flags.js";
 import { describeTolerances } from "./tolerances.js";
 import { assembleCluster, stepsAfterCreation } from "./no-roster/index.js";
@@ -57,10 +59,18 @@ export interface ClusterFlags extends KeysFlags, RosterTerms {
   readonly listen?: string;
   readonly threshold?: number;
   readonly storage?: number;
+  readonly whenFull?: WhenFull;
   readonly syncAlways: boolean;
   readonly metrics?: string;
   readonly destroyDelay?: number;
 }
+
+const whenFullTexts: Readonly<Record<WhenFull, string>> = {
+  evict:
+    "If a stream fills up, signing continues: the stream evicts its oldest entries, and the audit reports those that no auditor had archived. See docs/storage.md.",
+  refuse:
+    "If a stream fills up, signing stops, and no entry of the audit log is lost. See docs/storage.md.",
+};
 
 export function addClusterCommands(program: Command): void {
   const cluster = program
@@ -107,6 +117,7 @@ export function addClusterCommands(program: Command): void {
     .addOption(custodianThresholdOption())
     .addOption(destroyDelayOption(productionDelayDays))
     .addOption(storageOption())
+    .addOption(whenFullOption("default: evict if an auditor archives"))
     .addOption(syncAlwaysOption())
     .addOption(metricsOption())
     .addHelpText(
@@ -142,7 +153,7 @@ ${exitCodes}`,
 Run thsm join with ${created.bundle} on every host. Their administrators compare its code with each other.
 To renew the certificates automatically, run as root:
   systemctl enable --now "thsm-renew@$(systemd-escape --path ${created.dir}).timer"`;
-      const text = [...lines, ...tolerances, steps].join("\n");
+      const text = [...lines, ...tolerances, whenFullTexts[created.whenFull], steps].join("\n");
       print(program.opts<GlobalOptions>(), created, text);
     });
   addChangeCommand(program, cluster);
@@ -153,6 +164,7 @@ To renew the certificates automatically, run as root:
 
 export interface CreatedCluster extends Partial<WrittenBundle> {
   readonly dir: string;
+  readonly whenFull: WhenFull;
   readonly tolerances: readonly string[];
   readonly members: readonly {
     readonly role: string;
@@ -182,6 +194,10 @@ export async function createCluster(
   const { bundles = false, quorum, archiving } = flags;
   if (!bundles && (quorum ?? archiving) !== undefined)
     throw new HsmError("ERR_INVALID_ARGUMENT", "--quorum and --archiving need --bundles");
+  if (!bundles && flags.whenFull === "evict")
+    throw new HsmError("ERR_INVALID_ARGUMENT", "--when-full evict needs --bundles");
+  const archivers = archiving ?? ofRole(parts, "auditor").map(({ name }) => name);
+  const { whenFull = bundles && archivers.length > 0 ? "evict" : "refuse" } = flags;
   const plan: ClusterPlan = {
     ...productionPaths,
     dir,
@@ -192,6 +208,7 @@ export async function createCluster(
     ...(servers === undefined ? {} : { servers }),
     ...(threshold === undefined ? {} : { threshold }),
     ...(storage === undefined ? {} : { natsBytes: storage }),
+    ...(whenFull === "evict" && { whenFull }),
     port: flags.port,
     ...(flags.listen === undefined ? {} : { listen: flags.listen }),
     syncAlways: flags.syncAlways,
@@ -203,10 +220,7 @@ export async function createCluster(
   let written: WrittenBundle | undefined;
   await fillDirectory(dir, async () => {
     if (!bundles) return await assembleCluster(plan, parts);
-    const terms = {
-      quorum,
-      archiving: archiving ?? ofRole(parts, "auditor").map(({ name }) => name),
-    };
+    const terms = { quorum, archiving: archivers };
     written = await saveWorkstation({ ...(await startRoster(plan, parts, terms)), isNew: true });
   });
   const members = parts.map((part) => ({
@@ -214,5 +228,6 @@ export async function createCluster(
     name: part.name,
     fingerprint: fingerprintOf(part),
   }));
-  return { dir, members, tolerances: describeTolerances(plan, parties, bundles), ...written };
+  const tolerances = describeTolerances(plan, parties, bundles);
+  return { dir, members, whenFull, tolerances, ...written };
 }

@@ -6,6 +6,7 @@ import { HsmError } from "../errors.js";
 import { memberName, userNKey } from "../identity/names.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { readConfig } from "../identity/settings-file.js";
+import { whenFullModes, type WhenFull } from "../streams/eviction.js";
 import { dayMs, hourMs } from "../util/durations.js";
 import { Setting } from "../validation/setting.js";
 import { validated } from "../validation/validate.js";
@@ -13,6 +14,7 @@ import {
   Equals,
   IsArray,
   IsBoolean,
+  IsIn,
   IsInt,
   IsOptional,
   IsString,
@@ -110,6 +112,14 @@ export class AgentConfig {
   )
   @Matches(retentionForm)
   readonly retention: string = "30d";
+
+  @Setting(
+    "whether full streams `evict` their oldest entries or `refuse` new ones; `thsm agent set --when-full`",
+    "refuse",
+  )
+  @IsOptional()
+  @IsIn(whenFullModes)
+  readonly whenFull?: WhenFull | undefined;
 
   @Setting(
     "whether to move the leader of `THSM_REQ` to local clients; `thsm agent set --place-leader`",

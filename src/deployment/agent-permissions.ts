@@ -4,7 +4,7 @@
  */
 import { agentBeatSubject } from "../streams/agent-beats.js";
 import { handOverSubject } from "../streams/receipts.js";
-import { rotatedStreams } from "../streams/shrink.js";
+import { rotatedStreams } from "../streams/eviction.js";
 import { allBeats, keptStreams, keySubject, streamNames } from "../streams/subjects.js";
 import type { NatsPermissions } from "./nats-permissions.js";
 

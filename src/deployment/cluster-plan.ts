@@ -64,6 +64,8 @@ export interface ClusterPlan {
   readonly memberDir?: FolderOf;
   /** Disk limit of the streams on each server, in bytes. Default: that of `renderNatsConfig`. */
   readonly natsBytes?: number;
+  /** The setting of new servers' agents. Default: full streams refuse entries. */
+  readonly whenFull?: "evict";
   /** HTTP monitoring, on the server's loopback address. */
   readonly monitorPort?: number;
   /** fsync before each acknowledgement; needs nats-server 2.10. */
@@ -108,6 +110,7 @@ class PlanFile {
   @IsString() readonly natsDir!: string;
   @IsString() readonly natsStoreDir!: string;
   @IsOptional() @IsInt() readonly natsBytes?: number;
+  @IsOptional() @Equals("evict") readonly whenFull?: "evict";
   @IsOptional() @IsInt() readonly monitorPort?: number;
   @IsOptional() @IsBoolean() readonly syncAlways?: boolean;
   @IsString() readonly dataDir!: string;

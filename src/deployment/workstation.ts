@@ -156,6 +156,7 @@ export async function saveWorkstation(
       monitorPort,
       syncAlways,
       storage,
+      whenFull: plan.whenFull,
       provisioner: ofRole(parts, "provisioner")[0]?.login ?? "",
     },
     ...(await certified(workstation, proposal)),

@@ -500,6 +500,7 @@ async function watchHealth(
     node,
     connection,
     requests,
+    hasAgents: cluster.roster !== undefined,
     threads: () => pool.progress,
     journal: () => outbox.progress,
   });

@@ -6,12 +6,14 @@ import { parseJson, validated } from "../validation/validate.js";
 import {
   ArrayMaxSize,
   IsArray,
+  IsIn,
   IsInt,
   IsString,
   Matches,
   MaxLength,
 } from "../validation/validators.js";
 import { softwareForm } from "./beats.js";
+import { whenFullModes, type WhenFull } from "./eviction.js";
 import { formatVersion, IsList, IsName, IsVersion, MayBeAbsent } from "./fields.js";
 
 export const agentBeatMs = 500;
@@ -33,6 +35,8 @@ export class AgentBeat {
   @MayBeAbsent() @Matches(softwareForm) readonly software?: string;
   /** The members that this agent has suspended. Release 0.3.0 neither sends nor reads it. */
   @MayBeAbsent() @IsList(memberName, 0, 1024, 64) readonly suspended?: readonly string[];
+  /** This server's setting. Release 0.3.0 neither sends nor reads it. */
+  @MayBeAbsent() @IsIn(whenFullModes) readonly whenFull?: WhenFull;
   @IsArray()
   @ArrayMaxSize(16)
   @IsString({ each: true })

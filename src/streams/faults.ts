@@ -1,5 +1,6 @@
 /** @module Faults that a node finds in itself or in the streams, and their form in its reports. */
 import type { StreamInfo } from "@nats-io/jetstream";
+import { evicts } from "./eviction.js";
 import { developmentLimits, streamSettings } from "./settings.js";
 import { streamNames } from "./subjects.js";
 
@@ -60,8 +61,14 @@ export const reserveFault: Fault = {
 };
 const declared = streamSettings(developmentLimits, 1);
 
-/** `stops` is `signing` if the stream refuses messages, whether or not signing needs this stream. */
-export function streamFaultsOf({ config, state }: Pick<StreamInfo, "config" | "state">): Fault[] {
+/**
+ * `stops` is `signing` if the stream refuses messages, whether or not signing needs this stream. `hasAgents`: they
+ * decide whether a stream evicts, and undo any other change of that setting.
+ */
+export function streamFaultsOf(
+  { config, state }: Pick<StreamInfo, "config" | "state">,
+  hasAgents: boolean = false,
+): Fault[] {
   const { name } = config;
   const wanted = declared.find((one) => one.name === name);
   const isFull =
@@ -78,7 +85,8 @@ export function streamFaultsOf({ config, state }: Pick<StreamInfo, "config" | "s
   const isKept = name !== streamNames.deals;
   const drifted = labelsOf({
     [`retention is ${config.retention}`]: config.retention !== wanted?.retention,
-    [`discard is ${config.discard}`]: config.discard !== wanted?.discard,
+    [`discard is ${config.discard}`]:
+      config.discard !== wanted?.discard && !(hasAgents && evicts(config)),
     "max_age is set": isKept && config.max_age > 0,
     "allow_direct is not set": isKept && !config.allow_direct,
     "republish is not set": wanted?.republish !== undefined && config.republish === undefined,

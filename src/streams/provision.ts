@@ -4,6 +4,7 @@
  * temporarily granted more.
  */
 import {
+  DiscardPolicy,
   JetStreamApiError,
   jetstreamManager,
   type JetStreamManager,
@@ -12,6 +13,7 @@ import {
 import { errors, type NatsConnection } from "nats";
 import { formatBytes } from "../util/byte-sizes.js";
 import { HsmError, reasonOf } from "../errors.js";
+import { evicts } from "./eviction.js";
 import {
   developmentLimits,
   nodeConsumers,
@@ -91,6 +93,8 @@ export async function provision(
   const declared = streamSettings(wanted, copies, isTrimmed).map(({ name = "", ...all }) => ({
     ...all,
     ...(existing.get(name)?.deny_purge === true && { deny_purge: true }),
+    // The agents decide whether a stream evicts.
+    ...(isTrimmed && evicts(existing.get(name) ?? {}) && { discard: DiscardPolicy.Old }),
     name,
   }));
   const growth = grow ? growthOf(existing, declared) : new Map<string, Partial<StreamConfig>>();

@@ -11,7 +11,7 @@ import { TopicReader } from "./cluster-events.js";
 import { chainStart, type StoredMessage } from "./envelope.js";
 import type { Entry, StreamReader, StreamState } from "./read.js";
 import type { Archived } from "./receipt-event.js";
-import { rotatedStreams } from "./shrink.js";
+import { rotatedStreams } from "./eviction.js";
 import { keptStreams, type KeptStream } from "./subjects.js";
 
 /** THSM_KEY is never trimmed, so it takes only this many receipts of an auditor per day, unless the streams grow fast. */

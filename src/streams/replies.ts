@@ -1,7 +1,9 @@
 /** @module Parses the server's replies to direct gets and stream info requests. */
+import type { StreamConfig } from "@nats-io/jetstream";
 import type { Msg } from "nats";
 import { HsmError } from "../errors.js";
 import { assembleMessage, signatureOf, type StoredMessage } from "./envelope.js";
+import { evicts } from "./eviction.js";
 import type { StreamUsage } from "./stream-usage.js";
 import { parseSubject, type StreamName } from "./subjects.js";
 
@@ -60,7 +62,7 @@ export function isLeaderless(reply: Msg): boolean {
 export function parseState(reply: Msg): StreamState | "none" | undefined {
   interface Info {
     created?: unknown;
-    config?: { max_bytes?: unknown; max_msgs_per_subject?: unknown };
+    config?: Partial<StreamConfig>;
     state?: { first_seq?: unknown; last_seq?: unknown; first_ts?: unknown; bytes?: unknown };
     error?: { err_code?: unknown };
   }
@@ -71,7 +73,9 @@ export function parseState(reply: Msg): StreamState | "none" | undefined {
     const { max_bytes: maxBytes } = config ?? {};
     const isMeasured =
       typeof bytes === "number" && typeof maxBytes === "number" && typeof since === "string";
-    const usage = isMeasured ? { usage: { bytes, maxBytes, since } } : {};
+    const usage = isMeasured
+      ? { usage: { bytes, maxBytes, since, ...(evicts(config ?? {}) && { evicts: true }) } }
+      : {};
     const isComplete =
       typeof created === "string" && typeof first === "number" && typeof last === "number";
     const isWriteOnce = config?.max_msgs_per_subject === 1;

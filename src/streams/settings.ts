@@ -86,7 +86,7 @@ export function sizeFlagsLike(
 }
 
 /**
- * No stream discards messages when it is full: publishing fails instead. No stream is write-once (one message
+ * A full stream refuses messages, until the agents make it evict (`eviction.ts`). No stream is write-once (one message
  * per subject), because a malicious member could occupy another member's subject through a forged reply
  * subject, and because each subject costs the server memory. With `isTrimmed`, agents may purge the streams that
  * auditors archive. NATS cannot allow that for an existing stream.

@@ -10,11 +10,8 @@ import {
   type StreamInfo,
 } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
+import { evicts, rotatedStreams, type RotatedStream } from "./eviction.js";
 import { changing } from "./provision.js";
-
-/** The streams that grow with every signature. */
-export const rotatedStreams = ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"] as const;
-export type RotatedStream = (typeof rotatedStreams)[number];
 
 /** NATS replicates a purge in order with the entries, so it is exact, also on a server that is down meanwhile. */
 export async function purge(
@@ -39,17 +36,17 @@ export async function shrink(
 }
 
 export function isShrunk({ config }: StreamInfo): boolean {
-  return config.max_msgs > 0 || config.discard !== DiscardPolicy.New;
+  return config.max_msgs > 0;
 }
 
-/** Restores the stream's normal limits, also after an interrupted rotation. */
+/** Restores the stream's normal limits, also after an interrupted rotation. A stream that evicts keeps doing so. */
 export async function restoreLimits(
   connection: NatsConnection,
   stream: RotatedStream,
 ): Promise<void> {
   const { config } = await infoOf(connection, stream);
   await update(connection, stream, {
-    discard: DiscardPolicy.New,
+    discard: evicts(config) ? DiscardPolicy.Old : DiscardPolicy.New,
     max_msgs: -1,
     discard_new_per_subject: config.max_msgs_per_subject === 1,
   });

@@ -1,20 +1,56 @@
 /** @module A stream's usage and the estimated time until it is full, for `thsm status` and the metrics. */
+import type { Metric } from "../metrics/open-metrics.js";
 import { dayMs } from "../util/durations.js";
 
 export interface StreamUsage {
   readonly bytes: number;
   /** 0 or less means no limit. */
   readonly maxBytes: number;
+  readonly evicts?: boolean;
   /** Time of the oldest message, RFC 3339. */
   readonly since: string;
 }
 
 /**
  * Time until the stream is full, at its average growth rate since its oldest message. Undefined if it has no
- * limit, or less than a day of data, which is too little to extrapolate from.
+ * limit, if it evicts, or if it has less than a day of data, which is too little to extrapolate from.
  */
-export function lastsMs({ bytes, maxBytes, since }: StreamUsage, now: number): number | undefined {
+export function lastsMs(
+  { bytes, maxBytes, since, evicts }: StreamUsage,
+  now: number,
+): number | undefined {
   const ageMs = now - Date.parse(since);
-  if (maxBytes <= 0 || bytes <= 0 || !(ageMs >= dayMs)) return undefined;
+  if (evicts === true || maxBytes <= 0 || bytes <= 0 || !(ageMs >= dayMs)) return undefined;
   return Math.max(0, maxBytes - bytes) * (ageMs / bytes);
+}
+
+type Measured = Omit<StreamUsage, "since"> & {
+  readonly stream: string;
+  readonly lastsMs?: number | undefined;
+};
+
+/** Nodes and `thsm status --metrics` export the same series. */
+export function streamMetrics(streams: readonly Measured[]): Metric[] {
+  const gauge = (name: string, help: string, of: (one: Measured) => number | undefined): Metric => {
+    const samples = streams.map((one) => ({ labels: { stream: one.stream }, value: of(one) }));
+    return { name, type: "gauge", help, samples };
+  };
+  return [
+    gauge("thsm_stream_size_bytes", "Size of the stream, in bytes.", ({ bytes }) => bytes),
+    gauge(
+      "thsm_stream_limit_bytes",
+      "Size limit of the stream, in bytes. A full stream can stop signing, unless it evicts.",
+      ({ maxBytes }) => (maxBytes > 0 ? maxBytes : undefined),
+    ),
+    gauge(
+      "thsm_stream_evicts",
+      "1 if the stream evicts its oldest entries when it is full.",
+      ({ evicts = false }) => Number(evicts),
+    ),
+    gauge(
+      "thsm_stream_room_seconds",
+      "Estimated time until the stream is full, at its average growth rate since its oldest message. Absent if it evicts.",
+      (one) => one.lastsMs && one.lastsMs / 1000,
+    ),
+  ];
 }

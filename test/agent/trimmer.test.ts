@@ -33,12 +33,8 @@ import { provision } from "../../src/streams/provision.js";
 import { StreamReader } from "../../src/streams/read.js";
 import type { Archived } from "../../src/streams/receipt-event.js";
 import { entryHash, witnessedTree } from "../../src/streams/receipts.js";
-import {
-  restoreLimits,
-  rotatedStreams,
-  shrink,
-  type RotatedStream,
-} from "../../src/streams/shrink.js";
+import { rotatedStreams, type RotatedStream } from "../../src/streams/eviction.js";
+import { restoreLimits, shrink } from "../../src/streams/shrink.js";
 import { keptStreams } from "../../src/streams/subjects.js";
 import { toHex } from "../../src/util/encoding.js";
 import { failure } from "../support/errors.js";

@@ -39,6 +39,7 @@ export interface AgentClusterOptions {
   readonly isArchiving?: boolean;
   /** The streams are from before the migration to a roster. */
   readonly isMigrated?: boolean;
+  readonly whenFull?: "evict";
 }
 
 const nodes = ["n1", "n2", "n3"];
@@ -117,6 +118,7 @@ export class AgentCluster {
         storeDir,
         storage,
         provisioner,
+        whenFull: this.#options.whenFull,
         isNew: this.#options.isMigrated !== true,
       });
       await installAgent(this.at(name), this.settings.get(name)!);

@@ -11,7 +11,7 @@ import { silentLogger } from "../../log.js";
 import { connectMember } from "../../members/member.js";
 import { StreamReader } from "../../streams/read.js";
 import { fractionOf, rangeOf, Receipts } from "../../streams/receipts.js";
-import { rotatedStreams } from "../../streams/shrink.js";
+import { rotatedStreams } from "../../streams/eviction.js";
 import { dayMs, hourMs } from "../../util/durations.js";
 import { openAuditorKey, readAuditor } from "../auditor.js";
 import type { VerifyProgress } from "../checks/audit-items.js";

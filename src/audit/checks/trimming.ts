@@ -5,7 +5,7 @@ import type { Roster } from "../../identity/roster.js";
 import type { ClusterEvent } from "../../streams/cluster-events.js";
 import type { Archived } from "../../streams/receipt-event.js";
 import { rangeOf, witnessedTree } from "../../streams/receipts.js";
-import { rotatedStreams } from "../../streams/shrink.js";
+import { rotatedStreams } from "../../streams/eviction.js";
 import type { KeptStream } from "../../streams/subjects.js";
 import { byStream, type HistorySource } from "../history/sources.js";
 import type { Read } from "./admit.js";

@@ -7,7 +7,7 @@ import { nodeConsumer } from "../../streams/settings.js";
 import { Ledger } from "../../evidence/ledger.js";
 import type { HistorySource } from "./sources.js";
 import type { KeptStream } from "../../streams/subjects.js";
-import { rotatedStreams, type RotatedStream } from "../../streams/shrink.js";
+import { rotatedStreams, type RotatedStream } from "../../streams/eviction.js";
 
 export interface KeepOptions {
   /** Entries within this time of the newest exported entry are kept. */

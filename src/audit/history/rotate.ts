@@ -9,13 +9,8 @@ import { HsmError } from "../../errors.js";
 import type { Rotated } from "../../streams/audit-events.js";
 import { formatVersion } from "../../streams/fields.js";
 import { readAuditEvent, verifySender } from "../../streams/open.js";
-import {
-  infoOf,
-  restoreLimits,
-  rotatedStreams,
-  shrink,
-  type RotatedStream,
-} from "../../streams/shrink.js";
+import { evicts, rotatedStreams, type RotatedStream } from "../../streams/eviction.js";
+import { infoOf, restoreLimits, shrink } from "../../streams/shrink.js";
 import { formatSubject, streamNames } from "../../streams/subjects.js";
 import type { Operator } from "../../members/operator.js";
 import type { Cut } from "./cuts.js";
@@ -39,7 +34,7 @@ export async function* rotate(
   connection: NatsConnection,
 ): AsyncGenerator<RotationStep> {
   // This also tests the permission, so that no rotation is recorded that the server then refuses.
-  for (const cut of cuts) await restoreLimits(connection, cut.stream);
+  for (const cut of cuts) await prepare(connection, cut.stream);
   const going = cuts.filter(({ upTo }) => upTo > 0);
   const recorded = going.map(({ stream, upTo, exported }) => `${stream} ${upTo} ${exported}`);
   const ofAudit = cuts.filter(({ stream }) => stream === streamNames.audit);
@@ -65,10 +60,20 @@ export async function* rotate(
 export async function readyToRotate(connection: NatsConnection): Promise<number> {
   let bytes = 0;
   for (const stream of rotatedStreams) {
-    await restoreLimits(connection, stream);
-    bytes += (await infoOf(connection, stream)).state.bytes;
+    bytes += await prepare(connection, stream);
   }
   return bytes;
+}
+
+/** Returns the stream's size in bytes. */
+async function prepare(connection: NatsConnection, stream: RotatedStream): Promise<number> {
+  const { config, state } = await infoOf(connection, stream);
+  if (evicts(config)) {
+    const text = `${stream} evicts its oldest entries, so it needs no rotation: to keep its entries, use thsm audit export or an archiving auditor`;
+    throw new HsmError("ERR_CONFLICT", text);
+  }
+  await restoreLimits(connection, stream);
+  return state.bytes;
 }
 
 /** Publishes the `rotated` event, unless an interrupted run has already done so. */

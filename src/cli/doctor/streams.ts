@@ -12,6 +12,7 @@ import {
 } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { reasonOf } from "../../errors.js";
+import { evicts } from "../../streams/eviction.js";
 import { streamFaultsOf } from "../../streams/faults.js";
 import { lastsMs } from "../../streams/stream-usage.js";
 import { nodeConsumers, sizedStreams, sizeFlagsLike } from "../../streams/settings.js";
@@ -166,7 +167,9 @@ export function reportFull(run: DoctorRun, stream: string, text: string): void {
 function checkStream(run: DoctorRun, info: StreamInfo, servers: number): void {
   const { name, max_bytes: maxBytes, max_msgs: maxMessages, num_replicas: replicas } = info.config;
   const { bytes, first_ts: since } = info.state;
-  const fault = streamFaultsOf(info).find(({ code }) => code === "stream-misconfigured");
+  const fault = streamFaultsOf(info, run.hasRoster).find(
+    ({ code }) => code === "stream-misconfigured",
+  );
   if (fault !== undefined) reportAltered(run, name, fault.text);
   if (maxMessages > 0) {
     const text = `${name} has max_msgs ${maxMessages}, so it refuses or erases messages beyond that number: set max_msgs to -1`;
@@ -177,7 +180,7 @@ function checkStream(run: DoctorRun, info: StreamInfo, servers: number): void {
     reportAltered(run, name, text);
   }
   const left = lastsMs({ bytes, maxBytes, since }, Date.now()) ?? Infinity;
-  if (maxBytes <= 0 || name === streamNames.deals) return;
+  if (maxBytes <= 0 || name === streamNames.deals || evicts(info.config)) return;
   if (bytes < alarmFraction * maxBytes && left > fullWarningMs) return;
   const days = left === Infinity ? "" : ` and will be full in ${Math.floor(left / dayMs)} days`;
   reportFull(run, name, `${name} is ${Math.floor((100 * bytes) / maxBytes)} % full${days}`);

@@ -14,6 +14,7 @@ import {
 import { describeError, HsmError } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { metricsText, type Metric, type Sample } from "../../metrics/open-metrics.js";
+import { streamMetrics } from "../../streams/stream-usage.js";
 
 /**
  * Replaces the file atomically.
@@ -120,24 +121,7 @@ export function statusMetrics(
       help: "Requests in the stream that the node has not yet processed.",
       samples: byNode(({ lag }) => lag),
     },
-    {
-      name: "thsm_stream_size_bytes",
-      type: "gauge",
-      help: "Size of the stream, in bytes.",
-      samples: byStream(({ bytes }) => bytes),
-    },
-    {
-      name: "thsm_stream_limit_bytes",
-      type: "gauge",
-      help: "Size limit of the stream, in bytes. A full stream can stop signing.",
-      samples: byStream(({ maxBytes }) => (maxBytes > 0 ? maxBytes : undefined)),
-    },
-    {
-      name: "thsm_stream_room_seconds",
-      type: "gauge",
-      help: "Estimated time until the stream is full, at its average growth rate since its oldest message.",
-      samples: byStream(({ lastsMs }) => (lastsMs === undefined ? undefined : lastsMs / 1000)),
-    },
+    ...streamMetrics(streams),
     {
       name: "thsm_stream_unarchived_messages",
       type: "gauge",

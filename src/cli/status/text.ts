@@ -133,7 +133,7 @@ function streamLine(one: StreamStatus): string {
   const days = daysLeft(one);
   const forecast = days === undefined ? "" : `, full in ${days} days`;
   const rest = one.unarchived === undefined ? "" : `, not archived: ${unarchivedText(one)}`;
-  return `${one.stream.padEnd(10)} ${one.messages} messages, ${percentUsed(one)} % full${forecast}${rest}`;
+  return `${one.stream.padEnd(10)} ${one.messages} messages, ${percentUsed(one)} % full${one.evicts === true ? ", evicts when full" : forecast}${rest}`;
 }
 
 function streamTable(streams: readonly StreamStatus[]): string[] {
@@ -142,7 +142,13 @@ function streamTable(streams: readonly StreamStatus[]): string[] {
     const days = daysLeft(one);
     const used = one.maxBytes > 0 ? `${percentUsed(one)} %` : "-";
     const forecast = days === undefined ? "-" : `${days} days`;
-    return [one.stream, String(one.messages), used, forecast, unarchivedText(one)];
+    return [
+      one.stream,
+      String(one.messages),
+      used,
+      one.evicts === true ? "evicts" : forecast,
+      unarchivedText(one),
+    ];
   });
   const last = streams.some(({ unarchived }) => unarchived) ? "NOT ARCHIVED" : "";
   return alignColumns([["STREAM", "MESSAGES", "USED", "FULL IN", last], ...rows]);

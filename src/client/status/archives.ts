@@ -3,7 +3,7 @@ import type { StreamInfo } from "@nats-io/jetstream";
 import type { Cluster } from "../../identity/cluster.js";
 import type { StreamReader } from "../../streams/read.js";
 import { rangeOf, Receipts } from "../../streams/receipts.js";
-import { rotatedStreams } from "../../streams/shrink.js";
+import { isRotated } from "../../streams/eviction.js";
 import { allKeys, streamNames } from "../../streams/subjects.js";
 import { dayMs, hourMs } from "../../util/durations.js";
 import type { StatusFinding } from "./findings.js";
@@ -48,8 +48,8 @@ export function unarchivedOf(
   { roster }: Cluster,
   receipts: Pick<Receipts, "of"> | undefined,
 ): Pick<StreamStatus, "unarchived"> {
-  const stream = rotatedStreams.find((one) => one === config.name);
-  if (stream === undefined || receipts === undefined || !roster?.archiving.length) return {};
+  const stream = config.name;
+  if (!isRotated(stream) || receipts === undefined || !roster?.archiving.length) return {};
   const ranges = roster.archiving.map((name) =>
     rangeOf(receipts.of(name)?.event ?? { streams: [] }, stream),
   );

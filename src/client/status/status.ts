@@ -247,7 +247,11 @@ function judge(
       ? sharesOf(lives.records, { ...view, isWorking: isSound })
       : shares;
   const exclusion = exclusionOf(lives?.records ?? [], view);
-  const faults = clusterFaultsOf(streams.views, [...reports.values()]);
+  const faults = clusterFaultsOf(
+    streams.views,
+    [...reports.values()],
+    cluster.roster !== undefined,
+  );
   const isDenied = (node: string): boolean =>
     ownFaults(reports.get(node)).some(({ code }) => code === "permission-denied");
   const isTokenEmpty =

@@ -12,6 +12,7 @@ import {
 import { PermissionViolationError, RequestError, type MsgHdrs } from "nats";
 import type { OpenMember } from "../../members/member.js";
 import type { NodeHealthReport } from "../../streams/beats.js";
+import { evicts } from "../../streams/eviction.js";
 import { isClusterFault, parseFault, streamFaultsOf, type Fault } from "../../streams/faults.js";
 import { probeHeaders } from "../../streams/probe.js";
 import { lastsMs } from "../../streams/stream-usage.js";
@@ -132,6 +133,7 @@ async function ask(
 export function clusterFaultsOf(
   views: readonly StreamView[],
   reports: readonly NodeHealthReport[],
+  hasAgents: boolean = false,
 ): Fault[] {
   const infos = views.flatMap(({ info }) => info ?? []);
   const relayed = reports.map(({ faults }) => faults.map(parseFault).filter(isClusterFault));
@@ -140,7 +142,7 @@ export function clusterFaultsOf(
     // During an upgrade, a single node may be the only one that reports.
     return same.length >= 2 && 2 * same.length > reports.length ? mostCommon(same) : [];
   });
-  const seen = infos.flatMap(streamFaultsOf);
+  const seen = infos.flatMap((info) => streamFaultsOf(info, hasAgents));
   // A stream that nodes publish to can refuse them before its figures show it, for example at the account's limit.
   const published: string[] = [streamNames.shares, streamNames.audit];
   const isNew = (fault: Fault): boolean =>
@@ -213,9 +215,10 @@ export function statusOf({ config, state, cluster }: StreamInfo): StreamStatus {
   const away = cluster?.replicas?.flatMap(({ name, offline }) => (offline ? [name] : [])) ?? [];
   const { messages, bytes, first_ts: since } = state;
   const { name: stream, max_bytes: maxBytes } = config;
-  const lasts = lastsMs({ bytes, maxBytes, since }, Date.now());
+  const mode = evicts(config) ? { evicts: true } : {};
+  const lasts = lastsMs({ bytes, maxBytes, since, ...mode }, Date.now());
   const lasting = lasts === undefined ? {} : { lastsMs: lasts };
-  return { stream, messages, bytes, maxBytes, ...lasting, away };
+  return { stream, messages, bytes, maxBytes, ...mode, ...lasting, away };
 }
 
 /** Undefined if the node has no consumer, or NATS does not answer. */

@@ -56,15 +56,18 @@ export function findingsOf({
     ...coded(
       "stream-filling",
       streams
-        .filter(({ bytes, maxBytes }) => maxBytes > 0 && bytes >= alarmShare * maxBytes)
+        .filter(
+          ({ bytes, maxBytes, evicts }) =>
+            evicts !== true && maxBytes > 0 && bytes >= alarmShare * maxBytes,
+        )
         .map((one) => `${one.stream} is ${Math.floor((100 * one.bytes) / one.maxBytes)} % full`),
     ),
     ...coded(
       "archive-behind",
-      streams.flatMap(({ stream, unarchived: { fraction = 0 } = {} }) =>
+      streams.flatMap(({ stream, evicts, unarchived: { fraction = 0 } = {} }) =>
         fraction < unarchivedShare
           ? []
-          : `${stream} is ${Math.floor(100 * fraction)} % full of entries that are not archived: run thsm audit archive --now on each archiving auditor`,
+          : `${stream} is ${Math.floor(100 * fraction)} % full of entries that are not archived${evicts === true ? ", and evicts them at 100 %" : ""}: run thsm audit archive --now on each archiving auditor`,
       ),
     ),
   ];

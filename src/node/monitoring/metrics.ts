@@ -2,7 +2,7 @@
 import { labelled, type Metric } from "../../metrics/open-metrics.js";
 import { shareCauses } from "../../streams/beats.js";
 import { faultCodes } from "../../streams/faults.js";
-import { lastsMs } from "../../streams/stream-usage.js";
+import { lastsMs, streamMetrics } from "../../streams/stream-usage.js";
 import type { NodeSnapshot } from "./snapshot.js";
 
 /**
@@ -120,29 +120,9 @@ function metricsOf(snapshot: NodeSnapshot): Metric[] {
       help: "New guards that the node has seen but not stored yet, by authority, as listed by 'thsm node approve'.",
       samples: labelled("authority", snapshot.pendingGuards),
     },
-    {
-      name: "thsm_stream_size_bytes",
-      type: "gauge",
-      help: "Size of the stream, in bytes.",
-      samples: [...streams].map(([stream, { bytes }]) => ({ labels: { stream }, value: bytes })),
-    },
-    {
-      name: "thsm_stream_limit_bytes",
-      type: "gauge",
-      help: "Size limit of the stream, in bytes. A full stream can stop signing.",
-      samples: [...streams].flatMap(([stream, { maxBytes: value }]) =>
-        value > 0 ? [{ labels: { stream }, value }] : [],
-      ),
-    },
-    {
-      name: "thsm_stream_room_seconds",
-      type: "gauge",
-      help: "Estimated time until the stream is full, at its average growth rate since its oldest message.",
-      samples: [...streams].map(([stream, usage]) => {
-        const ms = lastsMs(usage, Date.now());
-        return { labels: { stream }, value: ms === undefined ? undefined : ms / 1000 };
-      }),
-    },
+    ...streamMetrics(
+      [...streams].map(([stream, one]) => ({ stream, ...one, lastsMs: lastsMs(one, Date.now()) })),
+    ),
   ];
 }
 

@@ -34,6 +34,7 @@ export interface PathWatchOptions {
   readonly connection: NatsConnection;
   /** The newest request that has reached the node, and whether it may read requests without its consumer. */
   readonly requests: { readonly newest: number; readonly mayRead: boolean };
+  readonly hasAgents?: boolean;
   readonly threads: () => Progress;
   readonly journal: () => Progress;
   /** Default: `performance.now`. */
@@ -97,14 +98,15 @@ export class PathWatch {
   /** Derives the faults from what NATS has answered. */
   judge(answers: PathAnswers): void {
     const { requests, keys, shares, audit, reader } = answers;
+    const { hasAgents = false } = this.#options;
     const away = typeof requests === "object" ? silentReplicas(requests) : undefined;
     this.serversDown = away?.length;
     this.lag = typeof reader === "object" ? reader.num_pending + reader.num_ack_pending : undefined;
     this.faults = [
-      ...faultsOfStream(streamNames.requests, requests),
-      ...faultsOfStream(streamNames.keys, keys),
-      ...faultsOfStream(streamNames.shares, shares),
-      ...faultsOfStream(streamNames.audit, audit),
+      ...faultsOfStream(streamNames.requests, requests, hasAgents),
+      ...faultsOfStream(streamNames.keys, keys, hasAgents),
+      ...faultsOfStream(streamNames.shares, shares, hasAgents),
+      ...faultsOfStream(streamNames.audit, audit, hasAgents),
       ...(away ?? []).map((server): Fault => {
         const text = `NATS server ${server} does not replicate the streams: check that it is running, that its disk has room, and that it reaches the other servers`;
         return { code: "server-away", stops: "nothing", text };
@@ -191,8 +193,8 @@ async function answerOf<T>(question: Promise<T>): Promise<Answer<T>> {
   }
 }
 
-function faultsOfStream(stream: StreamName, info: Answer<StreamInfo>): Fault[] {
-  if (info !== "absent") return info === undefined ? [] : streamFaultsOf(info);
+function faultsOfStream(stream: StreamName, info: Answer<StreamInfo>, hasAgents: boolean): Fault[] {
+  if (info !== "absent") return info === undefined ? [] : streamFaultsOf(info, hasAgents);
   return [{ code: "stream-missing", stops: "signing", text: `${stream} does not exist` }];
 }
 
