@@ -37,7 +37,7 @@ describe(`a year of key ceremonies with ${programs.join(" and ")}`, function () 
 
   for (const algorithm of ["ecdsap256sha256", "rsasha256", "ed25519"] as const) {
     const title = `validates through rollovers, a failed ceremony and a node replacement, with ${algorithm}`;
-    needs(algorithm !== "ecdsap256sha256" && slow).it(title, async () => {
+    needs(slow).it(title, async () => {
       cluster = await TestCluster.start();
       const site = await Site.start(cluster);
       // The nodes keep the real time, so the whole year lies ahead of them.

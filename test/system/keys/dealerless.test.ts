@@ -12,6 +12,7 @@ import { procedure } from "../../support/steps.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { writableMemory } from "../../support/memory.js";
 import { Needles, type Secret } from "../../support/needles.js";
+import { needs, slow } from "../../support/needs.js";
 import { addNodes, approveAll } from "../../support/new-nodes.js";
 import { storedBodies } from "../../support/stored-bodies.js";
 
@@ -107,29 +108,33 @@ describe("a zone with Knot's default policy", function () {
 
   step("keeps its keys through a refresh", () => change("key", "refresh", "--all"));
 
-  step("keeps its keys at 5 of 7, and back at 3 of 5 without any original node", async () => {
-    await knot.whileSigning(() => addNodes(cluster, fresh));
-    void approveAll(cluster, [...original, ...fresh], approving.signal);
-    await change("node", "replace", "n1", "n6");
-    await change(
-      "key",
-      "redeal",
-      "--all",
-      "--nodes",
-      ["n4", "n5", ...fresh].join(),
-      "--threshold",
-      "5",
-    );
-    await change("key", "redeal", "--all", "--nodes", fresh.join(), "--threshold", "3");
-    for (const node of original) {
-      expect(await readdir(join(dataDir(node), "keys")), node).to.deep.equal([]);
-      await cluster.processes.stop(node);
-    }
-    await knot.beginSigning();
-    await knot.finishSigning();
-    const keys = await cluster.thsmJson<object[]>("key", "list");
-    for (const key of keys) expect(key).to.deep.include({ epoch: 4, threshold: 3, parties: fresh });
-  });
+  needs(slow).using(step)(
+    "keeps its keys at 5 of 7, and back at 3 of 5 without any original node",
+    async () => {
+      await knot.whileSigning(() => addNodes(cluster, fresh));
+      void approveAll(cluster, [...original, ...fresh], approving.signal);
+      await change("node", "replace", "n1", "n6");
+      await change(
+        "key",
+        "redeal",
+        "--all",
+        "--nodes",
+        ["n4", "n5", ...fresh].join(),
+        "--threshold",
+        "5",
+      );
+      await change("key", "redeal", "--all", "--nodes", fresh.join(), "--threshold", "3");
+      for (const node of original) {
+        expect(await readdir(join(dataDir(node), "keys")), node).to.deep.equal([]);
+        await cluster.processes.stop(node);
+      }
+      await knot.beginSigning();
+      await knot.finishSigning();
+      const keys = await cluster.thsmJson<object[]>("key", "list");
+      for (const key of keys)
+        expect(key).to.deep.include({ epoch: 4, threshold: 3, parties: fresh });
+    },
+  );
 
   step("has left no share and no key in the name server's memory, or in any file", async () => {
     await collectSecrets();

@@ -165,8 +165,8 @@ describe("backups without a dealer", function () {
   }
 
   for (const algorithm of ["ed25519", "p256", "p384"] as const) {
-    // P-384 differs from P-256 only in its arithmetic.
-    needs(algorithm === "p384" && slow).it(
+    // The gate's test of resharing, below, restores an Ed25519 key.
+    needs(algorithm !== "p256" && slow).it(
       `restores a generated ${algorithm} key after a refresh and a resharing, and as a new key`,
       async () => {
         const key = await withProcesses(0, () => generate(algorithm));
@@ -184,18 +184,21 @@ describe("backups without a dealer", function () {
   }
 
   for (const algorithm of ["ed25519", "p256", "rsa"] as const) {
-    it(`backs an existing ${algorithm} key up by resharing it`, async () => {
-      const key = await generate(algorithm, {});
-      const path = pathOf(
-        succeeded(await withProcesses(0, () => redeal(key, { backup: backup() }))),
-      );
-      expect((await read(path)).version).to.equal(2);
-      await refresh(key);
-      succeeded(await redeal(key));
-      succeeded(await restore(path));
-      await refresh(key);
-      await refresh(await restoreAsNew(key, path));
-    });
+    needs(algorithm === "p256" && slow).it(
+      `backs an existing ${algorithm} key up by resharing it`,
+      async () => {
+        const key = await generate(algorithm, {});
+        const path = pathOf(
+          succeeded(await withProcesses(0, () => redeal(key, { backup: backup() }))),
+        );
+        expect((await read(path)).version).to.equal(2);
+        await refresh(key);
+        succeeded(await redeal(key));
+        succeeded(await restore(path));
+        await refresh(key);
+        await refresh(await restoreAsNew(key, path));
+      },
+    );
   }
 
   it("keeps the requirements of a reshared key in a dealer's backup", async () => {

@@ -443,17 +443,22 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
         }
       },
     );
-    row("OpenDNSSEC", opendnssec, "ods-hsmutil test", async () => {
-      const { text } = await guide("opendnssec").attempt("Run the HSM test");
-      for (const bits of [1024, 2048, 4096]) {
-        expect(text).to.match(
-          new RegExp(`${bits}-bit RSA key... OK\nExtr.*OK.*\n(Sign.*OK\n){3}Deleting key... OK`),
-        );
-      }
-      expect(text)
-        .to.match(/ECDSA.*P-256.* OK/)
-        .and.to.match(/ED25519.* OK/);
-    });
+    rowsOf((title, body) => void needs(slow).it(title, body))(
+      "OpenDNSSEC",
+      opendnssec,
+      "ods-hsmutil test",
+      async () => {
+        const { text } = await guide("opendnssec").attempt("Run the HSM test");
+        for (const bits of [1024, 2048, 4096]) {
+          expect(text).to.match(
+            new RegExp(`${bits}-bit RSA key... OK\nExtr.*OK.*\n(Sign.*OK\n){3}Deleting key... OK`),
+          );
+        }
+        expect(text)
+          .to.match(/ECDSA.*P-256.* OK/)
+          .and.to.match(/ED25519.* OK/);
+      },
+    );
     row("OpenDNSSEC", opendnssec, "ods-hsmutil purge", async () => {
       await cluster.makeKey("to purge", 1024);
       expect(await follow("Empty the token")).to.contain("Purge done");

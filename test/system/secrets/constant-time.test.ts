@@ -20,7 +20,7 @@ import { answered, combined, ellipticNames } from "../../scheme/native/signing.j
 import { toHex } from "../../scheme/support.js";
 import { Chance } from "../../support/random.js";
 import { isSlow } from "../../support/slow.js";
-import { needs, installed } from "../../support/needs.js";
+import { needs, installed, slow } from "../../support/needs.js";
 
 const [sources, own] = [join(addonSources, "elliptic"), join(helpers, "../native")];
 const chance = new Chance("constant time");
@@ -119,7 +119,7 @@ describe("addon/elliptic", function () {
   }
 
   for (const compiler of ["cc", "clang"]) {
-    needs(installed(compiler)).it(
+    needs(installed(compiler), compiler !== "cc" && slow).it(
       `has no branch and no address that depends on a secret, when ${compiler} builds it`,
       () => {
         const asInstalled =
