@@ -21,6 +21,7 @@ import {
 } from "../streams/receipts.js";
 import { evicts, rotatedStreams, type RotatedStream } from "../streams/eviction.js";
 import { infoOf, isShrunk, purge, restoreLimits, shrink } from "../streams/shrink.js";
+import { OpenReports } from "./open-reports.js";
 import { critical, filling, planTrim } from "./trim-plan.js";
 import { admitReceipt, isReply } from "./trim-receipts.js";
 import { keepsUp } from "../streams/replicas.js";
@@ -49,6 +50,7 @@ export class Trimmer {
   readonly #options: TrimmerOptions;
   readonly #reader: StreamReader;
   readonly #publisher: Publisher;
+  readonly #reports: OpenReports;
   readonly #stopping = new AbortController();
   /** The latest message on each auditor's subject, so that a flood costs one check per pass. */
   readonly #handed = new Map<string, Msg>();
@@ -62,6 +64,7 @@ export class Trimmer {
     this.#options = options;
     this.#reader = new StreamReader(options.connection);
     this.#publisher = new Publisher(options.connection, this.#reader, options.name);
+    this.#reports = new OpenReports(options.cluster, options.connection, options.log);
   }
 
   start(): void {
@@ -92,7 +95,7 @@ export class Trimmer {
       this.#handed.clear();
       for (const [auditor, message] of handed) await this.#store(auditor, message);
       await Promise.all(
-        rotatedStreams.map((stream) => this.#logged(stream, () => this.#restore(stream))),
+        rotatedStreams.map((stream) => this.#logged(stream, () => this.#check(stream))),
       );
       for (const stream of rotatedStreams)
         if (!signal.aborted) await this.#logged(stream, () => this.#trim(stream));
@@ -127,10 +130,12 @@ export class Trimmer {
     }
   }
 
-  /** A lowered limit has done its work once it is visible, so any agent may remove it at once. */
-  async #restore(stream: RotatedStream): Promise<void> {
+  async #check(stream: RotatedStream): Promise<void> {
     const { connection, log } = this.#options;
-    if (!isShrunk(await infoOf(connection, stream))) return;
+    const info = await infoOf(connection, stream);
+    if (stream === "THSM_AUDIT") await this.#reports.keep(info);
+    // A lowered limit has done its work once it is visible, so any agent may remove it at once.
+    if (!isShrunk(info)) return;
     await restoreLimits(connection, stream);
     log.info(
       { event: "stream-limit-restored", stream },

@@ -5,7 +5,7 @@
 import { agentBeatSubject } from "../streams/agent-beats.js";
 import { handOverSubject } from "../streams/receipts.js";
 import { rotatedStreams } from "../streams/eviction.js";
-import { allBeats, keptStreams, keySubject, streamNames } from "../streams/subjects.js";
+import { allBeats, allBlames, keptStreams, keySubject, streamNames } from "../streams/subjects.js";
 import type { NatsPermissions } from "./nats-permissions.js";
 
 export interface AgentInput {
@@ -45,6 +45,7 @@ export function agentPermissions(agent: AgentInput): NatsPermissions {
         agent.probe,
         agentBeatSubject(agent.serverName),
         keySubject("receipt"),
+        allBlames,
         "$JS.API.STREAM.INFO.*",
         "$JS.API.CONSUMER.NAMES.*",
         ...keptStreams.map((stream) => `$JS.API.DIRECT.GET.${stream}`),

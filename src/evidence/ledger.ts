@@ -20,6 +20,7 @@ export interface OpenBlame {
   /** Set if the suspect is proven to have misbehaved, provided that at most this many nodes are hostile. */
   readonly maxHostile?: number;
   readonly body: Misbehaviour;
+  readonly message: StoredMessage;
   /** Entry of THSM_AUDIT. */
   readonly seq: number;
 }
@@ -36,6 +37,7 @@ type Withdrawn = Omit<OpenBlame, "verdict"> & { readonly verdict: "withdrawn" };
 export class Ledger {
   readonly #cluster: Cluster;
   readonly #now: () => number;
+  readonly #checksEvidence: boolean;
   /** By `client node`. Evidence is checked on the signing thread, so a client must not be able to occupy it. */
   readonly #cooldowns = new Map<string, { ms: number; untilMs: number }>();
   /** By `client node`. */
@@ -43,7 +45,9 @@ export class Ledger {
   /** Node → its clearances, except those superseded by one that is both stored and dated later. */
   readonly #cleared = new Map<string, { readonly seq: number; readonly ms: number }[]>();
 
-  constructor(cluster: Cluster, now: () => number = Date.now) {
+  /** Without `checksEvidence`, the verdicts are only the clients' claims. */
+  constructor(cluster: Cluster, now: () => number = Date.now, checksEvidence: boolean = true) {
+    this.#checksEvidence = checksEvidence;
     this.#cluster = cluster;
     this.#now = now;
   }
@@ -64,7 +68,7 @@ export class Ledger {
       }
       // A later read picks the message up again.
       if (body.messages !== undefined && !isOurs && this.#isCoolingDown(name)) return undefined;
-      this.#blames.set(name, { node: body.node, ...this.#judge(name, body), body, seq });
+      this.#blames.set(name, { node: body.node, ...this.#judge(name, body), body, message, seq });
       return body.node;
     }
     if (body?.type === "node-cleared") {
@@ -96,7 +100,7 @@ export class Ledger {
   #judge(name: string, body: Misbehaviour): { verdict: BlameVerdict; maxHostile?: number } {
     const { verdict, code } = body;
     const claimsProof = verdict === "culprit" || (verdict === "suspect" && code === "wrong-share");
-    if (!claimsProof) return { verdict };
+    if (!claimsProof || !this.#checksEvidence) return { verdict };
     const { guilt, maxHostile } = weigh(this.#cluster, body.node, messagesOf(body));
     if (body.messages !== undefined) {
       const before = guilt === undefined ? this.#cooldowns.get(name)?.ms : undefined;

@@ -6,6 +6,11 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
 import { createCluster } from "../../src/cli/cluster.js";
+import {
+  agentConfigOf,
+  readAgentConfig,
+  writeAgentConfig,
+} from "../../src/deployment/agent-config.js";
 import { freePort } from "../../src/cli/dev/free-port.js";
 import { findHosts } from "../../src/cli/join/host.js";
 import { install } from "../../src/cli/join/install.js";
@@ -145,6 +150,25 @@ describe("thsm join", function () {
     ]) {
       expect((await reviewOn("n1", other)).code).to.not.equal(codes[0]);
     }
+  });
+
+  it("lets the streams of a new cluster evict only if an auditor archives them", async () => {
+    const modeOn = async (): Promise<unknown> =>
+      (await readAgentConfig(at("s1", "agent.toml"))).whenFull;
+    await joinOn("s1", first);
+    expect(await modeOn()).to.equal("evict");
+    const file = at("s1", "agent.toml");
+    await writeAgentConfig(
+      file,
+      agentConfigOf(await readAgentConfig(file), { whenFull: undefined }),
+    );
+    await joinOn("s1", first);
+    expect(await modeOn(), "the administrator's later choice").to.equal(undefined);
+    await create(
+      "other",
+      parts.filter(({ role }) => role !== "auditor"),
+    );
+    expect(await text("other/cluster.bundle")).not.to.include("whenFull");
   });
 
   it("writes nothing without the code, and takes a bundle as editors save it", async () => {

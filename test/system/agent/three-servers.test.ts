@@ -1,24 +1,30 @@
-/** Three servers with agents, on each release of nats-server from 2.10 on. */
+/** Three servers with agents, on the newest nats-server. With SLOW=1, on each release from 2.10 on. */
 import { randomBytes } from "node:crypto";
 import { expect } from "chai";
 import { renewCertificates } from "../../../src/cli/cluster-renew.js";
-import { connect, observeAgents } from "../../../src/client/index.js";
+import { connect, observeAgents, type ClusterStatus } from "../../../src/client/index.js";
 import { isConnected } from "../../../src/streams/connection.js";
+import { messageHeaders, signMessage } from "../../../src/streams/envelope.js";
 import { greetings } from "../../../src/streams/greetings.js";
 import { limitsFor } from "../../../src/streams/settings.js";
+import { keptStreams } from "../../../src/streams/subjects.js";
 import { AgentCluster } from "../../support/agents.js";
 import { failure } from "../../support/errors.js";
 import { natsServers, versionOf } from "../../support/nats-servers.js";
+import { needs, slow } from "../../support/needs.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 
 const nodes = ["n1", "n2", "n3"];
+const storage = 32 << 20;
 const recent = natsServers.filter((binary) => !versionOf(binary).startsWith("2.9."));
+const all = recent.length > 0 ? recent : natsServers;
 
-for (const binary of recent.length > 0 ? recent : natsServers) {
-  describe(`three agents beside nats-server ${versionOf(binary)}`, function () {
+for (const binary of all) {
+  const title = `three agents beside nats-server ${versionOf(binary)}`;
+  needs(binary !== all.at(-1) && slow).describe(title, function () {
     this.timeout(180_000);
-    const site = new AgentCluster({ servers: 3, binary });
+    const site = new AgentCluster({ servers: 3, binary, storage: storage / 4 });
     const step = procedure();
     const findings = async (): Promise<string[]> => {
       const found = await observeAgents(
@@ -34,7 +40,7 @@ for (const binary of recent.length > 0 ? recent : natsServers) {
       await site.install();
       await site.start();
       const { config } = await (await site.manager()).streams.info("THSM_SHARE");
-      expect(config).to.include({ num_replicas: 3, max_bytes: limitsFor(64 << 20).shares });
+      expect(config).to.include({ num_replicas: 3, max_bytes: limitsFor(storage / 4).shares });
     });
 
     step("fail no signature while all servers load new certificates and rosters", async () => {
@@ -113,23 +119,85 @@ for (const binary of recent.length > 0 ? recent : natsServers) {
           "agent",
           "set",
           "--storage",
-          "256MiB",
+          "32MiB",
         );
         expect(code, text).to.equal(0);
       };
       await Promise.all([raise("s1"), raise("s2")]);
       await site.until("a warning", async () => (await findings()).join() === "agent-warning s3");
       expect((await streams.info("THSM_REQ")).config.max_bytes).to.equal(
-        limitsFor(64 << 20).requests,
+        limitsFor(storage / 4).requests,
       );
       await raise("s3");
       await site.until(
         "growth",
-        async () => (await streams.info("THSM_KEY")).config.max_bytes === limitsFor(256 << 20).keys,
+        async () => (await streams.info("THSM_KEY")).config.max_bytes === limitsFor(storage).keys,
       );
       expect((await streams.info("THSM_SHARE")).config.max_bytes).to.equal(
-        limitsFor(256 << 20).shares,
+        limitsFor(storage).shares,
       );
+    });
+
+    step("make the streams evict once most servers are set to it", async () => {
+      const { streams } = await site.manager();
+      const modes = async (): Promise<string> => {
+        const infos = await Promise.all(keptStreams.map((name) => streams.info(name)));
+        return infos.map(({ config }) => config.discard).join();
+      };
+      const choose = async (server: string): Promise<void> => {
+        const flags = ["agent", "set", "--when-full", "evict"];
+        const { code, text } = await site.thsm(`${server}/agent.toml`, ...flags);
+        expect(code, text).to.equal(0);
+      };
+      await choose("s1");
+      await site.until("a warning", async () => (await findings()).join() === "agent-warning s1");
+      expect(await modes()).to.equal("new,new,new,new");
+      await choose("s2");
+      await site.until("eviction", async () => (await modes()) === "new,old,old,old");
+      await choose("s3");
+      await site.until("no warning", async () => (await findings()).length === 0);
+    });
+
+    step("keep an open report through a flood of THSM_AUDIT", async () => {
+      const [alice, n1, { streams }] = [
+        await site.connect("alice"),
+        await site.connect("n1"),
+        await site.manager(),
+      ];
+      const flood = async (capacities: number): Promise<void> => {
+        const junk = Buffer.alloc(120_000);
+        for (let sent = 0; sent < capacities * limitsFor(storage).audit; sent += junk.length)
+          await n1.request("thsm.v1.audit.node.n1", junk, { timeout: 30_000 });
+      };
+      await flood(1);
+      const message = signMessage(
+        site.keys.get("alice")!,
+        "THSM_AUDIT",
+        "thsm.v1.audit.blame.alice.n1",
+        {
+          version: 1,
+          type: "misbehaviour",
+          client: "alice",
+          node: "n1",
+          verdict: "suspect",
+          code: "not-stored",
+          text: "",
+          time: new Date().toISOString(),
+        },
+      );
+      const [{ subject, payload }, headers] = [message, messageHeaders(message)];
+      const { seq } = (await alice.request(subject, payload, { headers, timeout: 30_000 })).json<{
+        seq: number;
+      }>();
+      await flood(0.85);
+      await site.until("a copy", () => [...site.logs.values()].join().includes("stored-again"));
+      await flood(0.3);
+      expect((await streams.info("THSM_AUDIT")).state.first_seq).to.be.above(seq);
+      const as = ["--as", site.at("op/operator.toml")];
+      const { stdout } = await site.thsm("op/operator.toml", "--json", "status", ...as);
+      const status = JSON.parse(stdout.toString()) as ClusterStatus;
+      expect(status.blames.map(({ node }) => node)).to.deep.equal(["n1"]);
+      expect(status.findings.filter(({ code }) => code.startsWith("stream-"))).to.deep.equal([]);
     });
 
     step("name a server whose agent is down or cannot apply the roster", async () => {

@@ -109,6 +109,10 @@ const cases: Readonly<Record<string, Case>> = {
     series: {
       'thsm_stream_size_bytes{stream="THSM_REQ"}': "90x9 96x9",
       'thsm_stream_limit_bytes{stream="THSM_REQ"}': "100x20",
+      'thsm_stream_evicts{stream="THSM_REQ"}': "0x20",
+      'thsm_stream_size_bytes{stream="THSM_SHARE"}': "100x20",
+      'thsm_stream_limit_bytes{stream="THSM_SHARE"}': "100x20",
+      'thsm_stream_evicts{stream="THSM_SHARE"}': "1x20",
     },
     at: 11,
     notAt: 9,

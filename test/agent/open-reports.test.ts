@@ -1,0 +1,130 @@
+/** @module Open reports of misbehaviour in a THSM_AUDIT that evicts, and how the agents agree on eviction. */
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { jetstreamManager } from "@nats-io/jetstream";
+import { expect } from "chai";
+import { connect, type NatsConnection } from "nats";
+import { OpenReports } from "../../src/agent/open-reports.js";
+import { Ledger, ledgerSubjects, readLedger } from "../../src/evidence/ledger.js";
+import { silentLogger } from "../../src/log.js";
+import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
+import { agreedMode } from "../../src/streams/eviction.js";
+import { provision } from "../../src/streams/provision.js";
+import { StreamReader } from "../../src/streams/read.js";
+import { infoOf } from "../../src/streams/shrink.js";
+import { eventually } from "../support/eventually.js";
+import { startNatsServer, type NatsServer } from "../support/nats-server.js";
+import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
+
+describe("the agents' choice for full streams", () => {
+  for (const [title, votes, servers, mode] of [
+    ["is a single server's", ["evict"], 1, "evict"],
+    ["is the majority's", ["evict", "refuse", "evict"], 3, "evict"],
+    ["is not that of one server in three", ["evict", "refuse", "refuse"], 3, "refuse"],
+    ["does not need a dead server", ["evict", "evict"], 3, "evict"],
+    ["is open for an isolated agent", ["refuse"], 3, undefined],
+    ["is open in a tie", ["evict", "refuse"], 3, undefined],
+    ["waits for an agent of release 0.3.0", ["evict", "evict", undefined], 3, "refuse"],
+  ] as const) {
+    it(title, () => void expect(agreedMode(votes, servers)).to.equal(mode));
+  }
+});
+
+describe("an open report in a stream that evicts", () => {
+  const cluster = rosterCluster({ operator: [entryOf("op")] });
+  let dir: string;
+  let server: NatsServer;
+  let connection: NatsConnection;
+  let agents: OpenReports[];
+
+  const store = async (sender: string, subject: string, body: object): Promise<void> => {
+    const fields = { version: 1, node: "n1", time: new Date().toISOString(), ...body };
+    const message = signMessage(keyOf(sender), "THSM_AUDIT", `thsm.v1.audit.${subject}`, fields);
+    await connection.request(message.subject, message.payload, {
+      headers: messageHeaders(message),
+      timeout: 30_000,
+    });
+  };
+  const report = (verdict: string): Promise<void> =>
+    store("alice", "blame.alice.n1", {
+      type: "misbehaviour",
+      client: "alice",
+      verdict,
+      code: "not-stored",
+      text: "",
+    });
+  /** The stream holds about 100 of these. */
+  const flood = async (entries: number): Promise<void> => {
+    for (let i = 0; i < entries; i++)
+      await connection.request("thsm.v1.audit.node.n1", Buffer.alloc(940), { timeout: 30_000 });
+  };
+  const info = () => infoOf(connection, "THSM_AUDIT");
+  /** An agent limits its reads, so a pass may do nothing. */
+  const passUntilRead = (): Promise<unknown> => {
+    const before = connection.stats().outMsgs;
+    return eventually("a read of the reports", async () => {
+      const now = await info();
+      const sent = connection.stats().outMsgs;
+      await Promise.all(agents.map((one) => one.keep(now)));
+      return connection.stats().outMsgs > Math.max(before, sent);
+    });
+  };
+  /** As a client that has just started sees them. */
+  const open = async (): Promise<number[]> => {
+    const ledger = new Ledger(cluster);
+    await readLedger(ledger, ledgerSubjects(cluster), new StreamReader(connection));
+    return ledger.of("n1").map(({ seq }) => seq);
+  };
+
+  beforeEach(async () => {
+    dir = await mkdtemp(join(tmpdir(), "thsm-reports-"));
+    server = await startNatsServer({ dir });
+    connection = await connect({ servers: server.url });
+    await provision(connection, { audit: 100_000 }, [], 1);
+    await (await jetstreamManager(connection)).streams.update("THSM_AUDIT", { discard: "old" });
+    agents = [new OpenReports(cluster, connection, silentLogger)];
+    await flood(100);
+    await report("suspect");
+  });
+  afterEach(async () => {
+    await connection.close();
+    await server.stop();
+    await rm(dir, { recursive: true, force: true });
+  });
+
+  it("is lost without an agent", async () => {
+    await flood(120);
+    expect(await open()).to.deep.equal([]);
+  });
+
+  it("is stored again once, by three agents, when it is among the oldest entries", async () => {
+    agents = [1, 2, 3].map(() => new OpenReports(cluster, connection, silentLogger));
+    await flood(90);
+    await passUntilRead();
+    expect(await open()).to.deep.equal([192]);
+    expect((await info()).state.last_seq).to.equal(192);
+  });
+
+  it("returns after a flood that replaced the whole stream between two passes", async () => {
+    await passUntilRead();
+    expect(await open()).to.deep.equal([101]);
+    await flood(300);
+    await passUntilRead();
+    expect(await open()).to.deep.equal([402]);
+  });
+
+  for (const [how, end] of [
+    ["withdrawn", () => report("withdrawn")],
+    ["cleared", () => store("op", "operator.op.n1", { type: "node-cleared", operator: "op" })],
+  ] as const) {
+    it(`does not return once it is ${how}`, async () => {
+      await passUntilRead();
+      await end();
+      await passUntilRead();
+      await flood(300);
+      await passUntilRead();
+      expect((await info()).state.last_seq).to.equal(402);
+    });
+  }
+});
