@@ -22,6 +22,8 @@ const heartbeatMs = 500;
 /** A message that has not been acknowledged yet. */
 export interface Delivery {
   readonly message: StoredMessage;
+  /** It was read from the stream, possibly before earlier messages. The consumer will deliver it again. */
+  readonly isReadAhead?: boolean;
   readonly ack: () => void;
   /** Asks for redelivery after `delayMs`. */
   readonly retry: (delayMs: number) => void;
@@ -44,6 +46,8 @@ export interface ConsumeOptions {
   readonly ignore: (error: HsmError, junk: Junk) => void;
   /** Called repeatedly with true while the consumer does not respond, and with false when it responds again. */
   readonly silent?: (isSilent: boolean) => void;
+  /** Called with the number of messages that the consumer has yet to deliver. */
+  readonly pending?: (count: number) => void;
 }
 
 /** Consumes until the signal fires, across NATS outages. */
@@ -93,12 +97,13 @@ async function listen(messages: ConsumerMessages, { silent }: ConsumeOptions): P
   }
 }
 
-function deliver(received: JsMsg, { stream, handle, ignore }: ConsumeOptions): void {
+function deliver(received: JsMsg, { stream, handle, ignore, pending }: ConsumeOptions): void {
   let message: StoredMessage;
   const { seq, timestamp: time } = received;
   const ack = (): void => received.ack();
   const retry = (delayMs: number): void => received.nak(delayMs);
   try {
+    pending?.(received.info.pending);
     // The audit reads the same entry by direct get, where the subject is a header's value and so is trimmed.
     const subject = received.subject.trim();
     parseSubject(subject);

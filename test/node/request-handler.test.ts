@@ -61,6 +61,8 @@ describe("the request handler", () => {
   let outbox: NodeOutbox;
   let journal: Journal;
   let guard: HistoryGuard;
+  /** The requests that the history guard remembers. */
+  let seen: Map<string, number>;
   let now: number;
   let onPublish: () => void;
 
@@ -128,7 +130,7 @@ describe("the request handler", () => {
     const rates = await RateLimits.open(dataDir, () => now);
     answers = new Answers();
     guard = await HistoryGuard.open({ dataDir, log });
-    const seen = new Map<string, number>();
+    seen = new Map();
     const alone = { publish: () => undefined, subscribe: () => undefined } as never;
     const rounds = new Rounds({
       node: "n1",
@@ -289,6 +291,19 @@ describe("the request handler", () => {
     expect(await deliver(copy)).to.deep.equal(["ack"]);
     expect(published).to.have.length(1);
     expect(ignored.take()).to.deep.equal(["ERR_CONFLICT 1"]);
+  });
+
+  it("gives no second answer when the consumer delivers what was read ahead long ago", async () => {
+    const message = { ...request(), seq: 50_000 };
+    handler.handle({ message, isReadAhead: true, ack: () => {}, retry: () => {} });
+    await handler.idle();
+    now = noon + 600_000;
+    answers.forgetExpired(now);
+    // The consumer's backlog has displaced it.
+    seen.clear();
+    expect(await deliver(message)).to.deep.equal(["ack"]);
+    expect(published).to.have.length(1);
+    expect((await answer({ ...request(), seq: 50_001 })).code).to.equal("ERR_EXPIRED");
   });
 
   it("remembers so many refusals of that kind, and no more", async () => {

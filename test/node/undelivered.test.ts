@@ -1,6 +1,7 @@
-/** A node whose consumer has no leader, as for seconds after a NATS server was lost. */
+/** A node whose consumer has no leader, as for seconds after a NATS server was lost, or is far behind. */
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
@@ -8,7 +9,7 @@ import { UndeliveredRequests } from "../../src/node/signing/undelivered.js";
 import { eventually } from "../support/eventually.js";
 import { testKey } from "../support/keys.js";
 import { NatsProxy } from "../support/proxy.js";
-import { startHarness, startServing, type Harness } from "./harness.js";
+import { startHarness, startServing, type Harness, type NodeProcess } from "./harness.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
 describe("requests that no consumer delivers", function () {
@@ -18,14 +19,21 @@ describe("requests that no consumer delivers", function () {
   let proxy: NatsProxy;
   let isSilent = false;
   let deliveries = 0;
+  let node: NodeProcess;
+  /** The node's acknowledgements, while they are withheld. */
+  let withheld: (() => void)[] | undefined;
 
   before(async () => {
     harness = await startHarness();
     proxy = await NatsProxy.start(harness.server.url);
     /** Where the node wants its requests. */
     const inboxes = new Set<string>();
-    proxy.lie = (packet) => {
+    proxy.lie = (packet, link) => {
       const { way, subject, reply } = packet;
+      if (withheld !== undefined && subject.startsWith("$JS.ACK.THSM_REQ.")) {
+        withheld.push(() => link.pass(packet));
+        return [];
+      }
       const isQuestion = subject === "$JS.API.CONSUMER.MSG.NEXT.THSM_REQ.node-n1";
       if (isQuestion) inboxes.add(reply);
       const isDelivery = way === "down" && reply.startsWith("$JS.ACK.THSM_REQ.");
@@ -39,7 +47,7 @@ describe("requests that no consumer delivers", function () {
     const config = await harness.configure("n1");
     const text = await readFile(config, "utf8");
     await writeFile(config, text.replace('"cluster.toml"', '"behind.toml"'));
-    await startServing(config);
+    node = await startServing(config);
   });
   after(async () => {
     proxy.close();
@@ -59,6 +67,28 @@ describe("requests that no consumer delivers", function () {
     }
   });
 
+  it("are answered before the consumer has delivered another client's flood", async () => {
+    const [alice, bob] = [await harness.client("alice"), await harness.connect("bob")];
+    const key = await alice.establish(testKey(1024), ["n1"]);
+    const subject = `thsm.v1.req.bob.${"A".repeat(22)}.0`;
+    // The consumer then stops at its limit of 1024 unacknowledged entries.
+    withheld = [];
+    node.child.kill("SIGSTOP");
+    for (let i = 0; i < 3000; i++) bob.publish(subject, "junk");
+    await bob.request(subject, "junk", { timeout: 30_000 });
+    node.child.kill("SIGCONT");
+    const { request, message } = await alice.ask(key.id);
+
+    for (const pass of withheld) pass();
+    withheld = undefined;
+    const { consumers } = await jetstreamManager(await harness.connect("n1"), { checkAPI: false });
+    await eventually("the consumer", async () => {
+      const info = await consumers.info("THSM_REQ", "node-n1");
+      return info.num_pending + info.num_ack_pending === 0;
+    });
+    expect((await alice.answerOf("n1", request))?.message.hash).to.equal(message.hash);
+  });
+
   it("are left to the consumer where nodes may not read the stream", async () => {
     clock.install();
     let asked = 0;
@@ -69,6 +99,7 @@ describe("requests that no consumer delivers", function () {
           return Promise.reject(new HsmError("ERR_BROKER", "not permitted"));
         },
       },
+      cluster: harness.cluster,
       log: silentLogger,
       after: 0,
       handle: () => expect.fail("there is nothing to handle"),

@@ -82,6 +82,11 @@ export class RequestHandler {
   readonly #options: RequestHandlerOptions;
   readonly #inFlight = new Set<Promise<void>>();
   readonly #open = new FairQuota(maxOpen);
+  /**
+   * Each client's newest request that was read ahead. Its answer may be forgotten by the time the consumer delivers
+   * it, and the history guard recognises an old request only if requests arrive in order.
+   */
+  readonly #readAhead = new Map<string, number>();
 
   constructor(options: RequestHandlerOptions) {
     this.#options = options;
@@ -133,23 +138,23 @@ export class RequestHandler {
     // A request over its token's quota is not redelivered after a crash. Its client then asks another node.
     if (!isWithinQuota) delivery.ack();
     try {
-      await this.#answerOnce(message, request);
+      await this.#answerOnce(delivery, request);
     } finally {
       if (isWithinQuota) this.#open.give(owner, 1);
     }
     if (isWithinQuota) delivery.ack();
   }
 
-  async #answerOnce(message: StoredMessage, request: SignRequest): Promise<void> {
+  async #answerOnce(delivery: Delivery, request: SignRequest): Promise<void> {
     const { answers } = this.#options;
     const name = requestName(request);
-    const answer = this.#answer(message, request);
+    const answer = this.#answer(delivery, request);
     const pendingEntry = answer.then((one) => one?.entry);
     // Avoids an unhandled rejection. The failure is thrown below, and to any redelivery that awaits the entry.
     pendingEntry.catch(() => undefined);
     const { until, expiresTooFarAhead } = this.#retentionOf(request);
     const remember = (what: RememberedAnswer["entry"]): void => {
-      const one = { request: message.hash, until, entry: what };
+      const one = { request: delivery.message.hash, until, entry: what };
       if (expiresTooFarAhead) answers.setFar(name, one);
       else answers.set(name, one);
     };
@@ -204,7 +209,7 @@ export class RequestHandler {
 
   /** Undefined if the request is ignored. */
   async #answer(
-    message: StoredMessage,
+    { message, isReadAhead }: Delivery,
     request: SignRequest,
   ): Promise<JournaledMessage | undefined> {
     const { cluster, directory, catchUp, guard, ignored, outbox, node } = this.#options;
@@ -216,6 +221,8 @@ export class RequestHandler {
       return undefined;
     }
     const seen = guard.noteVerified(message);
+    const handledUpTo = this.#readAhead.get(request.client) ?? this.#options.requestsBefore;
+    if (isReadAhead) this.#readAhead.set(request.client, Math.max(handledUpTo, message.seq));
     if (seen === "copy") {
       // The original has been handled, so answering the copy could produce a second answer.
       ignored.count("ERR_CONFLICT", `request ${message.seq} is a duplicate of an earlier one`);
@@ -237,7 +244,7 @@ export class RequestHandler {
       return undefined;
     }
     if (!request.parties.includes(key.party)) return undefined;
-    const isNew = seen === "new" && message.seq > this.#options.requestsBefore;
+    const isNew = seen === "new" && message.seq > handledUpTo;
     if (!isNew && this.#isOver(message, request)) {
       // It expired while this node or NATS was down. No client is waiting, and it may have been answered
       // already.
