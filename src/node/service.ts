@@ -399,6 +399,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   });
   const undelivered = new UndeliveredRequests({
     reader: parts.reader,
+    cluster: options.cluster,
     log,
     after: parts.requestsBefore,
     handle: (one) => early.deliver(one),
@@ -540,6 +541,7 @@ function consumeAll(
     consume({
       ...consumer,
       stream: streamNames.requests,
+      pending: (count) => undelivered.pending(count),
       silent: (isSilent) => undelivered.silent(isSilent),
       handle: (one) => {
         undelivered.delivered(one.message.seq);
