@@ -66,9 +66,12 @@ export async function runAgent(
       if (state !== saved) await writeFileDurably(files.path("state"), state, 0o644);
       saved = state;
     });
-    await pause(isReloading ? reloadMs : passMs, signal);
+    await pause(isReloading || budgets.isUrgent ? reloadMs : passMs, signal);
   }
   await sessions;
+  // Nobody else would end the suspensions on this server.
+  if (context.suspended?.all.splice(0).length)
+    await warnings.attempt("configure the server", () => configure(context, reloader));
 }
 
 async function claimDirectory(files: LocalFiles): Promise<void> {

@@ -11,6 +11,8 @@ const maxLoginsPerSecond = 20;
 const maxProcesses = 4;
 /** Other programs have no outbox to send. */
 const foreignBurstUnits = 10_000;
+/** Another program that spends less than this each second does not reduce the login's budget. */
+const quietUnits = 100;
 const firstPeriodMs = 60_000;
 const maxPeriodMs = 16 * 60_000;
 /** How long an excess stays reported without a suspension. */
@@ -87,18 +89,28 @@ function measure({ login, role }: Member, readings: Readings, owed: number): Par
   const logins = own.filter((one) => one.reason !== undefined && earlier(one) === undefined);
   const cost = (one: Listed): number => costOf(role, statsOf(one), statsOf(earlier(one)));
   const spent = own.reduce((sum, one) => sum + cost(one), 0);
-  const isOurs = own.every((one) => one.name?.startsWith("thsm ") === true || cost(one) <= 0);
+  const isOurs = own.every((one) => isOurProgram(one) || cost(one) <= quietUnits * seconds);
   const budgets = isOurs ? Math.min(maxProcesses, open.length + logins.length) || 1 : 1;
   const limit = isOurs ? budgets * burstUnits : foreignBurstUnits;
-  const debt = Math.max(0, owed + spent - budgets * unitsPerSecond * seconds);
+  // The limit falls when a process exits. Only new spending may then exceed it.
+  const debt = Math.max(0, Math.min(owed, limit) + spent - budgets * unitsPerSecond * seconds);
   // Operators do not pace a recovery.
   if (debt > limit && role !== "operator") return { debt: limit, seen: "traffic" };
   return { debt, seen: logins.length > maxLoginsPerSecond * seconds ? "logins" : undefined };
 }
 
-/** The server's input is the member's output. */
-function statsOf({ in_msgs = 0, in_bytes = 0, out_msgs = 0, out_bytes = 0 }: Counters = {}): Stats {
-  return { outMsgs: in_msgs, outBytes: in_bytes, inMsgs: out_msgs, inBytes: out_bytes };
+function isOurProgram({ name }: Partial<Listed>): boolean {
+  return name?.startsWith("thsm ") === true;
+}
+
+/**
+ * The server's input is the member's output. Only our programs earn credit, because they wait for their replies.
+ * Another program could pay for its flood with the server's error messages.
+ */
+function statsOf(one: Partial<Listed> = {}): Stats {
+  const { in_msgs: outMsgs = 0, in_bytes: outBytes = 0 } = one;
+  const { out_msgs: inMsgs = 0, out_bytes: inBytes = 0 } = isOurProgram(one) ? one : {};
+  return { outMsgs, outBytes, inMsgs, inBytes };
 }
 
 /** Whether each of these keys of which `node` has a share keeps its quorum without that node. */

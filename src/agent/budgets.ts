@@ -24,6 +24,11 @@ export class Budgets {
     this.#context = context;
   }
 
+  /** Whether a flood awaits its second reading. Each second of it can cost the servers several seconds of writing. */
+  get isUrgent(): boolean {
+    return [...this.#standings.values()].some((one) => one.seen === "traffic" && !one.reported);
+  }
+
   async pass(): Promise<void> {
     const { files, warnings, livePeers } = this.#context;
     const { enforceBudgets = true } = files.config;

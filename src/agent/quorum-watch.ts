@@ -3,7 +3,7 @@ import type { NatsConnection } from "nats";
 import { unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { KeyTracker } from "../keys/key-tracker.js";
-import { parseFault } from "../streams/faults.js";
+import { isClusterFault, parseFault } from "../streams/faults.js";
 import { listenForHeartbeats, reportsOf } from "../streams/heartbeats.js";
 import { StreamReader } from "../streams/read.js";
 import { formatSubject, streamNames } from "../streams/subjects.js";
@@ -12,6 +12,8 @@ import { isSpare } from "./budget-plan.js";
 /** Nodes send a heartbeat every second. */
 const silenceMs = 4000;
 const maxAgeMs = 30_000;
+/** A flood delays all nodes' publishing until the servers have stored it. That must not free its sender. */
+const congestionMs = 30_000;
 
 export interface QuorumWatch {
   readonly node: string;
@@ -22,27 +24,8 @@ export interface QuorumWatch {
 }
 
 export function watchQuorum(cluster: Cluster, nats: NatsConnection, node: string): QuorumWatch {
-  const signers = new Map<string, (keyId: string) => boolean>();
   const others = cluster.nodes.filter(({ name }) => name !== node);
-  const subscriptions = others.map(({ name }) => {
-    // One subject each, because `node` may be flooding its own.
-    const subject = formatSubject({ kind: "beat", node: name });
-    const source = { subscribe: (_all: string, options = {}) => nats.subscribe(subject, options) };
-    let [newest, aliveUntilMs, stuckUntilMs] = ["", 0, 0];
-    signers.set(name, (keyId) => {
-      const { missing = [], faults = [] } = reportsOf(source).get(name) ?? {};
-      const isSound = faults.every((fault) => parseFault(fault).stops === "nothing");
-      const isUp = stuckUntilMs < performance.now() && performance.now() < aliveUntilMs;
-      return isUp && isSound && !missing.includes(keyId);
-    });
-    return listenForHeartbeats(cluster, source, ({ halted, lacks, time }) => {
-      // A replayed heartbeat must not make a dead node count. A wrong clock only prevents a suspension.
-      if (time < newest || Math.abs(Date.now() - Date.parse(time)) > maxAgeMs) return;
-      if ((halted ?? lacks) !== undefined) stuckUntilMs = performance.now() + silenceMs;
-      else if (time > newest) aliveUntilMs = performance.now() + silenceMs;
-      newest = time;
-    });
-  });
+  const signers = new Map(others.map(({ name }) => [name, watchSigner(cluster, nats, name)]));
   const [reader, keys] = [new StreamReader(nats), new KeyTracker(cluster)];
   let [applied, isKnown] = [0, false];
   let reading: Promise<unknown> | undefined;
@@ -60,8 +43,50 @@ export function watchQuorum(cluster: Cluster, nats: NatsConnection, node: string
     isSpare: () => {
       reading ??= Promise.allSettled([read()]).then(() => (reading = undefined));
       const active = [...keys.all()].filter(({ state }) => state === "active");
-      return isKnown && isSpare(node, active, (name, key) => signers.get(name)?.(key) === true);
+      return (
+        isKnown && isSpare(node, active, (name, key) => signers.get(name)?.canSign(key) === true)
+      );
     },
-    close: () => subscriptions.forEach((one) => one.unsubscribe()),
+    close: () => signers.forEach((one) => one.close()),
   };
+}
+
+interface SignerWatch {
+  readonly canSign: (keyId: string) => boolean;
+  readonly close: () => void;
+}
+
+export function watchSigner(
+  cluster: Cluster,
+  nats: Pick<NatsConnection, "subscribe">,
+  node: string,
+): SignerWatch {
+  // One subject each, because the suspect may be flooding its own.
+  const subject = formatSubject({ kind: "beat", node });
+  const source = { subscribe: (_all: string, options = {}) => nats.subscribe(subject, options) };
+  let [newest, aliveUntilMs, stuckFromMs, stuckUntilMs] = ["", 0, 0, 0];
+  const subscription = listenForHeartbeats(cluster, source, ({ halted, lacks, time }) => {
+    // A replayed heartbeat must not make a dead node count. A wrong clock only prevents a suspension.
+    if (time < newest || Math.abs(Date.now() - Date.parse(time)) > maxAgeMs) return;
+    const nowMs = performance.now();
+    if ((halted ?? lacks) !== undefined) {
+      if (halted !== undefined || lacks !== "streams") stuckFromMs = nowMs;
+      else if (nowMs >= stuckUntilMs) stuckFromMs = nowMs + congestionMs;
+      stuckUntilMs = nowMs + silenceMs;
+    } else if (time > newest) aliveUntilMs = nowMs + silenceMs;
+    newest = time;
+  });
+  const canSign = (keyId: string): boolean => {
+    const { missing = [], faults = [] } = reportsOf(source).get(node) ?? {};
+    // The suspect would share a fault of the cluster, and the heartbeat shows one of publishing.
+    const isSound = faults
+      .map(parseFault)
+      .every(
+        (one) => one.stops === "nothing" || isClusterFault(one) || one.code === "cannot-publish",
+      );
+    const nowMs = performance.now();
+    const isStuck = stuckFromMs <= nowMs && nowMs < stuckUntilMs;
+    return nowMs < aliveUntilMs && !isStuck && isSound && !missing.includes(keyId);
+  };
+  return { canSign, close: () => subscription.unsubscribe() };
 }

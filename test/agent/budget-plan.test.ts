@@ -112,6 +112,7 @@ describe("the budget of a login", () => {
     const floods: Record<string, Rates[]> = {
       "empty messages": [sending(50_000, 0)],
       "acknowledged messages": [sending(30_000, 200, 35)],
+      "messages that get long replies": [sending(30_000, 100, 2000)],
       "large messages": [sending(1000, 100_000, 35)],
       "many connections": Array(100).fill(sending(500, 100)),
       "a program beside the daemon": [ours(sending(10, 700, 1500)), sending(20_000, 100)],
@@ -136,6 +137,12 @@ describe("the budget of a login", () => {
       "the full outbox of release 0.3.0": ["client", 1, ours(sending(50_000, 670, 35))],
       "the same, over five seconds": ["client", 5, ours(sending(10_000, 670, 35))],
       "eight paced processes": ["client", 600, ...Array(8).fill(ours(sending(1000, 0)))],
+      "the same, beside a monitoring script": [
+        "client",
+        600,
+        sending(1, 20, 1000),
+        ...Array(8).fill(ours(sending(1000, 0))),
+      ],
       "a node that acknowledges another's flood": ["node", 600, ours(sending(40_000, 4, 0))],
       "an operator's recovery": ["operator", 600, sending(10_000, 2000, 35)],
     };
@@ -157,6 +164,13 @@ describe("the budget of a login", () => {
     it("does not suspend for one reading, however large", () => {
       const list = server.connections(1, sending(1e9, 1000));
       expect(server.read(list).read(list)).to.include({ isSuspended: false, reported: undefined });
+    });
+
+    it("does not suspend when a closing connection was in neither list, and returns with its whole life's traffic", () => {
+      const [old, next] = server.connections(2, { name: "thsm bob" }) as [Listed, Listed];
+      const closed = { ...old, in_msgs: 1e7, reason: "Read Error" };
+      server.read([]).read([closed, next]).read([closed, next]);
+      expect(server).to.include({ isSuspended: false, reported: undefined });
     });
 
     it("counts connections that were closed between two readings", () => {

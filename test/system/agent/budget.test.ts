@@ -92,6 +92,11 @@ describe("the budget of a login", function () {
     await sign();
   });
 
+  step("ends the suspensions when the agent is stopped", async () => {
+    await site.stop("agent-s1", "SIGTERM");
+    await site.until("bob's login", () => site.connect("bob").catch(() => undefined));
+  });
+
   needs(slow).it("frees a full server that does not admit its agent", async () => {
     await site.stop("agent-s1");
     misuse("alice", "hold", "300");
