@@ -2,20 +2,21 @@
  * @module A runaway program with a member's login. It stops after a minute, or after `most` messages or connections.
  * usage: flooder MEMBER_DIR NAME SERVER[,SERVER…] publish|hold|churn MOST [SUBJECT]
  */
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect, nkeyAuthenticator, type NatsConnection } from "nats";
+import { connect, type NatsConnection } from "nats";
+import { readLogin } from "../../src/streams/login.js";
 
 const [dir = "", name = "", servers = "", mode, most, subject = ""] = process.argv.slice(2);
 setTimeout(() => process.exit(), 60_000);
 
+// The library's authenticator is so slow that a busy machine would not exceed a budget with it.
+const authenticator = await readLogin(join(dir, "login.nk"));
 const login = (): Promise<NatsConnection> =>
   connect({
     servers: servers.split(","),
-    authenticator: nkeyAuthenticator(
-      Buffer.from(readFileSync(join(dir, "login.nk"), "utf8").trim()),
-    ),
+    noRandomize: true,
+    authenticator,
     tls: {
       caFile: join(dir, "ca.pem"),
       certFile: join(dir, "cert.pem"),
@@ -30,9 +31,11 @@ let done = 0;
 
 async function publish(connection: NatsConnection): Promise<void> {
   const payload = Buffer.alloc(100, "x");
+  const closed = connection.closed();
   while (done < Number(most)) {
     for (let i = 0; i < 1000; i++, done++) connection.publish(subject, payload);
-    await connection.flush();
+    // A flush stays pending if the server closes the connection.
+    await Promise.race([connection.flush(), closed]);
   }
 }
 

@@ -9,7 +9,7 @@ export type Misuse = "publish" | "hold" | "churn";
 /** Of messages, open connections and logins. */
 const most: Readonly<Record<Misuse, number>> = { publish: 5_000_000, hold: 800, churn: 10_000 };
 
-/** Returns once `thsm status` has named the member, or should have. */
+/** Returns once `thsm status` has named the member, or should have. Frequent logins are only reported. */
 export async function flood({ cluster }: World, member: string, how: Misuse): Promise<Injection> {
   await cluster.enlargeStreams();
   const session = "A".repeat(22);
@@ -23,7 +23,10 @@ export async function flood({ cluster }: World, member: string, how: Misuse): Pr
   while (report === undefined && Date.now() < begin + namedMs) {
     await sleep(1000);
     const { text } = await cluster.thsm("status", "--as", cluster.operatorConfig);
-    [report] = new RegExp(`\\b${member} (holds|connects|publishes) [^:]*`).exec(text) ?? [];
+    [report] =
+      new RegExp(`\\b${member} ${how === "churn" ? "connects" : "[^:]*is suspended"}[^:]*`).exec(
+        text,
+      ) ?? [];
   }
   return {
     unreachable: [],

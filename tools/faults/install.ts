@@ -49,6 +49,7 @@ export async function install(options: ClusterOptions): Promise<ReadonlyMap<stri
       bundles: true,
       port: await reservePort(),
       storage,
+      whenFull: "evict",
       // 2.9 does not start with this setting.
       syncAlways: !versionOf(natsServer).startsWith("2.9."),
     },
