@@ -6,7 +6,8 @@ import { burstUnits, costOf, unitsPerSecond } from "../streams/budget.js";
 
 /** Half of what a server accepts. */
 export const maxConnections = 128;
-const maxLoginsPerSecond = 20;
+/** A script that calls thsm starts a process for each login, and one that reconnects in a loop does not. */
+const maxLoginsPerSecond = { ours: 20, foreign: 5 };
 /** Up to this many of our processes on one login each add a budget. */
 const maxProcesses = 4;
 /** Other programs have no outbox to send. */
@@ -96,7 +97,8 @@ function measure({ login, role }: Member, readings: Readings, owed: number): Par
   const debt = Math.max(0, Math.min(owed, limit) + spent - budgets * unitsPerSecond * seconds);
   // Operators do not pace a recovery.
   if (debt > limit && role !== "operator") return { debt: limit, seen: "traffic" };
-  return { debt, seen: logins.length > maxLoginsPerSecond * seconds ? "logins" : undefined };
+  const kind = role === "operator" || logins.every(isOurProgram) ? "ours" : "foreign";
+  return { debt, seen: logins.length > maxLoginsPerSecond[kind] * seconds ? "logins" : undefined };
 }
 
 function isOurProgram({ name }: Partial<Listed>): boolean {

@@ -69,6 +69,17 @@ describe("the budget of a login", () => {
       expect(server.read([], 30).reported).to.equal(undefined);
     });
 
+    it("allows more logins to our own programs, and to an operator's", () => {
+      const reported = (name: string, role: string): string | undefined => {
+        server = Object.assign(new Server(), { role });
+        const closed = (): Listed[] => server.connections(10, { name, reason: "Client Closed" });
+        return server.read(closed()).read(closed()).reported;
+      };
+      expect(reported("nats", "client")).to.equal("logins");
+      expect(reported("thsm bob", "client")).to.equal(undefined);
+      expect(reported("nats", "operator")).to.equal(undefined);
+    });
+
     it("counts a closed connection once", () => {
       const closed = server.connections(64, { reason: "Client Closed" });
       expect(server.read(closed).read(closed).read(closed).reported).to.equal(undefined);
