@@ -4,7 +4,7 @@ import { parseArgs } from "node:util";
 /** What was typed behind the flags; each throws a RangeError that says what it expected. */
 interface Typed<Name extends string> {
   number(name: Name, usual: number, most: number, least?: number): number;
-  list(name: Name, usual: string, known: readonly string[]): string[];
+  list(name: Name, usual: string, known?: readonly string[]): string[];
 }
 
 /** Undefined after --help, or when something is wrong with what was typed. */
@@ -37,8 +37,8 @@ function typedOf(given: Readonly<Record<string, unknown>>): Typed<string> {
     list(name, usual, known) {
       const text = given[name];
       const wanted = (typeof text === "string" ? text : usual).split(",");
-      const wrong = wanted.find((one) => !known.includes(one));
-      if (wrong === undefined) return wanted;
+      const wrong = wanted.find((one) => known?.includes(one) === false);
+      if (known === undefined || wrong === undefined) return wanted;
       throw new RangeError(`--${name}: expected some of ${known.join(", ")}, got ${wrong}`);
     },
   };

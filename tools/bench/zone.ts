@@ -2,12 +2,15 @@
  * @module `npm run bench:zone -- --delegations 1000` makes Knot sign a registry's zone through the module, with all
  * processes on this machine. It reports the time, CPU time, memory and stream usage, and validates the signed zone.
  */
+import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import { openLive } from "../../src/audit/index.js";
 import { auditorConfigOf } from "../../src/cli/dev/cluster.js";
+import { findNatsServer } from "../../src/cli/programs.js";
 import { TestCluster } from "../../test/support/dev-cluster.js";
 import { Knot, zone } from "../../test/support/knot.js";
+import { succeed } from "../../test/support/run.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { countSignatures, limitsFor } from "./long-run.js";
 import { secureEvery, writeTldZone } from "./tld-zone.js";
@@ -25,12 +28,13 @@ const algorithms: Readonly<Record<string, string>> = {
   p256: "algorithm: ecdsap256sha256",
   p384: "algorithm: ecdsap384sha384",
 };
-const usage = `npm run bench:zone -- [--delegations 1000] [--keys 1024,2048] [--denial nsec3,opt-out,nsec] [--threads 64]
+const usage = `npm run bench:zone -- [--delegations 1000] [--keys 1024,2048] [--denial nsec3,opt-out,nsec] [--threads 64] [--builds DIR,DIR]
 
   --delegations N  how many names the zone delegates, ${100 / secureEvery} % of them with DS
   --keys LIST      the ZSK: ${Object.keys(algorithms).join(", ")}
   --denial LIST    how it denies names: ${Object.keys(denials).join(", ")}
   --threads N      Knot's signing-threads; before 3.3.2 it has one signature in flight all the same
+  --builds LIST    built checkouts or releases, which sign in this order with their own programs and module
 
 It runs the knotd in PATH. On Debian 12, it first builds Debian 13's, which signs in parallel.`;
 
@@ -46,9 +50,11 @@ interface Options {
   readonly threads: number;
   readonly keys: readonly string[];
   readonly denial: readonly string[];
+  readonly builds: readonly string[];
 }
 
 interface Row {
+  readonly build: string;
   readonly key: string;
   readonly denial: string;
   readonly signatures: number;
@@ -61,16 +67,23 @@ interface Row {
   readonly looks: readonly Look[];
 }
 
-const options = readFlags(usage, ["delegations", "threads", "keys", "denial"], (typed) => ({
-  delegations: typed.number("delegations", 1000, 10_000_000),
-  threads: typed.number("threads", 64, 128),
-  keys: typed.list("keys", "1024,2048", Object.keys(algorithms)),
-  denial: typed.list("denial", "nsec3,opt-out,nsec", Object.keys(denials)),
-}));
+const options = readFlags(
+  usage,
+  ["delegations", "threads", "keys", "denial", "builds"],
+  (typed) => ({
+    delegations: typed.number("delegations", 1000, 10_000_000),
+    threads: typed.number("threads", 64, 128),
+    keys: typed.list("keys", "1024,2048", Object.keys(algorithms)),
+    denial: typed.list("denial", "nsec3,opt-out,nsec", Object.keys(denials)),
+    builds: typed.list("builds", ""),
+  }),
+);
 if (options !== undefined) {
   const rows: Row[] = [];
   for (const key of options.keys) {
-    for (const denial of options.denial) rows.push(await measure(options, key, denial));
+    for (const denial of options.denial) {
+      for (const build of options.builds) rows.push(await measure(options, key, denial, build));
+    }
   }
   console.log(`Knot ${await Knot.version()}, ${options.threads} signing threads\n`);
   console.log(table(options.delegations, rows));
@@ -80,16 +93,16 @@ async function measure(
   { delegations, threads }: Options,
   key: string,
   denial: string,
+  build: string,
 ): Promise<Row> {
   const secure = Math.ceil(delegations / secureEvery);
   // NSEC3 with opt-out denies for secure delegations only.
   const expected = secure + (denial === "opt-out" ? secure : delegations);
   note(`${delegations} delegations, ZSK ${key}, ${denial}: some ${expected} signatures`);
-  const cluster = await TestCluster.start({
-    threshold,
-    limits: limitsFor(expected),
-    cheapPin: false,
-  });
+  const cluster =
+    build === ""
+      ? await TestCluster.start({ threshold, limits: limitsFor(expected), cheapPin: false })
+      : await startBuild(build);
   const live = await openLive(auditorConfigOf(cluster.dir));
   try {
     const knot = await Knot.create(cluster, {
@@ -129,6 +142,7 @@ async function measure(
     note(`validated in ${((performance.now() - after.atMs) / 1000).toFixed(0)} s`);
     await knot.stop();
     return {
+      build,
       key,
       denial,
       signatures,
@@ -141,6 +155,18 @@ async function measure(
     await live.connection.close();
     await cluster.close();
   }
+}
+
+/** A release has only its programs, so the streams have their default sizes. Those hold 300,000 signatures even without batches. */
+async function startBuild(build: string): Promise<TestCluster> {
+  const cluster = new TestCluster();
+  const up = ["--json", "dev", "up", "--detach", "--dir", cluster.dir, "--parties", "5"];
+  const command = [resolve(build, "dist/programs/thsm.js"), ...up, "--threshold", `${threshold}`];
+  // The other build has no .tools, and would find another nats-server.
+  const env = { ...cluster.env, THSM_NATS_SERVER: findNatsServer() };
+  const { stdout } = await succeed(process.execPath, command, { env });
+  Object.assign(cluster.env, JSON.parse(stdout.toString("utf8")));
+  return cluster;
 }
 
 /** What has been spent until now. */
@@ -198,6 +224,7 @@ function table(delegations: number, rows: readonly Row[]): string {
   const spenders = ["knotd", ...processKinds];
   const streams = ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"];
   const head = [
+    "build",
     "delegations",
     "ZSK",
     "denial",
@@ -209,7 +236,8 @@ function table(delegations: number, rows: readonly Row[]): string {
     ...spenders.map((name) => `MiB ${name}: after ${warm}, last, peak`),
   ];
   const lines = rows.map(
-    ({ key, denial, signatures, seconds, processors, streams: grown, looks }) => [
+    ({ build, key, denial, signatures, seconds, processors, streams: grown, looks }) => [
+      build || ".",
       delegations,
       key,
       denial,
