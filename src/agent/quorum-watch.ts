@@ -51,16 +51,11 @@ export function watchQuorum(cluster: Cluster, nats: NatsConnection, node: string
   };
 }
 
-interface SignerWatch {
-  readonly canSign: (keyId: string) => boolean;
-  readonly close: () => void;
-}
-
 export function watchSigner(
   cluster: Cluster,
   nats: Pick<NatsConnection, "subscribe">,
   node: string,
-): SignerWatch {
+): { canSign: (keyId: string) => boolean; close: () => void } {
   // One subject each, because the suspect may be flooding its own.
   const subject = formatSubject({ kind: "beat", node });
   const source = { subscribe: (_all: string, options = {}) => nats.subscribe(subject, options) };
