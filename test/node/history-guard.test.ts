@@ -156,6 +156,38 @@ describe("the guard of history", () => {
     expect([await verdict(guard), await verdict(guard)]).to.deep.equal([undefined, undefined]);
   });
 
+  const evicting = (first: number, last: number): void => {
+    const usage = { bytes: 1, maxBytes: 1, since: "then", evicts: true };
+    states["THSM_REQ"] = { created: "then", first, last, usage };
+  };
+
+  for (const first of [5, 90]) {
+    it(`accepts the eviction of the remembered request ${first > 5 ? "before" : "during"} a comparison`, async () => {
+      const evict = (): void => {
+        evicting(first, 99);
+        requests.clear();
+      };
+      expect(await breaches(evict)).to.deep.equal([undefined, undefined]);
+    });
+  }
+
+  it("keeps refusing when eviction removes the evidence of a rollback", async () => {
+    await breaches(() => evicting(1, 4));
+    const guard = await open();
+    evicting(90, 99);
+    const text = "message 5 of THSM_REQ has changed since this node read it";
+    expect([await verdict(guard), await verdict(await open())]).to.deep.equal([text, text]);
+
+    // The right store is back, and later evicts.
+    evicting(1, 7);
+    expect(await verdict(guard)).to.equal(undefined);
+    evicting(90, 99);
+    expect([await verdict(guard), await verdict(await open())]).to.deep.equal([
+      undefined,
+      undefined,
+    ]);
+  });
+
   it("forgets a request that the wrong store delivered before the mismatch was found", async () => {
     await breaches(() => {});
     const guard = await open();

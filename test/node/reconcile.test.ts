@@ -8,6 +8,7 @@ import { reconcile, type ReconcileOptions } from "../../src/node/storage/reconci
 import { signMessage, type SignedMessage } from "../../src/streams/envelope.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { codeOf } from "../support/errors.js";
+import { rosterCluster } from "../support/rosters.js";
 import { memoryCluster } from "./memory-cluster.js";
 
 const { cluster, keys } = memoryCluster();
@@ -50,6 +51,27 @@ describe("the journal against the streams", () => {
     expect(await again(said[6], said[5], said[3])).to.deep.equal([]);
     expect(await again(said[2], said[5], said[0])).to.deep.equal([4, 5, 7]);
     expect(await again()).to.deep.equal([1, 2, 3, 4, 5, 6, 7]);
+  });
+
+  it("publishes no evicted message again, also behind an earlier one that was stored again", async () => {
+    const lostSince = async (sinceMs: number, share?: SignedMessage): Promise<number[]> => {
+      const usage = { since: new Date(sinceMs).toISOString(), evicts: true };
+      const lost = await reconcile({
+        node: "n1",
+        cluster: rosterCluster(),
+        journal,
+        lastKeyEvent: said[3],
+        reader: {
+          last: (stream: string) => Promise.resolve(stream === shares ? share : undefined),
+          state: () => Promise.resolve({ first: 50, last: 99, usage }),
+        },
+        outbox: { published: 7, publish: () => undefined },
+      } as unknown as ReconcileOptions);
+      return lost.map(({ n }) => n);
+    };
+    expect(await lostSince(Date.now())).to.deep.equal([]);
+    expect(await lostSince(Date.now(), said[2])).to.deep.equal([]);
+    expect(await lostSince(0, said[2])).to.deep.equal([2, 5, 6, 7]);
   });
 
   it("refuses another message of the same number, also where the journal's is of another stream", async () => {

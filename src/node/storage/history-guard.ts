@@ -28,6 +28,8 @@ const guarded = [streamNames.requests, streamNames.keys] as const;
 /** How long a mismatch is rechecked. A partitioned leader steps down within this time. */
 const recheckMs = 10_000;
 const recheckIntervalMs = 500;
+/** The key of `#isRolledBack` in the file. Earlier releases ignore it. */
+const rolledBack = "rolledBack";
 
 /** The last known position in a stream, and the hash of the message there. */
 class Mark {
@@ -84,6 +86,8 @@ export class HistoryGuard {
   /** Set if two signed requests had the same sequence number. Only a restart clears it. */
   #conflict: HsmError | undefined;
   #mismatch: HsmError | undefined;
+  /** Whether THSM_REQ evicts and has a confirmed mismatch. Refused requests will evict the evidence, which must not end it. */
+  #isRolledBack = false;
   #comparing: Promise<void> | undefined;
   /** Settles when a suspected mismatch is confirmed or dismissed. */
   #recheck: Promise<void> | undefined;
@@ -106,6 +110,7 @@ export class HistoryGuard {
     const marks = bytes && unlessRefused(() => parseMarks(bytes));
     const guard = new HistoryGuard(options, marks ?? new Map());
     guard.#written = bytes?.toString("utf8") ?? "";
+    guard.#isRolledBack = marks !== undefined && guard.#written.includes(rolledBack);
     if (bytes !== undefined && marks === undefined)
       guard.damage = `${path} was damaged, so a rollback of the streams before this start could go unnoticed`;
     return guard;
@@ -251,12 +256,15 @@ export class HistoryGuard {
     const { log } = this.#options;
     const before = this.#mismatch;
     this.#mismatch = found;
+    const evicts = this.usage.get(streamNames.requests)?.evicts === true;
+    const isOfRequests = found?.message.includes(streamNames.requests) === true;
+    this.#isRolledBack = isOfRequests && (evicts || this.#isRolledBack);
     if (found !== undefined && found.message !== before?.message) {
       log.error({ event: "history-broken", error: describeError(found) }, "history broken");
     }
     if (found === undefined && before !== undefined)
       log.info({ event: "history-is-whole-again" }, "the audit log is consistent again");
-    if (this.breach === undefined) await this.#write();
+    if (this.breach === undefined || this.#isRolledBack) await this.#write();
   }
 
   async #compare(
@@ -344,9 +352,11 @@ export class HistoryGuard {
     for (const one of isRedated && unmarked !== undefined ? [marked, unmarked] : [marked]) {
       const { seq, hash } = one;
       if (state.last < seq) return shortened(stream, state, seq);
-      // A rotation has removed it.
-      if (seq === 0 || seq < state.first) continue;
-      const stored = await this.#requestHashAt(reader, seq);
+      // Rotation, trimming or eviction may have removed it, also since `state` was read.
+      const isRemoved = seq < Math.max(1, state.first);
+      const stored = isRemoved ? "" : await this.#requestHashAt(reader, seq);
+      if (this.#isRolledBack && seq > 0 && stored === "") return replaced(stream, seq);
+      if (isRemoved) continue;
       const isComparable = hash !== "" && stored !== "";
       // If the request cannot be compared, the creation time is the only evidence.
       if (isComparable ? stored !== hash : isRedated) return replaced(stream, seq);
@@ -375,7 +385,10 @@ export class HistoryGuard {
   }
 
   async #writeNow(): Promise<void> {
-    const text = JSON.stringify(Object.fromEntries(this.#marks));
+    const text = JSON.stringify({
+      ...Object.fromEntries(this.#marks),
+      [rolledBack]: this.#isRolledBack || undefined,
+    });
     if (text === this.#written) return;
     const path = fileIn(this.#options.dataDir);
     try {

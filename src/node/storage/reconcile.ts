@@ -102,12 +102,13 @@ export async function reconcile(options: ReconcileOptions): Promise<readonly Jou
       : Infinity;
   const entries = await allOf(journal, { from: behind, since });
   const absent = entries.filter(({ n }) => n <= outbox.published);
-  // A stream that has an earlier message of this node cannot have trimmed the later ones.
+  // A stream that has an earlier message of this node cannot have trimmed the later ones. One that evicts may have
+  // lost them all, and then stored an earlier one again.
   const starts = new Map<string, number>();
   for (const stream of [streamNames.shares, streamNames.audit]) {
-    const mayBeTrimmed = cluster.roster !== undefined && absent.length > 0 && behind(stream) === 1;
+    const mayBeTrimmed = cluster.roster !== undefined && absent.length > 0;
     const state = mayBeTrimmed ? await reader.state(stream) : undefined;
-    if (state !== undefined && state.first > 1)
+    if (state !== undefined && state.first > 1 && (behind(stream) === 1 || state.usage?.evicts))
       starts.set(stream, Date.parse(state.usage?.since ?? ""));
   }
   const recent = absent.filter(
