@@ -151,6 +151,30 @@ describe("the look for shares that were used", () => {
     await later("the end", () => said.includes("n3 withdrawn not-stored"));
   });
 
+  for (const isEvicted of [true, false]) {
+    const title = isEvicted
+      ? "suspects no node whose share was evicted with the signature's other shares"
+      : "suspects a node whose share is missing beside the signature's other shares";
+    it(title, async () => {
+      const sibling = use("n1", 1);
+      store(sibling);
+      await pass(1);
+      if (isEvicted) stored.clear();
+      const subject = "thsm.v1.share.n3.alice.session.rid";
+      const message = assembleMessage("THSM_SHARE", subject, Buffer.from(subject), signature);
+      const subjects = [subject, sibling[0]!.subject];
+      check.watch(
+        { body: bodyOf("n3"), hash: message.hash, message },
+        message,
+        undefined,
+        subjects,
+      );
+      await serve("n3", 5);
+      for (let i = 0; i < 70; i++) await pass(10);
+      expect(said).to.deep.equal(isEvicted ? [] : ["n3 suspect not-stored"]);
+    });
+  }
+
   it("waits for a node whose own link may be dead", async () => {
     use("n3", 1);
     store(use("n1", 1));

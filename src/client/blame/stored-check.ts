@@ -20,6 +20,8 @@ interface WatchedShare extends UsedShare {
   readonly hash: string;
   /** The subject is a reusable slot, so it may hold an earlier or a later answer. */
   readonly isInSlot: boolean;
+  /** The subjects of the other shares of the same signature. */
+  readonly siblings: readonly string[];
 }
 
 /** A share that is being checked. */
@@ -98,12 +100,18 @@ export class StoredCheck {
     this.#timer.unref();
   }
 
-  /** Registers a share that was used. `slot` is the slot of its request, if it has one. */
-  watch({ body, hash, message }: Answer, request: SignedMessage, slot?: Slot): void {
+  /** Registers a share that was used. `slot` is the slot of its request, and `subjects` are those of the quorum's shares. */
+  watch(
+    { body, hash, message }: Answer,
+    request: SignedMessage,
+    slot?: Slot,
+    subjects: readonly string[] = [],
+  ): void {
     const { node, rid, key, party, n, time } = body;
     const { subject } = message;
     const times = { signedMs: Date.parse(time), seenMs: this.#now() };
-    const used = { node, subject, hash, n, ...times, isInSlot: slot !== undefined };
+    const siblings = subjects.filter((one) => one !== subject);
+    const used = { node, subject, hash, n, ...times, siblings, isInSlot: slot !== undefined };
     if (this.#isUnsampled(used.seenMs)) {
       this.#remember(used);
       return;
@@ -282,8 +290,8 @@ export class StoredCheck {
     return due.earlierMs !== undefined && this.#stored.wasSignedBy(due, due.earlierMs);
   }
 
-  /** Whether repeated reads all find the newer share, but not this one. */
-  async #isAbsent({ subject }: PendingCheck, newer: UsedShare): Promise<boolean> {
+  /** Whether repeated reads all find the newer share, but not this one, and eviction does not explain that. */
+  async #isAbsent({ subject, siblings }: PendingCheck, newer: UsedShare): Promise<boolean> {
     // A message that was already on the subject answers an earlier request in the same slot.
     const wanted = [subject, newer.subject].map((one) => this.#lastSeq.get(one) ?? 0);
     const lastOn = async (one: string): Promise<number> =>
@@ -294,7 +302,8 @@ export class StoredCheck {
         const [before = 0, known = 0] = wanted;
         if (last > before || lastNewer < Math.max(1, known)) return false;
       }
-      return true;
+      // A client cannot ask where the stream begins. Eviction removes the shares of one signature together.
+      return siblings.length === 0 || (await Promise.all(siblings.map(lastOn))).some(Boolean);
     } catch {
       // NATS did not answer, which proves nothing.
       return false;

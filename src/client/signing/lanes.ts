@@ -180,11 +180,14 @@ export class Lanes {
     try {
       const outcome = await running;
       bus.calls.nodes.observe(outcome.elapsedMs);
-      for (const [answer, request] of run.contributions(outcome.quorum)) {
+      const contributions = [...run.contributions(outcome.quorum)];
+      const subjects = contributions.map(([{ message }]) => message.subject);
+      for (const [answer, request] of contributions) {
         bus.storedCheck.watch(
           answer,
           request,
           asked.find(({ message }) => message === request)?.slot,
+          subjects,
         );
       }
       const result = {
