@@ -1,8 +1,8 @@
 /** @module Reads and checks the receipts of archiving auditors, for agents, nodes, auditors and `thsm status`. */
 import { hash as digestOf } from "node:crypto";
 import { checkpointIn, signedBy } from "../checkpoint/checkpoint-note.js";
-import { GrowingTree } from "../checkpoint/merkle.js";
 import { parseNote } from "../checkpoint/note.js";
+import { RequestTree } from "../checkpoint/request-tree.js";
 import { unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { dayMs } from "../util/durations.js";
@@ -75,14 +75,12 @@ export function fractionOf(state: StreamState | undefined, entries: number): num
 export function witnessedTree(
   cluster: Cluster,
   { checkpoint, subtrees }: Pick<Archived, "checkpoint" | "subtrees">,
-): GrowingTree | undefined {
+): RequestTree | undefined {
   return unlessRefused(() => {
     const note = parseNote(checkpoint);
-    const { size, root } = checkpointIn(cluster, note);
-    const tree = new GrowingTree(
-      size,
-      subtrees.map((one) => Buffer.from(one, "hex")),
-    );
+    const { size, root, skipped } = checkpointIn(cluster, note);
+    const hashes = subtrees.map((one) => Buffer.from(one, "hex"));
+    const tree = new RequestTree(skipped, { size, subtrees: hashes });
     const signers = signedBy(cluster, note);
     const hasMajority = cluster.rosters.some(
       ({ parties }) =>

@@ -67,6 +67,14 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "A saved checkpoint is signed by a node, but `THSM_AUDIT` has no such checkpoint from that node. The stream was truncated or replaced.",
     altered,
   ),
+  AUDIT_CHECKPOINT_NOT_COMPARED: of(
+    "The newest checkpoint covers missing requests, and no majority of the nodes has published a later tree to continue from.",
+    "Add the missing requests with `--archive` or `--with`. If they were evicted, repeat the audit after the next checkpoint.",
+  ),
+  AUDIT_CHECKPOINT_RESTARTED: of(
+    "Requests were evicted before a majority of the nodes had read them, so the nodes started a new Merkle tree. Later checkpoints do not cover the earlier requests.",
+    "Keep your last saved checkpoint from before the restart. Check that a flood or an outage of the nodes explains the restart, because a compromised NATS server can also cause one.",
+  ),
   AUDIT_NODE_INCONSISTENT: of(
     "A node reports that `THSM_REQ` no longer matches what it read earlier. The node has stopped signing checkpoints.",
     altered,

@@ -254,7 +254,7 @@ export class Audit {
       this.#report({ code: "AUDIT_EXPORT_DAMAGED", seq: [], ...one });
     }
     this.#trimming.finish();
-    this.#checkpoints.finish();
+    this.#checkpoints.finish(this.#bounds.THSM_REQ.last);
     this.#sessions.finish((nodes) => this.#checkpoints.attestedMs(nodes));
     this.#chainHeads = this.#chains.finish(this.#beginning() === "trimmed");
     for (const { message, body } of this.#keys.activations()) {
@@ -386,6 +386,7 @@ export class Audit {
         this.#signings.closing({ message, body });
         return;
       case "checkpoint":
+      case "checkpoint-tree":
         this.#checkpoints.event({ message, body });
         return;
       case "inconsistent":

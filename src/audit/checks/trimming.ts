@@ -1,5 +1,5 @@
 /** @module Works out from the receipts on THSM_KEY how far each stream may have been trimmed. */
-import type { GrowingTree } from "../../checkpoint/merkle.js";
+import type { RequestTree } from "../../checkpoint/request-tree.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Roster } from "../../identity/roster.js";
 import type { ClusterEvent } from "../../streams/cluster-events.js";
@@ -53,7 +53,7 @@ export class Trimming {
   }
 
   /** The tree of the first receipt's checkpoint that covers at least this many requests. */
-  treeCovering(size: number): GrowingTree | undefined {
+  treeCovering(size: number): RequestTree | undefined {
     for (const receipt of this.#audited ? [this.#audited.receipt] : this.#receipts) {
       if (rangeOf(receipt, "THSM_REQ").last < size) continue;
       const tree = witnessedTree(this.#cluster, receipt);
