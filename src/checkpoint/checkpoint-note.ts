@@ -23,11 +23,15 @@ export async function readCheckpoint(path: string): Promise<Note> {
   }
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` unless the note is a checkpoint of this cluster */
-export function checkpointIn({ name }: Cluster, { text }: Note): Checkpoint {
+/**
+ * `skipped` is that of the checkpoint's `RequestTree`.
+ * @throws HsmError `ERR_INVALID_ARGUMENT` unless the note is a checkpoint of this cluster
+ */
+export function checkpointIn({ name }: Cluster, { text }: Note): Checkpoint & { skipped: number } {
   const checkpoint = parseCheckpoint(text);
-  const origin = originOf(name);
-  if (checkpoint.origin === origin) return checkpoint;
+  const skipped = Number(/\/([1-9]\d{0,14})$/.exec(checkpoint.origin)?.[1] ?? 1) - 1;
+  const origin = originOf(name, Math.min(skipped, checkpoint.size));
+  if (checkpoint.origin === origin) return { ...checkpoint, skipped };
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
     `the checkpoint's origin is ${checkpoint.origin}, not ${origin}`,

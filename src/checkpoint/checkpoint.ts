@@ -13,12 +13,13 @@ const stream = "THSM_REQ";
 const form = /^([^\n]+)\n(0|[1-9]\d{0,15})\n([A-Za-z0-9+/]{43}=)\n$/;
 
 export interface Checkpoint extends TreeHead {
-  /** `<cluster>/THSM_REQ`. */
+  /** As `originOf` returns it. */
   readonly origin: string;
 }
 
-export function originOf(clusterName: string): string {
-  return `${clusterName}/${stream}`;
+/** A tree that skips entries is another log, whose origin ends with the number of its first entry. */
+export function originOf(clusterName: string, skipped: number = 0): string {
+  return `${clusterName}/${stream}${skipped > 0 ? `/${skipped + 1}` : ""}`;
 }
 
 /** The leaf of a message, by its hash (lower-case hex). */

@@ -9,8 +9,8 @@ export const hashLength = 32;
 const leafPrefix = Buffer.of(0);
 const nodePrefix = Buffer.of(1);
 
-/** Returns the hash of leaf `index`, counted from 0. */
-export type LeafHashes = (index: number) => Uint8Array;
+/** Returns the hash of leaf `index`, counted from 0. The subtrees of `base` replace its leaves, which may be lost. */
+export type LeafHashes = ((index: number) => Uint8Array) & { readonly base?: GrowingTree };
 
 export function leafHash(entry: Uint8Array): Buffer {
   return createHash("sha256").update(leafPrefix).update(entry).digest();
@@ -65,6 +65,13 @@ export class GrowingTree {
       this.#size += leaves;
       rest -= leaves;
     }
+  }
+
+  /** The tree of those leaves from `from` to `to` − 1 that this one has. They must be whole subtrees. */
+  slice(from: number, to: number): GrowingTree {
+    const size = Math.max(0, Math.min(to, this.#size) - from);
+    const first = onesOf(from);
+    return new GrowingTree(size, this.#subtrees.slice(first, first + onesOf(size)));
   }
 
   /** The root of the empty tree is the hash of the empty string. */
@@ -155,8 +162,8 @@ export function isConsistent(
 
 /** Root of the leaves `from`…`to` − 1. */
 function subtreeHash(from: number, to: number, leaves: LeafHashes): Buffer {
-  const tree = new GrowingTree();
-  for (let index = from; index < to; index++) tree.append(leaves(index));
+  const tree = leaves.base?.slice(from, to) ?? new GrowingTree();
+  for (let index = from + tree.size; index < to; index++) tree.append(leaves(index));
   return tree.root();
 }
 

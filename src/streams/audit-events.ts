@@ -180,6 +180,21 @@ export class NodeCheckpoint extends NodeEvent {
   @IsText(1000) readonly note!: string;
 }
 
+/**
+ * A checkpoint with the roots of its full subtrees, from which others continue after eviction. It has its own type,
+ * because release 0.3.0 rejects a further field in a `checkpoint`, and the origin of a restarted tree.
+ */
+export class NodeTree extends NodeEvent {
+  @Equals("checkpoint-tree") readonly type = "checkpoint-tree";
+  @IsCount() readonly size!: number;
+  @IsText(1000) readonly note!: string;
+  @IsList(/^[0-9a-f]{64}$/, 1, 53, 64) readonly subtrees!: string[];
+}
+
+export function isCheckpoint(event: AuditEvent): event is NodeCheckpoint | NodeTree {
+  return event.type === "checkpoint" || event.type === "checkpoint-tree";
+}
+
 /** An entry of THSM_REQ has changed, so the node stops signing checkpoints. */
 export class NodeInconsistent extends NodeEvent {
   @Equals("inconsistent") readonly type = "inconsistent";
@@ -200,6 +215,7 @@ export type AuditEvent =
   | NodeCleared
   | Rotated
   | NodeCheckpoint
+  | NodeTree
   | NodeInconsistent;
 
 export const auditEvents: {
@@ -216,5 +232,6 @@ export const auditEvents: {
   "node-cleared": NodeCleared,
   rotated: Rotated,
   checkpoint: NodeCheckpoint,
+  "checkpoint-tree": NodeTree,
   inconsistent: NodeInconsistent,
 };

@@ -4,7 +4,7 @@
 import { HsmError } from "../errors.js";
 import type { Cluster, Member, Role } from "../identity/cluster.js";
 import { parseJson, validated } from "../validation/validate.js";
-import { auditEvents, type AuditEvent } from "./audit-events.js";
+import { auditEvents, isCheckpoint, type AuditEvent } from "./audit-events.js";
 import { Heartbeat, NodeReport, CapabilityAnnouncement } from "./beats.js";
 import { verifyMessage, type SignedMessage } from "./envelope.js";
 import { maxInputBytes } from "./fields.js";
@@ -132,9 +132,9 @@ export function readAuditEvent(message: SignedMessage): AuditEvent | undefined {
   const isOfNode = body.type === "misbehaviour" || body.type === "node-cleared";
   if (subject.kind === "client-audit" && !isOfNode) {
     requireAgreement(message, { client: subject.client, session: subject.session }, body);
-  } else if (subject.kind === "node-audit" && !isOfNode && body.type !== "checkpoint") {
+  } else if (subject.kind === "node-audit" && !isOfNode && !isCheckpoint(body)) {
     requireAgreement(message, { node: subject.node }, body);
-  } else if (subject.kind === "node-checkpoint" && body.type === "checkpoint") {
+  } else if (subject.kind === "node-checkpoint" && isCheckpoint(body)) {
     requireAgreement(message, { node: subject.node }, body);
   } else if (subject.kind === "blame" && body.type === "misbehaviour") {
     requireAgreement(message, { client: subject.client, node: subject.node }, body);

@@ -68,14 +68,15 @@ describe("checkpoints", () => {
     ]);
   });
 
-  it("are compared at once, however many entries a sequence number leaves out", async () => {
+  it("are judged at once, however many entries a sequence number leaves out", async () => {
     const { history } = begin();
     const [last, size] = [history.streams.THSM_REQ.at(-1), 2 ** 52];
     if (last === undefined) throw new RangeError("no request");
     last.seq = size;
     publish(history, "ada", noteOf(history, "ada", size), size);
-    const { codes } = await audited(history);
-    expect(codes).to.include.members(["AUDIT_CHECKPOINT_WRONG_ROOT", "AUDIT_SEQUENCE_GAP"]);
+    const { codes, summary } = await audited(history);
+    expect(codes).to.include("AUDIT_SEQUENCE_GAP").and.not.include("AUDIT_CHECKPOINT_WRONG_ROOT");
+    expect(summary.byCode.AUDIT_CHECKPOINT_NOT_COMPARED).to.equal(1);
   });
 
   it("tell that a node refuses because of another history", async () => {

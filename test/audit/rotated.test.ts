@@ -115,8 +115,8 @@ describe("entries that an operator let go of", () => {
     expect((await audited(history)).codes).to.deep.equal([]);
     cut(history, 4);
     const { findings } = await audited(history);
-    const wrong = findings.filter(({ code }) => code === "AUDIT_CHECKPOINT_WRONG_ROOT");
-    expect(wrong.map(({ node }) => node)).to.have.members([...history.nodes]);
+    const codes = findings.map(({ code }) => code).filter((code) => code.includes("CHECKPOINT"));
+    expect(codes).to.deep.equal(["AUDIT_CHECKPOINT_NOT_COMPARED"]);
     rotated(history, ["THSM_REQ 3 5"]);
     expect((await audited(history)).codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
   });

@@ -15,7 +15,7 @@ import {
   originOf,
   parseCheckpoint,
 } from "../../src/checkpoint/checkpoint.js";
-import { GrowingTree } from "../../src/checkpoint/merkle.js";
+import { RequestTree } from "../../src/checkpoint/request-tree.js";
 import { parseNote } from "../../src/checkpoint/note.js";
 import { IdentityKey } from "../../src/identity/identity-key.js";
 import { silentLogger } from "../../src/log.js";
@@ -41,7 +41,7 @@ const unexpected = (error: Error): void => {
   throw error;
 };
 const rootOf = (hashes: readonly string[]): string => {
-  const tree = new GrowingTree();
+  const tree = new RequestTree();
   for (const hash of hashes) tree.append(hash === "" ? emptyLeaf : leafOfMessage(hash));
   return tree.root().toString("hex");
 };
@@ -85,7 +85,7 @@ describe("the record of requests", () => {
     RequestLog.open({
       gatherMs: 1,
       path: join(dir, "requests"),
-      tree: new GrowingTree(),
+      tree: new RequestTree(),
       onNext,
       onFailure: unexpected,
     });
@@ -127,6 +127,31 @@ describe("the record of requests", () => {
     expect((await stat(join(dir, "requests"))).size).to.equal(0);
     await log.take({ ...leaf(1), storedAt: 0 });
     expect([log.tree.size, log.missing]).to.deep.equal([1, 2]);
+    await log.close();
+  });
+
+  it("jumps without filling or reading the gap, also if a crash has lost the new tree", async () => {
+    const log = await openLog();
+    const skipped = 2 ** 32;
+    await log.take({ ...leaf(1), storedAt: 0 });
+    await log.skipTo(new RequestTree(skipped));
+    await log.take({ ...leaf(skipped + 1), storedAt: 0 });
+    await log.close();
+    expect((await stat(join(dir, "requests"))).blocks).to.be.below(1024);
+    const again = await openLog();
+    expect(again.tree.size).to.equal(1);
+    await again.skipTo(new RequestTree(skipped));
+    expect(again.tree.root()).to.deep.equal(log.tree.root());
+    await again.close();
+  });
+
+  it("goes back to a smaller tree with the leaves that it has, and accepts no others", async () => {
+    const log = await openLog();
+    await Promise.all([1, 2, 3, 4].map((seq) => log.take({ ...leaf(seq), storedAt: 0 })));
+    const skipping = log.skipTo(new RequestTree(2));
+    await failure(log.take({ seq: 4, hash: hashOf(5), storedAt: 0 }), "ERR_AUDIT_MISMATCH");
+    await skipping;
+    expect(log.tree.root().toString("hex")).to.equal(rootOf(["", "", hashOf(3), hashOf(4)]));
     await log.close();
   });
 

@@ -518,6 +518,19 @@ export const examples: Readonly<Record<string, Example>> = {
     subject: "thsm.v1.audit.node.n1",
     body: { version: 1, type: "node-started", node: "n1", boot: id, time, ...chain },
   },
+  "checkpoint-tree": {
+    subject: "thsm.v1.audit.node.n1.checkpoint",
+    body: {
+      version: 1,
+      type: "checkpoint-tree",
+      node: "n1",
+      size: 2,
+      note: `test/THSM_REQ/2\n2\n${"A".repeat(43)}=\n\n\u2014 test/n1 ${"A".repeat(91)}=\n`,
+      subtrees: ["00".repeat(32)],
+      time,
+      ...chain,
+    },
+  },
   checkpoint: {
     subject: "thsm.v1.audit.node.n1.checkpoint",
     body: {

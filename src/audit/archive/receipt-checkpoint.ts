@@ -1,15 +1,15 @@
 /** @module Finds the checkpoint for a receipt, and the Merkle subtrees from which a node can continue it. */
 import { emptyLeaf, leafOfMessage } from "../../checkpoint/checkpoint.js";
 import { checkpointIn } from "../../checkpoint/checkpoint-note.js";
-import { GrowingTree } from "../../checkpoint/merkle.js";
 import { parseNote } from "../../checkpoint/note.js";
+import { RequestTree } from "../../checkpoint/request-tree.js";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Archived } from "../../streams/receipt-event.js";
 import { witnessedTree } from "../../streams/receipts.js";
 import { toHex } from "../../util/encoding.js";
 import { majorityOf } from "../../util/threshold.js";
-import { witnessedCheckpoint } from "../checkpoints/witnessed.js";
+import { treeAfterGap, witnessedCheckpoint } from "../checkpoints/witnessed.js";
 import type { HistorySource } from "../history/sources.js";
 
 type ReceiptCheckpoint = Pick<Archived, "checkpoint" | "subtrees">;
@@ -17,6 +17,7 @@ type ReceiptCheckpoint = Pick<Archived, "checkpoint" | "subtrees">;
 /**
  * The newest checkpoint with a majority from entry `from` of THSM_AUDIT on, if the requests in `source` give its root.
  * The tree continues from one of the `earlier` receipts, because an archive need not have the first requests.
+ * After a gap, it continues from a tree that the nodes have published.
  */
 export async function checkpointFor(
   source: HistorySource,
@@ -24,16 +25,19 @@ export async function checkpointFor(
   from: number,
   earlier: readonly ReceiptCheckpoint[],
 ): Promise<ReceiptCheckpoint | undefined> {
-  const checkpoint = await newestWitnessed(source, cluster, from);
+  const recent: HistorySource = { ...source, entries: (stream) => source.entries(stream, from) };
+  const checkpoint = await newestWitnessed(recent, cluster);
   if (checkpoint === undefined) return undefined;
-  const { size, root } = checkpointIn(cluster, parseNote(checkpoint));
-  for (const tree of [
-    ...earlier.flatMap((one) => witnessedTree(cluster, one) ?? []),
-    new GrowingTree(),
-  ]) {
+  const { size, root, skipped } = checkpointIn(cluster, parseNote(checkpoint));
+  const trees = earlier.flatMap((one) => witnessedTree(cluster, one) ?? []);
+  for (let tree of [...trees.filter((one) => one.skipped === skipped), new RequestTree(skipped)]) {
     for await (const entry of source.entries("THSM_REQ", tree.size + 1)) {
-      if (entry.seq > size || entry.seq !== tree.size + 1) break;
-      tree.append("message" in entry ? leafOfMessage(entry.message.hash) : emptyLeaf);
+      const before = Math.min(size, entry.seq - 1);
+      if (before > tree.size)
+        tree = (await treeAfterGap(recent, cluster, { size, skipped }, before)) ?? tree;
+      if (tree.size >= size || before > tree.size) break;
+      if (entry.seq > tree.size)
+        tree.append("message" in entry ? leafOfMessage(entry.message.hash) : emptyLeaf);
     }
     if (tree.size === size && tree.root().equals(root))
       return { checkpoint, subtrees: tree.subtrees.map((one) => toHex(one)) };
@@ -42,12 +46,10 @@ export async function checkpointFor(
 }
 
 async function newestWitnessed(
-  source: HistorySource,
+  recent: HistorySource,
   cluster: Cluster,
-  from: number,
 ): Promise<string | undefined> {
-  const requests = (await source.bounds()).THSM_REQ.last;
-  const recent: HistorySource = { ...source, entries: (stream) => source.entries(stream, from) };
+  const requests = (await recent.bounds()).THSM_REQ.last;
   const nodeSets = cluster.rosters
     .toReversed()
     .map(({ parties }) => parties.map(({ name }) => name).join());

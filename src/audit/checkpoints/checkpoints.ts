@@ -3,15 +3,16 @@
  * or in a saved file. Only a saved checkpoint reveals that all streams were truncated at the same moment.
  *
  * Memory is 32 bytes per request. A node's checkpoint is compared and dropped as soon as its requests have
- * been read.
+ * been read. After a gap, the tree continues from the next one that a majority of the nodes has published.
  */
 import { clusterNoteKey, isSignedBy, keysNamedIn } from "../../checkpoint/checkpoint.js";
-import { GrowingTree } from "../../checkpoint/merkle.js";
 import { parseNote, type Note } from "../../checkpoint/note.js";
+import { RequestTree } from "../../checkpoint/request-tree.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { rsaPublicKeyOf } from "../../keys/group-key.js";
-import type { NodeCheckpoint } from "../../streams/audit-events.js";
+import type { NodeCheckpoint, NodeTree } from "../../streams/audit-events.js";
+import { Witnesses } from "../../streams/witnesses.js";
 import { publicKeyDer } from "../../keys/public-key.js";
 import type { Read } from "../checks/admit.js";
 import { toHex } from "../../util/encoding.js";
@@ -23,12 +24,19 @@ import { StreamLeaves } from "./stream-leaves.js";
 /** A claimed root, from the audit log at `seq` or from a file. */
 interface Claim {
   readonly size: number;
+  readonly skipped: number;
   readonly root: string;
   readonly seq: readonly number[];
   readonly node?: string;
   readonly who: string;
   /** When the node signed it, by its clock. */
   readonly ms?: number;
+}
+
+/** A trusted tree, and a copy that has grown from it to the last compared checkpoint. */
+interface Base {
+  readonly start: RequestTree;
+  grown: RequestTree;
 }
 
 /** How many recent roots are cached, because other nodes may sign the same sizes. */
@@ -40,18 +48,19 @@ export class CheckpointCheck {
   readonly #keys: Pick<KeyHistory, "get">;
   readonly #kept: readonly Note[];
   readonly #leaves = new StreamLeaves();
-  /** Covers the leaves up to the largest checkpoint size so far. */
-  #tree = new GrowingTree();
-  /** The smallest tree whose root can be computed. Undefined if trimming has left none. */
-  #start: GrowingTree | undefined = new GrowingTree();
-  /** Size → root in hex, the oldest first. */
-  readonly #roots = new Map<number, string>();
+  readonly #witnesses: Witnesses;
+  #bases: Base[] = [];
+  /** The `skipped` of each known tree. A tree that only a minority has started is not compared. */
+  readonly #origins = new Set<number>();
+  /** `skipped size` → root in hex, the oldest first. */
+  readonly #roots = new Map<string, string>();
+  /** Node → its last note, which its next event may repeat with the subtrees. */
+  readonly #notes = new Map<string, string>();
+  #largestCompared = 0;
   /** Claims that cannot be compared yet. */
   readonly #claims: Claim[] = [];
   /** `node text` for each signature on a saved checkpoint whose event has not been read yet. */
   readonly #unrecorded: Set<string>;
-  /** Signers whose roots cannot be compared because the first requests are missing. Each is reported only once. */
-  readonly #incomparable = new Set<string | undefined>();
   /** Node → when it last signed a root that matches THSM_REQ. */
   readonly #attestedAt = new Map<string, number>();
 
@@ -66,23 +75,32 @@ export class CheckpointCheck {
     this.#cluster = cluster;
     this.#report = report;
     this.#kept = kept;
+    this.#witnesses = new Witnesses(cluster);
+    this.startAt(new RequestTree());
     this.#unrecorded = new Set(
       kept.flatMap((note) => signedBy(cluster, note).map((node) => `${node} ${note.text}`)),
     );
   }
 
   /** Call this before the first entry if earlier ones were trimmed, with a receipt's tree that covers those. */
-  startAt(tree: GrowingTree | undefined): void {
-    this.#start = tree;
-    this.#tree = new GrowingTree(tree?.size, tree?.subtrees);
+  startAt(tree: RequestTree | undefined): void {
+    if (tree === undefined) return;
+    this.#origins.add(tree.skipped);
+    this.#bases.push({ start: tree, grown: tree.copy() });
   }
 
   /** Adds the next entry of THSM_REQ. `hash` is undefined for a malformed entry. */
   entry(seq: number, hash: string | undefined): void {
+    const before = this.#leaves.size;
+    if (seq > before + 1)
+      this.#bases = this.#bases.filter(({ start: { size } }) => size <= before || size >= seq - 1);
     this.#leaves.entry(seq, hash);
   }
 
-  event({ message, body: { node, size, note, time } }: Read<NodeCheckpoint>): void {
+  event({
+    message,
+    body: { type, node, size, note, time },
+  }: Read<NodeCheckpoint | NodeTree>): void {
     const who = `node ${node} at ${time}`;
     const where = { seq: [message.seq], node, who, ms: Date.parse(time) };
     try {
@@ -95,55 +113,80 @@ export class CheckpointCheck {
         );
       }
       this.#unrecorded.delete(`${node} ${read.text}`);
-      const claim = { ...where, size, root: toHex(checkpoint.root) };
-      const root = this.#rootOf(size);
+      const claim = { ...where, size, skipped: checkpoint.skipped, root: toHex(checkpoint.root) };
+      if (this.#baseOf(claim) === undefined)
+        this.#continueFrom(this.#witnesses.add(message), claim);
+      if (type === "checkpoint-tree" && this.#notes.get(node) === note) return;
+      this.#notes.set(node, note);
+      const root = this.#rootOf(claim);
       if (root === undefined) this.#claims.push(claim);
       else this.#compare(claim, root);
     } catch (error) {
       const why = reasonOf(error);
-      this.#reportFinding(
-        "AUDIT_CHECKPOINT_BAD",
-        { ...where, size, root: "" },
-        `is invalid: ${why}`,
-      );
+      this.#reportFinding("AUDIT_CHECKPOINT_BAD", where, `is invalid: ${why}`);
     }
   }
 
-  /** After the last entry. */
-  finish(): void {
+  #continueFrom(tree: RequestTree | undefined, claim: Claim): void {
+    if (tree === undefined) return;
+    const { skipped } = tree;
+    if (!this.#origins.has(skipped)) {
+      this.startAt(new RequestTree(skipped));
+      const text = `a majority of the nodes started a new tree, whose checkpoints cover only the requests after entry ${skipped} of THSM_REQ`;
+      this.#report({
+        code: "AUDIT_CHECKPOINT_RESTARTED",
+        stream: "THSM_REQ",
+        seq: [skipped],
+        text,
+      });
+    }
+    const isInGap = this.#leaves.gapEnd(tree.size) > tree.size;
+    if (!isInGap && this.#baseOf(claim) === undefined) this.startAt(tree);
+  }
+
+  /** Call this after the last entry. The stream ends at `last`, even if eviction has overtaken its reader. */
+  finish(last: number): void {
     const files = this.#kept.map((note) => this.#readKept(note));
     const claims = [...this.#claims, ...files.filter((claim) => claim !== undefined)];
-    const tree = new GrowingTree(this.#start?.size, this.#start?.subtrees);
+    for (const base of this.#bases) base.grown = base.start.copy();
+    let newest: Claim | undefined;
     for (const claim of claims.toSorted((one, other) => one.size - other.size)) {
-      if (claim.size > this.#leaves.size) {
+      if (claim.size > Math.max(last, this.#leaves.size)) {
         const what = `covers ${claim.size} requests, but THSM_REQ has only ${this.#leaves.size}: the stream was truncated`;
         this.#reportFinding("AUDIT_CHECKPOINT_BEYOND_STREAM", claim, what, claim.root);
         continue;
       }
-      if (this.#start === undefined || claim.size < this.#start.size) {
+      const root = this.#rootOf(claim);
+      if (root !== undefined) this.#compare(claim, root);
+      else if (claim.node === undefined) {
         // The caller asked for a saved checkpoint to be compared, so it must not pass in silence.
-        if (claim.node === undefined)
-          this.#reportFinding(
-            "AUDIT_CHECKPOINT_BAD",
-            claim,
-            "cannot be compared, because its requests were trimmed: add the archive with --archive",
-          );
-        continue;
-      }
-      this.#leaves.grow(tree, claim.size);
-      this.#compare(claim, toHex(tree.root()));
+        const what =
+          "cannot be compared, because its requests were trimmed or evicted: add the archive with --archive";
+        this.#reportFinding("AUDIT_CHECKPOINT_BAD", claim, what);
+      } else if (this.#origins.has(claim.skipped)) newest = claim;
     }
+    // The gap itself is a finding, unless receipts cover it.
+    if (newest !== undefined && newest.size > this.#largestCompared)
+      this.#reportFinding("AUDIT_CHECKPOINT_NOT_COMPARED", newest, "covers missing requests");
   }
 
-  /** Undefined if the requests have not been read yet, or if the root is no longer cached. */
-  #rootOf(size: number): string | undefined {
-    if (this.#start === undefined) return undefined;
-    const known = this.#roots.get(size);
-    if (known !== undefined || size < this.#tree.size || size > this.#leaves.size) return known;
-    this.#leaves.grow(this.#tree, size);
-    const root = toHex(this.#tree.root());
-    this.#roots.set(size, root);
-    const [oldest = size] = this.#roots.keys();
+  /** A tree from which the claimed one can be computed, without a gap among the requests that have been read. */
+  #baseOf({ size, skipped }: Claim): Base | undefined {
+    const gapEnd = size > this.#leaves.size ? Infinity : this.#leaves.gapEnd(size);
+    return this.#bases.find(
+      ({ start }) => start.skipped === skipped && start.size >= gapEnd && start.size <= size,
+    );
+  }
+
+  /** Undefined if requests are missing or have not been read yet, or if the root is no longer cached. */
+  #rootOf(claim: Claim): string | undefined {
+    const name = `${claim.skipped} ${claim.size}`;
+    const [known, tree] = [this.#roots.get(name), this.#baseOf(claim)?.grown];
+    if (known !== undefined || tree === undefined || claim.size < tree.size) return known;
+    this.#leaves.grow(tree, claim.size);
+    const root = toHex(tree.root());
+    this.#roots.set(name, root);
+    const [oldest = name] = this.#roots.keys();
     if (this.#roots.size > rememberedRoots) this.#roots.delete(oldest);
     return root;
   }
@@ -155,14 +198,11 @@ export class CheckpointCheck {
 
   #compare(claim: Claim, root: string): void {
     const { node, ms = 0 } = claim;
+    this.#largestCompared = Math.max(this.#largestCompared, claim.size);
     if (root === claim.root) {
       if (node !== undefined)
         this.#attestedAt.set(node, Math.max(ms, this.#attestedAt.get(node) ?? 0));
       return;
-    }
-    if (this.#leaves.lacksBeginning && this.#start?.size === 0) {
-      if (this.#incomparable.has(node)) return;
-      this.#incomparable.add(node);
     }
     const what = `has the root ${claim.root} for ${claim.size} requests, but THSM_REQ has the root ${root}`;
     this.#reportFinding("AUDIT_CHECKPOINT_WRONG_ROOT", claim, what);
@@ -170,9 +210,9 @@ export class CheckpointCheck {
 
   #readKept(note: Note): Claim | undefined {
     const who = "the saved checkpoint";
-    const claim = { seq: [], who, size: 0, root: "" };
+    const claim = { seq: [], who };
     try {
-      const { size, root } = checkpointIn(this.#cluster, note);
+      const { size, root, skipped } = checkpointIn(this.#cluster, note);
       const signers = signedBy(this.#cluster, note);
       const keys = this.#keysOf(note);
       if (signers.length === 0 && keys.length === 0) {
@@ -183,7 +223,8 @@ export class CheckpointCheck {
         const what = `of ${size} requests is signed by node ${node}, but THSM_AUDIT has no such checkpoint from that node`;
         this.#reportFinding("AUDIT_CHECKPOINT_NOT_RECORDED", { ...claim, node }, what);
       }
-      return { ...claim, size, root: toHex(root) };
+      this.startAt(new RequestTree(skipped));
+      return { ...claim, size, skipped, root: toHex(root) };
     } catch (error) {
       this.#reportFinding("AUDIT_CHECKPOINT_BAD", claim, `is invalid: ${reasonOf(error)}`);
       return undefined;
@@ -213,7 +254,12 @@ export class CheckpointCheck {
     return named;
   }
 
-  #reportFinding(code: FindingCode, { seq, node, who }: Claim, what: string, basis = what): void {
+  #reportFinding(
+    code: FindingCode,
+    { seq, node, who }: Pick<Claim, "seq" | "node" | "who">,
+    what: string,
+    basis = what,
+  ): void {
     this.#report({
       code,
       basis: `${who} ${basis}`,

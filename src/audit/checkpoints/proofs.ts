@@ -8,8 +8,10 @@ import {
   inclusionProof,
   isConsistent,
   isIncluded,
+  type LeafHashes,
 } from "../../checkpoint/merkle.js";
 import { formatNote, parseNote, type Note } from "../../checkpoint/note.js";
+import { RequestTree } from "../../checkpoint/request-tree.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { carry, IsCarriedList, unpack, type CarriedMessage } from "../../streams/carried.js";
@@ -22,6 +24,7 @@ import { readSmallFile } from "../../util/small-file.js";
 import type { HistorySource } from "../history/sources.js";
 import { Equals, IsInt, IsString, MaxLength, Min } from "../../validation/validators.js";
 import { StreamLeaves } from "./stream-leaves.js";
+import { treeAfterGap } from "./witnessed.js";
 
 const longestNote = 64 * 1024;
 const IsNote = (): PropertyDecorator => (target, key) => {
@@ -75,7 +78,7 @@ export async function proveInclusion(
   which: string,
 ): Promise<Proof> {
   const { size } = checkpointIn(cluster, note);
-  const { leaves, found } = await readLeaves(source, size, which);
+  const { leaves, covered, found } = await readLeaves(source, cluster, note, which);
   const [one, another] = found;
   if (one === undefined || another !== undefined) {
     const what =
@@ -85,13 +88,14 @@ export async function proveInclusion(
     throw new HsmError("ERR_INVALID_ARGUMENT", `the checkpoint of ${size} requests covers ${what}`);
   }
   const { seq, message } = one;
+  if (seq <= covered) throw beforeGap(covered);
   const proof: Proof = {
     version: 1,
     type: "inclusion",
     checkpoint: formatNote(note),
     seq,
     messages: [carry(message)],
-    proof: base64(inclusionProof(seq - 1, size, (index) => leaves.at(index))),
+    proof: base64(inclusionProof(seq - 1, size, leaves)),
   };
   return selfChecked(cluster, proof);
 }
@@ -108,13 +112,15 @@ export async function proveConsistency(
     const text = `a checkpoint of ${to} requests cannot extend one of ${from}: specify the older checkpoint first; it must cover at least one request`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  const { leaves } = await readLeaves(source, to);
+  const { leaves, covered } = await readLeaves(source, cluster, newer);
+  const isRestarted = checkpointIn(cluster, older).origin !== checkpointIn(cluster, newer).origin;
+  if (from < covered || isRestarted) throw beforeGap(covered);
   const proof: Proof = {
     version: 1,
     type: "consistency",
     older: formatNote(older),
     newer: formatNote(newer),
-    proof: base64(consistencyProof(from, to, (index) => leaves.at(index))),
+    proof: base64(consistencyProof(from, to, leaves)),
   };
   return selfChecked(cluster, proof);
 }
@@ -184,7 +190,7 @@ function checkInclusion(
 function checkConsistency(cluster: Cluster, proof: ConsistencyProof): Proven {
   const [from, to] = [parseNote(proof.older), parseNote(proof.newer)];
   const [older, newer] = [checkpointIn(cluster, from), checkpointIn(cluster, to)];
-  if (!isConsistent(older, newer, bytes(proof.proof))) {
+  if (older.origin !== newer.origin || !isConsistent(older, newer, bytes(proof.proof))) {
     throw mismatch("the newer checkpoint does not extend the older one");
   }
   const text = `the checkpoint of ${newer.size} requests includes all ${older.size} requests of the older one, unchanged`;
@@ -196,11 +202,14 @@ interface Found {
   readonly message: SignedMessage;
 }
 
+/** Nothing can be proven about the first `covered` entries, because only their subtrees are known. */
 async function readLeaves(
   source: HistorySource,
-  size: number,
+  cluster: Cluster,
+  note: Note,
   which?: string,
-): Promise<{ leaves: StreamLeaves; found: readonly Found[] }> {
+): Promise<{ leaves: LeafHashes; covered: number; found: readonly Found[] }> {
+  const { size, skipped } = checkpointIn(cluster, note);
   const leaves = new StreamLeaves();
   const found: Found[] = [];
   for await (const entry of source.entries("THSM_REQ")) {
@@ -215,7 +224,20 @@ async function readLeaves(
   if (leaves.size < size) {
     throw mismatch(`THSM_REQ has only ${leaves.size} requests, but the checkpoint covers ${size}`);
   }
-  return { leaves, found };
+  const gapEnd = leaves.gapEnd(size);
+  const base =
+    gapEnd > skipped
+      ? await treeAfterGap(source, cluster, { size, skipped }, gapEnd)
+      : new RequestTree(skipped);
+  if (base === undefined)
+    throw mismatch(`entry ${gapEnd} of THSM_REQ is missing: add it with --archive or --with`);
+  const at = (index: number): Uint8Array => leaves.at(index);
+  return { leaves: Object.assign(at, { base }), covered: base.size, found };
+}
+
+function beforeGap(covered: number): HsmError {
+  const text = `after a gap or a restart, proofs for this checkpoint begin after entry ${covered} of THSM_REQ: specify only checkpoints from one side of the gap`;
+  return new HsmError("ERR_INVALID_ARGUMENT", text);
 }
 
 /** Verifies a new proof before it is returned. */

@@ -26,9 +26,12 @@ export class StreamLeaves {
     return this.#size;
   }
 
-  /** Whether the first entry is missing, which every root depends on. */
-  get lacksBeginning(): boolean {
-    return this.#runs[1]?.at === 0;
+  /** The last entry of the last gap that begins among the first `size` entries, or 0. */
+  gapEnd(size: number): number {
+    const index = this.#runAt(size - 1);
+    const [run, next] = [this.#runs[index], this.#runs[index + 1]];
+    if (run === undefined) return 0;
+    return next !== undefined && size - run.first > next.at - run.at ? next.first : run.first;
   }
 
   /** Adds the next entry. `hash` is undefined for a malformed entry, which gets the same leaf as a missing one. */
@@ -61,13 +64,8 @@ export class StreamLeaves {
   /** The leaf at `index`, and a lower bound on how often it repeats from there. */
   #from(index: number): { readonly leaf: Uint8Array; readonly count: number } {
     if (index >= this.#size) throw new RangeError(`no leaf ${index}`);
-    let [low, high] = [0, this.#runs.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((this.#runs[middle]?.first ?? 0) <= index) low = middle + 1;
-      else high = middle;
-    }
-    const [run, next] = [this.#runs[low - 1], this.#runs[low]];
+    const found = this.#runAt(index);
+    const [run, next] = [this.#runs[found], this.#runs[found + 1]];
     const place = (run?.at ?? 0) + index - (run?.first ?? 0);
     if (next !== undefined && place >= next.at) {
       return { leaf: emptyLeaf, count: next.first - index };
@@ -75,5 +73,16 @@ export class StreamLeaves {
     const at = (place % leavesPerChunk) * hashLength;
     const chunk = this.#chunks[Math.floor(place / leavesPerChunk)] ?? emptyLeaf;
     return { leaf: chunk.subarray(at, at + hashLength), count: 1 };
+  }
+
+  /** The position of the last run that starts at leaf `index` or before. */
+  #runAt(index: number): number {
+    let [low, high] = [0, this.#runs.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if ((this.#runs[middle]?.first ?? 0) <= index) low = middle + 1;
+      else high = middle;
+    }
+    return low - 1;
   }
 }

@@ -2,23 +2,15 @@
  * @module Finds the newest checkpoint that enough nodes have signed, so that it can be saved outside the
  * cluster.
  */
-import { isSignedBy, nodeNoteKey } from "../../checkpoint/checkpoint.js";
-import { formatNote, parseNote, type Note } from "../../checkpoint/note.js";
+import { formatNote, type Note } from "../../checkpoint/note.js";
+import type { RequestTree } from "../../checkpoint/request-tree.js";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { readAuditEvent, verifySender } from "../../streams/open.js";
-import type { Entry } from "../../streams/read.js";
-import { checkpointIn } from "../../checkpoint/checkpoint-note.js";
+import { signedIn, Witnesses } from "../../streams/witnesses.js";
 import type { HistorySource } from "../history/sources.js";
 
 /** How many checkpoints may wait for more signatures. A node may lag by this many intervals. */
 const maxOpen = 1024;
-
-interface Signed {
-  readonly node: string;
-  readonly size: number;
-  readonly note: Note;
-}
 
 interface Candidate {
   readonly size: number;
@@ -42,7 +34,7 @@ export async function witnessedCheckpoint(
   const newestOf = new Map<string, number>();
   let newest: { readonly text: string } & Candidate = { text: "", size: -1, lines: new Map() };
   for await (const entry of source.entries("THSM_AUDIT")) {
-    const signed = signedIn(cluster, entry);
+    const signed = "message" in entry ? signedIn(cluster, entry.message) : undefined;
     if (signed === undefined || signed.size < newest.size) continue;
     const { node, size, note } = signed;
     if (!counts(node, size)) continue;
@@ -72,21 +64,17 @@ export async function witnessedCheckpoint(
   );
 }
 
-/** A checkpoint that the node itself recorded and signed. */
-function signedIn(cluster: Cluster, entry: Entry): Signed | undefined {
-  if (!("message" in entry) || !entry.message.subject.endsWith(".checkpoint")) return undefined;
-  try {
-    const body = readAuditEvent(entry.message);
-    if (body?.type !== "checkpoint") return undefined;
-    const { identity } = verifySender(cluster, entry.message, body, "node");
-    const note = parseNote(body.note);
-    const { size } = checkpointIn(cluster, note);
-    const key = nodeNoteKey(cluster.name, body.node, identity);
-    const isOwn = note.signatures.length === 1 && isSignedBy(note, key);
-    return isOwn ? { node: body.node, size, note } : undefined;
-  } catch (error) {
-    // Skip invalid messages. The audit reports them.
-    if (error instanceof HsmError) return undefined;
-    throw error;
+/** The first tree of the checkpoint's origin that a majority has signed, and that has the entries up to `gapEnd`. */
+export async function treeAfterGap(
+  source: HistorySource,
+  cluster: Cluster,
+  { skipped, size }: Pick<RequestTree, "skipped" | "size">,
+  gapEnd: number,
+): Promise<RequestTree | undefined> {
+  const witnesses = new Witnesses(cluster);
+  for await (const entry of source.entries("THSM_AUDIT")) {
+    const tree = "message" in entry ? witnesses.add(entry.message) : undefined;
+    if (tree?.skipped === skipped && tree.size >= gapEnd && tree.size <= size) return tree;
   }
+  return undefined;
 }

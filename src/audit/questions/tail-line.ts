@@ -186,6 +186,8 @@ function describe(admitted: Admitted, names: TailContext): Description {
       };
     case "checkpoint":
       return { type, text: `signs a checkpoint of ${body.size} requests` };
+    case "checkpoint-tree":
+      return { type, text: `publishes the tree of its checkpoint of ${body.size} requests` };
     case "rejected":
       return { type, text: `key REJECTED, ${body.code}: ${body.reason}`, isFailure: true };
     case "abandoned":

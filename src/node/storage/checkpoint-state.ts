@@ -4,19 +4,12 @@
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { GrowingTree } from "../../checkpoint/merkle.js";
+import { RequestTree } from "../../checkpoint/request-tree.js";
 import { reasonOf } from "../../errors.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
+import { IsCount, MayBeAbsent } from "../../streams/fields.js";
 import { parseJson, validated } from "../../validation/validate.js";
-import {
-  Equals,
-  IsArray,
-  IsInt,
-  IsString,
-  Matches,
-  MaxLength,
-  Min,
-} from "../../validation/validators.js";
+import { Equals, IsArray, IsString, Matches, MaxLength } from "../../validation/validators.js";
 
 /** A tree that was signed. */
 export interface SignedHead {
@@ -27,7 +20,7 @@ export interface SignedHead {
 
 export interface CheckpointState {
   /** As at the last checkpoint. */
-  readonly tree: GrowingTree;
+  readonly tree: RequestTree;
   /** The last checkpoints, oldest first. */
   readonly signed: readonly SignedHead[];
   /** Why this node has stopped signing checkpoints, or "" if it has not. */
@@ -37,7 +30,8 @@ export interface CheckpointState {
 
 class StateFile {
   @Equals(1) readonly version: number = 1;
-  @IsInt() @Min(0) readonly size!: number;
+  @IsCount() readonly size!: number;
+  @MayBeAbsent() @IsCount() readonly skipped?: number | undefined;
   @IsArray() @Matches(/^[0-9a-f]{64}$/, { each: true }) readonly subtrees!: string[];
   /** Each element is "SIZE ROOT". */
   @IsArray() @Matches(/^\d{1,16} [0-9a-f]{64}$/, { each: true }) readonly signed!: string[];
@@ -57,14 +51,12 @@ export async function forgetCheckpoints(dataDir: string): Promise<void> {
 /** A damaged file counts as absent, because the tree can be rebuilt from the request hashes. */
 export async function readCheckpointState(path: string): Promise<CheckpointState> {
   const bytes = await readIfPresent(path);
-  const empty = { tree: new GrowingTree(), signed: [], conflict: "" };
+  const empty = { tree: new RequestTree(), signed: [], conflict: "" };
   if (bytes === undefined) return empty;
   try {
     const file = validated(StateFile, parseJson(bytes), "ERR_JOURNAL");
-    const tree = new GrowingTree(
-      file.size,
-      file.subtrees.map((one) => Buffer.from(one, "hex")),
-    );
+    const subtrees = file.subtrees.map((one) => Buffer.from(one, "hex"));
+    const tree = new RequestTree(file.skipped, { size: file.size, subtrees });
     const signed = file.signed.map((line) => {
       const [size = "", root = ""] = line.split(" ");
       return { size: Number(size), root };
@@ -83,6 +75,7 @@ export async function writeCheckpointState(path: string, state: CheckpointState)
   const file: StateFile = {
     version: 1,
     size: tree.size,
+    skipped: tree.skipped || undefined,
     subtrees: tree.subtrees.map((one) => Buffer.from(one).toString("hex")),
     signed: signed.map(({ size, root }) => `${size} ${root}`),
     conflict,
@@ -90,6 +83,6 @@ export async function writeCheckpointState(path: string, state: CheckpointState)
   await writeFileDurably(path, `${JSON.stringify(file)}\n`, 0o600);
 }
 
-export function hexOf(tree: GrowingTree): string {
+export function hexOf(tree: RequestTree): string {
   return tree.root().toString("hex");
 }

@@ -11,17 +11,18 @@ import {
   originOf,
   signCheckpoint,
 } from "../../checkpoint/checkpoint.js";
-import { GrowingTree } from "../../checkpoint/merkle.js";
 import { formatNote, type NoteKey } from "../../checkpoint/note.js";
+import { RequestTree } from "../../checkpoint/request-tree.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import type { Logger } from "../../log.js";
-import type { NodeCheckpoint, NodeInconsistent } from "../../streams/audit-events.js";
+import type { NodeCheckpoint, NodeInconsistent, NodeTree } from "../../streams/audit-events.js";
 import type { Delivery, Junk } from "../../streams/consume.js";
 import { formatVersion } from "../../streams/fields.js";
 import type { Entry } from "../../streams/read.js";
 import { formatSubject, streamNames } from "../../streams/subjects.js";
+import { toHex } from "../../util/encoding.js";
 import {
   checkpointFiles,
   hexOf,
@@ -55,13 +56,15 @@ export interface CheckpointsOptions {
 
 export class Checkpoints {
   readonly damage: string | undefined;
+  readonly intervalMs: number;
   readonly #options: CheckpointsOptions;
   readonly #noteKey: NoteKey;
-  readonly #origin: string;
   readonly #path: string;
-  #signed: readonly SignedHead[];
+  /** The checkpoints on disk, and their tree. */
+  #saved: Pick<CheckpointState, "tree" | "signed">;
+  #sharesTrees = false;
   /** The tree of the last checkpoint. */
-  #last: GrowingTree;
+  #last: RequestTree;
   #log!: RequestLog;
   #conflict: string;
   /** The first missing entry, as last logged. */
@@ -80,10 +83,10 @@ export class Checkpoints {
     this.damage = damage;
     this.#options = options;
     this.#path = path;
-    this.#signed = signed;
-    this.#last = copyOf(tree);
+    this.intervalMs = options.intervalMs;
+    this.#last = tree.copy();
+    this.#saved = { tree: this.#last, signed };
     this.#conflict = conflict;
-    this.#origin = originOf(options.cluster.name);
     this.#noteKey = nodeNoteKey(options.cluster.name, options.node, options.key.publicKey);
   }
 
@@ -147,20 +150,40 @@ export class Checkpoints {
     return this.#log.missing;
   }
 
+  /** The requests that this node has read so far. */
+  get tree(): Pick<RequestTree, "size" | "skipped"> {
+    return this.#log.tree;
+  }
+
   /** Continues from a tree that other nodes have signed. This node signs only trees that extend it. */
-  resumeAt(tree: GrowingTree): void {
-    const [from, { size }] = [this.#log.tree.size, tree];
-    if (size <= from) return;
-    this.#last = tree;
-    this.#then(async () => {
-      await this.#save(tree, []);
-      this.#signed = [];
-    });
-    this.#log.skipTo(copyOf(tree));
+  async resumeAt(tree: RequestTree): Promise<void> {
     this.#options.log.info(
-      { event: "checkpoints-resumed", from, size },
-      "requests that this node has not read were trimmed; continuing from a checkpoint that a majority of the nodes signed",
+      { event: "checkpoints-resumed", from: this.tree.size, size: tree.size },
+      "requests that this node has not read were removed; continuing from a checkpoint that a majority of the nodes signed",
     );
+    this.#last = tree;
+    this.#then(() => this.#save(tree, []));
+    await this.#log.skipTo(tree.copy());
+  }
+
+  /** Starts a new tree. Its first checkpoint covers no request, and proposes the tree to the other nodes. */
+  async restartAfter(skipped: number): Promise<void> {
+    this.#options.log.warn(
+      { event: "checkpoints-restarted", skipped },
+      "requests were evicted, and no majority of the nodes signs checkpoints; starting a new tree",
+    );
+    const tree = new RequestTree(skipped);
+    this.#sign(tree);
+    await this.#log.skipTo(tree);
+  }
+
+  /** Sets whether checkpoints are published with their subtrees, beginning with the last one. */
+  shareTrees(isWanted: boolean): void {
+    if (isWanted === this.#sharesTrees) return;
+    this.#sharesTrees = isWanted;
+    this.#then(async () => {
+      if (isWanted && this.#saved.signed.length > 0) await this.#publish("checkpoint-tree");
+    });
   }
 
   /** Why this node has stopped signing checkpoints, or "" if it has not. */
@@ -175,8 +198,9 @@ export class Checkpoints {
    */
   requireSigned(digests: readonly string[]): void {
     if (this.#conflict !== "") throw new HsmError("ERR_AUDIT_MISMATCH", this.#conflict);
-    const own = this.#signed.map(({ size, root }) =>
-      checkpointDigest({ origin: this.#origin, size, root: Buffer.from(root, "hex") }),
+    const origin = originOf(this.#options.cluster.name, this.#saved.tree.skipped);
+    const own = this.#saved.signed.map(({ size, root }) =>
+      checkpointDigest({ origin, size, root: Buffer.from(root, "hex") }),
     );
     const other = digests.find((digest) => !own.includes(digest));
     if (other === undefined) return;
@@ -200,8 +224,13 @@ export class Checkpoints {
       );
   }
 
+  /** Resolves when the checkpoints so far are on disk and in the journal. */
+  idle(): Promise<void> {
+    return this.#signing;
+  }
+
   async close(): Promise<void> {
-    await this.#signing;
+    await this.idle();
     await this.#log.close();
   }
 
@@ -228,7 +257,7 @@ export class Checkpoints {
       "THSM_REQ has changed, so this node stops signing checkpoints: see docs/troubleshooting.md, “A node without checkpoints”",
     );
     this.#then(async () => {
-      await this.#save(this.#last, this.#signed);
+      await this.#save(this.#saved.tree, this.#saved.signed);
       const event: Unchained<NodeInconsistent> = {
         ...this.#head(),
         type: "inconsistent",
@@ -245,7 +274,7 @@ export class Checkpoints {
   }
 
   /** Called before entry `tree.size + 1` is appended. Signs the tree if that entry starts a new interval. */
-  #next(tree: GrowingTree, storedAt: number): void {
+  #next(tree: RequestTree, storedAt: number): void {
     // Entries restored from an earlier run have no timestamp, and count as the last of their interval.
     const { intervalMs, now } = this.#options;
     // A server clock that is far ahead must not suspend checkpoints for long.
@@ -255,32 +284,44 @@ export class Checkpoints {
     this.#interval = interval;
   }
 
-  #sign(tree: GrowingTree): void {
-    if (tree.size <= this.#last.size || this.#conflict !== "") return;
-    const copy = copyOf(tree);
+  #sign(tree: RequestTree): void {
+    const isContinued = tree.skipped === this.#last.skipped;
+    if ((isContinued && tree.size <= this.#last.size) || this.#conflict !== "") return;
+    const copy = tree.copy();
     this.#last = copy;
     this.#then(async () => {
-      const { size } = copy;
-      const signed = [...this.#signed, { size, root: hexOf(copy) }].slice(-keptHeads);
-      await this.#save(copy, signed);
-      // A checkpoint is signed, alone or with the cluster's key, only once it is on disk.
-      this.#signed = signed;
-      const text = checkpointText({ origin: this.#origin, size, root: copy.root() });
-      const signature = signCheckpoint(text, this.#noteKey, this.#options.key);
-      const event: Unchained<NodeCheckpoint> = {
-        ...this.#head(),
-        type: "checkpoint",
-        size,
-        note: formatNote({ text, signatures: [signature] }),
-      };
-      const { node } = this.#options;
-      const subject = formatSubject({ kind: "node-checkpoint", node });
-      await this.#outbox?.append(streamNames.audit, subject, event);
+      const earlier = isContinued ? this.#saved.signed : [];
+      await this.#save(
+        copy,
+        [...earlier, { size: copy.size, root: hexOf(copy) }].slice(-keptHeads),
+      );
+      if (copy.skipped === 0) await this.#publish("checkpoint");
+      if (copy.skipped > 0 || this.#sharesTrees) await this.#publish("checkpoint-tree");
     });
   }
 
-  #save(tree: GrowingTree, signed: readonly SignedHead[]): Promise<void> {
-    return writeCheckpointState(this.#path, { tree, signed, conflict: this.#conflict });
+  /** A checkpoint is signed, alone or with the cluster's key, only once it is on disk. */
+  async #publish(type: (NodeCheckpoint | NodeTree)["type"]): Promise<void> {
+    const { node, cluster, key } = this.#options;
+    const { tree } = this.#saved;
+    const { size, skipped } = tree;
+    const text = checkpointText({
+      origin: originOf(cluster.name, skipped),
+      size,
+      root: tree.root(),
+    });
+    const note = formatNote({ text, signatures: [signCheckpoint(text, this.#noteKey, key)] });
+    const event: Unchained<NodeCheckpoint> | Unchained<NodeTree> =
+      type === "checkpoint"
+        ? { ...this.#head(), type, size, note }
+        : { ...this.#head(), type, size, note, subtrees: tree.subtrees.map((one) => toHex(one)) };
+    const subject = formatSubject({ kind: "node-checkpoint", node });
+    await this.#outbox?.append(streamNames.audit, subject, event);
+  }
+
+  async #save(tree: RequestTree, signed: readonly SignedHead[]): Promise<void> {
+    await writeCheckpointState(this.#path, { tree, signed, conflict: this.#conflict });
+    this.#saved = { tree, signed };
   }
 
   #then(step: () => Promise<void>): void {
@@ -295,10 +336,6 @@ export class Checkpoints {
     const { node, now } = this.#options;
     return { version: formatVersion, node, time: new Date(now()).toISOString() };
   }
-}
-
-function copyOf({ size, subtrees }: GrowingTree): GrowingTree {
-  return new GrowingTree(size, subtrees);
 }
 
 /** The journal adds the hash chain's fields. */

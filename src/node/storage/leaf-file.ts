@@ -82,10 +82,10 @@ export class LeafFile {
     yield* this.since(Math.max(1, Math.floor(size / recordLength) - count + 1));
   }
 
-  /** Everything from `from` on, in order. */
-  async *since(from: number): AsyncGenerator<Leaf> {
+  /** Everything from `from` on, in order. It reads no further block once that would start after `until()`. */
+  async *since(from: number, until: () => number = () => Infinity): AsyncGenerator<Leaf> {
     const length = recordsAtOnce * recordLength;
-    for (let seq = from; ; seq += recordsAtOnce) {
+    for (let seq = from; seq <= until(); seq += recordsAtOnce) {
       const { buffer, bytesRead } = await this.#file.read(
         Buffer.alloc(length),
         0,

@@ -4,7 +4,7 @@
  * at a known position means that the stream was altered.
  */
 import { leafOfMessage, emptyLeaf } from "../../checkpoint/checkpoint.js";
-import type { GrowingTree } from "../../checkpoint/merkle.js";
+import type { RequestTree } from "../../checkpoint/request-tree.js";
 import { HsmError } from "../../errors.js";
 import { LeafFile, type Leaf, type LeafFileOptions } from "./leaf-file.js";
 
@@ -16,11 +16,11 @@ const farthest = 1 << 16;
 
 export interface RequestLogOptions extends LeafFileOptions {
   /** The tree to continue from. Its leaves are not read again. */
-  readonly tree: GrowingTree;
+  readonly tree: RequestTree;
   /**
    * Called before each leaf is appended to `tree`, with the server's timestamp for that leaf in milliseconds.
    */
-  readonly onNext: (tree: GrowingTree, storedAt: number) => void;
+  readonly onNext: (tree: RequestTree, storedAt: number) => void;
 }
 
 /** A leaf with the server's timestamp. */
@@ -30,7 +30,7 @@ export interface TimedLeaf extends Leaf {
 
 export class RequestLog {
   readonly #file: LeafFile;
-  #tree: GrowingTree;
+  #tree: RequestTree;
   readonly #onNext: RequestLogOptions["onNext"];
   /** Known, beyond the end of the tree. */
   readonly #ahead = new Map<number, TimedLeaf>();
@@ -38,6 +38,8 @@ export class RequestLog {
   readonly #writing = new Map<number, string>();
   /** The last entry that was too far ahead to be kept. */
   #beyond = 0;
+  /** The largest size of an earlier tree. Entries up to there may be on disk. */
+  #passed = 0;
 
   private constructor(file: LeafFile, { tree, onNext }: RequestLogOptions) {
     this.#file = file;
@@ -49,9 +51,7 @@ export class RequestLog {
   static async open(options: RequestLogOptions): Promise<RequestLog> {
     const file = await LeafFile.open(options);
     const log = new RequestLog(file, options);
-    for await (const leaf of file.since(options.tree.size + 1)) {
-      log.#grow({ ...leaf, storedAt: 0 });
-    }
+    await log.#load();
     return log;
   }
 
@@ -60,7 +60,7 @@ export class RequestLog {
     return this.#file.newest(count);
   }
 
-  get tree(): GrowingTree {
+  get tree(): RequestTree {
     return this.#tree;
   }
 
@@ -83,13 +83,14 @@ export class RequestLog {
     }
     const near = this.#writing.get(seq) ?? this.#ahead.get(seq)?.hash;
     // A new entry must not await here, or two deliveries for one position could both pass the check.
-    const known = near ?? (seq > this.#tree.size ? undefined : (await this.#file.read(seq))?.hash);
+    const isNew = seq > Math.max(this.#tree.size, this.#passed);
+    const known = near ?? (isNew ? undefined : (await this.#file.read(seq))?.hash);
     if (known !== undefined && known !== hash) {
       throw mismatch(
         `entry ${seq} of THSM_REQ has changed: it was ${known || "unreadable"} and is now ${hash || "unreadable"}`,
       );
     }
-    if (known !== undefined && !this.#writing.has(seq)) return;
+    if (known !== undefined && !this.#writing.has(seq)) return this.#grow(seen);
     this.#writing.set(seq, hash);
     try {
       await this.#file.write({ seq, hash });
@@ -99,15 +100,24 @@ export class RequestLog {
     this.#grow(seen);
   }
 
-  /** Continues from a larger tree, without the leaves in between. */
-  skipTo(tree: GrowingTree): void {
+  /** Continues from another tree, with the later leaves that this node has. */
+  async skipTo(tree: RequestTree): Promise<void> {
+    this.#passed = Math.max(this.#passed, this.#tree.size);
     this.#tree = tree;
     for (const seq of this.#ahead.keys()) if (seq <= tree.size) this.#ahead.delete(seq);
     this.#appendAhead();
+    await this.#load();
   }
 
   close(): Promise<void> {
     return this.#file.close();
+  }
+
+  /** A jump leaves a hole in the file, which costs neither disk space nor, beyond `farthest`, time. */
+  async #load(): Promise<void> {
+    const until = (): number => this.#tree.size + farthest;
+    for await (const leaf of this.#file.since(this.#tree.size + 1, until))
+      this.#grow(this.#ahead.get(leaf.seq) ?? { ...leaf, storedAt: 0 });
   }
 
   #grow(seen: TimedLeaf): void {
