@@ -70,10 +70,12 @@ describe("checkpoints on real streams that evict", function () {
     expect(receipt && witnessedTree(rig.cluster, receipt), text).to.include({ size, skipped });
     const note = parseNote(receipt!.checkpoint);
     const history = await openHistory({ configFile: rig.auditorFile });
-    const proof = await proveInclusion(history.source, rig.cluster, note, String(size)).finally(
-      () => history.close(),
-    );
-    expect(checkProof(rig.cluster, proof, 3).holds).to.equal(true);
+    try {
+      const proof = await proveInclusion(history.source, rig.cluster, note, String(size));
+      expect(checkProof(rig.cluster, proof, 3).holds).to.equal(true);
+    } finally {
+      await history.close();
+    }
   }
 
   /** What audits with and without the archive report about checkpoints and nodes. */
