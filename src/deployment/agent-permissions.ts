@@ -74,7 +74,7 @@ export const receiptPermissions: NatsPermissions = {
 
 export function withAgent(
   agent: AgentInput | undefined,
-  role: "provisioner" | "operator" | "auditor",
+  role: "provisioner" | "node" | "operator" | "auditor",
   name: string,
   { publish, subscribe }: NatsPermissions,
 ): NatsPermissions {
@@ -83,6 +83,8 @@ export function withAgent(
     provisioner: agent.isUnlocked
       ? [...updates, "$JS.API.STREAM.UPDATE.THSM_DEAL", ...deletions(agent.nodes)]
       : [],
+    // A node that eviction has overtaken continues from the others' checkpoints.
+    node: ["$JS.API.DIRECT.GET.THSM_AUDIT.thsm.v1.audit.node.*.checkpoint"],
     // A recovery republishes the objects of retired clients.
     operator: agent.isUnlocked ? ["thsm.v1.key.object.>"] : [],
     auditor: [handOverSubject(name)],

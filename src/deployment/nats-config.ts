@@ -202,7 +202,9 @@ function renderHsmAccount(cluster: NatsConfigInput, maxBytes: number): string[] 
       withAgent(agent, "provisioner", provisioner, provisionerPermissions(nodeNames)),
     ),
     ...(agent === undefined ? [] : renderUser("agent", agent.user, agentPermissions(agent))),
-    ...nodes.flatMap((user) => renderUser("node", user, nodePermissions(user.name))),
+    ...nodes.flatMap((user) =>
+      renderUser("node", user, withAgent(agent, "node", user.name, nodePermissions(user.name))),
+    ),
     ...clients.flatMap((user) => renderUser("client", user, clientPermissions(user.name))),
     ...operators.flatMap((user) =>
       renderUser(
