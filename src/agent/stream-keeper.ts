@@ -9,7 +9,6 @@ import {
   JetStreamApiCodes,
   JetStreamApiError,
   type JetStreamManager,
-  type StreamConfig,
   type StreamInfo,
 } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
@@ -18,6 +17,7 @@ import { HsmError } from "../errors.js";
 import { syncDirectory } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { discardFor, evicts, rotatedStreams, type WhenFull } from "../streams/eviction.js";
+import { canStopRepublishing } from "../streams/server-versions.js";
 import {
   limitsFor,
   nodeConsumer,
@@ -28,6 +28,7 @@ import {
 } from "../streams/settings.js";
 import { isShrunk } from "../streams/shrink.js";
 import { streamNames } from "../streams/subjects.js";
+import { areAllUpgraded } from "./upgrade-watch.js";
 
 export interface StreamGoal {
   /** As the server has loaded it. */
@@ -82,6 +83,7 @@ export class StreamKeeper {
       ...this.#modeSteps(goal, streams),
     ];
     this.#dueSince = steps.length === 0 ? undefined : (this.#dueSince ?? performance.now());
+    if (steps.length === 0 && goal.rank === 0) await this.#stopRepublishing(goal, streams);
     if (performance.now() < (this.#dueSince ?? Infinity) + goal.rank * rankMs) return;
     for (const step of steps) await step();
     if (growth.length > 0) this.capacity = 0;
@@ -208,8 +210,27 @@ export class StreamKeeper {
     });
   }
 
+  async #stopRepublishing(
+    { servers, agent }: StreamGoal,
+    streams: ReadonlyMap<string, StreamInfo>,
+  ): Promise<void> {
+    if (![...streams.values()].some(({ config }) => config.republish)) return;
+    if (!canStopRepublishing(this.#connection.info?.version ?? "")) return;
+    if (!(await areAllUpgraded(this.#connection, servers, agent.nodes))) return;
+    for (const [stream, info] of await this.#streams()) {
+      if (!info.config.republish || isShrunk(info)) continue;
+      await this.#update(stream, evicts(info.config) ? "evict" : "refuse", {
+        republish: undefined,
+      });
+      this.#log.info(
+        { event: "stream-republish-removed", stream },
+        "a stream no longer republishes",
+      );
+    }
+  }
+
   /** An update writes back all settings, which may include the temporary limit of a trim. */
-  async #update(stream: string, mode: WhenFull, more: Partial<StreamConfig> = {}): Promise<void> {
+  async #update(stream: string, mode: WhenFull, more: object = {}): Promise<void> {
     const discard = discardFor(stream, mode);
     await this.#manager.streams.update(stream, { ...more, max_msgs: -1, discard });
   }

@@ -18,6 +18,7 @@ export interface SubjectList {
 
 const keyDirectory = [
   "thsm.v1.key.*",
+  "thsm.v1.stored.key.*",
   "$JS.API.DIRECT.GET.THSM_KEY",
   "$JS.API.DIRECT.GET.THSM_KEY.thsm.v1.key.>",
 ];
@@ -52,6 +53,7 @@ export function nodePermissions(name: string): NatsPermissions {
     subscribe: {
       allow: [
         inbox(name),
+        // Only nodes of release 0.3.0 subscribe to this.
         "thsm.v1.stored.req.>",
         "thsm.v1.stored.key.>",
         `thsm.v1.round.*.${name}.>`,
@@ -72,6 +74,8 @@ export function clientPermissions(name: string): NatsPermissions {
         `thsm.v1.audit.blame.${name}.*`,
         "thsm.v1.deal.*.*",
         `thsm.v1.key.object.${name}.>`,
+        `thsm.v1.stored.key.object.${name}.>`,
+        `thsm.v1.stored.audit.blame.${name}.*`,
         ...keyDirectory,
         directGet(`req.${name}.>`),
         directGet(`share.*.${name}.>`),
@@ -117,6 +121,7 @@ export function operatorPermissions(name: string): NatsPermissions {
         "$JS.API.CONSUMER.LEADER.STEPDOWN.*.*",
         `thsm.v1.audit.operator.${name}`,
         `thsm.v1.audit.operator.${name}.*`,
+        `thsm.v1.stored.audit.operator.${name}.*`,
         directGet(`audit.operator.${name}`),
         ...nodeRecord,
         ...keyDirectory,

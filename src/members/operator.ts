@@ -40,7 +40,7 @@ export async function withOperator<T>(
     }
     const identity = (await readIdentityFile(identityFile)).openUnprotected();
     const reader = new StreamReader(connection);
-    const publisher = new Publisher(connection, reader, name);
+    const publisher = new Publisher(connection, reader, name, undefined, cluster);
     try {
       return await action({
         name,

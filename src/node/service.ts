@@ -45,7 +45,6 @@ import { KeyStore } from "./keys/key-store.js";
 import { NodeOutbox } from "./storage/outbox.js";
 import { PathWatch } from "./monitoring/path-watch.js";
 import { beatMs } from "./monitoring/heartbeats.js";
-import { EarlyRequests } from "./signing/early-requests.js";
 import { RateLimits } from "./signing/rate-limits.js";
 import { RequestHandler } from "./signing/request-handler.js";
 import { Rounds } from "./signing/rounds.js";
@@ -193,7 +192,7 @@ async function resumeJournal(
   const backlog = await readBacklog(journal, markerPath, log);
   const answers = new Answers();
   await answers.restore(journal, now(), config.maxRequestLifetimeMs + config.clockToleranceMs);
-  const publisher = new Publisher(connection, reader, node, options.cluster.roster && "node");
+  const publisher = new Publisher(connection, reader, node, cluster.roster && "node", cluster);
   undo.push(() => publisher.close());
   // After a confirmation the other nodes erase their earlier shares, so the dealing's record must be on this disk.
   const beforeConfirming = (): Promise<void> => keyLog.sync();
@@ -392,16 +391,11 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   const { boot, rounds } = parts;
   const { name: node } = config;
   const stopping = new AbortController();
-  const early = new EarlyRequests({
-    after: parts.requestsBefore,
-    handle: (one) => handler.handle(one),
-    now,
-  });
   const undelivered = new UndeliveredRequests({
     reader: parts.reader,
     log,
     after: parts.requestsBefore,
-    handle: (one) => early.deliver(one),
+    handle: (one) => handler.handle(one),
     signal: stopping.signal,
   });
   const health = await watchHealth(options, parts, undelivered);
@@ -455,9 +449,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     setInterval(() => void parts.requireHistory().catch(() => undefined), compareMs),
   ];
   undo.push(() => timers.forEach((timer) => clearInterval(timer)));
-  const consumers = consumeAll(node, parts, undelivered, early, log, stopping.signal);
-  // With one server the consumer is just as fast, and a second copy of each request only costs time.
-  if (options.cluster.servers.length > 1) early.listen(connection, stopping.signal);
+  const consumers = consumeAll(node, parts, undelivered, log, stopping.signal);
   undo.push(() => stopping.abort());
   void watchConnection(
     connection,
@@ -520,9 +512,8 @@ async function watchHealth(
 /** Consumes signing requests, and the shares that are dealt to this node. */
 function consumeAll(
   node: string,
-  { connection, ignored, checkpoints, custody }: Parts,
+  { connection, ignored, checkpoints, custody, handler }: Parts,
   undelivered: UndeliveredRequests,
-  early: EarlyRequests,
   log: Logger,
   signal: AbortSignal,
 ): Promise<void>[] {
@@ -543,7 +534,7 @@ function consumeAll(
       silent: (isSilent) => undelivered.silent(isSilent),
       handle: (one) => {
         undelivered.delivered(one.message.seq);
-        checkpoints.take(one, (known) => early.deliver(known));
+        checkpoints.take(one, (known) => handler.handle(known));
       },
       ignore: (error, junk) => {
         undelivered.delivered(junk.seq);

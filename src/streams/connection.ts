@@ -18,6 +18,7 @@ import { dayMs } from "../util/durations.js";
 import { expiringFiles, rejectionOf, type TlsFiles } from "./certificates.js";
 import { describeFailure, explainFailure } from "./connect-failure.js";
 import { addressOf, limitErrorOf } from "./greetings.js";
+import { isHint } from "./hints.js";
 import { guardInbound } from "./inbound.js";
 import { dialMs, Link, linkOf, retryMs } from "./link.js";
 import { readLogin } from "./login.js";
@@ -260,9 +261,11 @@ function watch(connection: NatsConnection, { servers, log, probe }: NatsOptions)
       }
       if (status.type !== "error") continue;
       const { error } = status;
+      const violation = error instanceof PermissionViolationError ? error : undefined;
+      if (violation?.operation === "publish" && isHint(violation.subject)) continue;
       log.warn({ event: "nats-error", error: error.message }, "NATS error");
-      const isDenied = error instanceof PermissionViolationError && error.operation !== "publish";
-      if (link !== undefined && isDenied && error.subject.startsWith("_INBOX_"))
+      const isDenied = violation !== undefined && violation.operation !== "publish";
+      if (link !== undefined && isDenied && violation.subject.startsWith("_INBOX_"))
         link.isInboxDenied = true;
     }
   })();

@@ -89,7 +89,8 @@ export function streamFaultsOf(
       config.discard !== wanted?.discard && !(hasAgents && evicts(config)),
     "max_age is set": isKept && config.max_age > 0,
     "allow_direct is not set": isKept && !config.allow_direct,
-    "republish is not set": wanted?.republish !== undefined && config.republish === undefined,
+    "republish is not set":
+      !hasAgents && wanted?.republish !== undefined && config.republish === undefined,
   });
   const faults: Fault[] = [];
   if (isFull && config.discard === wanted?.discard) {

@@ -1,6 +1,6 @@
 /**
- * @module Follows a stream from its beginning or from a snapshot, in order and without gaps. The server's `stored` subject
- * announces new messages. Those missed during a reconnect or by a slow reader are found by sequence number.
+ * @module Follows a stream from its beginning or from a snapshot, in order and without gaps. Hints announce new
+ * messages. A poll finds those whose hint was lost or never sent.
  */
 import type { NatsConnection, Subscription } from "nats";
 import { describeError, HsmError } from "../errors.js";
@@ -12,8 +12,10 @@ import { storedSubject, type StreamName } from "./subjects.js";
 import type { Snapshots } from "./snapshots.js";
 
 const pollMs = 5000;
-/** A replica may receive a message slightly later than the server that announced it. */
+/** A replica may receive a message slightly later than its hint. */
 const lagMs = 100;
+/** After this many hints without a new message, further ones wait for the read that follows after `lagMs`. */
+const maxIdleHints = 4;
 
 export interface FollowOptions {
   readonly connection: NatsConnection;
@@ -38,6 +40,7 @@ export class StreamFollower {
   readonly #timer: NodeJS.Timeout;
   #recheck: NodeJS.Timeout | undefined;
   #applied = 0;
+  #idleHints = 0;
   #running: Promise<void> | undefined;
   #hasResumed = false;
   #closed = false;
@@ -45,13 +48,15 @@ export class StreamFollower {
 
   constructor(options: FollowOptions) {
     this.#options = options;
-    const subject = storedSubject(options.filter);
-    // The republished message is only a notification. What is applied is read from the stream itself.
-    this.#subscription = options.connection.subscribe(subject, {
+    this.#subscription = options.connection.subscribe(storedSubject(options.filter), {
       callback: () => {
+        if (++this.#idleHints > maxIdleHints) return;
         this.#notify();
         clearTimeout(this.#recheck);
-        this.#recheck = setTimeout(() => this.#notify(), lagMs).unref();
+        this.#recheck = setTimeout(() => {
+          this.#idleHints = 0;
+          this.#notify();
+        }, lagMs).unref();
       },
     });
     linkOf(options.connection)?.onReconnect(() => this.#notify());
@@ -98,8 +103,11 @@ export class StreamFollower {
   }
 
   #run(): Promise<void> {
+    if (this.#running === undefined) this.#isNotified = false;
     this.#running ??= this.#advance().finally(() => {
       this.#running = undefined;
+      // A hint may announce a message after the end that was fetched. A new run reads it, so that hints cannot hold up `catchUp`.
+      if (this.#isNotified) this.#notify();
     });
     return this.#running;
   }
@@ -120,8 +128,6 @@ export class StreamFollower {
       }
       const last = Math.max(end, reader.reached(stream));
       if (last === this.#applied) {
-        // A notification during the read may announce a message after the end that was just fetched.
-        if (this.#isNotified) continue;
         snapshots?.saveIfDue();
         return;
       }
@@ -140,6 +146,7 @@ export class StreamFollower {
         this.#applied = entry.seq;
       }
       this.#applied = last;
+      this.#idleHints = 0;
     }
   }
 }

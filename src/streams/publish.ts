@@ -5,10 +5,12 @@
 import { randomUUID } from "node:crypto";
 import type { Msg, NatsConnection } from "nats";
 import { HsmError, type HsmErrorCode } from "../errors.js";
+import type { Cluster } from "../identity/cluster.js";
 import { readAck, type RefusedAck } from "./acks.js";
 import { paceOf } from "./budget.js";
 import { isConnected, diagnoseConnection, onPublishDenied } from "./connection.js";
 import { messageHeaders, type SignedMessage } from "./envelope.js";
+import { hintFor } from "./hints.js";
 import { linkOf, type LeaderRequests } from "./link.js";
 import type { StreamReader } from "./read.js";
 
@@ -88,6 +90,7 @@ export class Publisher {
   readonly #inbox: string;
   readonly #leaderRequests: LeaderRequests | undefined;
   readonly #isWithinBudget: (() => boolean) | undefined;
+  readonly #sendsHints: boolean;
   readonly #waiting = new Map<string, PendingPublish>();
   /** When each stream last acknowledged a message. */
   readonly #lastAckMs = new Map<string, number>();
@@ -95,7 +98,15 @@ export class Publisher {
   #sweeper: NodeJS.Timeout | undefined;
   #isClosed = false;
 
-  constructor(connection: NatsConnection, reader: StreamReader, name: string, pacedAs?: string) {
+  /** In a `cluster` without a roster, the streams republish, and server.conf may forbid hints. */
+  constructor(
+    connection: NatsConnection,
+    reader: StreamReader,
+    name: string,
+    pacedAs?: string,
+    cluster?: Pick<Cluster, "roster">,
+  ) {
+    this.#sendsHints = cluster === undefined || cluster.roster !== undefined;
     this.#isWithinBudget = pacedAs === undefined ? undefined : paceOf(connection, pacedAs);
     this.#connection = connection;
     this.#reader = reader;
@@ -300,8 +311,11 @@ export class Publisher {
   }
 
   #succeed(id: string, seq: number): void {
-    this.#waiting.get(id)?.resolve({ seq });
+    const waiting = this.#waiting.get(id);
     this.#waiting.delete(id);
+    waiting?.resolve({ seq });
+    const hint = waiting && this.#sendsHints ? hintFor(waiting.message.subject) : undefined;
+    if (hint !== undefined && isConnected(this.#connection)) this.#connection.publish(hint);
   }
 
   /** Fails with the most recent refusal. */

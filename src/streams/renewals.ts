@@ -1,4 +1,5 @@
 /** @module Installs the renewed TLS certificates that THSM_KEY has for a member or NATS server. */
+import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
 import { describeError, HsmError, reasonOf } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
@@ -16,6 +17,8 @@ type Files = Pick<TlsFiles, "certFile" | "caFile">;
 /** Fourteen months: a renewal is due after twelve. */
 const overdueMs = 426 * dayMs;
 const pollMs = 60_000;
+/** Lets a replica receive the hinted entry, and merges a flood of hints. */
+const hintMs = 200;
 
 export interface Holder {
   readonly cluster: Cluster;
@@ -90,11 +93,12 @@ export async function keepCertificate(holder: Holder, files: Files | undefined):
       );
     });
   };
-  const check = (): void => {
-    if (!isQueued) queue = queue.then(attempt);
+  const check = (afterMs = 0): void => {
+    if (!isQueued)
+      queue = queue.then(() => afterMs && delay(afterMs, 0, { ref: false })).then(attempt);
     isQueued = true;
   };
-  connection.subscribe(storedSubject(keySubject("tls")), { callback: check });
+  connection.subscribe(storedSubject(keySubject("tls")), { callback: () => check(hintMs) });
   const timer = setInterval(check, pollMs).unref();
   void connection.closed().then(() => clearInterval(timer));
   check();

@@ -37,6 +37,11 @@ export function canChooseLeader(version: string): boolean {
   return isAtLeast(version, 11);
 }
 
+/** Earlier releases refuse to change a stream's `republish`. */
+export function canStopRepublishing(version: string): boolean {
+  return isAtLeast(version, 10);
+}
+
 /** Whether the release has `sync_interval: always`. */
 export function canSync(version: string): boolean {
   return isAtLeast(version, 10);

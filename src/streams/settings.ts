@@ -89,7 +89,8 @@ export function sizeFlagsLike(
  * A full stream refuses messages, until the agents make it evict (`eviction.ts`). No stream is write-once (one message
  * per subject), because a malicious member could occupy another member's subject through a forged reply
  * subject, and because each subject costs the server memory. With `isTrimmed`, agents may purge the streams that
- * auditors archive. NATS cannot allow that for an existing stream.
+ * auditors archive. NATS cannot allow that for an existing stream. Without it, the cluster has no roster, and its
+ * server.conf may forbid hints, so the streams republish.
  */
 export function streamSettings(
   limits: StreamLimits,
@@ -106,10 +107,14 @@ export function streamSettings(
     deny_purge: true,
     allow_direct: true,
   };
+  const announced = (src: string): Partial<StreamConfig> => ({
+    subjects: [src],
+    ...(!isTrimmed && { republish: { src, dest: storedSubject(src) } }),
+  });
   return [
     {
       ...durable,
-      ...republished(allRequests),
+      ...announced(allRequests),
       name: streamNames.requests,
       max_bytes: limits.requests,
       deny_purge: !isTrimmed,
@@ -126,7 +131,7 @@ export function streamSettings(
     },
     {
       ...durable,
-      ...republished(allAudit),
+      ...announced(allAudit),
       name: streamNames.audit,
       max_bytes: limits.audit,
       deny_purge: !isTrimmed,
@@ -134,7 +139,7 @@ export function streamSettings(
     },
     {
       ...durable,
-      ...republished(allKeys),
+      ...announced(allKeys),
       name: streamNames.keys,
       max_bytes: limits.keys,
       max_msg_size: maxKeyMessageBytes,
@@ -156,10 +161,6 @@ export function streamSettings(
       max_msg_size: 96 * 1024,
     },
   ];
-}
-
-function republished(filter: string): Partial<StreamConfig> {
-  return { subjects: [filter], republish: { src: filter, dest: storedSubject(filter) } };
 }
 
 /** Name of a node's durable consumers. */

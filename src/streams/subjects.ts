@@ -179,7 +179,7 @@ export function subSharesTo(node: string): string {
   return join("prep.*", node, "piece");
 }
 
-/** The subject on which the server republishes a message once it is stored. */
+/** The subject of the hint that a message is stored (`hints.ts`). */
 export function storedSubject(subject: string): string {
   return `${root}.stored.${subject.slice(root.length + 1)}`;
 }

@@ -11,6 +11,7 @@ import { expect } from "chai";
 import { connect, nkeyAuthenticator, type NatsConnection } from "nats";
 import { renderNatsConfig } from "../../src/deployment/nats-config.js";
 import { findProgram } from "../../src/cli/programs.js";
+import { rawHeaders } from "../streams/raw-headers.js";
 import { natsServers } from "../support/nats-servers.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";
 import { eventually } from "../support/eventually.js";
@@ -26,21 +27,10 @@ const streams: (Partial<StreamConfig> & { name: string })[] = [
     subjects: ["thsm.v1.req.>"],
     max_msgs_per_subject: 1,
     discard_new_per_subject: true,
-    republish: { src: "thsm.v1.req.>", dest: "thsm.v1.stored.req.>" },
   },
   { ...kept, name: "THSM_SHARE", subjects: ["thsm.v1.share.>"] },
-  {
-    ...kept,
-    name: "THSM_AUDIT",
-    subjects: ["thsm.v1.audit.>"],
-    republish: { src: "thsm.v1.audit.>", dest: "thsm.v1.stored.audit.>" },
-  },
-  {
-    ...kept,
-    name: "THSM_KEY",
-    subjects: ["thsm.v1.key.>"],
-    republish: { src: "thsm.v1.key.>", dest: "thsm.v1.stored.key.>" },
-  },
+  { ...kept, name: "THSM_AUDIT", subjects: ["thsm.v1.audit.>"] },
+  { ...kept, name: "THSM_KEY", subjects: ["thsm.v1.key.>"] },
   { ...kept, name: "THSM_DEAL", subjects: ["thsm.v1.deal.>"], retention: "workqueue" },
 ];
 
@@ -224,8 +214,8 @@ for (const binary of natsServers) {
       await of("aud").flush();
       await jetstream(of("alice")).publish("thsm.v1.deal.n1.k2", "sealed");
       await jetstream(of("alice")).publish("thsm.v1.req.alice.s1.r9", "asked");
-      // The server repeats a message some time after it has stored it.
-      await eventually("the stored request", () => seen.includes("thsm.v1.stored.req.alice.s1.r9"));
+      of("alice").publish("thsm.v1.stored.key.k2");
+      await eventually("the hint", () => seen.includes("thsm.v1.stored.key.k2"));
       expect(seen).to.include("thsm.v1.req.alice.s1.r9");
       expect(seen).not.to.include("thsm.v1.deal.n1.k2");
     });
@@ -241,7 +231,7 @@ for (const binary of natsServers) {
       await jetstream(of("alice")).publish("thsm.v1.req.alice.cli.r1", "from alice");
 
       expect(await nats("stream", "ls")).to.match(/THSM_REQ.*THSM_SHARE|THSM_SHARE.*THSM_REQ/s);
-      expect(await nats("stream", "info", "THSM_KEY")).to.include("thsm.v1.stored.key.>");
+      expect(await nats("stream", "info", "THSM_KEY")).to.include("thsm.v1.key.>");
       expect(await nats("stream", "get", "THSM_REQ", "1")).to.include("Item: THSM_REQ#1");
       const byName = await nats("stream", "get", "THSM_REQ", "-S", "thsm.v1.req.alice.cli.r1");
       expect(byName).to.include("from alice");
@@ -262,6 +252,11 @@ for (const binary of natsServers) {
       for (const name of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT", "THSM_KEY"]) {
         await manager.streams.add({ ...kept, name, mirror: { name, external } });
       }
+      // A header block of one byte must pass through the mirror and its consumer.
+      await of("alice").request("thsm.v1.req.alice.s1.short", "", {
+        headers: rawHeaders("x"),
+        timeout: 20_000,
+      });
       await jetstream(of("alice")).publish("thsm.v1.req.alice.s1.mirrored", "asked");
       const messages = await (await jetstream(of("arch")).consumers.get("THSM_REQ")).consume();
       const seen: string[] = [];
@@ -269,7 +264,9 @@ for (const binary of natsServers) {
         seen.push(message.subject);
         if (message.subject.endsWith(".mirrored")) break;
       }
-      expect(seen.at(-1)).to.equal("thsm.v1.req.alice.s1.mirrored");
+      expect(seen.slice(-2)).to.deep.equal(
+        ["short", "mirrored"].map((one) => `thsm.v1.req.alice.s1.${one}`),
+      );
       for (const name of ["THSM_SHARE", "THSM_AUDIT", "THSM_KEY"]) {
         await eventually(name, async () => (await manager.streams.info(name)).state.messages > 0);
       }

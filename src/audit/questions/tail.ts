@@ -8,7 +8,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import { isDealing } from "../../keys/dealing.js";
 import { KeyTracker } from "../../keys/key-tracker.js";
 import { StreamReader, type Entry } from "../../streams/read.js";
-import { allShares, formatSubject, type KeptStream } from "../../streams/subjects.js";
+import { formatSubject, type KeptStream } from "../../streams/subjects.js";
 import { admit, open, type Admitted } from "../checks/admit.js";
 import type { FindingFacts } from "../checks/findings.js";
 import { hadNoEffect } from "../checks/key-effect.js";
@@ -41,7 +41,8 @@ export interface TailOptions extends TailFilter {
   readonly onSilence?: (error: HsmError) => void;
 }
 
-/** Polling is needed because storing a share sends no notification, and notifications can be lost. */
+/** A subscriber sees a message before it is stored. The poll finds one that took longer than `storeMs`. */
+const storeMs = 100;
 const pollMs = 1000;
 /** A message depends only on streams later in this list, whose ends are therefore read later. */
 const effectsFirst = ["THSM_AUDIT", "THSM_SHARE", "THSM_REQ", "THSM_KEY"] as const;
@@ -239,7 +240,7 @@ class Tail {
   }
 }
 
-/** Wakes the reader when a message is stored, at each poll interval, and on abort. */
+/** Wakes the reader soon after a message is published, at each poll interval, and on abort. */
 class Wakeup {
   readonly #close: () => void;
   #isPending = false;
@@ -250,14 +251,21 @@ class Wakeup {
       this.#isPending = true;
       this.#wake?.();
     };
-    const subjects = ["thsm.v1.stored.>", allShares];
-    const subscriptions = subjects.map((subject) =>
-      connection.subscribe(subject, { callback: notify }),
+    let soon: NodeJS.Timeout | undefined;
+    const callback = (): void => {
+      soon ??= setTimeout(() => {
+        soon = undefined;
+        notify();
+      }, storeMs);
+    };
+    const subscriptions = Object.values(filters).map((one) =>
+      connection.subscribe(one, { callback }),
     );
     const timer = setInterval(notify, pollMs);
     signal.addEventListener("abort", notify);
     this.#close = () => {
       clearInterval(timer);
+      clearTimeout(soon);
       signal.removeEventListener("abort", notify);
       for (const subscription of subscriptions) subscription.unsubscribe();
     };

@@ -3,6 +3,7 @@ import { dirname, resolve } from "node:path";
 import { maxPayload } from "../../deployment/nats-config.js";
 import { isLoopback } from "../../identity/names.js";
 import { folderOf } from "./fix-commands.js";
+import { isHint } from "../../streams/hints.js";
 import { permissionsByRole } from "./permissions.js";
 
 /** The settings of a server.conf that `thsm` generated, with or without later edits. */
@@ -150,7 +151,8 @@ function userFaults({ users, text, nodes }: ServerConfig): string[] {
   const lacking = users.flatMap(({ role, name, entry }) => {
     const needed = Object.entries(permissionsByRole).find(([one]) => one === role)?.[1](name);
     // Only nats-server 2.16 needs the second form of acknowledgement, which older files lack.
-    const subjects = [...(needed?.publish.allow ?? []), ...(needed?.subscribe.allow ?? [])].filter(
+    const published = needed?.publish.allow.filter((subject) => !isHint(subject)) ?? [];
+    const subjects = [...published, ...(needed?.subscribe.allow ?? [])].filter(
       (subject) => !entry.includes(`"${subject}"`) && !subject.startsWith("$JS.ACK._."),
     );
     if (subjects.length === 0) return [];

@@ -29,6 +29,8 @@ const putBack =
   "mount or put back the original store on the NATS servers, and restart them. Do not create the streams again, which makes matters worse. Only if the store is lost, follow docs/recovery.md";
 const findStore =
   "thsm doctor    # on each NATS server, to find the store that must be mounted or put back";
+const republishing =
+  "the streams still republish, so one malformed message can crash a NATS server: upgrade and start all nodes and agents, with nats-server 2.10 or later. The agents then remove that setting (docs/upgrade.md)";
 const fullWarningMs = 14 * dayMs;
 const alarmFraction = 0.8;
 
@@ -171,6 +173,7 @@ function checkStream(run: DoctorRun, info: StreamInfo, servers: number): void {
     ({ code }) => code === "stream-misconfigured",
   );
   if (fault !== undefined) reportAltered(run, name, fault.text);
+  if (run.hasRoster && info.config.republish !== undefined) run.note(republishing);
   if (maxMessages > 0) {
     const text = `${name} has max_msgs ${maxMessages}, so it refuses or erases messages beyond that number: set max_msgs to -1`;
     reportAltered(run, name, text);

@@ -15,6 +15,7 @@ import type { OpenProposal } from "../../keys/roster-tracker.js";
 import type { Logger } from "../../log.js";
 import { signClusterEvent, type ClusterEventFields } from "../../streams/cluster-events.js";
 import { messageHeaders } from "../../streams/envelope.js";
+import { storedSubject } from "../../streams/subjects.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
 import type { KeyDirectory } from "./key-directory.js";
 import { refusalOf, warningsOn, type OwnSettings } from "./roster-review.js";
@@ -149,7 +150,9 @@ export class Rosters {
       if (ticks % longestRetryTicks !== 0 && (ticks < 4 || !Number.isInteger(Math.log2(ticks))))
         continue;
       const message = signClusterEvent(key, event, now());
-      connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
+      // Nothing here waits for the acknowledgement, so it serves as the hint.
+      const options = { headers: messageHeaders(message), reply: storedSubject(message.subject) };
+      connection.publish(message.subject, message.payload, options);
     }
   }
 

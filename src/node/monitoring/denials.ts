@@ -3,6 +3,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { PermissionViolationError, type NatsConnection } from "nats";
 import { isConnected } from "../../streams/connection.js";
 import type { Fault } from "../../streams/faults.js";
+import { isHint } from "../../streams/hints.js";
 import { probeHeaders } from "../../streams/probe.js";
 
 /** The node repeats a refused publication within 10 s, so one that has not recurred for this long is permitted again. */
@@ -57,8 +58,8 @@ export class Denials {
     for await (const status of this.#connection.status()) {
       if (status.type !== "error" || !(status.error instanceof PermissionViolationError)) continue;
       const { operation, subject } = status.error;
-      if (optional.test(subject)) continue;
       const isPublish = operation === "publish";
+      if (optional.test(subject) || (isPublish && isHint(subject))) continue;
       const prefix = subject.split(".", subject.startsWith("_INBOX") ? 1 : 4).join(".");
       // The client library never renews a subscription that the server has refused.
       const [what, remedy] = isPublish

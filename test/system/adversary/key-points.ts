@@ -102,11 +102,14 @@ function pointsOf(kinds: readonly Kind[]): Point[] {
   );
 }
 
+/** The watcher has the streams republish below this prefix, where no member listens. */
+export const copies = "thsm.v1.stored.copy.";
+
 /** Undefined for what is no step of a key's life. */
 export function sightOf(subject: string, payload: Uint8Array): Sight | undefined {
   const [, , ...rest] = subject.split(".");
-  const stage = rest[0] === "stored" ? "stored" : "sent";
-  const [kind, ...names] = stage === "stored" ? rest.slice(1) : rest;
+  const stage = subject.startsWith(copies) ? "stored" : "sent";
+  const [kind, ...names] = stage === "stored" ? rest.slice(2) : rest;
   if (kind === "deal") return { event: "sealed share", stage, key: names[1] ?? "" };
   if (kind !== "key" && kind !== "req" && kind !== "share") return undefined;
   const body = JSON.parse(Buffer.from(payload).toString("utf8")) as Record<string, string>;

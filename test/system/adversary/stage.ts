@@ -7,7 +7,9 @@ import { once } from "node:events";
 import { readdirSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { jetstreamManager, type StreamConfig } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
+import { connectProvisioner, provisionerConfigOf } from "../../../src/cli/provision.js";
 import type { HsmClient } from "../../../src/client/index.js";
 import { readCluster, type Cluster } from "../../../src/identity/cluster.js";
 import { silentLogger } from "../../../src/log.js";
@@ -18,7 +20,7 @@ import { StreamReader } from "../../../src/streams/read.js";
 import { allKeys, streamNames } from "../../../src/streams/subjects.js";
 import { TestCluster, type ClusterOptions } from "../../support/dev-cluster.js";
 import type { FromDealer, ToDealer } from "./dealer.js";
-import { sightOf, type Crash } from "./key-points.js";
+import { copies, sightOf, type Crash } from "./key-points.js";
 import { testProgram } from "../../support/test-programs.js";
 
 /** What has come of a crash that is wanted. */
@@ -42,11 +44,22 @@ async function prepare(cluster: TestCluster, enrollmentMs: number): Promise<void
   const open = text
     .replaceAll(deals, '"thsm.v1.nothing"')
     .replace(exported, `${exported}\n      { stream: ${deals}, accounts: [AUDITORS] }`)
+    .replace('"$JS.API.STREAM.CREATE.THSM_REQ"', '$&\n"$JS.API.STREAM.UPDATE.*"')
     .replace(imported, `$&\n      { stream: { account: THSM, subject: ${deals} } }`);
   if (open.split(deals).length !== 3) throw new Error("server.conf is another one");
   await writeFile(conf, open);
   const client = join(cluster.dir, "client/client.toml");
   await writeFile(client, `${await readFile(client, "utf8")}\nenrollmentMs = ${enrollmentMs}\n`);
+}
+
+async function copyStoredMessages(cluster: TestCluster): Promise<void> {
+  const connection = await connectProvisioner(provisionerConfigOf(cluster.dir));
+  const { streams } = await jetstreamManager(connection, { checkAPI: false });
+  for (const kind of ["key", "req"]) {
+    const republish = { src: `thsm.v1.${kind}.>`, dest: `${copies}${kind}.>` };
+    await streams.update(`THSM_${kind.toUpperCase()}`, { republish } as Partial<StreamConfig>);
+  }
+  await connection.close();
 }
 
 export class Stage {
@@ -80,6 +93,7 @@ export class Stage {
       agent: false,
       prepare: (fresh) => prepare(fresh, enrollmentMs),
     });
+    await copyStoredMessages(cluster);
     const members = await readCluster(join(cluster.dir, "auditor/cluster.toml"));
     const auditor = await connectNats({
       servers: members.servers,

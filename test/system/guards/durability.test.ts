@@ -184,7 +184,7 @@ needs(slow).describe("a guard on a cluster that fails", function () {
         const [key, pid] = [await generate(), await cluster.pidOf(victim)];
         const { connection } = await openMember(join(cluster.dir, "auditor/auditor.toml"));
         let restarted: Promise<void> | undefined;
-        connection.subscribe("thsm.v1.stored.>", {
+        connection.subscribe("thsm.v1.key.*", {
           callback: (_error, { data: payload }) => {
             const event = bodyOf({ payload });
             if (restarted !== undefined || event["type"] !== type || event["key"] !== key.keyId)

@@ -7,6 +7,7 @@ import type { Knot } from "../../support/knot.js";
 import { needs, releasedBuild } from "../../support/needs.js";
 import { procedure } from "../../support/steps.js";
 import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";
+import { convert } from "./conversion.js";
 
 needs(releasedBuild(previous.commit)).describe(
   `the migration of a ${previous.version} cluster to a roster`,
@@ -57,6 +58,10 @@ function suite(this: Mocha.Suite): void {
       }
     });
   });
+
+  step("stops republishing, and then evicts, without a failed signature", () =>
+    knot.whileSigning(() => convert(machines)),
+  );
 
   step("can then change its roster, and run the released commands", async () => {
     const change = ["--token", "other=client"];

@@ -1,14 +1,16 @@
 /** @module The cluster of docs/install.md is upgraded from the previous release while Knot signs, as in docs/upgrade.md. */
 import { join } from "node:path";
 import { expect } from "chai";
+import { areAllUpgraded } from "../../../src/agent/upgrade-watch.js";
 import type { ClusterStatus } from "../../../src/client/index.js";
 import { packageFolder, softwareVersion } from "../../../src/package.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";
 import type { Knot } from "../../support/knot.js";
-import { needs, releasedBuild } from "../../support/needs.js";
+import { needs, releasedBuild, slow } from "../../support/needs.js";
 import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
+import { convert, streamsThat, withWorkstation } from "./conversion.js";
 
 const title = `an upgrade from release ${previous.version} while Knot signs`;
 needs(releasedBuild(previous.commit)).describe(title, function () {
@@ -75,16 +77,40 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
 
   step("fails no signature while the other members restart", async () => {
     await Promise.all(["n4", "n5"].map((name) => machines.start(name)));
-    await upgrade("n3", "client", "s2", "s3");
+    await upgrade("client", "s2", "s3");
+    await withWorkstation(machines, async (connection) => {
+      expect(await areAllUpgraded(connection, servers.length, nodes)).to.equal(false);
+      expect(await streamsThat(connection, (one) => one.republish)).to.have.lengthOf(3);
+    });
+    const doctor = await machines.thsm("doctor", "--config", machines.at("aud/auditor.toml"));
+    expect(doctor.text).to.include("note: the streams still republish");
+    await upgrade("n3");
     const { nodes: heard, agents = [] } = await status();
     expect([...heard, ...agents].map(({ software }) => software)).to.deep.equal(
       [...nodes, ...servers].map(() => softwareVersion),
     );
   });
 
+  step("stops republishing, and then evicts, without a failed signature", async () => {
+    await knot.whileSigning(() => convert(machines));
+    await machines.ok("key", "refresh", "ed");
+    expect((await status()).warnings.join()).not.to.include("republish");
+  });
+
   step("continues the archive, and leaves a log that both releases find clean", async () => {
     await machines.ok("audit", "archive", "--now");
     expect(await machines.ok("audit", "verify")).to.match(/^0 findings/m);
     expect(await old("audit", "verify")).to.match(/^0 findings/m);
+  });
+
+  needs(slow).describe("with members that send no hints", () => {
+    step("still generates, refreshes and signs", async () => {
+      machines.build = previousBuild;
+      await Promise.all(nodes.map((name) => machines.start(name)));
+      await old("key", "generate", "--label", "late", "--algorithm", "ed25519");
+      await old("key", "generate", "--label", "dealt", "--bits", "1024");
+      await old("key", "refresh", "late");
+      await old("sign", "--key", "late", machines.bundle);
+    });
   });
 });

@@ -1,0 +1,122 @@
+/** @module Hints make readers prompt. They cost little, and one that NATS denies does no harm. */
+import { join } from "node:path";
+import { expect } from "chai";
+import type { NatsConnection } from "nats";
+import { silentLogger, type Logger } from "../../src/log.js";
+import { Denials } from "../../src/node/monitoring/denials.js";
+import { connectNats } from "../../src/streams/connection.js";
+import { signMessage } from "../../src/streams/envelope.js";
+import { StreamFollower } from "../../src/streams/follow.js";
+import { provision } from "../../src/streams/provision.js";
+import { Publisher } from "../../src/streams/publish.js";
+import { StreamReader } from "../../src/streams/read.js";
+import { allKeys, storedSubject, type StreamName } from "../../src/streams/subjects.js";
+import { startCluster, testLimits, type TestCluster } from "../support/cluster.js";
+import { eventually } from "../support/eventually.js";
+
+describe("hints", () => {
+  const heard: string[] = [];
+  let cluster: TestCluster;
+  let auditor: NatsConnection;
+
+  before(async () => {
+    cluster = await startCluster({ nodes: ["n1", "n2"], isBare: true });
+    await provision(await cluster.connect("provisioner"), testLimits, [], 1, { isTrimmed: true });
+    auditor = await cluster.connect("aud");
+    auditor.subscribe("thsm.v1.stored.>", {
+      callback: (_, { subject, data }) => void heard.push(`${subject} ${data.length}`),
+    });
+    await auditor.flush();
+  });
+  after(() => cluster.stop());
+  beforeEach(() => void (heard.length = 0));
+
+  /** Like a short command, it disconnects right after the last acknowledgement. */
+  async function publish(name: string, subjects: string[], own?: TestCluster): Promise<void> {
+    const connection = await cluster.connect(name);
+    const reader = new StreamReader(connection);
+    const publisher = new Publisher(connection, reader, name, undefined, own?.cluster);
+    for (const subject of subjects) {
+      const stream = `THSM_${subject.split(".")[0]?.toUpperCase()}` as StreamName;
+      await publisher.publish(signMessage(cluster.key(name), stream, `thsm.v1.${subject}`, {}));
+    }
+    await connection.close();
+  }
+
+  for (const [name, unread, awaited] of [
+    [
+      "alice",
+      ["req.alice.s.1", "audit.client.alice.s", "deal.n1.k"],
+      ["key.k", "key.object.alice.zones.o", "audit.blame.alice.n1"],
+    ],
+    ["n1", ["share.n1.alice.s.1", "audit.node.n1", "audit.node.n1.checkpoint"], ["key.k"]],
+    ["op", ["audit.operator.op"], ["key.tls", "audit.operator.op.n1"]],
+  ] as const) {
+    it(`follow only those messages of ${name} that readers wait for`, async () => {
+      await publish(name, [...unread, ...awaited]);
+      await eventually("the hints", () => heard.length >= awaited.length);
+      expect(heard).to.deep.equal(awaited.map((subject) => `thsm.v1.stored.${subject} 0`));
+    });
+  }
+
+  it("are not sent in a cluster without a roster", async () => {
+    await publish("alice", ["key.first"], cluster);
+    await publish("alice", ["key.second"]);
+    await eventually("the hint", () => heard.length > 0);
+    expect(heard).to.deep.equal(["thsm.v1.stored.key.second 0"]);
+  });
+
+  it("cause no warning and no fault if NATS denies them", async () => {
+    const warnings: object[] = [];
+    const log: Logger = { ...silentLogger, info: () => {}, warn: (one) => void warnings.push(one) };
+    const loginFile = join(cluster.dir, "n1.nk");
+    const node = await connectNats({ servers: [cluster.server.url], name: "n1", loginFile, log });
+    try {
+      const denials = new Denials(node, "n1");
+      warnings.length = 0;
+      node.publish("thsm.v1.stored.audit.blame.alice.n2");
+      node.publish("thsm.v1.beat.n2");
+      await eventually("the other denial", () => JSON.stringify(denials.faults).includes("beat"));
+      expect([denials.faults.length, warnings.length]).to.deep.equal([1, 1]);
+    } finally {
+      await node.close();
+    }
+  });
+
+  describe("in a flood", () => {
+    let [alice, node]: NatsConnection[] = [];
+    let follower: StreamFollower;
+    let seen = 0;
+
+    function follow(end: () => Promise<number>): void {
+      const common = { stream: "THSM_KEY", filter: allKeys, log: silentLogger } as const;
+      const reader = new StreamReader(node!);
+      follower = new StreamFollower({ ...common, connection: node!, reader, end, apply: () => {} });
+    }
+    /** Resolves when the follower has received the hint. */
+    const hint = (): Promise<void> =>
+      new Promise((resolve) => {
+        const subject = storedSubject("thsm.v1.key.k");
+        node!.subscribe(subject, { max: 1, callback: () => resolve(void seen++) });
+        void node!.flush().then(() => alice!.publish(subject));
+      });
+
+    before(async () => {
+      [alice, node] = [await cluster.connect("alice"), await cluster.connect("n1")];
+    });
+    afterEach(() => follower.close());
+
+    it("cause at most five reads in 100 ms", async () => {
+      let reads = 0;
+      follow(async () => (reads++, 0));
+      const startMs = performance.now();
+      for (seen = 0; seen < 300;) await hint();
+      expect(reads).to.be.within(1, 5 * Math.ceil((performance.now() - startMs) / 100) + 5);
+    });
+
+    it("do not hold up a reader that must catch up", async () => {
+      follow(() => hint().then(() => new Promise((resolve) => setTimeout(resolve, 110, 0))));
+      await follower.catchUp();
+    });
+  });
+});

@@ -1,0 +1,44 @@
+/** @module What happens to the streams of the previous release once all members are upgraded. */
+import { jetstreamManager, type StreamConfig } from "@nats-io/jetstream";
+import { expect } from "chai";
+import type { NatsConnection } from "nats";
+import { openMember } from "../../../src/members/member.js";
+import { evicts } from "../../../src/streams/eviction.js";
+import { eventually } from "../../support/eventually.js";
+import { servers, type Machines } from "../../support/joined-cluster.js";
+
+export async function withWorkstation<T>(
+  machines: Machines,
+  work: (connection: NatsConnection) => Promise<T>,
+): Promise<T> {
+  const { connection } = await openMember(machines.at("admin/workstation/operator.toml"));
+  return await work(connection).finally(() => connection.close());
+}
+
+/** The names of the streams that have a property. */
+export async function streamsThat(
+  connection: NatsConnection,
+  has: (config: StreamConfig) => unknown,
+): Promise<string[]> {
+  const { streams } = await jetstreamManager(connection, { checkAPI: false, timeout: 20_000 });
+  const configs = (await streams.list().next()).map(({ config }) => config);
+  expect(configs).to.have.lengthOf(5);
+  return configs.filter(has).map(({ name }) => name);
+}
+
+/** Waits until no stream republishes, then makes the streams evict, and waits for that. */
+export function convert(machines: Machines): Promise<void> {
+  return withWorkstation(machines, async (connection) => {
+    const count = async (has: (config: StreamConfig) => unknown): Promise<number> =>
+      (await streamsThat(connection, has)).length;
+    const isConverted = async (): Promise<boolean> => (await count((one) => one.republish)) === 0;
+    await eventually("streams that do not republish", isConverted, 120_000);
+    expect(await count(evicts)).to.equal(0);
+    const set = ["agent", "set", "--when-full", "evict"];
+    await Promise.all(
+      servers.map((name) => machines.ok(...set, "--config", machines.at(name, "agent.toml"))),
+    );
+    await eventually("streams that evict", async () => (await count(evicts)) === 3, 120_000);
+    expect(await isConverted()).to.equal(true);
+  });
+}
