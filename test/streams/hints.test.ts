@@ -86,7 +86,6 @@ describe("hints", () => {
   describe("in a flood", () => {
     let [alice, node]: NatsConnection[] = [];
     let follower: StreamFollower;
-    let seen = 0;
 
     function follow(end: () => Promise<number>): void {
       const common = { stream: "THSM_KEY", filter: allKeys, log: silentLogger } as const;
@@ -97,7 +96,7 @@ describe("hints", () => {
     const hint = (): Promise<void> =>
       new Promise((resolve) => {
         const subject = storedSubject("thsm.v1.key.k");
-        node!.subscribe(subject, { max: 1, callback: () => resolve(void seen++) });
+        node!.subscribe(subject, { max: 1, callback: () => resolve() });
         void node!.flush().then(() => alice!.publish(subject));
       });
 
@@ -110,7 +109,7 @@ describe("hints", () => {
       let reads = 0;
       follow(async () => (reads++, 0));
       const startMs = performance.now();
-      for (seen = 0; seen < 300;) await hint();
+      for (let i = 0; i < 300; i++) await hint();
       expect(reads).to.be.within(1, 5 * Math.ceil((performance.now() - startMs) / 100) + 5);
     });
 

@@ -7,7 +7,7 @@ import { once } from "node:events";
 import { readdirSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { jetstreamManager, type StreamConfig } from "@nats-io/jetstream";
+import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { connectProvisioner, provisionerConfigOf } from "../../../src/cli/provision.js";
 import type { HsmClient } from "../../../src/client/index.js";
@@ -57,7 +57,7 @@ async function copyStoredMessages(cluster: TestCluster): Promise<void> {
   const { streams } = await jetstreamManager(connection, { checkAPI: false });
   for (const kind of ["key", "req"]) {
     const republish = { src: `thsm.v1.${kind}.>`, dest: `${copies}${kind}.>` };
-    await streams.update(`THSM_${kind.toUpperCase()}`, { republish } as Partial<StreamConfig>);
+    await streams.update(`THSM_${kind.toUpperCase()}`, { republish });
   }
   await connection.close();
 }

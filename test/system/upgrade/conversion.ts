@@ -12,7 +12,11 @@ export async function withWorkstation<T>(
   work: (connection: NatsConnection) => Promise<T>,
 ): Promise<T> {
   const { connection } = await openMember(machines.at("admin/workstation/operator.toml"));
-  return await work(connection).finally(() => connection.close());
+  try {
+    return await work(connection);
+  } finally {
+    await connection.close();
+  }
 }
 
 /** The names of the streams that have a property. */
