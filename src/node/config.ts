@@ -94,7 +94,7 @@ export interface NodeConfig extends Omit<NodeFile, "version" | "tlsCert" | "tlsK
 /** @throws HsmError `ERR_INVALID_CONFIG` naming the file and what is wrong in it. */
 export async function readNodeConfig(path: string): Promise<NodeConfig> {
   const file = await readConfig(NodeFile, path);
-  const { version: _version, tlsCert, tlsKey, metrics, ...config } = file;
+  const { version: _version, tlsCert, tlsKey, metrics, journalDays, ...config } = file;
   if ((tlsCert === undefined) !== (tlsKey === undefined)) {
     const cause = new HsmError("ERR_INVALID_CONFIG", "set both tlsCert and tlsKey, or neither");
     throw settingsError(path, cause);
@@ -104,5 +104,6 @@ export async function readNodeConfig(path: string): Promise<NodeConfig> {
     ...config,
     tls: isWithTls ? { certFile: tlsCert, keyFile: tlsKey } : undefined,
     ...(metrics === undefined ? {} : { metrics }),
+    ...(journalDays === undefined ? {} : { journalDays }),
   };
 }
