@@ -66,7 +66,7 @@ services:
     command:
       - sh
       - -c
-      - test -e /etc/thsm/auditor.public.toml || exec sleep infinity; exec thsm audit archive --auditor /etc/thsm/auditor.toml --every 3600
+      - test -e /etc/thsm/auditor.public.toml || exec sleep infinity; exec thsm audit archive --auditor /etc/thsm/auditor.toml --every 60
     networks: [bus]
     volumes: ["${THSM_DEPLOYMENT:-./deployment}/auditor:/etc/thsm", "archive:/var/lib/thsm"]
 

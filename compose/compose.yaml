@@ -49,7 +49,7 @@ services:
     command:
       - sh
       - -c
-      - test -e /etc/thsm/auditor.public.toml || exec sleep infinity; exec thsm audit archive --auditor /etc/thsm/auditor.toml --every 3600
+      - test -e /etc/thsm/auditor.public.toml || exec sleep infinity; exec thsm audit archive --auditor /etc/thsm/auditor.toml --every 60
     volumes:
       - ${THSM_DEPLOYMENT:-./deployment}/auditor:/etc/thsm
       - archive:/var/lib/thsm

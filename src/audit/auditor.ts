@@ -39,6 +39,8 @@ export interface HistoryOptions {
   /** An archive to join with the source, or false for none. The default for live streams is the one in auditor.toml. */
   readonly archive?: string | false;
   readonly log?: Logger;
+  /** Gets each acknowledgement file that is unreadable, or not signed by this auditor. */
+  readonly onIgnored?: (path: string) => void;
 }
 
 /** An audit log, and the cluster whose members must have signed it. */
@@ -74,7 +76,10 @@ export async function openHistory(options: HistoryOptions): Promise<OpenHistory>
   const key = (): Promise<IdentityKey> => openAuditorKey(configFile, { config, cluster });
   const all = before.length === 0 ? source : joinedHistory([...before.map(checkedExport), source]);
   return {
-    source: { ...all, acknowledgements: await readAcknowledgements(configFile, owner) },
+    source: {
+      ...all,
+      acknowledgements: await readAcknowledgements(configFile, owner, options.onIgnored),
+    },
     cluster,
     // The identity is opened first, so that a missing one fails before an audit of several hours.
     bookmark: async (path) => await openBookmark(path, owner, await key()),

@@ -77,6 +77,7 @@ export {
   questionsOfZone,
   type Question,
 } from "./questions/question.js";
+export { summariseJournal, type JournalSummary } from "./questions/journals.js";
 export { formatStory } from "./questions/story-text.js";
 export type { AuditScope } from "./checks/scope.js";
 export { replayHistory, verifyHistory, type VerifyOptions } from "./checks/verify.js";

@@ -51,7 +51,11 @@ export async function isContinuedBy(
   const { last, hash } = rangeOf(receipt, stream);
   const state = await reader.state(stream);
   if (state === undefined || state.last < last) return false;
-  return last < Math.max(1, state.first) || entryHash(await reader.at(stream, last)) === hash;
+  if (last < Math.max(1, state.first)) return true;
+  const entry = await reader.at(stream, last);
+  // A full stream may have evicted it just now.
+  if (entry === undefined) return last < ((await reader.state(stream))?.first ?? 0);
+  return entryHash(entry) === hash;
 }
 
 /** The first stream whose history differs from the one that the receipt describes. */

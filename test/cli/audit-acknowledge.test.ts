@@ -82,5 +82,6 @@ describe("thsm audit acknowledge", function () {
       await writeFile(file, one);
       expect([...(await read("eva")), ...(await read("ole"))]).to.deep.equal([]);
     }
+    expect((await command.thsm("verify")).text).to.contain(`warning: ignored ${file}`);
   });
 });

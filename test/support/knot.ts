@@ -31,6 +31,8 @@ export interface KnotOptions {
   readonly zskSize: number;
   /** Knot's name of the algorithm; default `rsasha256`. */
   readonly algorithm?: string;
+  /** Default `dns`. */
+  readonly token?: string;
   /** Delegations in the zone; every second one is signed. */
   readonly delegations: number;
   /** Says which keys instead of the algorithm and the sizes. With it keys may roll, in seconds. */
@@ -254,7 +256,7 @@ database:
 keystore:
   - id: hsm
     backend: pkcs11
-    config: "pkcs11:token=dns;pin-source=${pinFile} ${this.#cluster.module}"
+    config: "pkcs11:token=${this.#options.token ?? "dns"};pin-source=${pinFile} ${this.#cluster.module}"
 submission:
   - id: parent
     timeout: 1

@@ -17,6 +17,7 @@ import type { Entry, StreamReader } from "../../streams/read.js";
 import { divergedStream, entryHash, type Receipts } from "../../streams/receipts.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
+import { evictionsAfter, lastEvicted } from "../history/evictions.js";
 import { manifestDigest, writeHistory } from "../history/export.js";
 import { exportedHistory, fileOf } from "../history/ndjson.js";
 import { byStream, liveHistory, type HistorySource } from "../history/sources.js";
@@ -143,11 +144,13 @@ async function newEntries(
       Math.min(last, await archive.firstLacking(stream, first)),
     );
   }
+  const archived = diverged ? undefined : await archive.source.bounds();
   const source: HistorySource = {
     bounds: () => Promise.resolve(bounds),
+    evictions: () => evictionsAfter(archived, live.evictions?.()),
     entries: (stream, from = 1) => live.entries(stream, Math.max(from, bounds[stream].first)),
   };
-  return unlessOvertaken(source, source, reader);
+  return unlessOvertaken(source, { ...live, bounds: () => source.bounds() }, reader);
 }
 
 /** Parses every line, so that a receipt covers only what can be read from the disk. */
@@ -159,7 +162,9 @@ async function rangeLine(
   const { first } = (await written.bounds())[stream];
   let last: Entry | undefined;
   for await (const entry of written.entries(stream)) last = entry;
-  return [stream, archive.startOfRun(stream, first), last?.seq ?? 0, entryHash(last)].join(" ");
+  const evicted = lastEvicted(stream, written.evictions?.());
+  const start = archive.startOfRun(stream, Math.max(first, evicted + 1));
+  return [stream, start, Math.max(last?.seq ?? 0, evicted), entryHash(last)].join(" ");
 }
 
 function followedBy(older: HistorySource, newer: HistorySource): HistorySource {

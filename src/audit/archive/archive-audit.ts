@@ -1,11 +1,11 @@
 /** @module Audits an archive, daily in part and weekly as a whole, and remembers the outcome until the next audit. */
-import { rm } from "node:fs/promises";
+import { appendFile, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { unlessRefused } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import { IsCount, IsTime, MayBeAbsent } from "../../streams/fields.js";
-import { dayMs } from "../../util/durations.js";
+import { dayMs, hourMs } from "../../util/durations.js";
 import { parseJson, validated } from "../../validation/validate.js";
 import { isReported, type Finding } from "../checks/findings.js";
 import { auditReport, type AuditReport } from "../checks/report.js";
@@ -51,6 +51,19 @@ export async function forgetLastAudit(directory: string): Promise<void> {
   await rm(outcomeFile(directory), { force: true });
 }
 
+/** Has one byte for each audit that has begun since the last one that finished. */
+function attemptsFile(directory: string): string {
+  return join(directory, "audit-attempts");
+}
+
+/** An audit that keeps failing must not run every minute. A single failure may be only a restart. */
+export async function auditPause(directory: string): Promise<HsmError | undefined> {
+  const { size = 0, mtimeMs = 0 } = (await stat(attemptsFile(directory)).catch(() => {})) ?? {};
+  if (size < 2 || Math.abs(Date.now() - mtimeMs) >= hourMs) return undefined;
+  const text = `the last ${size} audits of the archive did not finish, so the next waits for an hour: run thsm audit archive --now`;
+  return new HsmError("ERR_CONFLICT", text);
+}
+
 export async function auditArchive(
   archiver: Archiver,
   configFile: string,
@@ -58,6 +71,7 @@ export async function auditArchive(
   options: VerifyOptions,
 ): Promise<ArchiveAudit> {
   const { archive, cluster } = archiver;
+  await appendFile(attemptsFile(archive.directory), ".");
   const last = await readLastAudit(archive.directory);
   const acknowledgements = await readAcknowledgements(configFile, archiver);
   const audit = (source: HistorySource, bookmark?: Mark): Promise<Verified> =>
@@ -78,6 +92,7 @@ export async function auditArchive(
   const faults = isEnough ? last.faults : archive.faults;
   const outcome = { time, findings: report.summary.findings, faults, segment: archive.highest };
   await writeFileDurably(outcomeFile(archive.directory), `${JSON.stringify(outcome)}\n`, 0o644);
+  await rm(attemptsFile(archive.directory), { force: true });
   // It is saved last, because it lets the next audits skip old entries. A failure must not hide the findings.
   if (mark !== undefined && !isEnough)
     await writeBookmark(path, mark, archiver, archiver.key).catch(() => undefined);

@@ -11,6 +11,7 @@ import { chainStart } from "../../streams/envelope.js";
 import type { Entry } from "../../streams/read.js";
 import type { Receipts } from "../../streams/receipts.js";
 import type { KeptStream } from "../../streams/subjects.js";
+import { lastEvicted } from "../history/evictions.js";
 import { manifestDigest } from "../history/export.js";
 import { exportedHistory, readBounds, unreadable } from "../history/ndjson.js";
 import { byStream, type Damage, type HistorySource } from "../history/sources.js";
@@ -122,10 +123,10 @@ export class Archive {
 
   /** Where the unbroken run of entries begins that ends just before `next`. */
   startOfRun(stream: KeptStream, next: number): number {
-    return this.#ranges(stream).reduceRight(
-      (start, { first, last }) => (last + 1 >= start ? Math.min(first, start) : start),
-      next,
-    );
+    return this.#ranges(stream).reduceRight((start, { part, first, last }) => {
+      const unbroken = Math.max(first, lastEvicted(stream, part.bounds.evictions) + 1);
+      return last + 1 >= start ? Math.min(unbroken, start) : start;
+    }, next);
   }
 
   get source(): HistorySource {
@@ -135,8 +136,11 @@ export class Archive {
       const last = ranges.reduce((most, one) => Math.max(most, one.last), 0);
       return { first: ranges[0]?.first ?? 1, settled: newest?.bounds[stream].settled ?? 0, last };
     });
+    const current = this.#segments.findLastIndex(({ receipt }) => receipt.diverged);
+    const parts = [...this.#segments.slice(Math.max(0, current)), ...this.#imports];
     return {
       bounds: () => Promise.resolve(bounds),
+      evictions: () => parts.flatMap((part) => part.bounds.evictions ?? []),
       entries: (stream, from) => this.#entries(stream, from),
       damage: () => this.#damage(),
     };
@@ -146,7 +150,8 @@ export class Archive {
   since(audited: Segment): HistorySource {
     const entries = (stream: KeptStream): AsyncGenerator<Entry> =>
       this.#entries(stream, stream === "THSM_KEY" ? 1 : audited.bounds[stream].first, audited);
-    return { bounds: () => this.source.bounds(), entries, audited };
+    const { damage: _, ...source } = this.source;
+    return { ...source, entries, audited };
   }
 
   async *#entries(stream: KeptStream, from = 1, audited?: Segment): AsyncGenerator<Entry> {

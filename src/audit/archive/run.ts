@@ -4,6 +4,7 @@
  */
 import { mkdir } from "node:fs/promises";
 import { dirname } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { HsmError, reasonOf } from "../../errors.js";
 import { lockDirectory, type Release } from "../../identity/process-lock.js";
 import { syncDirectory } from "../../identity/secret-file.js";
@@ -19,13 +20,14 @@ import { appendSegment, hasDiverged, importExport, type Archiver } from "./appen
 import { Archive } from "./archive.js";
 import {
   auditArchive,
+  auditPause,
   forgetLastAudit,
   readLastAudit,
   type ArchiveAudit,
 } from "./archive-audit.js";
 import { handOver, type HandOver } from "./hand-over.js";
 
-/** Slightly less than a day, so that an hourly timer stays at the same hour. */
+/** Slightly less than a day, so that a timer that runs only hourly or daily skips no day. */
 const dailyMs = dayMs - hourMs / 2;
 /** A segment is also due when the entries that are not archived take this fraction of a stream's capacity. */
 const dueFraction = 0.15;
@@ -42,6 +44,10 @@ export interface ArchiveRunOptions {
   readonly threads?: number;
   /** How long the agents have to store the receipt. Default 30 s. */
   readonly handOverMs?: number;
+  /** How often to check for a due segment during the audit. Default 60 s. */
+  readonly checkMs?: number;
+  /** How long to wait for another run, which the timer may have started. Default 10 s. */
+  readonly lockMs?: number;
   readonly onProgress?: (step: "exported" | "verified", at: VerifyProgress) => void;
 }
 
@@ -58,7 +64,7 @@ export interface ArchiveRun {
 
 /** @throws HsmError `ERR_CONFLICT` while another run has the archive, `ERR_INVALID_CONFIG`, `ERR_BROKER_UNREACHABLE` */
 export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun> {
-  const { configFile, imports = [] } = options;
+  const { configFile, imports = [], lockMs = 10_000 } = options;
   const { config, cluster } = await readAuditor(configFile);
   const auditor = config.name;
   const connection = await connectMember({ config, cluster }, silentLogger);
@@ -80,7 +86,7 @@ export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun
       );
     }
     const key = await openAuditorKey(configFile, { config, cluster });
-    release = await lock(directory);
+    release = await lock(directory, performance.now() + lockMs);
     if (imports.length > 0) await forgetLastAudit(directory);
     for (const exported of imports) await importExport(directory, exported);
     const reader = new StreamReader(connection);
@@ -101,45 +107,74 @@ async function run(archiver: Archiver, options: ArchiveRunOptions): Promise<Arch
   const diverged = await hasDiverged(archiver);
   if (diverged || isForced) await forgetLastAudit(archive.directory);
   const last = await readLastAudit(archive.directory);
+  const pause = isForced ? undefined : await auditPause(archive.directory);
   const isAuditDue = (): boolean =>
     last === undefined ||
     Math.abs(Date.parse(time) - Date.parse(last.time)) >= dailyMs ||
     (archive.faults > (last.faults ?? 0) && last.findings === 0);
-  const isDue = isAuditDue() || (await isSegmentDue(archiver));
+  const isDue = diverged || (pause === undefined && isAuditDue()) || (await isSegmentDue(archiver));
   if (isDue) await appendSegment(archiver, diverged, (at) => onProgress?.("exported", at));
   const newest = archive.segments.at(-1);
   const handed = newest && {
     segment: newest.directory,
     receipt: await handOver(archiver, newest, handOverMs),
   };
+  if (pause !== undefined) throw pause;
   const audit = isAuditDue()
-    ? await auditArchive(archiver, options.configFile, time, {
-        threads,
-        onProgress: (at) => onProgress?.("verified", at),
-      })
+    ? await whileArchiving(archiver, options, () =>
+        auditArchive(archiver, options.configFile, time, {
+          threads,
+          onProgress: (at) => onProgress?.("verified", at),
+        }),
+      )
     : undefined;
   const findings = (audit?.summary ?? last)?.findings ?? 0;
   return { outcome: isDue ? "archived" : "not-due", ...handed, ...(audit && { audit }), findings };
 }
 
+/** The timer starts no other run during an audit, which may take hours. The next run reports a failure that persists. */
+async function whileArchiving<T>(
+  archiver: Archiver,
+  { checkMs = 60_000, handOverMs = 30_000 }: ArchiveRunOptions,
+  audit: () => Promise<T>,
+): Promise<T> {
+  const check = async (): Promise<void> => {
+    // The audit's view of the archive must not change.
+    const archive = await Archive.open({ ...archiver, directory: archiver.archive.directory });
+    const next = { ...archiver, archive };
+    if ((await hasDiverged(next)) || !(await isSegmentDue(next))) return;
+    await appendSegment(next, false, () => undefined);
+    for (const newest of archive.segments.slice(-1)) await handOver(next, newest, handOverMs);
+  };
+  const done = new AbortController();
+  const checking = (async () => {
+    while (await delay(checkMs, true, done).catch(() => false)) await check().catch(() => {});
+  })();
+  try {
+    return await audit();
+  } finally {
+    done.abort();
+    await checking;
+  }
+}
+
 async function isSegmentDue({ auditor, archive, reader, receipts }: Archiver): Promise<boolean> {
   const receipt = archive.segments.at(-1)?.receipt;
   if (receipt?.auditor !== auditor) return true;
+  // Checking the files takes long, so it waits until the agents would take the receipt.
+  const isWaiting = receipts.isNew(receipt) && (await receipts.isWithinRate(receipt, Date.now()));
   for (const stream of rotatedStreams) {
     const state = await reader.state(stream);
     const { last } = rangeOf(receipt, stream);
     if (fractionOf(state, (state?.last ?? 0) - last) >= dueFraction) return true;
     // A receipt that has waited must not be handed over if its entries were damaged meanwhile.
-    if (
-      receipts.isNew(receipt) &&
-      (await archive.firstLacking(stream, Math.max(1, state?.first ?? 1))) <= last
-    )
+    if (isWaiting && (await archive.firstLacking(stream, Math.max(1, state?.first ?? 1))) <= last)
       return true;
   }
   return false;
 }
 
-async function lock(directory: string): Promise<Release> {
+async function lock(directory: string, deadline: number): Promise<Release> {
   try {
     if ((await mkdir(directory, { recursive: true })) !== undefined)
       await syncDirectory(dirname(directory));
@@ -148,6 +183,7 @@ async function lock(directory: string): Promise<Release> {
     return await lockDirectory(directory);
   } catch (cause) {
     if (cause instanceof HsmError && cause.code === "ERR_CONFLICT") {
+      if (performance.now() < deadline) return await lock(directory, await delay(250, deadline));
       throw new HsmError(
         "ERR_CONFLICT",
         `another thsm audit archive is using ${directory}: wait until it has finished`,

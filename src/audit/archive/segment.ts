@@ -8,13 +8,12 @@ import { openClusterEvent } from "../../streams/cluster-events.js";
 import { assembleMessage, type SignedMessage } from "../../streams/envelope.js";
 import type { Archived } from "../../streams/receipt-event.js";
 import { keySubject, streamNames } from "../../streams/subjects.js";
-import { readBounds, readExported } from "../history/ndjson.js";
-import type { HistoryBounds } from "../history/sources.js";
+import { readBounds, readExported, type StoredBounds } from "../history/ndjson.js";
 
 /** A segment, or an imported export. */
 export interface ArchivePart {
   readonly directory: string;
-  readonly bounds: HistoryBounds;
+  readonly bounds: StoredBounds;
   /** The SHA-256 that its manifest.json must have. */
   readonly manifest: string;
 }

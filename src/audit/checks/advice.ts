@@ -43,6 +43,14 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "Entries of a stream are missing or out of order. They were deleted, or purged by a rotation whose export was not given to the audit.",
     "After a rotation, add every export with `--with`, or with `thsm audit archive --import`. Otherwise follow docs/incidents.md, “The audit log was altered”.",
   ),
+  AUDIT_EVICTED: of(
+    "Full streams evicted entries that this audit has in no archive or export. The audit skipped the checks that need them.",
+    "Add another auditor's segments or an export, if one has the entries. Otherwise run `thsm audit journal` on copies of the nodes' journals to see who signed, and then `thsm audit acknowledge`. See docs/audit.md, “After a gap”.",
+  ),
+  AUDIT_NOT_READ: of(
+    "Entries left an evicting stream while the audit ran, or earlier with the receipts of all archiving auditors. If no archive has them, the next audit reports `AUDIT_EVICTED`.",
+    "To verify these entries too, repeat the audit on an archiving auditor.",
+  ),
   AUDIT_ROLLED_BACK: of(
     "A stream differs from what an earlier audit read. It was truncated, restored from a backup, or rewritten.",
     altered,

@@ -66,7 +66,7 @@ export interface AuditSummary {
   readonly inFlight: number;
   /** Findings that the scope leaves out. */
   readonly outOfScope: number;
-  /** Checks skipped because they need entries that a rotation purged. Add the export to run them. */
+  /** Checks skipped because they need entries that were purged, trimmed or evicted. */
   readonly notJudged: number;
   /** Inputs whose signatures were not verified, because they are out of scope or use an unknown scheme. */
   readonly notVerified: number;

@@ -10,6 +10,7 @@ import {
   toFinding,
   type FindingCode,
   type FindingFacts,
+  type Lack,
 } from "./findings.js";
 import { isInScope, type AuditScope } from "./scope.js";
 import type { Admitted } from "./admit.js";
@@ -42,6 +43,7 @@ export class AuditOutput {
   #notJudged = 0;
   readonly #beginning: () => Beginning;
   readonly #archived: (stream: KeptStream) => number;
+  readonly #isEvicted: (lack: Lack) => boolean;
 
   /** `nowMs`: see `Recent`. */
   constructor(
@@ -51,7 +53,9 @@ export class AuditOutput {
     acknowledged: Acknowledged,
     beginning: () => Beginning = () => "there",
     archived: (stream: KeptStream) => number = () => 0,
+    isEvicted: (lack: Lack) => boolean = () => false,
   ) {
+    this.#isEvicted = isEvicted;
     this.#archived = archived;
     this.#acknowledged = acknowledged;
     this.#bounds = bounds;
@@ -65,7 +69,11 @@ export class AuditOutput {
     return this.#reports;
   }
 
-  readonly report = (facts: FindingFacts): void => {
+  readonly report = (facts: FindingFacts, lack?: Lack): void => {
+    if (lack !== undefined && this.#isEvicted(lack)) {
+      this.#notJudged++;
+      return;
+    }
     const { code, stream, seq } = facts;
     this.#reports++;
     const bounds = stream === "THSM_DEAL" ? undefined : this.#bounds[stream];

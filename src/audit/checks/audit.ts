@@ -18,7 +18,8 @@ import { TokenObjects } from "../../streams/token-objects.js";
 import { admit, type Admitted, type Opened } from "./admit.js";
 import { Chains } from "./chains.js";
 import { CheckpointCheck } from "../checkpoints/checkpoints.js";
-import type { Reporter } from "./findings.js";
+import { lackAt, type Reporter } from "./findings.js";
+import { Gaps } from "./gaps.js";
 import { hadNoEffect } from "./key-effect.js";
 import { KeyHistory } from "./key-history.js";
 import { Positions, type Mark } from "../history/positions.js";
@@ -43,6 +44,7 @@ const defaultOpenInputs = 20_000;
 
 /** Takes entries in order, and produces findings as it goes. */
 export class Audit {
+  readonly gaps: Gaps;
   readonly #cluster: Cluster;
   readonly #bounds: HistoryBounds;
   readonly #options: AuditOptions;
@@ -78,6 +80,7 @@ export class Audit {
     this.#cluster = cluster;
     this.#bounds = bounds;
     this.#options = options;
+    this.gaps = new Gaps(from, bounds);
     this.#output = new AuditOutput(
       bounds,
       options.scope,
@@ -85,6 +88,7 @@ export class Audit {
       new Acknowledged(from.acknowledgements),
       () => this.#beginning(),
       (stream) => this.#trimming.archived(stream),
+      (lack) => this.gaps.explains(lack),
     );
     const { report } = this.#output;
     this.#report = report;
@@ -92,7 +96,7 @@ export class Audit {
     const isMarked = options.bookmark !== undefined || options.onMark !== undefined;
     this.#positions = isMarked ? new Positions(options.bookmark, report) : undefined;
     const sequence = (stream: KeptStream): SequenceCheck =>
-      new SequenceCheck(stream, bounds[stream], report, this.#trimming);
+      new SequenceCheck(stream, bounds[stream], report, this.#trimming, this.gaps);
     this.#sequences = byStream(sequence);
     this.#keys = new KeyHistory(cluster, report);
     this.#objects = new TokenObjects(this.#keys);
@@ -240,6 +244,7 @@ export class Audit {
   /** Call this after the last entry. It finalises all signings that are still in memory. */
   finish(): void {
     for (const stream of keptStreams) this.#sequences[stream].finish();
+    this.gaps.finish(this.#trimming, this.#report);
     this.#positions?.finish((stream) => this.#sequences[stream].beginning);
     this.#signings.finish();
   }
@@ -260,7 +265,7 @@ export class Audit {
     for (const { message, body } of this.#keys.activations()) {
       const isOfLaterScheme = this.#keys.get(body.key)?.key === undefined;
       if (isOfLaterScheme || this.#tested.get(body.rid) === body.key) continue;
-      this.#report({
+      const facts = {
         code: "AUDIT_KEY_UNTESTED",
         stream: "THSM_KEY",
         seq: [message.seq],
@@ -268,7 +273,8 @@ export class Audit {
         key: body.key,
         rid: body.rid,
         text: `client ${body.client} activated key ${body.key} at ${body.time}, but the shares for its test request ${body.rid} do not combine to a valid signature`,
-      });
+      } as const;
+      this.#report(facts, lackAt(message.time, "THSM_REQ", "THSM_SHARE"));
     }
     this.#output.finish();
     const { key, session } = this.#options.scope ?? {};
@@ -281,10 +287,10 @@ export class Audit {
     }
   }
 
-  /** The mark for the next audit. Undefined if none was requested, or if a needed export is missing. */
+  /** The mark for the next audit. Undefined if none was requested, or if the next audit may read entries that this one lacked. */
   mark(): Mark | undefined {
     const read = this.#positions?.mark();
-    if (read === undefined) return undefined;
+    if (read === undefined || this.gaps.isOvertaken(this.#trimming)) return undefined;
     return {
       time: new Date().toISOString(),
       recombined: this.#options.recombine ?? true,

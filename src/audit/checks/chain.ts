@@ -5,7 +5,7 @@
  */
 import { chainStart, type StoredMessage } from "../../streams/envelope.js";
 import type { ChainLink, ChainOwner } from "./admit.js";
-import type { FindingCode, Reporter } from "./findings.js";
+import type { FindingCode, Lack, Reporter } from "./findings.js";
 import { HashTags } from "./marks.js";
 import { Runs } from "./runs.js";
 
@@ -13,11 +13,13 @@ import { Runs } from "./runs.js";
 class Segment {
   readonly first: number;
   readonly prev: string;
-  readonly message: Pick<StoredMessage, "stream" | "seq">;
+  readonly message: Pick<StoredMessage, "stream" | "seq" | "time">;
+  /** When its last message was stored. */
+  lastTime = "";
   readonly #marks = new HashTags();
   #last = "";
 
-  constructor(first: number, prev: string, message: Pick<StoredMessage, "stream" | "seq">) {
+  constructor(first: number, prev: string, message: Segment["message"]) {
     this.first = first;
     this.prev = prev;
     this.message = message;
@@ -41,8 +43,9 @@ class Segment {
     return this.#marks.isAt(n - this.first, hash);
   }
 
-  append(hash: string): void {
+  append({ hash, time }: StoredMessage): void {
     this.#marks.append(hash);
+    this.lastTime = time;
     this.#last = hash;
   }
 
@@ -50,6 +53,7 @@ class Segment {
   join(after: Segment): void {
     this.#marks.appendAll(after.#marks);
     this.#last = after.#last;
+    this.lastTime = after.lastTime;
   }
 }
 
@@ -113,10 +117,13 @@ export class Chain {
         const last = run.first - 1;
         const which =
           last === expected ? `message ${last} is` : `messages ${expected} to ${last} are`;
+        const streams: Lack["streams"] =
+          "node" in this.#owner.whose ? ["THSM_SHARE", "THSM_AUDIT"] : ["THSM_AUDIT"];
         this.#reportFinding(
           "AUDIT_CHAIN_GAP",
           run.message,
           `has a gap in its hash chain: ${which} missing`,
+          { streams, since: newest?.lastTime, until: run.message.time },
         );
       }
       expected = run.end;
@@ -137,10 +144,10 @@ export class Chain {
     if (run?.end === n) {
       this.#link(prev, run.last, n, message);
     } else {
-      run = new Segment(n, prev, { stream: message.stream, seq: message.seq });
+      run = new Segment(n, prev, { stream: message.stream, seq: message.seq, time: message.time });
       this.#runs.insert(run);
     }
-    run.append(message.hash);
+    run.append(message);
     if (after?.first !== run.end) return;
     this.#link(after.prev, message.hash, after.first, after.message);
     // Append only the shorter segment to the longer, which bounds the copying for any input order.
@@ -167,15 +174,11 @@ export class Chain {
     code: Extract<FindingCode, `AUDIT_CHAIN_${string}`>,
     { stream, seq }: Pick<StoredMessage, "stream" | "seq">,
     what: string,
+    lack?: Lack,
   ): void {
     // An admitted message always has a stream name.
     if (stream === "") throw new TypeError("message of no stream");
-    this.#report({
-      code,
-      stream,
-      seq: [seq],
-      ...this.#owner.whose,
-      text: `${this.#owner.name} ${what}`,
-    });
+    const { whose, name } = this.#owner;
+    this.#report({ code, stream, seq: [seq], ...whose, text: `${name} ${what}` }, lack);
   }
 }

@@ -1,5 +1,5 @@
 /** @module The stable codes and severities of audit findings. `advice.ts` explains each code. */
-import type { StreamName } from "../../streams/subjects.js";
+import type { KeptStream, StreamName } from "../../streams/subjects.js";
 
 /** "finding": honest members and servers do not produce this. "note": for information. */
 export type Severity = "finding" | "note";
@@ -11,6 +11,8 @@ export const severities = {
   AUDIT_BAD_MESSAGE: "finding",
   AUDIT_UNKNOWN_EVENT: "note",
   AUDIT_SEQUENCE_GAP: "finding",
+  AUDIT_EVICTED: "finding",
+  AUDIT_NOT_READ: "note",
   AUDIT_ROLLED_BACK: "finding",
   AUDIT_EXPORT_DAMAGED: "finding",
 
@@ -102,6 +104,25 @@ export interface FindingFacts {
   readonly session?: string;
   /** The time of the message concerned, by its sender's clock. */
   readonly time?: string;
+  /** For `AUDIT_EVICTED`: the lost entries, and the storage times between which they lie. */
+  readonly gap?: {
+    readonly ranges: readonly { stream: KeptStream; first: number; last: number }[];
+    readonly since?: string;
+    readonly until: string;
+  };
+}
+
+/** Where a missing message would be: in one of these streams, between these entries and about these storage times. */
+export interface Lack {
+  readonly streams: readonly KeptStream[];
+  readonly after?: number;
+  readonly before?: number;
+  readonly since?: string | undefined;
+  readonly until?: string | undefined;
+}
+
+export function lackAt(time: string | undefined, ...streams: KeptStream[]): Lack {
+  return { streams, since: time, until: time };
 }
 
 export interface Finding extends FindingFacts {
@@ -110,8 +131,8 @@ export interface Finding extends FindingFacts {
   readonly acknowledged?: { code: FindingCode; auditor: string; time: string; reason: string };
 }
 
-/** Receives the findings of a check. */
-export type Reporter = (facts: FindingFacts) => void;
+/** Receives the findings of a check. One with `lack` is dropped if that message can have been evicted. */
+export type Reporter = (facts: FindingFacts, lack?: Lack) => void;
 
 /**
  * Codes for a missing message that another one depends on. In a live cluster, the missing message may be

@@ -9,7 +9,7 @@ import { byStream } from "../history/sources.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
 
 /** Allows for reading the bounds twice, which takes seconds, and for clock skew. */
-const recentMs = 120_000;
+export const recentMs = 120_000;
 
 export class Recent {
   #newestMs: number;

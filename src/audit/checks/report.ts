@@ -43,11 +43,7 @@ export function formatSummary(summary: AuditSummary): string {
       : [`${summary.inFlight} checks are deferred to the next audit`]),
     ...(summary.notJudged === 0
       ? []
-      : [
-          summary.byCode.AUDIT_TRIMMED === undefined
-            ? `${summary.notJudged} checks were skipped because they need earlier exports: specify these with --with`
-            : `${summary.notJudged} checks were skipped because they need trimmed entries: add the archive with --archive`,
-        ]),
+      : [`${summary.notJudged} checks were skipped because they need ${neededBy(summary)}`]),
     ...(summary.verifiedBefore === 0
       ? []
       : [
@@ -62,6 +58,12 @@ export function formatSummary(summary: AuditSummary): string {
     `${summary.findings} findings, ${summary.notes} notes in ${seconds.toFixed(1)} s${rate}`,
   ];
   return lines.map((line) => `${line}\n`).join("");
+}
+
+function neededBy({ byCode }: AuditSummary): string {
+  if (byCode.AUDIT_TRIMMED !== undefined) return "trimmed entries: add the archive with --archive";
+  if (byCode.AUDIT_ROTATED !== undefined) return "earlier exports: specify these with --with";
+  return "evicted entries";
 }
 
 /** An audit for programs. Its fields are not renamed within a `version`. */

@@ -4,6 +4,8 @@
  */
 import type { Rotated } from "../../streams/audit-events.js";
 import type { Reporter } from "./findings.js";
+import type { Gaps } from "./gaps.js";
+import { without } from "./ranges.js";
 import type { Trimming } from "./trimming.js";
 import type { StreamBounds } from "../history/sources.js";
 import type { KeptStream } from "../../streams/subjects.js";
@@ -16,12 +18,20 @@ export class SequenceCheck {
   readonly #last: number;
   readonly #report: Reporter;
   readonly #trimming: Trimming;
+  readonly #evicted: Gaps;
   #next = 1;
   /** The gaps. They are reported at the end, when all rotations are known. */
   readonly #gaps: [from: number, to: number][] = [];
   #rotated: { readonly exported: number; readonly event: Rotated } | undefined;
 
-  constructor(stream: KeptStream, { last }: StreamBounds, report: Reporter, trimming: Trimming) {
+  constructor(
+    stream: KeptStream,
+    { last }: StreamBounds,
+    report: Reporter,
+    trimming: Trimming,
+    evicted: Gaps,
+  ) {
+    this.#evicted = evicted;
     this.#trimming = trimming;
     this.#stream = stream;
     this.#last = last;
@@ -55,10 +65,11 @@ export class SequenceCheck {
   }
 
   /** Whether the stream's first entries are missing, and whether receipts or a signed rotation cover all of them. */
-  get beginning(): "there" | "trimmed" | "let-go" | "missing" {
+  get beginning(): "there" | "trimmed" | "let-go" | "evicted" | "missing" {
     const [first] = this.#gaps;
     if (first?.[0] !== 1) return "there";
     if (first[1] <= this.#trimming.archived(this.#stream)) return "trimmed";
+    if (without([first], this.#evicted.of(this.#stream)).length === 0) return "evicted";
     return (this.#rotated?.exported ?? 0) >= first[1] ? "let-go" : "missing";
   }
 
@@ -100,13 +111,15 @@ export class SequenceCheck {
   }
 
   #missing(from: number, to: number, why = ", although the stream does not allow deletion"): void {
-    const which = from === to ? `entry ${from} is` : `entries ${from} to ${to} are`;
-    this.#report({
-      code: "AUDIT_SEQUENCE_GAP",
-      stream: this.#stream,
-      seq: from === to ? [from] : [from, to],
-      text: `${this.#stream}: ${which} missing${why}`,
-      basis: "missing",
-    });
+    for (const [first, last] of without([[from, to]], this.#evicted.of(this.#stream))) {
+      const which = first === last ? `entry ${first} is` : `entries ${first} to ${last} are`;
+      this.#report({
+        code: "AUDIT_SEQUENCE_GAP",
+        stream: this.#stream,
+        seq: first === last ? [first] : [first, last],
+        text: `${this.#stream}: ${which} missing${why}`,
+        basis: "missing",
+      });
+    }
   }
 }

@@ -10,7 +10,13 @@ import type { SessionClosed, SessionOpened, SigningFailure } from "../../streams
 import type { SignRequest } from "../../streams/requests.js";
 import type { StreamName } from "../../streams/subjects.js";
 import type { Read } from "./admit.js";
-import type { FindingCode, FindingFacts, Reporter } from "./findings.js";
+import {
+  lackAt,
+  type FindingCode,
+  type FindingFacts,
+  type Lack,
+  type Reporter,
+} from "./findings.js";
 import { closingFacts } from "./signing-facts.js";
 
 /** How long a client kept trying to store a request after the call had failed. */
@@ -28,9 +34,13 @@ interface Session {
   readonly id: string;
   readonly client: string;
   opened?: { readonly seq: number } & Pick<SessionOpened, "token" | "application" | "time">;
-  closed?: { readonly seq: number; readonly requests: number };
+  closed?: { readonly seq: number; readonly requests: number; readonly stored: string };
+  /** When the first of its requests and events was stored. */
+  readonly firstStored: string;
   /** Requests 1 to `upTo` have been read. */
   upTo: number;
+  /** The entry of request `upTo`. */
+  upToAt: number;
   /** Later request numbers → their entries in THSM_REQ. */
   readonly ahead: Map<number, number>;
   /** The entry of its first stored request. */
@@ -42,7 +52,7 @@ interface Session {
   /** The time of its last activity, by the client's clock. */
   lastMs: number;
   /** Findings that become notes if the nodes' checkpoints show that THSM_REQ is intact. */
-  readonly doubtful: FindingFacts[];
+  readonly doubtful: Parameters<Reporter>[];
 }
 
 /** What the session needs to know of a request's key. */
@@ -70,7 +80,7 @@ export class Sessions {
 
   /** `terms` describes the request's key, if that exists. */
   request({ message, body }: Read<SignRequest>, terms: KeyTerms | undefined): void {
-    const session = this.#of(body);
+    const session = this.#of({ message, body });
     const token = terms?.token;
     session.threshold = Math.max(session.threshold, terms?.threshold ?? 0);
     session.lastMs = Math.max(session.lastMs, Date.parse(body.expires));
@@ -79,15 +89,18 @@ export class Sessions {
     const { seq } = body;
     if (seq < 1 || seq <= session.upTo || session.ahead.has(seq)) {
       const what = `has a second request numbered ${seq}`;
-      session.doubtful.push(factsOf("AUDIT_SESSION_GAP", "THSM_REQ", message.seq, session, what));
+      session.doubtful.push([factsOf("AUDIT_SESSION_GAP", "THSM_REQ", message.seq, session, what)]);
       return;
     }
     session.ahead.set(seq, message.seq);
-    while (session.ahead.delete(session.upTo + 1)) session.upTo++;
+    for (let at; (at = session.ahead.get(session.upTo + 1)) !== undefined;) {
+      session.ahead.delete(++session.upTo);
+      session.upToAt = at;
+    }
   }
 
   event({ message, body }: Read<SessionOpened | SessionClosed>): void {
-    const session = this.#of(body);
+    const session = this.#of({ message, body });
     session.lastMs = Math.max(session.lastMs, Date.parse(body.time));
     const { seq } = message;
     const known = body.type === "session-opened" ? session.opened : session.closed;
@@ -97,20 +110,21 @@ export class Sessions {
     } else if (body.type === "session-opened") {
       const { token, application, time } = body;
       session.opened = { seq, token, application, time };
-    } else session.closed = { seq, requests: body.requests };
+    } else session.closed = { seq, requests: body.requests, stored: message.time };
   }
 
   /** The failure of a request that is not stored. */
   unstored(read: Read<SigningFailure>): void {
-    const session = this.#of(read.body);
+    const session = this.#of(read);
     session.lastMs = Math.max(session.lastMs, Date.parse(read.body.time));
     const facts = closingFacts(
       "AUDIT_RESULT_WITHOUT_REQUEST",
       read,
       "but that request is not stored",
     );
-    if (unacknowledged.has(read.body.code)) session.doubtful.push(facts);
-    else this.#report(facts);
+    const lack = lackAt(read.message.time, "THSM_REQ");
+    if (unacknowledged.has(read.body.code)) session.doubtful.push([facts, lack]);
+    else this.#report(facts, lack);
   }
 
   /** `attestedMs` gives the time up to which that many nodes attest that THSM_REQ has lost nothing. */
@@ -126,9 +140,11 @@ export class Sessions {
 
       if (opened === undefined) {
         const what = "has no session-opened event";
-        if (closed !== undefined)
-          reportFinding("AUDIT_SESSION_NOT_OPENED", "THSM_AUDIT", closed.seq, what);
-        else reportFinding("AUDIT_SESSION_NOT_OPENED", "THSM_REQ", session.firstAt, what);
+        const [stream, seq] = closed
+          ? (["THSM_AUDIT", closed.seq] as const)
+          : (["THSM_REQ", session.firstAt] as const);
+        const lack: Lack = { streams: ["THSM_AUDIT"], until: session.firstStored };
+        this.#report(factsOf("AUDIT_SESSION_NOT_OPENED", stream, seq, session, what), lack);
       } else {
         for (const [token, seq] of session.tokens) {
           if (token === opened.token) continue;
@@ -139,8 +155,8 @@ export class Sessions {
       this.#finishNumbers(session);
       const isAttested =
         session.threshold > 0 && attestedMs(session.threshold) > session.lastMs + recordMs;
-      for (const facts of session.doubtful) {
-        this.#report(isAttested ? { ...facts, code: "AUDIT_SESSION_OUTAGE" } : facts);
+      for (const [facts, lack] of session.doubtful) {
+        this.#report(isAttested ? { ...facts, code: "AUDIT_SESSION_OUTAGE" } : facts, lack);
       }
       if (opened !== undefined && closed === undefined) {
         const what = `is still open; ${opened.application} opened it at ${opened.time}`;
@@ -151,29 +167,43 @@ export class Sessions {
 
   #finishNumbers(session: Session): void {
     const { closed, upTo, ahead, doubtful } = session;
-    const reportFinding = (...[stream, seq, what]: [StreamName, number, string]): void =>
-      void doubtful.push(factsOf("AUDIT_SESSION_GAP", stream, seq, session, what));
-    let expected = upTo + 1;
+    const reportFinding = (stream: StreamName, seq: number, what: string, lack: Lack): void =>
+      void doubtful.push([factsOf("AUDIT_SESSION_GAP", stream, seq, session, what), lack]);
+    const streams = ["THSM_REQ"] as const;
+    // A session's first request cannot be older than the session.
+    const since = session.opened && session.firstStored;
+    let [expected, after] = [upTo + 1, session.upToAt];
     for (const [seq, at] of [...ahead].toSorted(([one], [other]) => one - other)) {
       const last = seq - 1;
       const which = last === expected ? `request ${last}` : `requests ${expected} to ${last}`;
-      if (last >= expected) reportFinding("THSM_REQ", at, `is missing ${which}`);
-      expected = seq + 1;
+      if (last >= expected)
+        reportFinding("THSM_REQ", at, `is missing ${which}`, { streams, after, before: at, since });
+      [expected, after] = [seq + 1, at];
     }
     const found = expected - 1;
     if (closed !== undefined && closed.requests !== found) {
       const what = `was closed after ${closed.requests} requests, but the last stored request is number ${found}`;
-      reportFinding("THSM_AUDIT", closed.seq, what);
+      const lack = { streams: closed.requests > found ? streams : [], after, since };
+      reportFinding("THSM_AUDIT", closed.seq, what, { ...lack, until: closed.stored });
     }
   }
 
-  #of({ client, session: id }: { readonly client: string; readonly session: string }): Session {
+  #of({ message, body }: Read<{ readonly client: string; readonly session: string }>): Session {
+    const { client, session: id } = body;
     // Session ids are unique only per client.
     const name = `${client} ${id}`;
     let session = this.#sessions.get(name);
     if (session === undefined) {
-      const numbers = { upTo: 0, ahead: new Map(), firstAt: 0, tokens: new Map() };
-      session = { id, client, ...numbers, threshold: 0, lastMs: 0, doubtful: [] };
+      const numbers = { upTo: 0, upToAt: 0, ahead: new Map(), firstAt: 0, tokens: new Map() };
+      session = {
+        id,
+        client,
+        firstStored: message.time,
+        ...numbers,
+        threshold: 0,
+        lastMs: 0,
+        doubtful: [],
+      };
       this.#sessions.set(name, session);
     }
     return session;

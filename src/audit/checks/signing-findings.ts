@@ -1,8 +1,15 @@
 /** @module Turns the verdict on one signing into findings. */
 import type { Cluster } from "../../identity/cluster.js";
 import type { SigningResult } from "../../streams/audit-events.js";
+import { rotatedStreams } from "../../streams/eviction.js";
 import type { Blames } from "./blames.js";
-import type { FindingCode, FindingFacts, Reporter } from "./findings.js";
+import {
+  lackAt,
+  type FindingCode,
+  type FindingFacts,
+  type Lack,
+  type Reporter,
+} from "./findings.js";
 import type { AuditedKey } from "./key-history.js";
 import { limitOfProof } from "../../evidence/evidence.js";
 import type { Verdict } from "../../evidence/recombine.js";
@@ -71,11 +78,10 @@ export function reportSigning(
       made > 0
         ? "although the stored shares combine to its signatures"
         : "and no stored shares combine to a signature";
-    report({
-      ...atRequest,
-      code: "AUDIT_REQUEST_WITHOUT_RESULT",
-      text: `${subject} ${ended}, ${what}`,
-    });
+    report(
+      { ...atRequest, code: "AUDIT_REQUEST_WITHOUT_RESULT", text: `${subject} ${ended}, ${what}` },
+      isFailed ? undefined : lackAt(request.stored, "THSM_AUDIT"),
+    );
   }
   const result = resultOf(signing);
   const isOfLaterScheme = key !== undefined && key.key === undefined;
@@ -124,15 +130,18 @@ interface ResultFacts {
 function reportResult(facts: ResultFacts): void {
   const { signing, key, result, verdict, blames, about, report } = facts;
   const seq = signing.closing?.seq ?? 0;
-  const reportFinding = (code: FindingCode, what: string, node?: string): void =>
-    report({
-      ...about,
-      ...(node === undefined ? {} : { node }),
-      code,
-      stream: "THSM_AUDIT",
-      seq: [seq],
-      text: `the result of request ${result.rid} that client ${result.client} recorded at ${result.time} ${what}`,
-    });
+  const reportFinding = (code: FindingCode, what: string, node?: string, lack?: Lack): void =>
+    report(
+      {
+        ...about,
+        ...(node === undefined ? {} : { node }),
+        code,
+        stream: "THSM_AUDIT",
+        seq: [seq],
+        text: `the result of request ${result.rid} that client ${result.client} recorded at ${result.time} ${what}`,
+      },
+      lack,
+    );
   if (key === undefined || verdict?.unencodable !== undefined) {
     reportFinding(
       "AUDIT_RESULT_WITHOUT_QUORUM",
@@ -158,6 +167,8 @@ function reportResult(facts: ResultFacts): void {
         "AUDIT_RESULT_WITHOUT_QUORUM",
         `names node ${node}, whose shares are not stored${why}`,
         isShown ? node : undefined,
+        // The shares of a later attempt are left out if that request is missing.
+        lackAt(signing.attempts[0]?.stored, "THSM_SHARE", "THSM_REQ"),
       );
     }
   } else if (verdict !== undefined && verdict.otherQuorum.length > 0) {
@@ -257,14 +268,17 @@ function reportFalseBlame(
       answer === undefined
         ? "no recorded evidence proves it"
         : "the node's stored shares are valid";
-    report({
-      ...about,
-      code: "AUDIT_RESULT_FALSE_BLAME",
-      stream: "THSM_AUDIT",
-      seq: [seq, ...(answer === undefined ? [] : [answer.seq])],
-      node,
-      text: `client ${client} reported node ${node} as a culprit in request ${rid} at ${time}, but ${what}`,
-    });
+    report(
+      {
+        ...about,
+        code: "AUDIT_RESULT_FALSE_BLAME",
+        stream: "THSM_AUDIT",
+        seq: [seq, ...(answer === undefined ? [] : [answer.seq])],
+        node,
+        text: `client ${client} reported node ${node} as a culprit in request ${rid} at ${time}, but ${what}`,
+      },
+      answer ? undefined : lackAt(attempts[0]?.stored, ...rotatedStreams),
+    );
   }
 }
 

@@ -11,6 +11,8 @@ export interface AuditedAttempt extends MessageReference {
   /** Its key in the map of attempts. */
   readonly name: string;
   readonly body: SignRequest;
+  /** By the server's clock. */
+  readonly stored: string;
   readonly signing: Signing;
   /** The last token of its subject. Answers must use the same one, because the client reads them there. */
   readonly seat: string;

@@ -13,7 +13,7 @@ import type { SignRequest } from "../../streams/requests.js";
 import type { ShareMessage } from "../../streams/shares.js";
 import { sameTerms } from "../../evidence/signing-job.js";
 import type { Read } from "./admit.js";
-import type { Reporter } from "./findings.js";
+import { lackAt, type Lack, type Reporter } from "./findings.js";
 import type { AuditedKey, KeyHistory } from "./key-history.js";
 import { markOf } from "./marks.js";
 import { Settled } from "./settled.js";
@@ -189,7 +189,7 @@ export class Signings {
     const reportMismatch = (): void => {
       const there = reqSeq <= this.#readTo ? "a different request" : "not stored";
       const what = `and referred to entry ${reqSeq} of THSM_REQ, which is ${there}`;
-      report(answerFacts("AUDIT_SHARE_WRONG_REQUEST_HASH", attempt, read, what));
+      report(answerFacts("AUDIT_SHARE_WRONG_REQUEST_HASH", attempt, read, what), requestOf(read));
     };
     if (reqSeq <= this.#readTo || this.#unplaced.length >= openInputs) reportMismatch();
     else this.#unplaced.push({ body, reportMismatch });
@@ -307,7 +307,8 @@ export class Signings {
   #join({ message, body }: Read<SignRequest>, signing: Signing, name = nameOf(body)): void {
     const { seq, hash } = message;
     const seat = slotOf(message);
-    const attempt = { name, seq, hash, body, seat, signing, answered: new Map<string, number>() };
+    const answered = new Map<string, number>();
+    const attempt = { name, seq, hash, body, stored: message.time, seat, signing, answered };
     signing.attempts.push(attempt);
     this.#attempts.set(name, attempt);
     for (const one of this.#waiting.take(name)) {
@@ -331,14 +332,16 @@ export class Signings {
   #giveUp(gone: readonly Waiting[], what: string): void {
     const { report, onUnstored } = this.#options;
     for (const one of gone) {
-      if (one.kind === "share") report(shareFacts("AUDIT_SHARE_WITHOUT_REQUEST", one, what));
+      const lack = lackAt(one.message.time, "THSM_REQ");
+      if (one.kind === "share")
+        report(shareFacts("AUDIT_SHARE_WITHOUT_REQUEST", one, what), requestOf(one));
       else if (one.kind === "closing") {
         const { message, body } = one;
         if (body.type === "failure") onUnstored({ message, body });
-        else report(closingFacts("AUDIT_RESULT_WITHOUT_REQUEST", one, what));
+        else report(closingFacts("AUDIT_RESULT_WITHOUT_REQUEST", one, what), lack);
       } else if (!this.#attempts.has(nameOf(one.body))) {
         const first = `is a further attempt of request ${one.body.of}, ${what}`;
-        report(requestFacts("AUDIT_REQUEST_WRONG_ATTEMPT", one, first));
+        report(requestFacts("AUDIT_REQUEST_WRONG_ATTEMPT", one, first), lack);
         this.#begin(one);
       }
     }
@@ -382,6 +385,11 @@ export class Signings {
     }
     this.#options.onSettled(signing);
   }
+}
+
+/** The entry that an answer names. A node that was behind refuses old requests, but gives no shares for them. */
+function requestOf({ message, body: { reqSeq, shares } }: Read<ShareMessage>): Lack {
+  return { ...lackAt(shares && message.time, "THSM_REQ"), after: reqSeq - 1, before: reqSeq + 1 };
 }
 
 /** The key under which messages wait for a specific entry of THSM_REQ. */

@@ -11,6 +11,7 @@ import { byStream, type HistorySource } from "../history/sources.js";
 import type { Read } from "./admit.js";
 import type { Reporter } from "./findings.js";
 import { describeReceipt } from "./purge-text.js";
+import { within, without, type Range } from "./ranges.js";
 
 export class Trimming {
   readonly #cluster: Cluster;
@@ -20,8 +21,8 @@ export class Trimming {
   readonly #newest = new Map<string, Read<Archived>>();
   /** The last entry that all archiving auditors had at some time. */
   readonly #agreed = byStream(() => 0);
-  /** Up to here, every entry is in some auditor's archive. */
-  readonly #unbroken = byStream(() => 0);
+  /** The entries that are in no auditor's archive. */
+  readonly #lacking = byStream((): readonly Range[] => [[1, Infinity]]);
 
   constructor(cluster: Cluster, report: Reporter, audited: HistorySource["audited"]) {
     this.#audited = audited;
@@ -45,7 +46,13 @@ export class Trimming {
   /** The last entry that the receipts, or else the previous audit, account for, or 0. */
   archived(stream: KeptStream): number {
     if (this.#audited !== undefined) return this.#audited.bounds[stream].settled;
-    return Math.min(this.#agreed[stream], this.#unbroken[stream]);
+    return Math.min(this.#agreed[stream], (this.#lacking[stream][0]?.[0] ?? 1) - 1);
+  }
+
+  /** Those of the entries that the receipts, or else the previous audit, do not account for. */
+  unarchived(stream: KeptStream, entries: readonly Range[]): readonly Range[] {
+    if (this.#audited !== undefined) return without(entries, [[1, this.archived(stream)]]);
+    return without(entries, without([[1, this.#agreed[stream]]], this.#lacking[stream]));
   }
 
   get auditors(): string[] {
@@ -81,8 +88,7 @@ export class Trimming {
     this.#receipts.push(receipt);
     for (const stream of rotatedStreams) {
       const { first, last } = rangeOf(receipt, stream);
-      if (first <= this.#unbroken[stream] + 1)
-        this.#unbroken[stream] = Math.max(this.#unbroken[stream], last);
+      if (first <= last) this.#lacking[stream] = without(this.#lacking[stream], [[first, last]]);
     }
     if (receipt.diverged) this.#note(read);
   }
@@ -93,7 +99,7 @@ export class Trimming {
     for (const stream of rotatedStreams) {
       const { last } = rangeOf(receipt, stream);
       this.#agreed[stream] = Math.min(this.#agreed[stream], last);
-      this.#unbroken[stream] = Math.min(this.#unbroken[stream], last);
+      this.#lacking[stream] = [...within(this.#lacking[stream], [1, last]), [last + 1, Infinity]];
     }
   }
 

@@ -61,8 +61,9 @@ export async function* replayHistory(
   try {
     const audit = new Audit(cluster, await source.bounds(), options, source);
     const pipeline = new Pipeline(audit, arithmetic);
+    const onRead = audit.gaps.read.bind(audit.gaps);
     for (const streams of [["THSM_KEY"], ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"]] as const) {
-      for await (const batch of inBatches(merge(source, streams))) {
+      for await (const batch of inBatches(merge(source, streams, onRead))) {
         if (options.signal?.aborted === true) {
           throw new HsmError("ERR_ABORTED", "the audit was stopped");
         }

@@ -16,15 +16,19 @@ const folder = "acknowledgements";
 export async function readAcknowledgements(
   configFile: string,
   owner: Bookkeeper,
+  onIgnored?: (path: string) => void,
 ): Promise<Acknowledgement[]> {
   const directory = join(dirname(configFile), folder);
-  const lines = new Set<string | undefined>();
+  const lines = new Set<string>();
   for (const name of await readdir(directory).catch(() => [])) {
     const text = await readFile(join(directory, name), "utf8").catch(() => "");
-    if (name.endsWith(".ack")) lines.add(signedLine(domain, text, owner));
+    if (!name.endsWith(".ack")) continue;
+    const line = signedLine(domain, text, owner);
+    if (line === undefined) onIgnored?.(join(directory, name));
+    else lines.add(line);
   }
   return [...lines]
-    .flatMap((line): Acknowledgement[] => (line === undefined ? [] : [JSON.parse(line)]))
+    .map((line): Acknowledgement => JSON.parse(line))
     .filter(({ cluster, auditor }) => cluster === owner.cluster.name && auditor === owner.auditor);
 }
 

@@ -24,6 +24,7 @@ import {
   readExported,
   unreadable,
 } from "./ndjson.js";
+import { evictionsAfter } from "./evictions.js";
 import { byStream, type Damage, type HistorySource } from "./sources.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
@@ -65,10 +66,10 @@ export async function writeHistory(
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   const boundsFile = join(directory, "bounds.json");
-  if (!(await exists(boundsFile))) {
-    const found = await source.bounds();
-    await writeFileDurably(boundsFile, `${JSON.stringify(found, undefined, 2)}\n`);
-  }
+  const writeBounds = (found: object): Promise<void> =>
+    writeFileDurably(boundsFile, `${JSON.stringify(found, omitOvertaken, 2)}\n`);
+  const current = await source.bounds();
+  if (!(await exists(boundsFile))) await writeBounds(current);
   const bounds = await readBounds(boundsFile);
   const total = keptStreams.reduce((sum, stream) => sum + bounds[stream].last, 0);
   let before = 0;
@@ -80,7 +81,15 @@ export async function writeHistory(
     );
     before += last;
   }
+  // The streams may have evicted more entries meanwhile.
+  const evictions = evictionsAfter(undefined, source.evictions?.());
+  if (evictions.length > 0) await writeBounds({ ...bounds, evictions });
   await writeManifest(directory);
+}
+
+/** A later reader of the export was not overtaken. */
+function omitOvertaken(name: string, value: unknown): unknown {
+  return name === "overtakenFrom" ? undefined : value;
 }
 
 /**

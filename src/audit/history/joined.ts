@@ -4,6 +4,7 @@
  */
 import type { Entry } from "../../streams/read.js";
 import { formatEntry } from "../../streams/entry-line.js";
+import { evictionsAfter } from "./evictions.js";
 import {
   byStream,
   type Damage,
@@ -15,13 +16,17 @@ import type { KeptStream } from "../../streams/subjects.js";
 
 /** The last part is the newest. */
 export function joinedHistory(parts: readonly HistorySource[]): HistorySource {
+  const all: HistoryBounds[] = [];
+  const boundsOf = (some: readonly HistoryBounds[]): HistoryBounds =>
+    byStream((stream) => joined(some.map((bounds) => bounds[stream])));
   return {
     isLive: parts.at(-1)?.isLive === true,
     bounds: async () => {
-      const all: HistoryBounds[] = [];
-      for (const part of parts) all.push(await part.bounds());
-      return byStream((stream) => joined(all.map((bounds) => bounds[stream])));
+      for (const [i, part] of parts.entries()) all[i] = await part.bounds();
+      return boundsOf(all);
     },
+    evictions: () =>
+      parts.flatMap((part, i) => evictionsAfter(boundsOf(all.slice(0, i)), part.evictions?.())),
     entries: (stream, from) => joinedEntries(parts, stream, from),
     damage: async () => {
       const found: Damage[] = [];

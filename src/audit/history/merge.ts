@@ -20,11 +20,18 @@ interface Reader {
   timeMs: number;
 }
 
-/** Every entry of the streams, each stream's in its own order. */
+/** Every entry of the streams, each stream's in its own order. `onRead` gets each one earlier, and then undefined. */
 export async function* merge(
   source: Pick<HistorySource, "entries">,
   streams: readonly KeptStream[],
+  onRead?: (stream: KeptStream, entry: Entry | undefined) => void,
 ): AsyncGenerator<StreamEntry> {
+  const advance = async (reader: Reader): Promise<void> => {
+    const { done, value } = await reader.entries.next();
+    reader.head = done === true ? undefined : value;
+    reader.timeMs = reader.head === undefined ? Infinity : timeOf(reader.head);
+    onRead?.(reader.stream, reader.head);
+  };
   const readers: Reader[] = streams.map((stream) => ({
     stream,
     entries: source.entries(stream)[Symbol.asyncIterator](),
@@ -42,12 +49,6 @@ export async function* merge(
   } finally {
     for (const { entries } of readers) await entries.return?.();
   }
-}
-
-async function advance(reader: Reader): Promise<void> {
-  const { done, value } = await reader.entries.next();
-  reader.head = done === true ? undefined : value;
-  reader.timeMs = reader.head === undefined ? Infinity : timeOf(reader.head);
 }
 
 /** An entry without a time sorts first. */

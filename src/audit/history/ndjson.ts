@@ -13,7 +13,8 @@ import type { KeptStream } from "../../streams/subjects.js";
 import { parseJson, validated } from "../../validation/validate.js";
 import { linesOf } from "../../streams/lines.js";
 import { readSmallFile } from "../../util/small-file.js";
-import { IsInt, IsObject, Min } from "../../validation/validators.js";
+import { IsArray, IsInt, IsObject, IsOptional, Min } from "../../validation/validators.js";
+import { EvictedRange, type Eviction } from "./evictions.js";
 import { byStream, type HistoryBounds, type HistorySource } from "./sources.js";
 
 class Bounds {
@@ -27,13 +28,18 @@ class BoundsFile {
   @IsObject() readonly THSM_REQ!: object;
   @IsObject() readonly THSM_SHARE!: object;
   @IsObject() readonly THSM_AUDIT!: object;
+  /** Release 0.3.0 rejects the field, so it is written only after an eviction. */
+  @IsOptional() @IsArray() @IsArray({ each: true }) readonly evictions?: unknown[][];
 }
+
+export type StoredBounds = HistoryBounds & { readonly evictions?: readonly Eviction[] };
 
 /** The history that `writeHistory` left in `directory`. */
 export function exportedHistory(directory: string): HistorySource {
-  let found: Promise<HistoryBounds> | undefined;
+  let found: StoredBounds | undefined;
   return {
-    bounds: () => (found ??= readBounds(join(directory, "bounds.json"))),
+    bounds: async () => (found ??= await readBounds(join(directory, "bounds.json"))),
+    evictions: () => found?.evictions ?? [],
     entries: (stream, from) => readEntries(stream, directory, from),
   };
 }
@@ -59,13 +65,16 @@ async function* readEntries(
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
-export async function readBounds(file: string): Promise<HistoryBounds> {
+export async function readBounds(file: string): Promise<StoredBounds> {
   try {
     const plain = parseJson(await readExported(file));
     const streams = validated(BoundsFile, plain, "ERR_INVALID_ARGUMENT");
     const of = (stream: KeptStream): Bounds =>
       validated(Bounds, streams[stream], "ERR_INVALID_ARGUMENT");
-    return byStream(of);
+    const evictions = streams.evictions?.map((ranges) =>
+      ranges.map((one) => validated(EvictedRange, one, "ERR_INVALID_ARGUMENT")),
+    );
+    return { ...byStream(of), ...(evictions && { evictions }) };
   } catch (cause) {
     throw unreadable(file, cause);
   }

@@ -1,9 +1,13 @@
 /** @module Tells a trim that overtakes a reader from a deletion, which leaves the same gap. */
 import { HsmError } from "../../errors.js";
 import type { StreamReader } from "../../streams/read.js";
+import { lastEvicted } from "./evictions.js";
 import type { HistorySource } from "./sources.js";
 
-/** Fails with `ERR_CONFLICT` if `source` lacks entries that were within the bounds of `live`, and are trimmed now. */
+/**
+ * Fails with `ERR_CONFLICT` if `source` lacks entries that were within the bounds of `live`, and are trimmed now.
+ * An evicting stream is exempt: repeating the command would not help, and `live` records what it has missed.
+ */
 export function unlessOvertaken(
   source: HistorySource,
   live: HistorySource,
@@ -15,6 +19,7 @@ export function unlessOvertaken(
       const { first, last } = (await live.bounds())[stream];
       let next = Math.max(from, first);
       const requireUntrimmed = async (): Promise<void> => {
+        if (next <= lastEvicted(stream, live.evictions?.())) return;
         if (((await reader.state(stream))?.first ?? 0) <= next) return;
         throw new HsmError(
           "ERR_CONFLICT",

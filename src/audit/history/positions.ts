@@ -107,7 +107,7 @@ export class Positions {
   finish(beginningOf: (stream: KeptStream) => SequenceCheck["beginning"]): void {
     for (const { stream, seq, what } of this.#deferred) {
       // Trimming is routine, so an auditor without the archive gets a new mark. It has skipped no signature.
-      if (beginningOf(stream) === "trimmed") continue;
+      if (["trimmed", "evicted"].includes(beginningOf(stream))) continue;
       if (beginningOf(stream) === "let-go") this.#isCompared = false;
       else this.#differs(stream, seq, what);
     }

@@ -4,6 +4,7 @@
  */
 import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
+import { evicts, rotatedStreams } from "../../streams/eviction.js";
 import { StreamReader, type Entry } from "../../streams/read.js";
 import type { Archived } from "../../streams/receipt-event.js";
 import {
@@ -16,6 +17,8 @@ import {
 } from "../../streams/subjects.js";
 import type { Acknowledgement } from "../checks/acknowledged.js";
 import type { FindingFacts } from "../checks/findings.js";
+import type { Eviction } from "./evictions.js";
+import { replayEvicting, type Evicted } from "./replay-evicting.js";
 
 /** One value for each kept stream. */
 export function byStream<T>(of: (stream: KeptStream) => T): Record<KeptStream, T> {
@@ -48,6 +51,8 @@ export interface HistorySource {
   bounds(): Promise<HistoryBounds>;
   /** The stream's entries in order of storage, from number `from` on, unverified. Missing ones are left out. */
   entries(stream: KeptStream, from?: number): AsyncIterable<Entry>;
+  /** Call this after `bounds`. For live streams, the answer grows while `entries` is overtaken. */
+  evictions?(): readonly Eviction[];
   /** Differences between a copy and its manifest. No other check detects changes to unsigned data. */
   damage?(): Promise<readonly Damage[]>;
   /** Those of the auditor who opened the source. Their signatures are already verified. */
@@ -72,21 +77,29 @@ export const filters: Readonly<Record<KeptStream, string>> = {
 
 /**
  * The history that the servers hold now; what is stored later is left to the next audit. `isTrimmed`: agents may trim
- * the streams meanwhile.
+ * the streams meanwhile, or let them evict.
  */
 export function liveHistory(connection: NatsConnection, isTrimmed: boolean = false): HistorySource {
   const reader = new StreamReader(connection);
   let found: Promise<HistoryBounds> | undefined;
-  const bounds = (): Promise<HistoryBounds> => (found ??= findBounds(connection, reader));
+  const evicting = new Map<KeptStream, Evicted>();
+  const bounds = (): Promise<HistoryBounds> => (found ??= findBounds(connection, reader, evicting));
   return {
     isLive: true,
     bounds,
+    evictions: () => [
+      rotatedStreams.flatMap((stream) => {
+        const evicted = evicting.get(stream);
+        return isTrimmed && evicted?.last ? [{ stream, first: 1, ...evicted }] : [];
+      }),
+    ],
     async *entries(stream, from = 1) {
       const { first, last } = (await bounds())[stream];
       const start = Math.max(first, from);
-      yield* isTrimmed
-        ? replayRemaining(reader, stream, start, last)
-        : reader.replay(stream, start, last);
+      const evicted = evicting.get(stream);
+      if (!isTrimmed) yield* reader.replay(stream, start, last);
+      else if (evicted === undefined) yield* replayRemaining(reader, stream, start, last);
+      else yield* replayEvicting(reader, stream, [start, last], evicted);
     },
   };
 }
@@ -109,11 +122,16 @@ async function* replayRemaining(
 async function findBounds(
   connection: NatsConnection,
   reader: StreamReader,
+  evicting: Map<KeptStream, Evicted>,
 ): Promise<HistoryBounds> {
   // Read the ends twice. Whatever a message within the first bounds depends on was stored before it, and so is
   // within the second bounds.
   const settled = await readEnds(connection, reader);
   const last = await readEnds(connection, reader);
+  for (const stream of rotatedStreams) {
+    const { first, isEvicting } = last[stream];
+    if (isEvicting === true) evicting.set(stream, { last: first - 1, overtakenFrom: first });
+  }
   const of = (stream: KeptStream): StreamBounds => ({
     first: last[stream].first,
     settled: settled[stream].last,
@@ -122,7 +140,7 @@ async function findBounds(
   return byStream(of);
 }
 
-type Ends = Record<KeptStream, { first: number; last: number }>;
+type Ends = Record<KeptStream, { first: number; last: number; isEvicting?: boolean }>;
 
 async function readEnds(connection: NatsConnection, reader: StreamReader): Promise<Ends> {
   const of = (stream: KeptStream) => endsOf(connection, reader, stream);
@@ -138,11 +156,15 @@ async function endsOf(
   connection: NatsConnection,
   reader: StreamReader,
   stream: KeptStream,
-): Promise<{ first: number; last: number }> {
+): Promise<Ends[KeptStream]> {
   try {
     const manager = await jetstreamManager(connection, { checkAPI: false, timeout: 5000 });
-    const { state } = await manager.streams.info(stream);
-    return { first: Math.max(1, state.first_seq), last: state.last_seq };
+    const { state, config } = await manager.streams.info(stream);
+    return {
+      first: Math.max(1, state.first_seq),
+      last: state.last_seq,
+      isEvicting: evicts(config),
+    };
   } catch {
     // Without the STREAM.INFO permission, use the last stored message. This cannot detect deleted final
     // entries.

@@ -46,9 +46,9 @@ export function addArchiveCommand(program: Command, audit: Command): void {
     .addHelpText(
       "after",
       `
-A timer runs this command every hour. Once a day, and whenever new entries take
-15 % of a stream, it exports them as a segment, reads that back, and hands a
-signed receipt to the agents of the NATS servers. The agents trim only entries
+A timer runs this command every minute. Once a day, and whenever new entries
+take 15 % of a stream, it exports them as a segment, reads that back, and hands
+a signed receipt to the agents of the NATS servers. The agents trim only entries
 that every archiving auditor has. Once a day, the command also audits the new
 segments, and once a week the whole archive. Findings do not stop archiving.
 

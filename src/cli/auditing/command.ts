@@ -20,6 +20,7 @@ import { addCeremonyCommand } from "./ceremony.js";
 import { addCheckpointCommand, readCheckpoints } from "./checkpoint.js";
 import { addExplainCommand } from "./explain.js";
 import { addExportCommands } from "./export.js";
+import { addJournalCommand } from "./journal.js";
 import { addKeyCommand } from "./key.js";
 import { addListCommand } from "./list.js";
 import { addProofCommands } from "./prove.js";
@@ -159,7 +160,7 @@ Exit codes:
         if (flags.metrics !== undefined) await writeMetrics(flags.metrics, auditMetrics(summary));
         if (bookmark !== undefined && !isCompared) {
           printMessage(
-            "the bookmark was neither compared nor updated, because a rotation has purged entries that it covers: add the exports with --with",
+            "the bookmark was neither compared nor updated, because entries were removed: after a rotation, add the exports with --with",
           );
         }
         // Keep the old bookmark after a rollback, so that the next audit reports the rollback again.
@@ -213,6 +214,7 @@ Exit codes:
   addKeyCommand(program, audit);
   addCeremonyCommand(program, audit);
   addListCommand(program, audit);
+  addJournalCommand(program, audit);
   addTailCommand(program, audit);
   addReportCommand(program, audit);
 }

@@ -202,6 +202,8 @@ export async function withHistory(
     }
     const history = await openHistory({
       configFile,
+      onIgnored: (path) =>
+        printMessage(`warning: ignored ${path}: it is unreadable, or not signed by this auditor`),
       ...(flags.offline === undefined ? {} : { exportDir: flags.offline }),
       ...(flags.server === undefined ? {} : { server: flags.server }),
       ...(flags.archive === undefined ? {} : { archive: flags.archive }),

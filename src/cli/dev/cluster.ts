@@ -29,7 +29,7 @@ import { Processes } from "./processes.js";
 const programs = join(packageFolder, "dist/programs");
 const moduleFile = join(packageFolder, "dist/module/libthsm-pkcs11.so");
 const startMs = 60_000;
-/** As thsm-archive.timer. */
+/** Less often than thsm-archive.timer, because a development cluster is mostly idle. */
 const archiveSeconds = "3600";
 
 /** The size of sun_path on Linux, without the terminating NUL. */

@@ -27,7 +27,7 @@ export function verdict({ summary, isRecombined }: Report): Html {
     ...(summary.notJudged === 0
       ? []
       : [
-          `${counted(summary.notJudged, "check")} that need the exports of earlier rotations, or the archive`,
+          `${counted(summary.notJudged, "check")} that need the exports of earlier rotations, or the archive, or evicted entries`,
         ]),
   ];
   return markup`<section class="verdict ${isClean ? "good" : "bad"}" aria-label="Verdict">

@@ -10,7 +10,7 @@ import type { StatusFinding } from "./findings.js";
 import type { StreamStatus } from "./types.js";
 
 const overdueMs = 2 * dayMs;
-/** In a new cluster, the hourly timer may not have run yet. */
+/** In a new cluster, the auditor may not be installed yet. */
 const firstRunMs = 2 * hourMs;
 
 export async function findingsOfArchives(

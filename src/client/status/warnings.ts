@@ -8,7 +8,7 @@ import type { StatusFinding, WarningCode } from "./findings.js";
 import type { ClusterStatus, NodeStatus, OlderShares } from "./types.js";
 
 const alarmShare = 0.8;
-/** A segment is due at 15 %, and the hour until the next run may add 25 %. */
+/** A segment is due at 15 %, and the hourly timer of release 0.3.0 may let another 25 % arrive. */
 const unarchivedShare = 0.5;
 
 interface ServerView {

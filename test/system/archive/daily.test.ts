@@ -1,10 +1,15 @@
 /** @module The daily audit of an archive reads only the newest segments, and loses no finding by that. */
-import { readFile, rename, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { open, readdir, readFile, rename, rm, utimes, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { expect } from "chai";
 import type { ArchiveAudit } from "../../../src/audit/archive/archive-audit.js";
 import { openHistory, readBookmark, runArchive, writeBookmark } from "../../../src/audit/index.js";
+import { HsmError } from "../../../src/errors.js";
+import { rangeOf, Receipts } from "../../../src/streams/receipts.js";
 import { dayMs } from "../../../src/util/durations.js";
+import { failure } from "../../support/errors.js";
+import { eventually } from "../../support/eventually.js";
+import { succeed } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { startRig, type Rig } from "./rig.js";
 
@@ -64,12 +69,41 @@ describe("the daily audit of an archive", function () {
     expect(await nextDay()).not.to.have.property("fromSegment");
   });
 
+  step("pauses after two audits that did not finish, and writes no segments for them", async () => {
+    const configFile = rig.auditorFile;
+    const onProgress = (at: string): void => {
+      if (at === "verified") throw new HsmError("ERR_ABORTED", "a test");
+    };
+    for (const isForced of [true, false])
+      await failure(runArchive({ configFile, isForced, onProgress }), "ERR_ABORTED");
+    const files = await readdir(rig.archive);
+    await failure(runArchive({ configFile }), "ERR_CONFLICT");
+    expect(await readdir(rig.archive)).to.deep.equal(files);
+    await utimes(join(rig.archive, "audit-attempts"), 0, new Date(ago(0.05)));
+    expect((await runArchive({ configFile })).audit).to.include({ clean: true });
+  });
+
+  step("writes a segment that becomes due during an audit", async () => {
+    // The audit waits for this pipe, which it takes for an acknowledgement.
+    const pipe = join(dirname(rig.auditorFile), "acknowledgements", "pipe.ack");
+    await succeed("mkfifo", [pipe]);
+    const running = runArchive({ configFile: rig.auditorFile, isForced: true, checkMs: 100 });
+    const writer = await open(pipe, "w");
+    await rig.sign(70);
+    await eventually("a receipt for the new requests", async () => {
+      const { event } = (await new Receipts(rig.cluster, rig.reader).update()).of("aud")!;
+      return rangeOf(event, "THSM_REQ").last > 70;
+    }).finally(() => writer.close());
+    await rm(pipe);
+    expect((await running).audit).to.include({ clean: true });
+  });
+
   step("finds damage to an old segment", async () => {
     await writeFile(join(rig.archive, "000001", "THSM_SHARE.ndjson.gz"), "damaged");
     expect(codesOf(await nextDay())).to.include("AUDIT_ARCHIVE_DAMAGED");
   });
 
-  step("does not audit every hour for damage that is acknowledged", async () => {
+  step("does not audit every minute for damage that is acknowledged", async () => {
     await rename(join(rig.archive, "000001"), join(rig.dir, "lost"));
     await acknowledge(await nextDay());
     expect(await nextDay()).to.include({ clean: true });

@@ -113,8 +113,11 @@ describe("thsm audit archive", function () {
 
   step("refuses to run twice at once", async () => {
     const release = await lockDirectory(rig.archive);
-    await failure(now(), "ERR_CONFLICT");
+    await failure(archive({ isForced: true, lockMs: 0 }), "ERR_CONFLICT");
+    const waiting = archive({ lockMs: 3_600_000 });
+    await rig.reader.state("THSM_KEY");
     await release();
+    expect(await waiting).to.include({ outcome: "not-due" });
   });
 
   step("has forged, stale and replayed receipts refused", async () => {

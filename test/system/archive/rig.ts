@@ -17,7 +17,7 @@ import { provision } from "../../../src/streams/provision.js";
 import { StreamReader } from "../../../src/streams/read.js";
 import { nodeNames, spawnNode, type NodeProcess } from "../../node/harness.js";
 import type { TestCluster } from "../../support/cluster.js";
-import { AgentCluster } from "../../support/agents.js";
+import { AgentCluster, type AgentClusterOptions } from "../../support/agents.js";
 
 const storage = 64 << 20;
 
@@ -34,11 +34,22 @@ export interface Rig extends Pick<TestCluster, "dir" | "cluster" | "key" | "stop
   audit(source?: Partial<HistoryOptions>, options?: VerifyOptions): Promise<AuditReport>;
 }
 
+export interface RigOptions extends Pick<AgentClusterOptions, "whenFull" | "binary"> {
+  /** Of each of the three streams, in place of `capacity`. */
+  readonly bytes?: number;
+  /** By default, the streams deny purging, as those of a migrated cluster do. */
+  readonly isTrimmed?: boolean;
+}
+
 /** Each stream holds about `capacity` signatures. */
-export async function startRig(capacity: number, copies = 1): Promise<Rig> {
-  const hosts = new AgentCluster({ servers: copies, storage, isArchiving: true });
+export async function startRig(
+  capacity: number,
+  copies = 1,
+  options: RigOptions = {},
+): Promise<Rig> {
+  const hosts = new AgentCluster({ ...options, servers: copies, storage, isArchiving: true });
   try {
-    await startStreams(hosts, capacity);
+    await startStreams(hosts, capacity, options);
     return await startMembers(hosts);
   } catch (error) {
     await hosts.close();
@@ -46,11 +57,15 @@ export async function startRig(capacity: number, copies = 1): Promise<Rig> {
   }
 }
 
-async function startStreams(hosts: AgentCluster, capacity: number): Promise<void> {
+async function startStreams(
+  hosts: AgentCluster,
+  capacity: number,
+  { bytes: size, isTrimmed = false }: RigOptions,
+): Promise<void> {
   const small = {
-    requests: 660 * capacity,
-    shares: 1700 * capacity,
-    audit: 700 * capacity,
+    requests: size ?? 660 * capacity,
+    shares: size ?? 1700 * capacity,
+    audit: size ?? 700 * capacity,
     deals: 1 << 20,
   };
   // THSM_KEY takes the rest, which the agents would otherwise give to the small streams.
@@ -66,9 +81,9 @@ async function startStreams(hosts: AgentCluster, capacity: number): Promise<void
   );
   // Several servers elect a leader first.
   await hosts.until("the streams", () =>
-    provision(provisioner, { ...small, keys }, nodeNames, hosts.servers.length).catch(
-      () => undefined,
-    ),
+    provision(provisioner, { ...small, keys }, nodeNames, hosts.servers.length, {
+      isTrimmed,
+    }).catch(() => undefined),
   );
   await hosts.thsm("s1/agent.toml", "agent", "set", "--unlock");
   for (const server of hosts.servers) hosts.startAgent(server);

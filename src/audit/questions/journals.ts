@@ -1,0 +1,85 @@
+/** @module Counts the answers in a copy of a node's journal. They show who signed while the audit log has a gap. */
+import { createReadStream } from "node:fs";
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+import { HsmError, reasonOf } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { assembleMessage, verifyMessage } from "../../streams/envelope.js";
+import { linesOf } from "../../streams/lines.js";
+import { readShare } from "../../streams/open.js";
+import { isInScope, type AuditScope } from "../checks/scope.js";
+import { unreadable } from "../history/ndjson.js";
+
+/** The inputs for which one node gave its shares to one client with one key. */
+export interface JournalUse {
+  readonly client: string;
+  readonly key: string;
+  readonly first: string;
+  readonly last: string;
+  readonly inputs: number;
+}
+
+export interface JournalSummary {
+  readonly directory: string;
+  /** The journal's owner, and the times of its first and last valid message. */
+  node?: string;
+  first?: string;
+  last?: string;
+  uses: JournalUse[];
+  /** Invalid lines, which are not counted, and breaks in the hash chain. */
+  readonly faults: string[];
+}
+
+const maxFaults = 100;
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` */
+export async function summariseJournal(
+  directory: string,
+  cluster: Cluster,
+  scope: AuditScope,
+): Promise<JournalSummary> {
+  const summary: JournalSummary = { directory, uses: [], faults: [] };
+  const uses = new Map<string, JournalUse>();
+  let end = { n: 0, hash: "" };
+  for await (const [where, line] of journalLines(directory)) {
+    const fault = (text: string): void => {
+      if (summary.faults.length < maxFaults) summary.faults.push(`${where}: ${text}`);
+    };
+    try {
+      const { stream, subject, payload, signature } = JSON.parse(line);
+      const message = assembleMessage(stream, subject, Buffer.from(payload), signature);
+      const { role, name } = verifyMessage(cluster, message);
+      if (role !== "node" || name !== (summary.node ??= name))
+        throw new Error(`${role} ${name} signed it`);
+      const { n, prev, time } = JSON.parse(payload);
+      if (end.n > 0 && prev !== end.hash) fault(`message ${n} does not follow message ${end.n}`);
+      // A repeated line must not count twice.
+      if (n <= end.n) continue;
+      end = { n, hash: message.hash };
+      summary.first ??= time;
+      summary.last = time;
+      const answer = stream === "THSM_SHARE" ? readShare(message) : undefined;
+      if (answer?.kind !== "shares" || !isInScope(scope, answer)) continue;
+      const { client, key, shares = [] } = answer;
+      const { first = time, inputs = 0 } = uses.get(`${client} ${key}`) ?? {};
+      const use = { client, key, first, last: time, inputs: inputs + shares.length };
+      uses.set(`${client} ${key}`, use);
+    } catch (error) {
+      fault(reasonOf(error));
+    }
+  }
+  return { ...summary, uses: [...uses.values()] };
+}
+
+async function* journalLines(directory: string): AsyncGenerator<[where: string, line: string]> {
+  try {
+    const names = (await readdir(directory)).filter((name) => /^\d{15}\.ndjson$/.test(name));
+    if (names.length === 0) throw new HsmError("ERR_JOURNAL", "it has no journal files");
+    for (const file of names.toSorted().map((name) => join(directory, name))) {
+      let number = 0;
+      for await (const line of linesOf(createReadStream(file))) yield [`${file}:${++number}`, line];
+    }
+  } catch (cause) {
+    throw unreadable(directory, cause);
+  }
+}
