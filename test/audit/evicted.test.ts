@@ -196,7 +196,7 @@ describe("evicted entries", function () {
       [["knot", history.key, inputs]],
       damage,
     ];
-    expect(await summarise(lines)).to.deep.equal(counted(4, 0));
+    expect(await summarise([...lines, " ".repeat(4096)])).to.deep.equal(counted(4, 0));
     const sinceMs = Date.parse(history.time(-60_000));
     expect(await summarise(lines, { sinceMs })).to.deep.equal(counted(1, 0));
     expect(await summarise([...lines, lines[3]!])).to.deep.equal(counted(4, 1));

@@ -40,6 +40,8 @@ export interface AgentClusterOptions {
   /** The streams are from before the migration to a roster. */
   readonly isMigrated?: boolean;
   readonly whenFull?: "evict";
+  /** Protects the identity of bob, which PKCS#11 needs. */
+  readonly pin?: string;
 }
 
 const nodes = ["n1", "n2", "n3"];
@@ -264,8 +266,17 @@ export class AgentCluster {
   }
 
   async #create(role: PartRole, name: string, hosts?: string[]): Promise<PublicPart> {
-    const part = await createMember({ dir: this.at(name), role, name, hosts, tls: true });
-    if (role !== "server")
+    const pin = name === "bob" ? this.#options.pin : undefined;
+    const protection = pin === undefined ? undefined : { pin };
+    const part = await createMember({
+      dir: this.at(name),
+      role,
+      name,
+      hosts,
+      protection,
+      tls: true,
+    });
+    if (role !== "server" && pin === undefined)
       this.keys.set(
         name,
         (await readIdentityFile(this.at(name, "identity.json"))).openUnprotected(),

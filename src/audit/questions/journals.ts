@@ -77,7 +77,11 @@ async function* journalLines(directory: string): AsyncGenerator<[where: string, 
     if (names.length === 0) throw new HsmError("ERR_JOURNAL", "it has no journal files");
     for (const file of names.toSorted().map((name) => join(directory, name))) {
       let number = 0;
-      for await (const line of linesOf(createReadStream(file))) yield [`${file}:${++number}`, line];
+      for await (const line of linesOf(createReadStream(file))) {
+        number++;
+        // A node fills the end of its newest file with spaces in advance.
+        if (line.trim() !== "") yield [`${file}:${number}`, line];
+      }
     }
   } catch (cause) {
     throw unreadable(directory, cause);

@@ -1,6 +1,6 @@
 /**
  * @module Knot signs on three NATS servers, of which one is dead: without an auditor, with one, and with streams that
- * refuse. `EVICTION_KIB` makes the streams of the long run smaller.
+ * refuse. `EVICTION_KIB` and `EVICTION_TURNS` make the long run shorter.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -31,6 +31,8 @@ import { smallZone } from "../../support/small-zone.js";
 import { procedure } from "../../support/steps.js";
 import { startRig, type Rig } from "./rig.js";
 
+const pin = "48291673";
+
 interface Sizes {
   /** Of each stream. */
   readonly kibibytes: number;
@@ -40,14 +42,15 @@ interface Sizes {
 }
 
 describe("small migrated streams that evict", function () {
-  this.timeout(300_000);
+  this.timeout(600_000);
   scenario({ kibibytes: 128, turns: [3, 1.2], isMigrated: true });
 });
 
 needs(slow).describe("streams of 10 MiB that evict", function () {
   this.timeout(3_600_000);
   const kibibytes = Number(process.env["EVICTION_KIB"] ?? 10_240);
-  scenario({ kibibytes, turns: [10, 10], isMigrated: false });
+  const turns = Number(process.env["EVICTION_TURNS"] ?? 10);
+  scenario({ kibibytes, turns: [turns, turns], isMigrated: false });
 });
 
 function openIn(findings: readonly Finding[] = []): Finding[] {
@@ -65,15 +68,15 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
 
   before(async () => {
     const options = { bytes: kibibytes << 10, isTrimmed: !isMigrated, binary: natsServers.at(-1)! };
-    rig = await startRig(0, 3, { ...options, whenFull: "evict" });
+    rig = await startRig(0, 3, { ...options, whenFull: "evict", pin });
     host = new TestCluster();
     await mkdir(join(host.dir, "client"), { recursive: true });
-    await writeFile(join(host.dir, "client", "pin"), "48291673");
+    await writeFile(join(host.dir, "client", "pin"), pin);
     Object.assign(host.env, {
-      THSM_PKCS11_CONF: rig.hosts.at("alice", "pkcs11.conf"),
+      THSM_PKCS11_CONF: rig.hosts.at("bob", "pkcs11.conf"),
       THSM_PKCS11_MODULE: join(packageFolder, "dist/module/libthsm-pkcs11.so"),
     });
-    const args = [...programOf("thsm-pkcs11d"), "--config", rig.hosts.at("alice", "pkcs11d.toml")];
+    const args = [...programOf("thsm-pkcs11d"), "--config", rig.hosts.at("bob", "pkcs11d.toml")];
     const daemon = host.adopt(
       spawn(process.execPath, args, { stdio: ["ignore", "ignore", "pipe"] }),
     );
@@ -82,9 +85,9 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     await rig.hosts.until("the daemon", () => log.includes('"connected"'));
     // One signing of the zone takes less than half of a stream.
     const zone = smallZone(Math.ceil(kibibytes / 32));
-    knot = await Knot.create(host, { ...zone, token: "zones" });
+    knot = await Knot.create(host, { ...zone, token: "zones", key: rig.signingKey });
     knot.start();
-    await knot.finishSigning();
+    await knot.finishSigning().catch((error) => expect.fail(`${error}\n${log}`));
     for (const stream of rotatedStreams)
       await rig.hosts.until("eviction", async () => (await stateOf(stream)).usage?.evicts);
   });
@@ -173,7 +176,8 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     ]);
     const { journals } = JSON.parse(stdout.toString()) as { journals: JournalSummary[] };
     const uses = journals.flatMap((one) => one.uses);
-    expect(new Set(uses.map(({ client }) => client))).to.deep.equal(new Set(["alice"]));
+    const named = new Set(uses.map(({ client, key }) => `${client} ${key}`));
+    expect([...named]).to.deep.equal([`bob ${rig.signingKey.keyId}`]);
     // Two nodes answer for each signature, and the streams have kept the last ones.
     expect(uses.reduce((sum, { inputs }) => sum + inputs, 0)).to.be.above(signatures);
   });

@@ -12,6 +12,7 @@ import {
 } from "../../../src/audit/index.js";
 import type { HistoryOptions } from "../../../src/audit/auditor.js";
 import { agentFiles } from "../../../src/deployment/agent-config.js";
+import type { KeyInfo } from "../../../src/client/index.js";
 import { connect } from "../../../src/index.js";
 import { provision } from "../../../src/streams/provision.js";
 import { StreamReader } from "../../../src/streams/read.js";
@@ -25,6 +26,7 @@ export interface Rig extends Pick<TestCluster, "dir" | "cluster" | "key" | "stop
   readonly hosts: AgentCluster;
   readonly auditorFile: string;
   readonly archive: string;
+  readonly signingKey: KeyInfo;
   readonly reader: StreamReader;
   /** May change the streams. */
   readonly admin: NatsConnection;
@@ -34,7 +36,7 @@ export interface Rig extends Pick<TestCluster, "dir" | "cluster" | "key" | "stop
   audit(source?: Partial<HistoryOptions>, options?: VerifyOptions): Promise<AuditReport>;
 }
 
-export interface RigOptions extends Pick<AgentClusterOptions, "whenFull" | "binary"> {
+export interface RigOptions extends Pick<AgentClusterOptions, "whenFull" | "binary" | "pin"> {
   /** Of each of the three streams, in place of `capacity`. */
   readonly bytes?: number;
   /** By default, the streams deny purging, as those of a migrated cluster do. */
@@ -103,7 +105,8 @@ async function startMembers(hosts: AgentCluster): Promise<Rig> {
   };
   await Promise.all(nodeNames.map(startNode));
   const client = await connect({ configFile: hosts.at("alice", "client.toml") });
-  const { keyId } = await client.generateKey({ token: "zones", label: "one", modulusBits: 1024 });
+  const signingKey = await client.generateKey({ token: "zones", label: "one", modulusBits: 1024 });
+  const { keyId } = signingKey;
   const session = await client.openSession("zones", "archive test");
   const auditorFile = hosts.at("aud", "auditor.toml");
   await appendFile(auditorFile, 'archive = "../archive"\n');
@@ -113,6 +116,7 @@ async function startMembers(hosts: AgentCluster): Promise<Rig> {
     hosts,
     cluster,
     auditorFile,
+    signingKey,
     archive: hosts.at("archive"),
     reader: new StreamReader(await hosts.connect("aud")),
     admin: await hosts.connect("provisioner"),
