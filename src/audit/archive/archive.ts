@@ -150,8 +150,7 @@ export class Archive {
   since(audited: Segment): HistorySource {
     const entries = (stream: KeptStream): AsyncGenerator<Entry> =>
       this.#entries(stream, stream === "THSM_KEY" ? 1 : audited.bounds[stream].first, audited);
-    const { damage: _, ...source } = this.source;
-    return { ...source, entries, audited };
+    return { ...this.source, entries, audited, damage: () => Promise.resolve([]) };
   }
 
   async *#entries(stream: KeptStream, from = 1, audited?: Segment): AsyncGenerator<Entry> {

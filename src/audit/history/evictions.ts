@@ -1,7 +1,6 @@
 /** @module Records which entries the streams had evicted when a reader came to them. Only a reader can know that. */
 import { rotatedStreams, type RotatedStream } from "../../streams/eviction.js";
 import { IsIn, IsInt, Min } from "../../validation/validators.js";
-import type { HistoryBounds } from "./sources.js";
 
 /** The entries in this range that the source lacks were evicted. It has all later ones that the stream had. */
 export class EvictedRange {
@@ -15,7 +14,7 @@ export type Eviction = readonly (EvictedRange & { readonly overtakenFrom?: numbe
 
 /** Leaves out the entries up to the end of an earlier copy. If that copy lacks one, eviction is not the reason. */
 export function evictionsAfter(
-  earlier: HistoryBounds | undefined,
+  earlier: Readonly<Record<RotatedStream, { last: number }>> | undefined,
   evictions: readonly Eviction[] = [],
 ): Eviction[] {
   return evictions

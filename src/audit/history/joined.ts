@@ -17,8 +17,6 @@ import type { KeptStream } from "../../streams/subjects.js";
 /** The last part is the newest. */
 export function joinedHistory(parts: readonly HistorySource[]): HistorySource {
   const all: HistoryBounds[] = [];
-  const boundsOf = (some: readonly HistoryBounds[]): HistoryBounds =>
-    byStream((stream) => joined(some.map((bounds) => bounds[stream])));
   return {
     isLive: parts.at(-1)?.isLive === true,
     bounds: async () => {
@@ -34,6 +32,10 @@ export function joinedHistory(parts: readonly HistorySource[]): HistorySource {
       return found;
     },
   };
+}
+
+function boundsOf(all: readonly HistoryBounds[]): HistoryBounds {
+  return byStream((stream) => joined(all.map((bounds) => bounds[stream])));
 }
 
 function joined(bounds: readonly StreamBounds[]): StreamBounds {

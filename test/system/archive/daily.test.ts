@@ -31,8 +31,8 @@ describe("the daily audit of an archive", function () {
 
   async function acknowledge({ findings }: ArchiveAudit): Promise<void> {
     const history = await openHistory({ configFile: rig.auditorFile });
-    const open = findings.filter(({ severity }) => severity === "finding");
-    await history.acknowledge({ reason: "a test", findings: open });
+    const real = findings.filter(({ severity }) => severity === "finding");
+    await history.acknowledge({ reason: "a test", findings: real });
     await history.close();
   }
 
@@ -93,7 +93,7 @@ describe("the daily audit of an archive", function () {
     await eventually("a receipt for the new requests", async () => {
       const { event } = (await new Receipts(rig.cluster, rig.reader).update()).of("aud")!;
       return rangeOf(event, "THSM_REQ").last > 70;
-    }).finally(() => writer.close());
+    }).finally(() => void writer.close());
     await rm(pipe);
     expect((await running).audit).to.include({ clean: true });
   });
