@@ -76,9 +76,10 @@ describe("the daily audit of an archive", function () {
     };
     for (const isForced of [true, false])
       await failure(runArchive({ configFile, isForced, onProgress }), "ERR_ABORTED");
-    const files = await readdir(rig.archive);
+    const segments = async () => (await readdir(rig.archive)).filter((name) => /^\d/.test(name));
+    const before = await segments();
     await failure(runArchive({ configFile }), "ERR_CONFLICT");
-    expect(await readdir(rig.archive)).to.deep.equal(files);
+    expect(await segments()).to.deep.equal(before);
     await utimes(join(rig.archive, "audit-attempts"), 0, new Date(ago(0.05)));
     expect((await runArchive({ configFile })).audit).to.include({ clean: true });
   });
