@@ -12,12 +12,13 @@ import {
 } from "../../../src/audit/index.js";
 import type { HistoryOptions } from "../../../src/audit/auditor.js";
 import { agentFiles } from "../../../src/deployment/agent-config.js";
+import type { KeyInfo } from "../../../src/client/index.js";
 import { connect } from "../../../src/index.js";
 import { provision } from "../../../src/streams/provision.js";
 import { StreamReader } from "../../../src/streams/read.js";
 import { nodeNames, spawnNode, type NodeProcess } from "../../node/harness.js";
 import type { TestCluster } from "../../support/cluster.js";
-import { AgentCluster } from "../../support/agents.js";
+import { AgentCluster, type AgentClusterOptions } from "../../support/agents.js";
 
 const storage = 64 << 20;
 
@@ -25,6 +26,7 @@ export interface Rig extends Pick<TestCluster, "dir" | "cluster" | "key" | "stop
   readonly hosts: AgentCluster;
   readonly auditorFile: string;
   readonly archive: string;
+  readonly signingKey: KeyInfo;
   readonly reader: StreamReader;
   /** May change the streams. */
   readonly admin: NatsConnection;
@@ -34,11 +36,22 @@ export interface Rig extends Pick<TestCluster, "dir" | "cluster" | "key" | "stop
   audit(source?: Partial<HistoryOptions>, options?: VerifyOptions): Promise<AuditReport>;
 }
 
+export interface RigOptions extends Pick<AgentClusterOptions, "whenFull" | "binary" | "pin"> {
+  /** Of each of the three streams, in place of `capacity`. */
+  readonly bytes?: number;
+  /** By default, the streams deny purging, as those of a migrated cluster do. */
+  readonly isTrimmed?: boolean;
+}
+
 /** Each stream holds about `capacity` signatures. */
-export async function startRig(capacity: number, copies = 1): Promise<Rig> {
-  const hosts = new AgentCluster({ servers: copies, storage, isArchiving: true });
+export async function startRig(
+  capacity: number,
+  copies = 1,
+  options: RigOptions = {},
+): Promise<Rig> {
+  const hosts = new AgentCluster({ ...options, servers: copies, storage, isArchiving: true });
   try {
-    await startStreams(hosts, capacity);
+    await startStreams(hosts, capacity, options);
     return await startMembers(hosts);
   } catch (error) {
     await hosts.close();
@@ -46,11 +59,15 @@ export async function startRig(capacity: number, copies = 1): Promise<Rig> {
   }
 }
 
-async function startStreams(hosts: AgentCluster, capacity: number): Promise<void> {
+async function startStreams(
+  hosts: AgentCluster,
+  capacity: number,
+  { bytes: size, isTrimmed = false }: RigOptions,
+): Promise<void> {
   const small = {
-    requests: 660 * capacity,
-    shares: 1700 * capacity,
-    audit: 700 * capacity,
+    requests: size ?? 660 * capacity,
+    shares: size ?? 1700 * capacity,
+    audit: size ?? 700 * capacity,
     deals: 1 << 20,
   };
   // THSM_KEY takes the rest, which the agents would otherwise give to the small streams.
@@ -66,9 +83,9 @@ async function startStreams(hosts: AgentCluster, capacity: number): Promise<void
   );
   // Several servers elect a leader first.
   await hosts.until("the streams", () =>
-    provision(provisioner, { ...small, keys }, nodeNames, hosts.servers.length).catch(
-      () => undefined,
-    ),
+    provision(provisioner, { ...small, keys }, nodeNames, hosts.servers.length, {
+      isTrimmed,
+    }).catch(() => undefined),
   );
   await hosts.thsm("s1/agent.toml", "agent", "set", "--unlock");
   for (const server of hosts.servers) hosts.startAgent(server);
@@ -88,7 +105,8 @@ async function startMembers(hosts: AgentCluster): Promise<Rig> {
   };
   await Promise.all(nodeNames.map(startNode));
   const client = await connect({ configFile: hosts.at("alice", "client.toml") });
-  const { keyId } = await client.generateKey({ token: "zones", label: "one", modulusBits: 1024 });
+  const signingKey = await client.generateKey({ token: "zones", label: "one", modulusBits: 1024 });
+  const { keyId } = signingKey;
   const session = await client.openSession("zones", "archive test");
   const auditorFile = hosts.at("aud", "auditor.toml");
   await appendFile(auditorFile, 'archive = "../archive"\n');
@@ -98,6 +116,7 @@ async function startMembers(hosts: AgentCluster): Promise<Rig> {
     hosts,
     cluster,
     auditorFile,
+    signingKey,
     archive: hosts.at("archive"),
     reader: new StreamReader(await hosts.connect("aud")),
     admin: await hosts.connect("provisioner"),
