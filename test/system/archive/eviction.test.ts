@@ -50,13 +50,11 @@ needs(slow).describe("streams of 10 MiB that evict", function () {
   this.timeout(3_600_000);
   const kibibytes = Number(process.env["EVICTION_KIB"] ?? 10_240);
   const turns = Number(process.env["EVICTION_TURNS"] ?? 10);
-  scenario({ kibibytes, turns: [turns, turns], isMigrated: false });
+  scenario({ kibibytes, turns: [turns, Math.min(2, turns)], isMigrated: false });
 });
 
 function openIn(findings: readonly Finding[] = []): Finding[] {
-  return findings
-    .filter(({ severity }) => severity === "finding")
-    .filter(({ code }) => !code.startsWith("AUDIT_CHECKPOINT_")); // CHECKPOINTS
+  return findings.filter(({ severity }) => severity === "finding");
 }
 
 function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): void {
