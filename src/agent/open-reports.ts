@@ -4,6 +4,7 @@
  */
 import type { StreamInfo } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
+import { unlessRefused } from "../errors.js";
 import { Ledger, ledgerSubjects, readLedger, type OpenBlame } from "../evidence/ledger.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Logger } from "../log.js";
@@ -11,6 +12,7 @@ import { readAck } from "../streams/acks.js";
 import { messageHeaders } from "../streams/envelope.js";
 import { evicts } from "../streams/eviction.js";
 import { StreamReader } from "../streams/read.js";
+import { streamNames } from "../streams/subjects.js";
 
 /** Above the usage that trimming allows, so a cluster that archives in time reads nothing. */
 const watchedUsage = 0.75;
@@ -21,6 +23,8 @@ const maxInterruptionMs = 60_000;
 interface Watch {
   /** It remembers a report that a flood evicts between two passes. */
   readonly ledger: Ledger;
+  /** The last entry that was read on each subject whose newest one is junk. */
+  readonly positions: Map<string, number>;
   seenAtMs: number;
   /** The stream's last entry at the latest read that left nothing to do. */
   settled: number;
@@ -50,6 +54,7 @@ export class OpenReports {
     if (!isAtRisk) return;
     const watch = (this.#watch ??= {
       ledger: new Ledger(this.#cluster, Date.now, false),
+      positions: new Map(),
       seenAtMs: 0,
       settled: 0,
       nextReadMs: 0,
@@ -58,21 +63,44 @@ export class OpenReports {
     if (state.last_seq === watch.settled || nowMs < watch.nextReadMs) return;
     const subjects = ledgerSubjects(this.#cluster);
     watch.nextReadMs = nowMs + (1000 * subjects.length) / readsPerSecond;
-    await readLedger(watch.ledger, subjects, this.#reader);
+    const hidden = await readLedger(watch.ledger, subjects, this.#reader);
+    for (const subject of hidden) await this.#readPastJunk(subject, watch);
     const due = this.#cluster.parties
       .flatMap(({ name }) => watch.ledger.of(name))
       .filter(({ seq }) => seq < state.first_seq + state.messages / 4);
-    for (const report of due) await this.#storeAgain(report, state.first_seq, watch.ledger);
+    for (const report of due) {
+      const last = report.seq < state.first_seq ? 0 : report.seq;
+      await this.#storeAgain(
+        report,
+        hidden.includes(report.message.subject) ? undefined : last,
+        watch,
+      );
+    }
     if (due.length === 0) watch.settled = state.last_seq;
   }
 
-  /** A refusal means that the subject has changed, which the next pass reads. */
-  async #storeAgain({ message, node }: OpenBlame, first: number, ledger: Ledger): Promise<void> {
+  /** The reported node can put junk on a report's subject, through a reply subject. */
+  async #readPastJunk(subject: string, { ledger, positions }: Watch): Promise<void> {
+    for (let count = 0; count < readsPerSecond; count++) {
+      const from = (positions.get(subject) ?? 0) + 1;
+      const entry = await this.#reader.nextEntry(streamNames.audit, subject, from);
+      if (entry === undefined) return;
+      positions.set(subject, entry.seq);
+      if ("message" in entry) unlessRefused(() => ledger.apply(entry.message));
+    }
+  }
+
+  /** NATS refuses the copy unless `last` is the subject's newest entry. The next pass then reads that entry. */
+  async #storeAgain(
+    { message, node }: OpenBlame,
+    last: number | undefined,
+    { ledger }: Watch,
+  ): Promise<void> {
     const { subject, payload, seq } = message;
     // A new id, because NATS may still remember that of the first copy.
     const headers = messageHeaders(message, seq);
     // The copy must not hide a withdrawal or a newer report that has just arrived.
-    headers.set("Nats-Expected-Last-Subject-Sequence", String(seq < first ? 0 : seq));
+    if (last !== undefined) headers.set("Nats-Expected-Last-Subject-Sequence", String(last));
     const ack = readAck(
       await this.#connection.request(subject, payload, { headers, timeout: 3000 }),
     );

@@ -3,6 +3,7 @@ import type { NatsConnection } from "nats";
 import { unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { KeyTracker } from "../keys/key-tracker.js";
+import { maxListedKeys } from "../streams/beats.js";
 import { isClusterFault, parseFault } from "../streams/faults.js";
 import { listenForHeartbeats, reportsOf } from "../streams/heartbeats.js";
 import { StreamReader } from "../streams/read.js";
@@ -81,7 +82,8 @@ export function watchSigner(
       );
     const nowMs = performance.now();
     const isStuck = stuckFromMs <= nowMs && nowMs < stuckUntilMs;
-    return nowMs < aliveUntilMs && !isStuck && isSound && !missing.includes(keyId);
+    const mayLack = missing.includes(keyId) || missing.length >= maxListedKeys;
+    return nowMs < aliveUntilMs && !isStuck && isSound && !mayLack;
   };
   return { canSign, close: () => subscription.unsubscribe() };
 }

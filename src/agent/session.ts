@@ -17,6 +17,7 @@ import { softwareVersion } from "../package.js";
 import {
   agentBeatMs,
   agentBeatSubject,
+  agentMark,
   onAgentBeat,
   type AgentBeat,
 } from "../streams/agent-beats.js";
@@ -239,5 +240,5 @@ function sendHeartbeat(
     warnings: warnings.all,
   };
   if (isConnected(connection))
-    connection.publish(agentBeatSubject(config.name), JSON.stringify(beat));
+    connection.publish(agentBeatSubject(config.name), JSON.stringify(beat), { reply: agentMark });
 }

@@ -18,6 +18,13 @@ import { formatVersion, IsList, IsName, IsVersion, MayBeAbsent } from "./fields.
 
 export const agentBeatMs = 500;
 
+/**
+ * Any member can have NATS send a stored message to a heartbeat's subject, and since nats-server 2.12 without headers.
+ * But no such message has this reply subject. Agents of release 0.3.0 do not set it.
+ */
+export const agentMark = "thsm.v1.agent-mark";
+const markedMs = 5000;
+
 export function agentBeatSubject(server: string): string {
   return `thsm.v1.agent.${server}`;
 }
@@ -44,23 +51,30 @@ export class AgentBeat {
   readonly warnings!: readonly string[];
 }
 
+/** A heartbeat without the mark loses the fields that release 0.3.0 lacks, and does not replace a marked one. */
 export function onAgentBeat(
   connection: NatsConnection,
   listener: (beat: AgentBeat) => void,
 ): Subscription {
   const fields = new Set(Object.keys(new AgentBeat()));
+  const newer = new Set(["software", "suspended", "whenFull"]);
+  const markedAtMs = new Map<number | string, number>();
   return connection.subscribe(agentBeatSubject("*"), {
     callback(error, message) {
-      // A member can have a stored message sent here as a reply. That has headers, or keeps its own subject.
       if (error !== null || message.headers !== undefined) return;
+      const [isMarked, nowMs] = [message.reply === agentMark, performance.now()];
       const beat = unlessRefused(() => {
         // Later versions may add fields.
-        const known = Object.entries(parseJson(message.data) ?? {}).filter(([name]) =>
-          fields.has(name),
+        const known = Object.entries(parseJson(message.data) ?? {}).filter(
+          ([name]) => fields.has(name) && (isMarked || !newer.has(name)),
         );
         return validated(AgentBeat, Object.fromEntries(known), "ERR_INVALID_MESSAGE");
       });
-      if (beat !== undefined && message.subject === agentBeatSubject(beat.server)) listener(beat);
+      if (beat === undefined || message.subject !== agentBeatSubject(beat.server)) return;
+      const names = [beat.index, beat.server];
+      if (isMarked) for (const name of names) markedAtMs.set(name, nowMs);
+      else if (names.some((name) => nowMs < (markedAtMs.get(name) ?? -Infinity) + markedMs)) return;
+      listener(beat);
     },
   });
 }

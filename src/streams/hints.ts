@@ -5,8 +5,8 @@
  */
 import { storedSubject } from "./subjects.js";
 
-/** Only these have readers that wait: key events, accusations, and the records that clear them. */
-const awaited = /^thsm\.v1\.(key\.|audit\.blame\.|audit\.operator\.[^.]+\.)/;
+/** Only these have readers that wait: key events, accusations, and the records that clear them. Receipts have none. */
+const awaited = /^thsm\.v1\.(key\.(?!receipt$)|audit\.blame\.|audit\.operator\.[^.]+\.)/;
 
 export function hintFor(subject: string): string | undefined {
   return awaited.test(subject) ? storedSubject(subject) : undefined;

@@ -25,7 +25,7 @@ describe("the agents' choice for full streams", () => {
     ["does not need a dead server", ["evict", "evict"], 3, "evict"],
     ["is open for an isolated agent", ["refuse"], 3, undefined],
     ["is open in a tie", ["evict", "refuse"], 3, undefined],
-    ["waits for an agent of release 0.3.0", ["evict", "evict", undefined], 3, "refuse"],
+    ["waits for an agent of release 0.3.0", ["evict", "evict", undefined], 3, undefined],
   ] as const) {
     it(title, () => void expect(agreedMode(votes, servers)).to.equal(mode));
   }
@@ -112,6 +112,13 @@ describe("an open report in a stream that evicts", () => {
     await flood(300);
     await passUntilRead();
     expect(await open()).to.deep.equal([402]);
+  });
+
+  it("is found behind junk on its subject", async () => {
+    await connection.request("thsm.v1.audit.blame.alice.n1", "junk", { timeout: 30_000 });
+    await flood(89);
+    await passUntilRead();
+    expect(await open()).to.deep.equal([192]);
   });
 
   for (const [how, end] of [

@@ -76,7 +76,7 @@ describe("checkpoints", () => {
     publish(history, "ada", noteOf(history, "ada", size), size);
     const { codes, summary } = await audited(history);
     expect(codes).to.include("AUDIT_SEQUENCE_GAP").and.not.include("AUDIT_CHECKPOINT_WRONG_ROOT");
-    expect(summary.byCode.AUDIT_CHECKPOINT_NOT_COMPARED).to.equal(1);
+    expect(summary.byCode.AUDIT_CHECKPOINT_BAD).to.equal(1);
   });
 
   it("tell that a node refuses because of another history", async () => {

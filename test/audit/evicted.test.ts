@@ -175,7 +175,7 @@ describe("evicted entries", function () {
       ]);
       // An auditor may have archived them meanwhile, so only the next audit can tell.
       const { byCode } = (await audit(live)).summary;
-      expect(byCode).to.have.keys("AUDIT_NOT_READ", "AUDIT_BAD_SIGNATURE");
+      expect(byCode).to.have.keys("AUDIT_OVERTAKEN", "AUDIT_BAD_SIGNATURE");
     } finally {
       await connection.close();
       await server.kill();

@@ -188,6 +188,22 @@ describe("the guard of history", () => {
     ]);
   });
 
+  it("accepts the right store again, although it has long evicted the remembered request", async () => {
+    await breaches(() => evicting(90, 99));
+    const guard = await open();
+    expect(await verdict(guard)).to.equal(undefined);
+    evicting(1, 2);
+    expect(await verdict(guard)).to.include("truncated");
+    evicting(90, 99);
+    expect(await verdict(guard)).to.equal(undefined);
+  });
+
+  it("takes a request as new although another client's later one was read ahead", async () => {
+    const guard = await open();
+    const seen = [100_000, 80_000, 80_000].map((seq) => guard.noteVerified(message(seq, `${seq}`)));
+    expect(seen).to.deep.equal(["new", "new", "again"]);
+  });
+
   it("forgets a request that the wrong store delivered before the mismatch was found", async () => {
     await breaches(() => {});
     const guard = await open();

@@ -145,7 +145,7 @@ export class CheckpointCheck {
   }
 
   /** Call this after the last entry. The stream ends at `last`, even if eviction has overtaken its reader. */
-  finish(last: number): void {
+  finish(last: number, isEvicted: boolean = true): void {
     const files = this.#kept.map((note) => this.#readKept(note));
     const claims = [...this.#claims, ...files.filter((claim) => claim !== undefined)];
     for (const base of this.#bases) base.grown = base.start.copy();
@@ -165,17 +165,26 @@ export class CheckpointCheck {
         this.#reportFinding("AUDIT_CHECKPOINT_BAD", claim, what);
       } else if (this.#origins.has(claim.skipped)) newest = claim;
     }
-    // The gap itself is a finding, unless receipts cover it.
-    if (newest !== undefined && newest.size > this.#largestCompared)
+    if (newest === undefined || newest.size <= this.#largestCompared) return;
+    const gapEnd = this.#leaves.gapEnd(newest.size);
+    // Nodes publish their trees only while the streams evict, so otherwise no later checkpoint will be compared either.
+    if (isEvicted || gapEnd <= this.#leaves.gapEnd(1)) {
       this.#reportFinding("AUDIT_CHECKPOINT_NOT_COMPARED", newest, "covers missing requests");
+      return;
+    }
+    const text = `no checkpoint can be compared after the gap that ends with entry ${gapEnd} of THSM_REQ: to resume, let the streams evict (docs/storage.md)`;
+    this.#report({ code: "AUDIT_CHECKPOINT_BAD", stream: "THSM_REQ", seq: [gapEnd], text });
   }
 
   /** A tree from which the claimed one can be computed, without a gap among the requests that have been read. */
   #baseOf({ size, skipped }: Claim): Base | undefined {
     const gapEnd = size > this.#leaves.size ? Infinity : this.#leaves.gapEnd(size);
-    return this.#bases.find(
-      ({ start }) => start.skipped === skipped && start.size >= gapEnd && start.size <= size,
-    );
+    // The smallest, because a larger one may be of the history before a recovery.
+    return this.#bases
+      .filter(
+        ({ start }) => start.skipped === skipped && start.size >= gapEnd && start.size <= size,
+      )
+      .toSorted((one, other) => one.start.size - other.start.size)[0];
   }
 
   /** Undefined if requests are missing or have not been read yet, or if the root is no longer cached. */

@@ -64,7 +64,7 @@ export async function witnessedCheckpoint(
   );
 }
 
-/** The first tree of the checkpoint's origin that a majority has signed, and that has the entries up to `gapEnd`. */
+/** The smallest tree of the checkpoint's origin that a majority has signed, and that has the entries up to `gapEnd`. */
 export async function treeAfterGap(
   source: HistorySource,
   cluster: Cluster,
@@ -72,9 +72,11 @@ export async function treeAfterGap(
   gapEnd: number,
 ): Promise<RequestTree | undefined> {
   const witnesses = new Witnesses(cluster);
+  let found: RequestTree | undefined;
   for await (const entry of source.entries("THSM_AUDIT")) {
     const tree = "message" in entry ? witnesses.add(entry.message) : undefined;
-    if (tree?.skipped === skipped && tree.size >= gapEnd && tree.size <= size) return tree;
+    if (tree?.skipped === skipped && tree.size >= gapEnd && tree.size <= (found?.size ?? size))
+      found = tree;
   }
-  return undefined;
+  return found;
 }

@@ -48,8 +48,12 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "Add another auditor's segments or an export, if one has the entries. Otherwise run `thsm audit journal` on copies of the nodes' journals to see who signed, and then `thsm audit acknowledge`. See docs/audit.md, “After a gap”.",
   ),
   AUDIT_NOT_READ: of(
-    "Entries left an evicting stream while the audit ran, or earlier with the receipts of all archiving auditors. If no archive has them, the next audit reports `AUDIT_EVICTED`.",
+    "An evicting stream no longer has entries for which all archiving auditors have signed receipts.",
     "To verify these entries too, repeat the audit on an archiving auditor.",
+  ),
+  AUDIT_OVERTAKEN: of(
+    "The server evicted entries while the audit ran, and no receipts cover them. If no archive has them, the next audit reports `AUDIT_EVICTED`.",
+    "Repeat the audit. If this recurs for the same entries, the server withholds them: treat it as compromised.",
   ),
   AUDIT_ROLLED_BACK: of(
     "A stream differs from what an earlier audit read. It was truncated, restored from a backup, or rewritten.",
@@ -60,7 +64,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "Use another copy of the export. If every copy is damaged, check the manifest itself: compare its SHA-256 digest with the one in `AUDIT_ROTATED` or in your own records.",
   ),
   AUDIT_CHECKPOINT_BAD: of(
-    "A checkpoint is malformed, or is not signed by the node or key that it names.",
+    "A checkpoint is malformed, is not signed by the node or key that it names, or cannot be compared.",
     node,
   ),
   AUDIT_CHECKPOINT_WRONG_ROOT: of(

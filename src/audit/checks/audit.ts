@@ -259,7 +259,7 @@ export class Audit {
       this.#report({ code: "AUDIT_EXPORT_DAMAGED", seq: [], ...one });
     }
     this.#trimming.finish();
-    this.#checkpoints.finish(this.#bounds.THSM_REQ.last);
+    this.#checkpoints.finish(this.#bounds.THSM_REQ.last, this.gaps.of("THSM_REQ").length > 0);
     this.#sessions.finish((nodes) => this.#checkpoints.attestedMs(nodes));
     this.#chainHeads = this.#chains.finish(this.#beginning() === "trimmed");
     for (const { message, body } of this.#keys.activations()) {

@@ -13,6 +13,7 @@ export const severities = {
   AUDIT_SEQUENCE_GAP: "finding",
   AUDIT_EVICTED: "finding",
   AUDIT_NOT_READ: "note",
+  AUDIT_OVERTAKEN: "finding",
   AUDIT_ROLLED_BACK: "finding",
   AUDIT_EXPORT_DAMAGED: "finding",
 

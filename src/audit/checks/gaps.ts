@@ -92,7 +92,9 @@ export class Gaps {
       if (hole.sinceMs === -Infinity && range[1] <= trimming.archived(stream)) continue;
       for (const seq of without([range], lost)) {
         const text = `${stream}: entries ${seq.join(" to ")} left the stream before this audit could read them, and are not verified`;
-        report({ code: "AUDIT_NOT_READ", stream, seq, text });
+        // Otherwise a server could withhold entries from every audit, and claim each time that it has just evicted them.
+        const isArchived = trimming.unarchived(stream, [seq]).length === 0;
+        report({ code: isArchived ? "AUDIT_NOT_READ" : "AUDIT_OVERTAKEN", stream, seq, text });
       }
     }
     for (const holes of gaps.values()) reportGap(holes, report);

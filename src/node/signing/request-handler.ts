@@ -84,7 +84,7 @@ export class RequestHandler {
   readonly #open = new FairQuota(maxOpen);
   /**
    * Each client's newest request that was read ahead. Its answer may be forgotten by the time the consumer delivers
-   * it, and the history guard recognises an old request only if requests arrive in order.
+   * it.
    */
   readonly #readAhead = new Map<string, number>();
 

@@ -74,11 +74,8 @@ export class HistoryGuard {
   readonly #numbers = new Map<string, number>();
   /** The newest requests, by sequence number modulo `keptRequests`. Their signatures are not verified. */
   readonly #newest = new Map<number, StoredMessage>();
-  /**
-   * The highest delivered sequence number. One that the server merely reports could be false, and would
-   * persist.
-   */
-  #lastRequest = 0;
+  /** The highest sequence number that has left `#requests`. Any request up to it may have been delivered before. */
+  #forgotten = 0;
   /** The newest request that was delivered while the history was intact. The next comparison makes it the mark. */
   #unmarked: Remembered | undefined;
   /** False under a server.conf of 0.1.0, which does not let nodes read single requests. */
@@ -88,6 +85,8 @@ export class HistoryGuard {
   #mismatch: HsmError | undefined;
   /** Whether THSM_REQ evicts and has a confirmed mismatch. Refused requests will evict the evidence, which must not end it. */
   #isRolledBack = false;
+  /** False once the remembered request has left the stream. The right store could then not end a rollback. */
+  #isMarkStored = true;
   #comparing: Promise<void> | undefined;
   /** Settles when a suspected mismatch is confirmed or dismissed. */
   #recheck: Promise<void> | undefined;
@@ -148,15 +147,16 @@ export class HistoryGuard {
   noteVerified({ seq, hash }: StoredMessage): "new" | "again" | "copy" {
     const before = this.#requests.get(seq);
     if (before !== undefined && before !== hash) this.#recordConflict(seq);
-    // Requests arrive in order, so one this old must be a redelivery by a recreated consumer.
-    const isOld = seq <= this.#lastRequest - rememberedRequests;
+    const isOld = seq <= this.#forgotten;
     const first = this.#numbers.get(hash);
     this.#requests.set(seq, hash);
     this.recall(seq, hash);
-    this.#lastRequest = Math.max(this.#lastRequest, seq);
     if (this.isIntact && seq > (this.#unmarked?.seq ?? 0)) this.#unmarked = { seq, hash };
     const [oldest = seq] = this.#requests.keys();
-    if (this.#requests.size > rememberedRequests) this.#requests.delete(oldest);
+    if (this.#requests.size > rememberedRequests) {
+      this.#requests.delete(oldest);
+      this.#forgotten = Math.max(this.#forgotten, oldest);
+    }
     if (first !== undefined && first !== seq) return "copy";
     return isOld || first === seq ? "again" : "new";
   }
@@ -258,7 +258,8 @@ export class HistoryGuard {
     this.#mismatch = found;
     const evicts = this.usage.get(streamNames.requests)?.evicts === true;
     const isOfRequests = found?.message.includes(streamNames.requests) === true;
-    this.#isRolledBack = isOfRequests && (evicts || this.#isRolledBack);
+    const mayBeEvicted = evicts && this.#isMarkStored;
+    this.#isRolledBack = isOfRequests && (mayBeEvicted || this.#isRolledBack);
     if (found !== undefined && found.message !== before?.message) {
       log.error({ event: "history-broken", error: describeError(found) }, "history broken");
     }
@@ -277,6 +278,7 @@ export class HistoryGuard {
       if (stream === streamNames.requests) this.isWriteOnce = state?.isWriteOnce !== false;
       const mark = this.#marks.get(stream);
       if (state === undefined) {
+        this.usage.delete(stream);
         if (mark !== undefined) return mismatch(`${stream} no longer exists`);
         throw new HsmError("ERR_BROKER_UNREACHABLE", `stream ${stream} does not exist yet`);
       }
@@ -365,6 +367,7 @@ export class HistoryGuard {
     // A request from just before a mismatch was found may belong to the wrong store.
     if (this.#mismatch !== undefined) this.#unmarked = undefined;
     else if (unmarked !== undefined && unmarked.seq > known.seq) known = unmarked;
+    this.#isMarkStored = known.seq >= state.first;
     return known;
   }
 

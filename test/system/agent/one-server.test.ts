@@ -6,7 +6,7 @@ import { stringify } from "smol-toml";
 import { readAgentConfig } from "../../../src/deployment/agent-config.js";
 import { installAgent } from "../../../src/deployment/agent-files.js";
 import { readCluster } from "../../../src/identity/cluster.js";
-import { agentBeatSubject, onAgentBeat } from "../../../src/streams/agent-beats.js";
+import { agentBeatSubject, onAgentBeat, type AgentBeat } from "../../../src/streams/agent-beats.js";
 import { AgentCluster } from "../../support/agents.js";
 import { failure } from "../../support/errors.js";
 import { keyOf, stepOf } from "../../support/rosters.js";
@@ -108,6 +108,28 @@ describe("an agent", function () {
     await site.until("both messages", () => raw.getReceived() > 0 && heard.has("s1"));
     await operator.flush();
     expect([...heard]).to.deep.equal(["s1"]);
+  });
+
+  step("takes no suspension or vote from a reply without headers", async () => {
+    const [operator, client] = [await site.connect("op"), await site.connect("bob")];
+    const heard: AgentBeat[] = [];
+    onAgentBeat(operator, (beat) => heard.push(beat));
+    await site.until("the agent's heartbeat", () => heard.length > 0);
+    const raw = operator.subscribe(agentBeatSubject("s9"));
+    await operator.flush();
+    const common = { version: 1, server: "s9", roster: "", storage: 1, warnings: [] };
+    for (const index of [0, 1]) {
+      const beat = JSON.stringify({ ...common, index, suspended: ["alice"], whenFull: "evict" });
+      const ack = await client.request("thsm.v1.key.x", beat, { timeout: 30_000 });
+      const question = JSON.stringify({ seq: ack.json<{ seq: number }>().seq, no_hdr: true });
+      client.publish("$JS.API.DIRECT.GET.THSM_KEY", question, { reply: agentBeatSubject("s9") });
+    }
+    await site.until("both replies", () => raw.getReceived() === 2);
+    await operator.flush();
+    // Servers before 2.12 send the headers all the same.
+    for (const beat of heard.filter(({ server }) => server === "s9"))
+      expect([beat.index, beat.suspended, beat.whenFull]).to.deep.equal([1, undefined, undefined]);
+    expect(heard[0]).to.include({ server: "s1", whenFull: "refuse" });
   });
 
   step("applies a roster from its own file, and replaces an edited server.conf", async () => {
