@@ -2,6 +2,7 @@
  * @module Stores open reports of misbehaviour again before THSM_AUDIT evicts them. Otherwise a reported node could clear
  * itself with a flood. The copy has the client's signature, and auditors skip it as a repeat.
  */
+import { randomUUID } from "node:crypto";
 import type { StreamInfo } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { unlessRefused } from "../errors.js";
@@ -35,10 +36,13 @@ export class OpenReports {
   readonly #cluster: Cluster;
   readonly #connection: NatsConnection;
   readonly #reader: StreamReader;
+  readonly #name: string;
   readonly #log: Logger;
   #watch: Watch | undefined;
 
-  constructor(cluster: Cluster, connection: NatsConnection, log: Logger) {
+  /** `name` is that of the login, which determines its inbox. */
+  constructor(cluster: Cluster, connection: NatsConnection, name: string, log: Logger) {
+    this.#name = name;
     this.#cluster = cluster;
     this.#connection = connection;
     this.#reader = new StreamReader(connection);
@@ -64,8 +68,12 @@ export class OpenReports {
     const subjects = ledgerSubjects(this.#cluster);
     watch.nextReadMs = nowMs + (1000 * subjects.length) / readsPerSecond;
     const hidden = await readLedger(watch.ledger, subjects, this.#reader);
-    for (const subject of hidden) await this.#readPastJunk(subject, watch);
+    const unread: string[] = [];
+    for (const subject of hidden)
+      if (!(await this.#readPastJunk(subject, watch))) unread.push(subject);
     const due = this.#cluster.parties
+      // The unread part may end a report.
+      .filter(({ name }) => !unread.some((subject) => subject.endsWith(`.${name}`)))
       .flatMap(({ name }) => watch.ledger.of(name))
       .filter(({ seq }) => seq < state.first_seq + state.messages / 4);
     for (const report of due) {
@@ -76,18 +84,19 @@ export class OpenReports {
         watch,
       );
     }
-    if (due.length === 0) watch.settled = state.last_seq;
+    if (due.length + unread.length === 0) watch.settled = state.last_seq;
   }
 
-  /** The reported node can put junk on a report's subject, through a reply subject. */
-  async #readPastJunk(subject: string, { ledger, positions }: Watch): Promise<void> {
+  /** The reported node can put junk on a report's subject, through a reply subject. Returns false if more remains. */
+  async #readPastJunk(subject: string, { ledger, positions }: Watch): Promise<boolean> {
     for (let count = 0; count < readsPerSecond; count++) {
       const from = (positions.get(subject) ?? 0) + 1;
       const entry = await this.#reader.nextEntry(streamNames.audit, subject, from);
-      if (entry === undefined) return;
+      if (entry === undefined) return true;
       positions.set(subject, entry.seq);
       if ("message" in entry) unlessRefused(() => ledger.apply(entry.message));
     }
+    return false;
   }
 
   /** NATS refuses the copy unless `last` is the subject's newest entry. The next pass then reads that entry. */
@@ -101,9 +110,10 @@ export class OpenReports {
     const headers = messageHeaders(message, seq);
     // The copy must not hide a withdrawal or a newer report that has just arrived.
     if (last !== undefined) headers.set("Nats-Expected-Last-Subject-Sequence", String(last));
-    const ack = readAck(
-      await this.#connection.request(subject, payload, { headers, timeout: 3000 }),
-    );
+    // Auditors see the reply subject, so it must not reveal the inbox of the agent's other requests.
+    const reply = `_INBOX_${this.#name}.${randomUUID()}`;
+    const options = { headers, reply, noMux: true, timeout: 3000 };
+    const ack = readAck(await this.#connection.request(subject, payload, options));
     if (ack === undefined || "refusal" in ack) return;
     ledger.apply({ ...message, seq: ack.seq });
     this.#log.info(

@@ -64,7 +64,7 @@ export class Trimmer {
     this.#options = options;
     this.#reader = new StreamReader(options.connection);
     this.#publisher = new Publisher(options.connection, this.#reader, options.name);
-    this.#reports = new OpenReports(options.cluster, options.connection, options.log);
+    this.#reports = new OpenReports(options.cluster, options.connection, options.name, options.log);
   }
 
   start(): void {

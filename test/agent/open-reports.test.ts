@@ -83,7 +83,7 @@ describe("an open report in a stream that evicts", () => {
     connection = await connect({ servers: server.url });
     await provision(connection, { audit: 100_000 }, [], 1);
     await (await jetstreamManager(connection)).streams.update("THSM_AUDIT", { discard: "old" });
-    agents = [new OpenReports(cluster, connection, silentLogger)];
+    agents = [new OpenReports(cluster, connection, "agent", silentLogger)];
     await flood(100);
     await report("suspect");
   });
@@ -99,7 +99,7 @@ describe("an open report in a stream that evicts", () => {
   });
 
   it("is stored again once, by three agents, when it is among the oldest entries", async () => {
-    agents = [1, 2, 3].map(() => new OpenReports(cluster, connection, silentLogger));
+    agents = [1, 2, 3].map(() => new OpenReports(cluster, connection, "agent", silentLogger));
     await flood(90);
     await passUntilRead();
     expect(await open()).to.deep.equal([192]);
@@ -119,6 +119,19 @@ describe("an open report in a stream that evicts", () => {
     await flood(89);
     await passUntilRead();
     expect(await open()).to.deep.equal([192]);
+  });
+
+  it("stays withdrawn if junk surrounds the withdrawal", async () => {
+    const junk = () => connection.request("thsm.v1.audit.blame.alice.n1", "", { timeout: 30_000 });
+    for (let i = 0; i < 40; i++) await junk();
+    await report("withdrawn");
+    await junk();
+    await flood(92);
+    const { first_seq: first, last_seq: last } = (await info()).state;
+    expect(first).to.be.within(90, 101);
+    await passUntilRead();
+    await passUntilRead();
+    expect((await info()).state.last_seq).to.equal(last);
   });
 
   for (const [how, end] of [

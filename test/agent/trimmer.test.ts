@@ -7,7 +7,7 @@ import { connect, type NatsConnection } from "nats";
 import { planTrim } from "../../src/agent/trim-plan.js";
 import { Trimmer } from "../../src/agent/trimmer.js";
 import { unlessOvertaken } from "../../src/audit/history/overtaken.js";
-import { liveHistory, verifyHistory } from "../../src/audit/index.js";
+import { liveHistory, verifyHistory, type HistorySource } from "../../src/audit/index.js";
 import {
   checkpointDigest,
   checkpointText,
@@ -261,6 +261,20 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
   it("logs no warning for a stream that does not exist yet", async () => {
     await connection.request("$JS.API.STREAM.DELETE.THSM_SHARE", "", { timeout: 30_000 });
     expect(await trim()).to.deep.equal([1, 0, 1]);
+  });
+
+  it("excuses no hole in the middle of an export that claims an eviction", async () => {
+    for (const auditor of ["aud", "aud2"]) await receipt(auditor, 1, 200);
+    const live = liveHistory(connection);
+    const source: HistorySource = {
+      bounds: () => live.bounds(),
+      evictions: () => [[{ stream: "THSM_SHARE", first: 1, last: 200 }]],
+      async *entries(stream) {
+        for await (const entry of live.entries(stream))
+          if (stream !== "THSM_SHARE" || entry.seq !== 100) yield entry;
+      },
+    };
+    expect(await audit(/EVICTED|NOT_READ/, source)).to.match(/^AUDIT_EVICTED .* 100 to 100/);
   });
 
   it("is a finding beyond the lowest receipt", async () => {

@@ -87,10 +87,10 @@ describe("after a gap in THSM_REQ", () => {
     );
   });
 
-  it("the audit notes that one node's tree is not enough to continue from", async () => {
+  it("the audit reports that one node's tree is not enough to continue from", async () => {
     const { reports, publish, tree, source, cluster } = withGap([2]);
     const note = publish(["bob"], tree);
-    expect(await reports()).to.deep.equal(["AUDIT_CHECKPOINT_NOT_COMPARED bob"]);
+    expect(await reports()).to.deep.equal(["AUDIT_CHECKPOINT_BAD"]);
     await failure(proveInclusion(source, cluster, note, "12"), "ERR_AUDIT_MISMATCH");
   });
 

@@ -5,6 +5,8 @@ import { join } from "node:path";
 import { DiscardPolicy, jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { connect } from "nats";
+import { importExport } from "../../src/audit/archive/append.js";
+import { Archive } from "../../src/audit/archive/archive.js";
 import type { Eviction } from "../../src/audit/history/evictions.js";
 import { unlessOvertaken } from "../../src/audit/history/overtaken.js";
 import { byStream, type HistorySource } from "../../src/audit/history/sources.js";
@@ -16,6 +18,7 @@ import {
   summariseJournal,
   writeHistory,
 } from "../../src/audit/index.js";
+import { HsmError } from "../../src/errors.js";
 import { formatLine, segmentPath } from "../../src/node/storage/journal-segments.js";
 import { rotatedStreams } from "../../src/streams/eviction.js";
 import { provision } from "../../src/streams/provision.js";
@@ -141,6 +144,38 @@ describe("evicted entries", function () {
       expect((await audit()).codes).to.deep.equal([code, "AUDIT_EVICTED"].toSorted());
     });
   }
+
+  it("do not excuse a later fault if junk follows the gap", async () => {
+    faults["AUDIT_RESULT_WITHOUT_REQUEST"]!();
+    const whole = evicting(history, gap);
+    const junk = new HsmError("ERR_INVALID_MESSAGE", "junk");
+    const source: HistorySource = {
+      ...whole,
+      async *entries(stream, from) {
+        for await (const entry of whole.entries(stream, from)) {
+          const isJunk = stream === "THSM_REQ" && entry.seq === gap[1]!.last + 1;
+          yield isJunk ? { seq: entry.seq, junk } : entry;
+        }
+      },
+    };
+    const { findings } = await audit(source);
+    const last = history.streams.THSM_AUDIT.length;
+    expect(findings.filter(({ seq }) => seq.includes(last)).map(({ code }) => code)).to.deep.equal([
+      "AUDIT_RESULT_WITHOUT_REQUEST",
+    ]);
+  });
+
+  it("are no gap in an archive, if two imports lack different ones", async () => {
+    const directory = join(dir, "archive");
+    await mkdir(directory);
+    for (const first of [2, 4]) {
+      const exported = join(dir, `export-${first}`);
+      await writeHistory(evicting(history, [{ stream: "THSM_REQ", first, last: first }]), exported);
+      await importExport(directory, exported);
+    }
+    const { source } = await Archive.open({ directory, cluster: history.cluster, auditor: "aud" });
+    expect((await audit(source)).codes).to.deep.equal([]);
+  });
 
   it("do not stop a reader that eviction overtakes", async () => {
     const server = await startNatsServer({ dir });

@@ -191,7 +191,6 @@ describe("the guard of history", () => {
   it("accepts the right store again, although it has long evicted the remembered request", async () => {
     await breaches(() => evicting(90, 99));
     const guard = await open();
-    expect(await verdict(guard)).to.equal(undefined);
     evicting(1, 2);
     expect(await verdict(guard)).to.include("truncated");
     evicting(90, 99);

@@ -29,6 +29,8 @@ import { boundsDigest, segmentName, writeReceipt } from "./segment.js";
 
 /** An archiving auditor during one run. */
 export interface Archiver {
+  /** The last segment of the latest audit, if that found no damage. */
+  readonly intactUpTo?: number | undefined;
   readonly auditor: string;
   readonly key: IdentityKey;
   readonly cluster: Cluster;
@@ -130,7 +132,7 @@ async function copyExport(from: string, to: string): Promise<void> {
 }
 
 async function newEntries(
-  { archive, connection, reader }: Archiver,
+  { archive, connection, reader, intactUpTo }: Archiver,
   diverged: boolean,
 ): Promise<HistorySource> {
   const live = liveHistory(connection, true);
@@ -138,10 +140,12 @@ async function newEntries(
   const bounds = byStream((stream) => ({ ...ends[stream] }));
   for (const stream of diverged ? [] : keptStreams) {
     const { first, last } = ends[stream];
+    // Every segment has a part of THSM_KEY. That stream keeps its entries, so the weekly audit finds damage in time.
+    const trusted = stream === "THSM_KEY" ? intactUpTo : 0;
     // The receipt names each stream's last entry, so the segment has it even if it is not new.
     bounds[stream].first = Math.max(
       first,
-      Math.min(last, await archive.firstLacking(stream, first)),
+      Math.min(last, await archive.firstLacking(stream, first, trusted)),
     );
   }
   const archived = diverged ? undefined : await archive.source.bounds();

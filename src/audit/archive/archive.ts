@@ -111,12 +111,18 @@ export class Archive {
     }
   }
 
-  /** The first entry from `from` on that no intact segment has. Imports were never compared with the streams. */
-  async firstLacking(stream: KeptStream, from: number): Promise<number> {
+  /**
+   * The first entry from `from` on that no intact segment has. Imports were never compared with the streams.
+   * The segments up to `trusted` are not checked.
+   */
+  async firstLacking(stream: KeptStream, from: number, trusted: number = 0): Promise<number> {
+    const old = new Set<ArchivePart>(
+      this.#segments.filter((one) => one.receipt.segment <= trusted),
+    );
     let next = from;
     for (const { part, first, last } of this.#ranges(stream)) {
-      if (!("receipt" in part)) continue;
-      if (first <= next && last >= next && (await this.#isIntact(part))) next = last + 1;
+      if (!("receipt" in part) || first > next || last < next) continue;
+      if (old.has(part) || (await this.#isIntact(part))) next = last + 1;
     }
     return next;
   }
@@ -153,13 +159,33 @@ export class Archive {
     return { ...this.source, entries, audited, damage: () => Promise.resolve([]) };
   }
 
-  async *#entries(stream: KeptStream, from = 1, audited?: Segment): AsyncGenerator<Entry> {
+  async *#entries(
+    stream: KeptStream,
+    from = 1,
+    audited?: Segment,
+    ranges = this.#ranges(stream),
+    to = Infinity,
+  ): AsyncGenerator<Entry> {
     let next = from;
-    for (const { part, last } of this.#ranges(stream)) {
+    for (const [i, { part, first, last }] of ranges.entries()) {
       const isOld = stream === "THSM_KEY" && last <= (audited?.bounds[stream].last ?? 0);
-      if (last < next || !(isOld || (await this.#isIntact(part)))) continue;
+      if (last < next || first > to || !(isOld || (await this.#isIntact(part)))) continue;
       for await (const entry of exportedHistory(part.directory).entries(stream, next)) {
-        if (entry.seq > last) break;
+        // Another auditor may have read what eviction took from this part.
+        if (entry.seq > next && part.bounds.evictions !== undefined) {
+          const end = Math.min(entry.seq - 1, last, to);
+          for await (const other of this.#entries(
+            stream,
+            next,
+            audited,
+            ranges.slice(i + 1),
+            end,
+          )) {
+            next = other.seq + 1;
+            yield other;
+          }
+        }
+        if (entry.seq > Math.min(last, to)) break;
         next = entry.seq + 1;
         yield entry;
       }

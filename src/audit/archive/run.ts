@@ -107,13 +107,14 @@ async function run(archiver: Archiver, options: ArchiveRunOptions): Promise<Arch
   const diverged = await hasDiverged(archiver);
   if (diverged || isForced) await forgetLastAudit(archive.directory);
   const last = await readLastAudit(archive.directory);
+  const writer = { ...archiver, intactUpTo: last?.faults === 0 ? last.segment : 0 };
   const pause = isForced ? undefined : await auditPause(archive.directory);
   const isAuditDue = (): boolean =>
     last === undefined ||
     Math.abs(Date.parse(time) - Date.parse(last.time)) >= dailyMs ||
     (archive.faults > (last.faults ?? 0) && last.findings === 0);
   const isDue = diverged || (pause === undefined && isAuditDue()) || (await isSegmentDue(archiver));
-  if (isDue) await appendSegment(archiver, diverged, (at) => onProgress?.("exported", at));
+  if (isDue) await appendSegment(writer, diverged, (at) => onProgress?.("exported", at));
   const newest = archive.segments.at(-1);
   const handed = newest && {
     segment: newest.directory,
@@ -121,7 +122,7 @@ async function run(archiver: Archiver, options: ArchiveRunOptions): Promise<Arch
   };
   if (pause !== undefined) throw pause;
   const audit = isAuditDue()
-    ? await whileArchiving(archiver, options, () =>
+    ? await whileArchiving(writer, options, () =>
         auditArchive(archiver, options.configFile, time, {
           threads,
           onProgress: (at) => onProgress?.("verified", at),

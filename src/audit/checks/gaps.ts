@@ -15,7 +15,8 @@ interface Hole {
   readonly stream: KeptStream;
   readonly range: Range;
   readonly sinceMs: number;
-  readonly untilMs: number;
+  /** The present, until an entry with a time follows. Junk has none. */
+  untilMs: number;
   /** The index of its eviction. */
   readonly gap: number;
   /** The audit has no archive for this part of the stream, so receipts may account for it. */
@@ -29,6 +30,7 @@ export class Gaps {
   readonly #bounds: HistoryBounds;
   readonly #read = byStream(() => ({ seq: 0, ms: -Infinity }));
   readonly #holes: Hole[] = [];
+  readonly #unended = byStream((): Hole[] => []);
 
   constructor(source: HistorySource, bounds: HistoryBounds) {
     this.#source = source;
@@ -41,6 +43,7 @@ export class Gaps {
     const seq = entry?.seq ?? this.#bounds[stream].last + 1;
     const ms = entry && "message" in entry ? Date.parse(entry.message.time) : NaN;
     this.#read[stream] = { seq: Math.max(seq, before.seq), ms: ms || before.ms };
+    if (ms) for (const hole of this.#unended[stream].splice(0)) hole.untilMs = ms;
     if (seq <= before.seq + 1) return;
     const times = { sinceMs: before.ms, untilMs: ms || Date.now() };
     let missing: readonly Range[] = [[before.seq + 1, seq - 1]];
@@ -48,10 +51,14 @@ export class Gaps {
       const evicted = eviction.find((one) => one.stream === stream);
       if (evicted === undefined) continue;
       const { first, last, overtakenFrom = Infinity } = evicted;
-      const isEarly = before.seq === 0 || first === 1 || this.#source.audited !== undefined;
+      // A file's claim must not excuse a hole in its middle, because no manifest covers that claim.
+      const isLive = first === 1 && overtakenFrom < Infinity;
+      const isEarly = before.seq === 0 || isLive || this.#source.audited !== undefined;
       for (const range of within(missing, [first, last])) {
         const overtaken = within([range], [overtakenFrom, last]);
-        this.#holes.push({ stream, range, ...times, gap, isEarly, overtaken });
+        const hole = { stream, range, ...times, gap, isEarly, overtaken };
+        this.#holes.push(hole);
+        if (!ms) this.#unended[stream].push(hole);
       }
       missing = without(missing, [[first, last]]);
     }

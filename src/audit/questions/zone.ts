@@ -152,6 +152,8 @@ class ZoneMatcher {
   readonly #names = new NameIndex();
   readonly #tallies = new Map<string, KeyTally>();
   #historyFindings = 0;
+  /** The end of the latest gap, acknowledged or not. */
+  #gapUntil = "";
 
   constructor(zone: Zone) {
     this.#zone = zone;
@@ -161,6 +163,8 @@ class ZoneMatcher {
     if (item.type === "event") this.#names.see(item.event);
     else if (item.type === "finding") {
       if (item.finding.severity === "finding") this.#historyFindings++;
+      const { until = "" } = item.finding.gap ?? {};
+      if (until > this.#gapUntil) this.#gapUntil = until;
     } else {
       const { signing, verdict } = item;
       const closing = signing.closing?.body;
@@ -222,12 +226,14 @@ class ZoneMatcher {
     const { key, whose } = this.#claimOf(rrsig);
     const what = `line ${line}: the signature of ${owner} ${covered} with inception ${inception} names key ${keyTag}, ${whose}`;
     const isWrong = state === "wrong";
+    const unless =
+      this.#gapUntil && `, unless its request was evicted, as some were until ${this.#gapUntil}`;
     return [
       {
         ...rrsig,
         code: isWrong ? "ZONE_SIGNATURE_WRONG" : "ZONE_SIGNATURE_NOT_RECORDED",
         ...(key === undefined ? {} : { key }),
-        text: `${what}; ${isWrong ? "the signature is recorded but does not verify" : "no client of the cluster requested it"}`,
+        text: `${what}; ${isWrong ? "the signature is recorded but does not verify" : `no client of the cluster requested it${unless}`}`,
       },
     ];
   }

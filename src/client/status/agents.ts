@@ -32,7 +32,9 @@ export async function observeAgents(
     };
     const subscription = onAgentBeat(connection, (beat) => {
       if (servers.has(beat.server)) beats.set(beat.server, beat);
-      if ([...servers.keys()].every((name) => isCurrent(beats.get(name)))) end();
+      // A member can forge a heartbeat without `software`, so the agent's own may yet replace it.
+      const all = [...servers.keys()].map((name) => beats.get(name));
+      if (all.every((one) => isCurrent(one) && one?.software !== undefined)) end();
     });
     const timer = setTimeout(end, listenMs);
   });

@@ -28,8 +28,9 @@ const guarded = [streamNames.requests, streamNames.keys] as const;
 /** How long a mismatch is rechecked. A partitioned leader steps down within this time. */
 const recheckMs = 10_000;
 const recheckIntervalMs = 500;
-/** The key of `#isRolledBack` in the file. Earlier releases ignore it. */
+/** The keys of two flags in the file. Earlier releases ignore them. */
 const rolledBack = "rolledBack";
+const markRemoved = "markRemoved";
 
 /** The last known position in a stream, and the hash of the message there. */
 class Mark {
@@ -110,6 +111,7 @@ export class HistoryGuard {
     const guard = new HistoryGuard(options, marks ?? new Map());
     guard.#written = bytes?.toString("utf8") ?? "";
     guard.#isRolledBack = marks !== undefined && guard.#written.includes(rolledBack);
+    guard.#isMarkStored = !guard.#written.includes(markRemoved);
     if (bytes !== undefined && marks === undefined)
       guard.damage = `${path} was damaged, so a rollback of the streams before this start could go unnoticed`;
     return guard;
@@ -213,6 +215,7 @@ export class HistoryGuard {
     if (unmarked.seq > mark.last) {
       const { seq: last, hash } = unmarked;
       this.#marks.set(streamNames.requests, { created: mark.created, last, hash });
+      this.#isMarkStored = true;
     }
     await this.#write();
   }
@@ -367,7 +370,7 @@ export class HistoryGuard {
     // A request from just before a mismatch was found may belong to the wrong store.
     if (this.#mismatch !== undefined) this.#unmarked = undefined;
     else if (unmarked !== undefined && unmarked.seq > known.seq) known = unmarked;
-    this.#isMarkStored = known.seq >= state.first;
+    this.#isMarkStored = known.seq === 0 || known.seq >= state.first;
     return known;
   }
 
@@ -391,6 +394,7 @@ export class HistoryGuard {
     const text = JSON.stringify({
       ...Object.fromEntries(this.#marks),
       [rolledBack]: this.#isRolledBack || undefined,
+      [markRemoved]: !this.#isMarkStored || undefined,
     });
     if (text === this.#written) return;
     const path = fileIn(this.#options.dataDir);
