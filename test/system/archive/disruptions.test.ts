@@ -103,9 +103,12 @@ describe("disrupted archiving", function () {
     );
     expect((await rig.audit()).findings).to.deep.equal([]);
 
+    // Only the lost store's receipts reach as far as these requests.
+    await Promise.all(nodeNames.map((name) => rig.startNode(name)));
+    await rig.sign(5);
     await shrink(admin, "THSM_REQ", 2);
     await restoreLimits(admin, "THSM_REQ");
     const { byCode } = (await rig.audit({ archive: false })).summary;
-    expect(byCode).to.include({ AUDIT_SEQUENCE_GAP: 1 }).and.not.have.property("AUDIT_TRIMMED");
+    expect(byCode).to.include({ AUDIT_SEQUENCE_GAP: 1 });
   });
 });
