@@ -71,11 +71,13 @@ export class OpenReports {
     const unread: string[] = [];
     for (const subject of hidden)
       if (!(await this.#readPastJunk(subject, watch))) unread.push(subject);
-    const due = this.#cluster.parties
-      // The unread part may end a report.
-      .filter(({ name }) => !unread.some((subject) => subject.endsWith(`.${name}`)))
-      .flatMap(({ name }) => watch.ledger.of(name))
-      .filter(({ seq }) => seq < state.first_seq + state.messages / 4);
+    const due = this.#cluster.parties.flatMap(({ name }) => {
+      // The unread part may end a report, so the copy waits. It is better revived than lost.
+      const oldest = unread.some((subject) => subject.endsWith(`.${name}`)) ? 1 / 8 : 1 / 4;
+      return watch.ledger
+        .of(name)
+        .filter(({ seq }) => seq < state.first_seq + oldest * state.messages);
+    });
     for (const report of due) {
       const last = report.seq < state.first_seq ? 0 : report.seq;
       await this.#storeAgain(

@@ -126,12 +126,20 @@ describe("an open report in a stream that evicts", () => {
     for (let i = 0; i < 40; i++) await junk();
     await report("withdrawn");
     await junk();
-    await flood(92);
-    const { first_seq: first, last_seq: last } = (await info()).state;
-    expect(first).to.be.within(90, 101);
+    await flood(70);
+    const { first_seq: first, last_seq: last, messages } = (await info()).state;
+    expect((101 - first) / messages).to.be.within(0.13, 0.24);
     await passUntilRead();
     await passUntilRead();
     expect((await info()).state.last_seq).to.equal(last);
+  });
+
+  it("is stored again although the junk about its node is not read yet", async () => {
+    for (let i = 0; i < 40; i++)
+      await connection.request("thsm.v1.audit.operator.op.n1", "", { timeout: 30_000 });
+    await flood(90);
+    await passUntilRead();
+    expect(await open()).to.deep.equal([232]);
   });
 
   for (const [how, end] of [

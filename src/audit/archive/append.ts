@@ -138,10 +138,11 @@ async function newEntries(
   const live = liveHistory(connection, true);
   const ends = await live.bounds();
   const bounds = byStream((stream) => ({ ...ends[stream] }));
-  for (const stream of diverged ? [] : keptStreams) {
+  // THSM_KEY comes last, because the others may reveal damage.
+  for (const stream of diverged ? [] : keptStreams.toReversed()) {
     const { first, last } = ends[stream];
     // Every segment has a part of THSM_KEY. That stream keeps its entries, so the weekly audit finds damage in time.
-    const trusted = stream === "THSM_KEY" ? intactUpTo : 0;
+    const trusted = stream === "THSM_KEY" && archive.faults === 0 ? intactUpTo : 0;
     // The receipt names each stream's last entry, so the segment has it even if it is not new.
     bounds[stream].first = Math.max(
       first,
