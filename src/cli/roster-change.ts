@@ -122,7 +122,7 @@ async function confirmEndOfArchiving({ archiving }: Roster, flags: RosterFlags):
   const isEnding = archiving.length > 0 && archiving.every((name) => flags.retire.includes(name));
   if (!isEnding || flags.archiving !== undefined) return;
   printMessage(
-    "warning: this change leaves no archiving auditor, so the streams will fill until signing stops. Name a successor with --archiving NAME, or confirm with --archiving ''",
+    "warning: this change leaves no archiving auditor, so the streams will fill, and then evict entries or stop signing. Name a successor with --archiving NAME, or confirm with --archiving ''",
   );
   if (!process.stdin.isTTY || !process.stderr.isTTY) return;
   if ((await prompted('End archiving? Type "yes": ')).trim() !== "yes")
