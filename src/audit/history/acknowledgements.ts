@@ -21,8 +21,8 @@ export async function readAcknowledgements(
   const directory = join(dirname(configFile), folder);
   const lines = new Set<string>();
   for (const name of await readdir(directory).catch(() => [])) {
-    const text = await readFile(join(directory, name), "utf8").catch(() => "");
     if (!name.endsWith(".ack")) continue;
+    const text = await readFile(join(directory, name), "utf8").catch(() => "");
     const line = signedLine(domain, text, owner);
     if (line === undefined) onIgnored?.(join(directory, name));
     else lines.add(line);

@@ -20,8 +20,8 @@ interface WatchedShare extends UsedShare {
   readonly hash: string;
   /** The subject is a reusable slot, so it may hold an earlier or a later answer. */
   readonly isInSlot: boolean;
-  /** The subjects of the other shares of the same signature. */
-  readonly siblings: readonly string[];
+  /** The subjects of all shares of the same signature. */
+  readonly subjects: readonly string[];
 }
 
 /** A share that is being checked. */
@@ -110,8 +110,7 @@ export class StoredCheck {
     const { node, rid, key, party, n, time } = body;
     const { subject } = message;
     const times = { signedMs: Date.parse(time), seenMs: this.#now() };
-    const siblings = subjects.filter((one) => one !== subject);
-    const used = { node, subject, hash, n, ...times, siblings, isInSlot: slot !== undefined };
+    const used = { node, subject, hash, n, ...times, subjects, isInSlot: slot !== undefined };
     if (this.#isUnsampled(used.seenMs)) {
       this.#remember(used);
       return;
@@ -291,7 +290,7 @@ export class StoredCheck {
   }
 
   /** Whether repeated reads all find the newer share, but not this one, and eviction does not explain that. */
-  async #isAbsent({ subject, siblings }: PendingCheck, newer: UsedShare): Promise<boolean> {
+  async #isAbsent({ subject, subjects }: PendingCheck, newer: UsedShare): Promise<boolean> {
     // A message that was already on the subject answers an earlier request in the same slot.
     const wanted = [subject, newer.subject].map((one) => this.#lastSeq.get(one) ?? 0);
     const lastOn = async (one: string): Promise<number> =>
@@ -303,6 +302,7 @@ export class StoredCheck {
         if (last > before || lastNewer < Math.max(1, known)) return false;
       }
       // A client cannot ask where the stream begins. Eviction removes the shares of one signature together.
+      const siblings = subjects.filter((one) => one !== subject);
       return siblings.length === 0 || (await Promise.all(siblings.map(lastOn))).some(Boolean);
     } catch {
       // NATS did not answer, which proves nothing.

@@ -123,8 +123,10 @@ export class KeyMaker {
     const operationId = job.options.operationId ?? randomBytes(16);
     const joint = dealer === undefined ? this.#jointGeneration(bus, job) : undefined;
     const make = async (keyId: string): Promise<KeyRecord | undefined> => {
-      const refusal = await reserveRefusal(bus, this.signalOf(job.options, job.deadlineMs));
-      if (refusal !== undefined && job.options.mayUseReserve !== true) throw refusal;
+      if (job.options.mayUseReserve !== true) {
+        const refusal = await reserveRefusal(bus, this.signalOf(job.options, job.deadlineMs));
+        if (refusal !== undefined) throw refusal;
+      }
       if (dealer !== undefined) return await this.#deal(bus, keyId, job, dealer);
       return await (joint?.attempt(keyId) ?? this.#generate(bus, keyId, job));
     };
