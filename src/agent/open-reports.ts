@@ -13,6 +13,7 @@ import { readAck } from "../streams/acks.js";
 import { messageHeaders } from "../streams/envelope.js";
 import { evicts } from "../streams/eviction.js";
 import { StreamReader } from "../streams/read.js";
+import { usageOf } from "../streams/stream-usage.js";
 import { streamNames } from "../streams/subjects.js";
 
 /** Above the usage that trimming allows, so a cluster that archives in time reads nothing. */
@@ -52,7 +53,7 @@ export class OpenReports {
   /** Call it every second with the info of THSM_AUDIT. Several agents may act at once. */
   async keep({ config, state }: StreamInfo): Promise<void> {
     const nowMs = performance.now();
-    const isAtRisk = evicts(config) && state.bytes >= watchedUsage * config.max_bytes;
+    const isAtRisk = evicts(config) && usageOf({ config, state }) >= watchedUsage;
     if (!isAtRisk || nowMs > (this.#watch?.seenAtMs ?? 0) + maxInterruptionMs)
       this.#watch = undefined;
     if (!isAtRisk) return;

@@ -16,7 +16,7 @@ import type { AgentInput } from "../deployment/agent-permissions.js";
 import { HsmError } from "../errors.js";
 import { syncDirectory } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
-import { discardFor, evicts, rotatedStreams, type WhenFull } from "../streams/eviction.js";
+import { discardFor, modeOfStream, rotatedStreams, type WhenFull } from "../streams/eviction.js";
 import { canStopRepublishing } from "../streams/server-versions.js";
 import {
   limitsFor,
@@ -186,7 +186,7 @@ export class StreamKeeper {
     );
     return growth.map(([kind, bytes]) => async () => {
       const stream = streamNames[kind];
-      const mode = evicts(streams.get(stream)?.config ?? {}) ? "evict" : "refuse";
+      const mode = modeOfStream(streams.get(stream)?.config ?? {});
       await this.#update(stream, mode, { max_bytes: bytes });
       this.#log.info({ event: "stream-grown", stream, bytes }, "raised a stream's capacity");
     });
@@ -219,9 +219,7 @@ export class StreamKeeper {
     if (!(await areAllUpgraded(this.#connection, servers, agent.nodes))) return;
     for (const [stream, info] of await this.#streams()) {
       if (!info.config.republish || isShrunk(info)) continue;
-      await this.#update(stream, evicts(info.config) ? "evict" : "refuse", {
-        republish: undefined,
-      });
+      await this.#update(stream, modeOfStream(info.config), { republish: undefined });
       this.#log.info(
         { event: "stream-republish-removed", stream },
         "a stream no longer republishes",

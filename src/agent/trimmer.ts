@@ -1,6 +1,6 @@
 /**
- * @module Stores the auditors' receipts on THSM_KEY, and trims the entries that all archiving auditors have. It keeps no
- * files, and several agents may act at once.
+ * @module Stores the auditors' receipts on THSM_KEY, trims the entries that all archiving auditors have, and keeps open
+ * reports from eviction. It keeps no files, and several agents may act at once.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { JetStreamApiCodes, JetStreamApiError, type StreamInfo } from "@nats-io/jetstream";
@@ -21,6 +21,7 @@ import {
 } from "../streams/receipts.js";
 import { evicts, rotatedStreams, type RotatedStream } from "../streams/eviction.js";
 import { infoOf, isShrunk, purge, restoreLimits, shrink } from "../streams/shrink.js";
+import { usageOf } from "../streams/stream-usage.js";
 import { OpenReports } from "./open-reports.js";
 import { critical, filling, planTrim } from "./trim-plan.js";
 import { admitReceipt, isReply } from "./trim-receipts.js";
@@ -286,10 +287,6 @@ export class Trimmer {
     this.#loggedAt.set(topic, now);
     return true;
   }
-}
-
-function usageOf({ config, state }: StreamInfo): number {
-  return config.max_bytes > 0 ? state.bytes / config.max_bytes : 0;
 }
 
 function absentServers({ cluster }: StreamInfo): string[] {

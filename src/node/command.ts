@@ -26,7 +26,7 @@ import { verifyJournal } from "./storage/journal.js";
 import { nodeMetrics } from "./monitoring/metrics.js";
 import { startNode, type RunningNode } from "./service.js";
 import { sendFullDiskHeartbeats } from "./monitoring/full-disk-heartbeat.js";
-import { listSegments } from "./storage/journal-segments.js";
+import { listSegments } from "../streams/journal-segments.js";
 
 const help =
   (): string => `thsm-node: a signing node of Threshold HSM. It holds one share of each key and signs with it.

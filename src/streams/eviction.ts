@@ -18,6 +18,10 @@ export function evicts({ name, discard, max_msgs = -1 }: Partial<StreamConfig>):
   return isRotated(name) && discard === DiscardPolicy.Old && max_msgs <= 0;
 }
 
+export function modeOfStream(config: Partial<StreamConfig>): WhenFull {
+  return evicts(config) ? "evict" : "refuse";
+}
+
 export function discardFor(stream: string, mode: WhenFull): DiscardPolicy {
   return mode === "evict" && isRotated(stream) ? DiscardPolicy.Old : DiscardPolicy.New;
 }

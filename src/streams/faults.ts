@@ -2,6 +2,7 @@
 import type { StreamInfo } from "@nats-io/jetstream";
 import { evicts } from "./eviction.js";
 import { developmentLimits, streamSettings } from "./settings.js";
+import { usageOf } from "./stream-usage.js";
 import { streamNames } from "./subjects.js";
 
 export const faultCodes = [
@@ -97,8 +98,8 @@ export function streamFaultsOf(
     const text = `${name} is full and refuses messages (docs/troubleshooting.md, “A full stream”)`;
     faults.push({ code: "stream-full", stops: "signing", text });
   }
-  const used = config.max_bytes > 0 ? state.bytes / config.max_bytes : 0;
-  if (name === streamNames.keys && used >= 1 - reserve) faults.push(reserveFault);
+  if (name === streamNames.keys && usageOf({ config, state }) >= 1 - reserve)
+    faults.push(reserveFault);
   if (refusing.length + drifted.length > 0) {
     faults.push({
       code: "stream-misconfigured",

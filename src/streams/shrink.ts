@@ -10,7 +10,7 @@ import {
   type StreamInfo,
 } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
-import { evicts, rotatedStreams, type RotatedStream } from "./eviction.js";
+import { discardFor, modeOfStream, rotatedStreams, type RotatedStream } from "./eviction.js";
 import { changing } from "./provision.js";
 
 /** NATS replicates a purge in order with the entries, so it is exact, also on a server that is down meanwhile. */
@@ -46,7 +46,7 @@ export async function restoreLimits(
 ): Promise<void> {
   const { config } = await infoOf(connection, stream);
   await update(connection, stream, {
-    discard: evicts(config) ? DiscardPolicy.Old : DiscardPolicy.New,
+    discard: discardFor(stream, modeOfStream(config)),
     max_msgs: -1,
     discard_new_per_subject: config.max_msgs_per_subject === 1,
   });

@@ -1,4 +1,5 @@
 /** @module A stream's usage and the estimated time until it is full, for `thsm status` and the metrics. */
+import type { StreamInfo } from "@nats-io/jetstream";
 import type { Metric } from "../metrics/open-metrics.js";
 import { dayMs } from "../util/durations.js";
 
@@ -9,6 +10,11 @@ export interface StreamUsage {
   readonly evicts?: boolean;
   /** Time of the oldest message, RFC 3339. */
   readonly since: string;
+}
+
+/** The fraction of its capacity that a stream uses, or 0 if it has no limit. */
+export function usageOf({ config, state }: Pick<StreamInfo, "config" | "state">): number {
+  return config.max_bytes > 0 ? state.bytes / config.max_bytes : 0;
 }
 
 /**

@@ -8,13 +8,14 @@ import { connect, type NatsConnection } from "nats";
 import { OpenReports } from "../../src/agent/open-reports.js";
 import { Ledger, ledgerSubjects, readLedger } from "../../src/evidence/ledger.js";
 import { silentLogger } from "../../src/log.js";
-import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
+import { messageHeaders, signMessage, type SignedMessage } from "../../src/streams/envelope.js";
 import { agreedMode } from "../../src/streams/eviction.js";
 import { provision } from "../../src/streams/provision.js";
 import { StreamReader } from "../../src/streams/read.js";
 import { infoOf } from "../../src/streams/shrink.js";
 import { eventually } from "../support/eventually.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";
+import { reportOnN1 } from "../support/reports.js";
 import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
 
 describe("the agents' choice for full streams", () => {
@@ -38,22 +39,18 @@ describe("an open report in a stream that evicts", () => {
   let connection: NatsConnection;
   let agents: OpenReports[];
 
-  const store = async (sender: string, subject: string, body: object): Promise<void> => {
-    const fields = { version: 1, node: "n1", time: new Date().toISOString(), ...body };
-    const message = signMessage(keyOf(sender), "THSM_AUDIT", `thsm.v1.audit.${subject}`, fields);
+  const store = async (message: SignedMessage): Promise<void> => {
     await connection.request(message.subject, message.payload, {
       headers: messageHeaders(message),
       timeout: 30_000,
     });
   };
-  const report = (verdict: string): Promise<void> =>
-    store("alice", "blame.alice.n1", {
-      type: "misbehaviour",
-      client: "alice",
-      verdict,
-      code: "not-stored",
-      text: "",
-    });
+  const report = (verdict: string): Promise<void> => store(reportOnN1(keyOf("alice"), verdict));
+  const clear = (): Promise<void> => {
+    const time = new Date().toISOString();
+    const body = { version: 1, type: "node-cleared", operator: "op", node: "n1", time };
+    return store(signMessage(keyOf("op"), "THSM_AUDIT", "thsm.v1.audit.operator.op.n1", body));
+  };
   /** The stream holds about 100 of these. */
   const flood = async (entries: number): Promise<void> => {
     for (let i = 0; i < entries; i++)
@@ -144,7 +141,7 @@ describe("an open report in a stream that evicts", () => {
 
   for (const [how, end] of [
     ["withdrawn", () => report("withdrawn")],
-    ["cleared", () => store("op", "operator.op.n1", { type: "node-cleared", operator: "op" })],
+    ["cleared", clear],
   ] as const) {
     it(`does not return once it is ${how}`, async () => {
       await passUntilRead();

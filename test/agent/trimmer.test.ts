@@ -40,6 +40,7 @@ import { toHex } from "../../src/util/encoding.js";
 import { failure } from "../support/errors.js";
 import { eventually } from "../support/eventually.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";
+import { reportOnN1 } from "../support/reports.js";
 import { adding, adoption, advance, entryOf, keyOf, rosterCluster } from "../support/rosters.js";
 
 const origin = originOf("test");
@@ -112,17 +113,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
         signMessage(keyOf("alice"), stream, `thsm.v1.${subject}`, { i }),
       );
     requests = fillers("THSM_REQ", "req.alice.s.0");
-    const report = {
-      version: 1,
-      type: "misbehaviour",
-      client: "alice",
-      node: "n1",
-      verdict: "suspect",
-      code: "not-stored",
-      text: "",
-      time,
-    };
-    const blame = signMessage(keyOf("alice"), "THSM_AUDIT", "thsm.v1.audit.blame.alice.n1", report);
+    const blame = reportOnN1(keyOf("alice"));
     await Promise.all(
       [
         ...requests,

@@ -19,7 +19,7 @@ import {
   writeHistory,
 } from "../../src/audit/index.js";
 import { HsmError } from "../../src/errors.js";
-import { formatLine, segmentPath } from "../../src/node/storage/journal-segments.js";
+import { formatLine, segmentPath } from "../../src/streams/journal-segments.js";
 import { rotatedStreams } from "../../src/streams/eviction.js";
 import { provision } from "../../src/streams/provision.js";
 import { StreamReader } from "../../src/streams/read.js";

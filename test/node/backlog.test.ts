@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { silentLogger as log } from "../../src/log.js";
 import { readBacklog } from "../../src/node/storage/backlog.js";
-import { segmentPath } from "../../src/node/storage/journal-segments.js";
+import { segmentPath } from "../../src/streams/journal-segments.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import { reconcile } from "../../src/node/storage/reconcile.js";
 import type { SignedMessage } from "../../src/streams/envelope.js";

@@ -12,7 +12,7 @@ import { asInstalled } from "../../src/cli/programs.js";
 import { expect } from "chai";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
-import type { JournalEntry } from "../../src/node/storage/journal-segments.js";
+import type { JournalEntry } from "../../src/streams/journal-segments.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import { verifyMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { StreamReader } from "../../src/streams/read.js";

@@ -7,7 +7,7 @@ import { expect } from "chai";
 import { chainsIn } from "../../src/audit/archive/node-chains.js";
 import { silentLogger as log } from "../../src/log.js";
 import { pruneJournal, type PruningOptions } from "../../src/node/storage/journal-pruning.js";
-import { listSegments } from "../../src/node/storage/journal-segments.js";
+import { listSegments } from "../../src/streams/journal-segments.js";
 import { Journal, verifyJournal } from "../../src/node/storage/journal.js";
 import { signMessage, type SignedMessage } from "../../src/streams/envelope.js";
 import type { StoredReceipt } from "../../src/streams/receipts.js";

@@ -9,7 +9,7 @@ import { Answers, requestName } from "../../src/node/signing/answers.js";
 import { HistoryGuard } from "../../src/node/storage/history-guard.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { Journal } from "../../src/node/storage/journal.js";
-import { readEntry } from "../../src/node/storage/journal-segments.js";
+import { readEntry } from "../../src/streams/journal-segments.js";
 import { KeyDirectory, type KeyEntry } from "../../src/node/keys/key-directory.js";
 import { KeyStore } from "../../src/node/keys/key-store.js";
 import { NodeOutbox } from "../../src/node/storage/outbox.js";

@@ -184,7 +184,10 @@ async function lock(directory: string, deadline: number): Promise<Release> {
     return await lockDirectory(directory);
   } catch (cause) {
     if (cause instanceof HsmError && cause.code === "ERR_CONFLICT") {
-      if (performance.now() < deadline) return await lock(directory, await delay(250, deadline));
+      if (performance.now() < deadline) {
+        await delay(250);
+        return await lock(directory, deadline);
+      }
       throw new HsmError(
         "ERR_CONFLICT",
         `another thsm audit archive is using ${directory}: wait until it has finished`,

@@ -1,10 +1,9 @@
 /** @module Counts the answers in a copy of a node's journal. They show who signed while the audit log has a gap. */
 import { createReadStream } from "node:fs";
-import { readdir } from "node:fs/promises";
-import { join } from "node:path";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, reasonOf, unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { assembleMessage, verifyMessage } from "../../streams/envelope.js";
+import { verifyMessage } from "../../streams/envelope.js";
+import { listSegments, parseLine } from "../../streams/journal-segments.js";
 import { linesOf } from "../../streams/lines.js";
 import { readShare } from "../../streams/open.js";
 import { isInScope, type AuditScope } from "../checks/scope.js";
@@ -45,20 +44,23 @@ export async function summariseJournal(
     const fault = (text: string): void => {
       if (summary.faults.length < maxFaults) summary.faults.push(`${where}: ${text}`);
     };
+    const entry = unlessRefused(() => parseLine(line, where));
+    if (entry === undefined) {
+      fault("the line cannot be parsed");
+      continue;
+    }
+    const { n, prev, time, message } = entry;
     try {
-      const { stream, subject, payload, signature } = JSON.parse(line);
-      const message = assembleMessage(stream, subject, Buffer.from(payload), signature);
       const { role, name } = verifyMessage(cluster, message);
       if (role !== "node" || name !== (summary.node ??= name))
         throw new Error(`${role} ${name} signed it`);
-      const { n, prev, time } = JSON.parse(payload);
       if (end.n > 0 && prev !== end.hash) fault(`message ${n} does not follow message ${end.n}`);
       // A repeated line must not count twice.
       if (n <= end.n) continue;
       end = { n, hash: message.hash };
       summary.first ??= time;
       summary.last = time;
-      const answer = stream === "THSM_SHARE" ? readShare(message) : undefined;
+      const answer = message.stream === "THSM_SHARE" ? readShare(message) : undefined;
       if (answer?.kind !== "shares" || !isInScope(scope, answer)) continue;
       const { client, key, shares = [] } = answer;
       const { first = time, inputs = 0 } = uses.get(`${client} ${key}`) ?? {};
@@ -73,9 +75,9 @@ export async function summariseJournal(
 
 async function* journalLines(directory: string): AsyncGenerator<[where: string, line: string]> {
   try {
-    const names = (await readdir(directory)).filter((name) => /^\d{15}\.ndjson$/.test(name));
-    if (names.length === 0) throw new HsmError("ERR_JOURNAL", "it has no journal files");
-    for (const file of names.toSorted().map((name) => join(directory, name))) {
+    const files = await listSegments(directory);
+    if (files.length === 0) throw new HsmError("ERR_JOURNAL", "it has no journal files");
+    for (const { path: file } of files) {
       let number = 0;
       for await (const line of linesOf(createReadStream(file))) {
         number++;

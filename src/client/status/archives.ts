@@ -4,6 +4,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import type { StreamReader } from "../../streams/read.js";
 import { rangeOf, Receipts } from "../../streams/receipts.js";
 import { isRotated } from "../../streams/eviction.js";
+import { usageOf } from "../../streams/stream-usage.js";
 import { allKeys, streamNames } from "../../streams/subjects.js";
 import { dayMs, hourMs } from "../../util/durations.js";
 import type { StatusFinding } from "./findings.js";
@@ -57,7 +58,7 @@ export function unarchivedOf(
   // A receipt that reaches beyond the stream's end is of another history.
   const last = Math.min(...ranges.map((one) => (one.last > state.last_seq ? 0 : one.last)));
   const messages = Math.max(0, state.messages - Math.max(0, last - first + 1));
-  const used = config.max_bytes > 0 ? state.bytes / config.max_bytes : 0;
+  const used = usageOf({ config, state });
   return { unarchived: { messages, fraction: (used * messages) / Math.max(1, state.messages) } };
 }
 

@@ -6,7 +6,7 @@ import { parseJson } from "../../validation/validate.js";
 import { parseSubject, streamNames } from "../../streams/subjects.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { Journal } from "../storage/journal.js";
-import type { JournalEntry, JournalLocation } from "../storage/journal-segments.js";
+import type { JournalEntry, JournalLocation } from "../../streams/journal-segments.js";
 
 export interface RememberedAnswer {
   /** Hash of the request message. */

@@ -21,7 +21,7 @@ import type { Checkpoints } from "../storage/checkpoints.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
 import { FairQuota } from "./fair-quota.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
-import { readEntry } from "../storage/journal-segments.js";
+import { readEntry } from "../../streams/journal-segments.js";
 import type { KeyDirectory, KeyEntry } from "../keys/key-directory.js";
 import type { KeyStore } from "../keys/key-store.js";
 import type { NodeOutbox, JournaledMessage } from "../storage/outbox.js";
@@ -82,10 +82,7 @@ export class RequestHandler {
   readonly #options: RequestHandlerOptions;
   readonly #inFlight = new Set<Promise<void>>();
   readonly #open = new FairQuota(maxOpen);
-  /**
-   * Each client's newest request that was read ahead. Its answer may be forgotten by the time the consumer delivers
-   * it.
-   */
+  /** Each client's newest request that was read ahead. Its answer may be forgotten before the consumer delivers it. */
   readonly #readAhead = new Map<string, number>();
 
   constructor(options: RequestHandlerOptions) {

@@ -10,7 +10,7 @@ import type { Logger } from "../../log.js";
 import { chainRunsOf } from "../../streams/receipt-event.js";
 import type { Receipts } from "../../streams/receipts.js";
 import { dayMs } from "../../util/durations.js";
-import { listSegments } from "./journal-segments.js";
+import { listSegments } from "../../streams/journal-segments.js";
 import { allOf, type Journal } from "./journal.js";
 
 export interface PruningOptions {

@@ -21,7 +21,7 @@ import {
   segmentPath,
   type JournalEntry,
   type WrittenEntry,
-} from "./journal-segments.js";
+} from "../../streams/journal-segments.js";
 import { chunksBefore, type JournalEnd } from "./journal-tail.js";
 import { cutUnfinished, endOfLines, SegmentFile } from "./segment-file.js";
 

@@ -12,7 +12,7 @@ import { Histogram } from "../../metrics/measures.js";
 import type { Publisher } from "../../streams/publish.js";
 import type { StreamName } from "../../streams/subjects.js";
 import type { Journal } from "./journal.js";
-import type { JournalEntry, WrittenEntry } from "./journal-segments.js";
+import type { JournalEntry, WrittenEntry } from "../../streams/journal-segments.js";
 
 const tryMs = 10_000;
 const firstRetryMs = 250;

@@ -10,7 +10,7 @@ import type { StreamReader, StreamState } from "../../streams/read.js";
 import { formatSubject, streamNames, type StreamName } from "../../streams/subjects.js";
 import { parseJson } from "../../validation/validate.js";
 import { allOf, type ChainEnd, type Journal } from "./journal.js";
-import type { JournalEntry } from "./journal-segments.js";
+import type { JournalEntry } from "../../streams/journal-segments.js";
 import type { NodeOutbox } from "./outbox.js";
 import { ReadDenied } from "../../streams/questions.js";
 

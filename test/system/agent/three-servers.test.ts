@@ -4,7 +4,7 @@ import { expect } from "chai";
 import { renewCertificates } from "../../../src/cli/cluster-renew.js";
 import { connect, observeAgents, type ClusterStatus } from "../../../src/client/index.js";
 import { isConnected } from "../../../src/streams/connection.js";
-import { messageHeaders, signMessage } from "../../../src/streams/envelope.js";
+import { messageHeaders } from "../../../src/streams/envelope.js";
 import { greetings } from "../../../src/streams/greetings.js";
 import { limitsFor } from "../../../src/streams/settings.js";
 import { keptStreams } from "../../../src/streams/subjects.js";
@@ -12,6 +12,7 @@ import { AgentCluster } from "../../support/agents.js";
 import { failure } from "../../support/errors.js";
 import { natsServers, versionOf } from "../../support/nats-servers.js";
 import { needs, slow } from "../../support/needs.js";
+import { reportOnN1 } from "../../support/reports.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 
@@ -170,21 +171,7 @@ for (const binary of all) {
           await n1.request("thsm.v1.audit.node.n1", junk, { timeout: 30_000 });
       };
       await flood(1);
-      const message = signMessage(
-        site.keys.get("alice")!,
-        "THSM_AUDIT",
-        "thsm.v1.audit.blame.alice.n1",
-        {
-          version: 1,
-          type: "misbehaviour",
-          client: "alice",
-          node: "n1",
-          verdict: "suspect",
-          code: "not-stored",
-          text: "",
-          time: new Date().toISOString(),
-        },
-      );
+      const message = reportOnN1(site.keys.get("alice")!);
       const [{ subject, payload }, headers] = [message, messageHeaders(message)];
       const { seq } = (await alice.request(subject, payload, { headers, timeout: 30_000 })).json<{
         seq: number;

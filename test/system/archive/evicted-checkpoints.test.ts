@@ -29,7 +29,7 @@ describe("checkpoints on real streams that evict", function () {
   });
   afterEach(() => rig?.stop());
 
-  /** Signs once more, and waits until every node has signed the same checkpoint of all requests. */
+  /** Makes another signature, and waits until every node has signed the same checkpoint of all requests. */
   async function checkpointed(): Promise<SignedCheckpoint> {
     await rig.sign(1);
     const { last } = (await rig.reader.state("THSM_REQ"))!;

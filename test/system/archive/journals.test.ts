@@ -4,7 +4,7 @@ import { dirname, join } from "node:path";
 import { expect } from "chai";
 import { runArchive } from "../../../src/audit/index.js";
 import { readNodeConfig } from "../../../src/node/config.js";
-import { listSegments, segmentPath } from "../../../src/node/storage/journal-segments.js";
+import { listSegments, segmentPath } from "../../../src/streams/journal-segments.js";
 import { chainRunsOf, type Archived } from "../../../src/streams/receipt-event.js";
 import { Receipts } from "../../../src/streams/receipts.js";
 import { dayMs } from "../../../src/util/durations.js";

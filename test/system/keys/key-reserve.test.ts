@@ -22,7 +22,7 @@ describe("the reserve of THSM_KEY", function () {
   let client: HsmClient;
   let key: KeyInfo;
   const operationId = randomBytes(16);
-  const wish = { token: "dns", label: "first", algorithm: "ed25519" } as const;
+  const keyOptions = { token: "dns", label: "first", algorithm: "ed25519" } as const;
 
   before(async () => {
     // An agent would enlarge the stream.
@@ -63,7 +63,7 @@ describe("the reserve of THSM_KEY", function () {
     const custodians = ["anna", "bert"].map((name) => cluster.path(name, `${name}.custodian.toml`));
     const backup = ["--custodians", ...custodians, "--backup", cluster.path("backups")];
     await thsm("key", "generate", "--label", "saved", "--algorithm", "ed25519", ...backup);
-    key = await client.generateKey({ ...wish, operationId });
+    key = await client.generateKey({ ...keyOptions, operationId });
   });
 
   step("refuses new keys and refreshes, and names the remedy", async () => {
@@ -72,11 +72,13 @@ describe("the reserve of THSM_KEY", function () {
       const { findings } = await clusterStatus(cluster.env["THSM_CONFIG"] ?? "", { isQuick: true });
       return findings.some(({ code }) => code === "stream-filling");
     });
-    await failure(client.generateKey({ ...wish, label: "second" }), "ERR_STREAM_FULL");
+    await failure(client.generateKey({ ...keyOptions, label: "second" }), "ERR_STREAM_FULL");
     await failure(client.refreshKeys({ keyIds: [key.keyId] }), "ERR_STREAM_FULL");
     const { text } = await cluster.thsm("key", "generate", "--label", "third");
     expect(text).to.match(/thsm agent set --storage.*ERR_STREAM_FULL/);
-    expect(await client.generateKey({ ...wish, operationId })).to.include({ keyId: key.keyId });
+    expect(await client.generateKey({ ...keyOptions, operationId })).to.include({
+      keyId: key.keyId,
+    });
   });
 
   step("takes a redeal", async () => {

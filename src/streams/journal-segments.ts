@@ -1,12 +1,12 @@
 /**
- * @module The journal's files, `<first n>.ndjson`, with one message per line. Each message carries its number n
+ * @module A node's journal files, `<first n>.ndjson`, with one message per line. Each message carries its number n
  * and the previous message's hash, which covers that message's payload, subject and signature.
  */
 import { open, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { codeOf, HsmError } from "../../errors.js";
-import { assembleMessage, chainStart, type SignedMessage } from "../../streams/envelope.js";
-import { streamNames, type StreamName } from "../../streams/subjects.js";
+import { codeOf, HsmError } from "../errors.js";
+import { assembleMessage, chainStart, type SignedMessage } from "./envelope.js";
+import { streamNames, type StreamName } from "./subjects.js";
 
 /** One message that this node has signed. */
 export interface JournalEntry {
