@@ -12,6 +12,7 @@ import { advanceKey } from "./key-life.js";
 import { isRefusal, unauthorised, type KeyRefusal } from "./refusal.js";
 import type { DealingRecord } from "./dealing.js";
 import { dealingWith, type KeyRecord, type Sharing } from "./key-record.js";
+import { summaryOf, type KeySummary } from "./key-summary.js";
 import { addHash, hasHash, type PackedHashes } from "./packed-hashes.js";
 import { isUsable } from "./redeal.js";
 import { TokenMembers, type AnnouncementsState } from "./token-members.js";
@@ -85,6 +86,7 @@ export class KeyTracker {
   /** The pruned dealings, by key id. */
   #forgotten = new Map<string, Forgotten[]>();
   readonly #provisional = new Map<string, Provisional>();
+  readonly #listeners = new Set<(summary: KeySummary) => void>();
   #position = 0;
 
   constructor(cluster: Cluster, options: KeyTrackerOptions = {}) {
@@ -123,6 +125,17 @@ export class KeyTracker {
   /** In order of proposal. */
   all(): Iterable<KeyRecord> {
     return this.#records.values();
+  }
+
+  /** In order of proposal. */
+  *summaries(): Iterable<KeySummary> {
+    for (const record of this.all()) yield summaryOf(record);
+  }
+
+  /** Calls the listener after each later change to a key, until the returned function is called. */
+  onChange(listener: (summary: KeySummary) => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
   }
 
   /** A node's newest announcement. Undefined for a node of a release up to 0.2.0. */
@@ -252,6 +265,7 @@ export class KeyTracker {
     );
     if (isRefusal(after)) return after;
     this.#records.set(event.key, after);
+    if (after !== before) for (const listener of this.#listeners) listener(summaryOf(after));
     // No event both adds a dealing and prunes one.
     if (before !== undefined && after.others.length < before.others.length) {
       const gone = before.others.filter((one) => dealingWith(after, one.hash) === undefined);

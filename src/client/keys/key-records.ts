@@ -17,6 +17,7 @@ import { publicKeyDer } from "../../keys/public-key.js";
 import { isDealing, nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
 import { dealingWith, recordIn, type KeyRecord } from "../../keys/key-record.js";
+import type { KeySummary } from "../../keys/key-summary.js";
 import { exposuresOf } from "../../keys/exposure.js";
 import { guardInForce, needsGuard } from "../../keys/guard-record.js";
 import { approvingGuards } from "../../keys/guard-succession.js";
@@ -181,6 +182,24 @@ export class KeyRecords {
   /** Every record, in order of proposal. */
   all(): Iterable<KeyRecord> {
     return this.#lives.all();
+  }
+
+  /** Of every key, in order of proposal. */
+  summaries(): Iterable<KeySummary> {
+    return this.#lives.summaries();
+  }
+
+  /** The records of the keys that pass the test, in order of proposal. */
+  *select(test: (summary: KeySummary) => boolean): Iterable<KeyRecord> {
+    for (const summary of this.summaries()) {
+      const record = test(summary) ? this.record(summary.keyId) : undefined;
+      if (record !== undefined) yield record;
+    }
+  }
+
+  /** @see KeyTracker.onChange */
+  onChange(listener: (summary: KeySummary) => void): () => void {
+    return this.#lives.onChange(listener);
   }
 
   record(keyId: string): KeyRecord | undefined {

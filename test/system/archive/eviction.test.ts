@@ -187,18 +187,19 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     const start = await receipt();
     const command = ["--quiet", "audit", "archive", "--auditor", rig.auditorFile, "--every", "1"];
     const timer = host.adopt(spawn(process.execPath, [thsmProgram, ...command]));
+    // Small streams fill within one period of the timer, and would then evict what the audit has yet to read.
+    const letAuditorCatchUp = async (): Promise<void> => {
+      const isClose = async () => Math.max(...(await turnsSince(await receipt()))) < 0.2;
+      if (kibibytes < 10_240) await rig.hosts.until("a receipt", isClose);
+    };
     while (Math.max(...(await turnsSince(start))) < present) {
-      // Small streams fill within one period of the timer.
-      if (kibibytes < 10_240)
-        await rig.hosts.until(
-          "a receipt",
-          async () => Math.max(...(await turnsSince(await receipt()))) < 0.2,
-        );
+      await letAuditorCatchUp();
       await signZone();
     }
+    await letAuditorCatchUp();
     await knot.beginSigning();
     const [live] = await Promise.all([rig.audit(), knot.finishSigning()]);
-    expect(openIn(live.findings)).to.deep.equal([]);
+    expect(openIn(live.findings), JSON.stringify(openIn(live.findings))).to.deep.equal([]);
     timer.kill("SIGTERM");
     await once(timer, "exit");
     expect(openIn((await archive(true)).audit?.findings)).to.deep.equal([]);
