@@ -27,7 +27,7 @@ export interface QuorumWatch {
 export function watchQuorum(cluster: Cluster, nats: NatsConnection, node: string): QuorumWatch {
   const others = cluster.nodes.filter(({ name }) => name !== node);
   const signers = new Map(others.map(({ name }) => [name, watchSigner(cluster, nats, name)]));
-  const [reader, keys] = [new StreamReader(nats), new KeyTracker(cluster)];
+  const [reader, keys] = [new StreamReader(nats), new KeyTracker(cluster, { shrinksErased: true })];
   let [applied, isKnown] = [0, false];
   let reading: Promise<unknown> | undefined;
   const read = async (): Promise<void> => {
@@ -43,7 +43,7 @@ export function watchQuorum(cluster: Cluster, nats: NatsConnection, node: string
     nats,
     isSpare: () => {
       reading ??= Promise.allSettled([read()]).then(() => (reading = undefined));
-      const active = [...keys.all()].filter(({ state }) => state === "active");
+      const active = keys.table.outlines().filter(({ state }) => state === "active");
       return (
         isKnown && isSpare(node, active, (name, key) => signers.get(name)?.canSign(key) === true)
       );

@@ -63,6 +63,15 @@ export function thresholdKeyOf(proposal: Proposal): ThresholdKey {
   return openKey({ algorithm, scheme, threshold, parties: parties.length, numbers });
 }
 
+const opened = new WeakMap<Proposal, ThresholdKey>();
+
+/** As `thresholdKeyOf`, but the result lasts as long as the key's record stays unpacked. */
+export function cachedKeyOf(proposal: Proposal): ThresholdKey {
+  const key = opened.get(proposal) ?? thresholdKeyOf(proposal);
+  opened.set(proposal, key);
+  return key;
+}
+
 /**
  * An elliptic-curve public key in its standard encoding. Undefined for RSA, an unknown scheme or invalid
  * values.

@@ -69,13 +69,21 @@ function propose(members: Members, event: KeyEvent<"proposed">, hash: string): O
   }
   const fault = policyFault(event.encodings, event.zone) ?? limitsFault(event);
   if (fault !== undefined) return conflict(fault);
+  return newRecord(event, hash, members.mayUse(event.client, event.token));
+}
+
+export function newRecord(
+  event: KeyEvent<"proposed">,
+  hash: string,
+  isAuthorised: boolean,
+): KeyRecord {
   const dealing = newDealing(event, hash);
   return {
     keyId: event.key,
     hash,
     createdAt: event.time,
     proposal: event,
-    isAuthorised: members.mayUse(event.client, event.token),
+    isAuthorised,
     state: "proposed",
     label: event.label,
     id: event.id,

@@ -1,5 +1,10 @@
-/** @module The few facts by which members find keys. They are at hand for every key, while its record may be packed. */
-import type { KeyRecord } from "./key-record.js";
+/** @module What a member knows of every key without unpacking its record. Pure. */
+import { Proposal } from "../streams/key-event.js";
+import { presentBackup } from "./backups.js";
+import { isBlank, isConfirmable, newDealing, type DealingRecord } from "./dealing.js";
+import { needsGuard } from "./guard-record.js";
+import { newRecord } from "./key-life.js";
+import { dealingsOf, jointsOf, type KeyRecord } from "./key-record.js";
 
 type Attributes = "label" | "id" | "publicNames" | "isPublicRemoved" | "owner" | "ends";
 
@@ -10,10 +15,18 @@ export interface KeySummary extends Pick<KeyRecord, "keyId" | "state" | Attribut
   /** The time in the proposal of the dealing that signs. */
   readonly dealtAt: string;
   readonly hasOpenChange: boolean;
+  /** The hashes of its dealings. The first one signs. */
+  readonly dealings: readonly string[];
+  /** The nodes that have yet to accept, confirm or erase a share. */
+  readonly awaits: readonly string[];
+  /** False if the record has something that its outline lacks, and that a node or a report may have to act on. */
+  readonly isPlain: boolean;
 }
 
 export function summaryOf(record: KeyRecord): KeySummary {
   const { keyId, state, label, id, publicNames, isPublicRemoved, owner, ends, proposal } = record;
+  const hasOpenChange = record.changes.some(({ end }) => end === undefined);
+  const dealings = [record.dealing, ...record.others];
   return {
     keyId,
     state,
@@ -27,6 +40,75 @@ export function summaryOf(record: KeyRecord): KeySummary {
     algorithm: proposal.algorithm,
     letGo: [...record.letGo],
     dealtAt: proposal.time,
-    hasOpenChange: record.changes.some(({ end }) => end === undefined),
+    hasOpenChange,
+    dealings: dealings.map(({ hash }) => hash),
+    awaits: [...new Set(dealings.flatMap((one) => awaitedFor(record, one)))],
+    isPlain: !hasOpenChange && hasNoExtras(record),
   };
+}
+
+/** Whether a report on the key would be incomplete with only its outline. */
+export function needsRecord({ isPlain, awaits }: KeySummary): boolean {
+  return !isPlain || awaits.length > 0;
+}
+
+function awaitedFor(record: KeyRecord, dealing: DealingRecord): string[] {
+  const { parties, proposal, absent, holders, confirmed, knowZone, erased, lost } = dealing;
+  if (isBlank(proposal)) return [];
+  const signs = record.state === "active" && dealing === record.dealing;
+  const isReady = (party: number): boolean =>
+    holders.includes(party) &&
+    (confirmed.has(party) || !isConfirmable(dealing)) &&
+    (knowZone.has(party) || proposal.zone === undefined);
+  return parties.filter((node, i) =>
+    signs ? !isReady(i + 1) && !absent.includes(node) : !erased.has(i + 1) && !lost.includes(node),
+  );
+}
+
+function hasNoExtras(record: KeyRecord): boolean {
+  const { state, proposal, statements, vetoes, destructions, retentions } = record;
+  if (needsGuard(record) || statements.length + vetoes.length > 0) return false;
+  if (state !== "active") return true;
+  const wasActivated = (hash: string | undefined): boolean =>
+    dealingsOf(record).some((one) => one.hash === hash && one.state !== "abandoned");
+  return (
+    !record.isUndestroyable &&
+    record.owner === undefined &&
+    destructions.length + retentions.length === 0 &&
+    // The size of a reshared RSA key's shares limits further resharings.
+    (proposal.algorithm !== "rsa" || proposal.public === undefined) &&
+    // Custodians may have envelopes from an attempt that failed.
+    jointsOf(record).every((one) => one.custodians === undefined || wasActivated(one.dealing))
+  );
+}
+
+/** What a key has in common with the others of its kind: its algorithm, token, holders and custodians. */
+export interface KeyShape extends Pick<KeyRecord, "state" | "wasGuarded" | "backups"> {
+  readonly terms: Record<string, unknown>;
+  readonly sharing: Partial<DealingRecord>;
+  readonly confirmed: readonly number[];
+}
+
+export function shapeOf(record: KeyRecord): KeyShape {
+  const { client, token, algorithm, scheme, imported, clients, modulus } = record.proposal;
+  const { kind, protocol, state, epoch, requires, threshold, parties } = record.dealing;
+  const { absent, holders, everHolders, confirmed } = record.dealing;
+  const backup = presentBackup(record);
+  const terms = { client, token, algorithm, scheme, imported, clients, epoch, threshold, parties };
+  return {
+    state: record.state,
+    wasGuarded: record.wasGuarded,
+    backups: backup === undefined ? [] : [{ ...backup, hash: "", dealing: "", time: "" }],
+    // Only the size of the modulus remains.
+    terms: { ...terms, modulus: modulus?.slice(0, 1).padEnd(modulus.length, "A") },
+    sharing: { kind, protocol, state, requires, absent, holders, everHolders },
+    confirmed: [...confirmed].toSorted((one, other) => one - other),
+  };
+}
+
+/** The shape as a record, for the rules that judge quorums and custody. It has no names, hashes or public values. */
+export function outlineOf({ terms, sharing, confirmed, ...key }: KeyShape): KeyRecord {
+  const proposal = Object.assign(new Proposal(), terms, { type: "proposed" } as const);
+  const dealing = { ...newDealing(proposal, ""), ...sharing, confirmed: new Set(confirmed) };
+  return { ...newRecord(proposal, "", true), ...key, dealing, changes: [] };
 }

@@ -12,8 +12,9 @@ import { advanceKey } from "./key-life.js";
 import { isRefusal, unauthorised, type KeyRefusal } from "./refusal.js";
 import type { DealingRecord } from "./dealing.js";
 import { dealingWith, type KeyRecord, type Sharing } from "./key-record.js";
-import { summaryOf, type KeySummary } from "./key-summary.js";
+import { KeyTable, type TableState } from "./key-table.js";
 import { addHash, hasHash, type PackedHashes } from "./packed-hashes.js";
+import { shrunkIfErased } from "./pruning.js";
 import { isUsable } from "./redeal.js";
 import { TokenMembers, type AnnouncementsState } from "./token-members.js";
 import { isClusterEvent, openClusterEvent } from "../streams/cluster-events.js";
@@ -60,38 +61,46 @@ export interface KeyTrackerOptions {
    */
   readonly needs?: (type: string, node: unknown) => boolean;
   /** Called when a node's first announcement has changed how a key's earlier events are judged. */
-  readonly onRejudged?: (record: KeyRecord) => void;
+  readonly onRejudged?: (record: KeyRecord, before: KeyRecord | undefined) => void;
+  /** The reader follows the keys for their present state, and needs no details of those that are erased. */
+  readonly shrinksErased?: boolean;
+  /** How many records stay unpacked. */
+  readonly capacity?: number | undefined;
   /** Called for a dealing that all its parties have erased, when the key's record forgets it. */
   readonly onPruned?: ((dealing: DealingRecord) => void) | undefined;
 }
 
 /** Everything that later events depend on, as plain data. */
 export interface TrackerState {
-  readonly records: Map<string, KeyRecord>;
+  readonly records: TableState;
   readonly judged: PackedHashes;
   readonly forgotten: Map<string, Forgotten[]>;
   readonly announcements: AnnouncementsState;
   readonly position: number;
   readonly rosters: RosterState;
+  /** The member's newest roster, if it has refused a cluster event since. With a later roster, that event might count. */
+  readonly tiedTo: string | undefined;
 }
 
 export class KeyTracker {
   readonly rosters: RosterTracker;
+  readonly table: Omit<KeyTable, "set" | "restore">;
   readonly #cluster: Cluster;
   readonly #options: KeyTrackerOptions;
-  #records = new Map<string, KeyRecord>();
+  readonly #records: KeyTable;
   readonly #members: TokenMembers;
   /** Hashes of the clients' events. Anyone can store one again, so each is judged only where it first appears. */
   #judged: PackedHashes = new Map();
   /** The pruned dealings, by key id. */
   #forgotten = new Map<string, Forgotten[]>();
   readonly #provisional = new Map<string, Provisional>();
-  readonly #listeners = new Set<(summary: KeySummary) => void>();
   #position = 0;
+  #tiedTo: string | undefined;
 
   constructor(cluster: Cluster, options: KeyTrackerOptions = {}) {
     this.#options = options;
     this.#cluster = cluster;
+    this.table = this.#records = new KeyTable(options.capacity);
     this.rosters = new RosterTracker(cluster);
     this.#members = new TokenMembers(this.#firstMembers);
   }
@@ -101,41 +110,35 @@ export class KeyTracker {
     if (this.#provisional.size > 0) return undefined;
     const announcements = this.#members.snapshot();
     return {
-      records: this.#records,
+      records: this.#records.snapshot(),
       judged: this.#judged,
       forgotten: this.#forgotten,
       announcements,
       position: this.#position,
       rosters: this.rosters.snapshot(),
+      tiedTo: this.#tiedTo === this.#cluster.roster?.hash ? this.#tiedTo : undefined,
     };
   }
 
-  /** Takes over a snapshot that was made with the same cluster.toml. Call it before the first event. */
-  restore({ records, judged, forgotten, announcements, position, rosters }: TrackerState): void {
+  /** Takes over a snapshot that was made with the same cluster.toml, unless it returns false. Call it before the first event. */
+  restore(state: TrackerState): boolean {
+    const { records, judged, forgotten, announcements, position, rosters, tiedTo } = state;
+    if (tiedTo !== undefined && tiedTo !== this.#cluster.roster?.hash) return false;
+    this.#tiedTo = tiedTo;
     this.rosters.restore(rosters);
-    [this.#records, this.#judged, this.#position] = [records, judged, position];
-    this.#forgotten = forgotten;
+    this.#records.restore(records);
+    [this.#judged, this.#forgotten, this.#position] = [judged, forgotten, position];
     this.#members.restore(announcements);
+    return true;
   }
 
   get(keyId: string): KeyRecord | undefined {
-    return this.#records.get(keyId);
+    return this.#records.get(keyId)?.record;
   }
 
-  /** In order of proposal. */
+  /** In order of proposal. It unpacks every record, so routine work uses `table` instead. */
   all(): Iterable<KeyRecord> {
-    return this.#records.values();
-  }
-
-  /** In order of proposal. */
-  *summaries(): Iterable<KeySummary> {
-    for (const record of this.all()) yield summaryOf(record);
-  }
-
-  /** Calls the listener after each later change to a key, until the returned function is called. */
-  onChange(listener: (summary: KeySummary) => void): () => void {
-    this.#listeners.add(listener);
-    return () => void this.#listeners.delete(listener);
+    return this.#records.select(() => true);
   }
 
   /** A node's newest announcement. Undefined for a node of a release up to 0.2.0. */
@@ -188,8 +191,13 @@ export class KeyTracker {
    */
   applyClusterEvent(message: StoredMessage): boolean {
     if (!isClusterEvent(message)) return false;
-    const event = openClusterEvent(this.#cluster, message, this.#options.verify);
-    if (event !== undefined) this.rosters.take(event);
+    try {
+      const event = openClusterEvent(this.#cluster, message, this.#options.verify);
+      if (event !== undefined) this.rosters.take(event);
+    } catch (error) {
+      this.#tiedTo = this.#cluster.roster?.hash;
+      throw error;
+    }
     return true;
   }
 
@@ -238,6 +246,7 @@ export class KeyTracker {
       if (!addHash(this.#judged, hash)) return before;
     }
     const after = this.#advance(before, applied);
+    if (!isRefusal(after) && after !== before) this.#records.set(after);
     if (before === undefined && !isRefusal(after) && !this.#haveAllAnnounced()) {
       this.#provisional.set(event.key, { events: [], checks: [] });
     }
@@ -264,14 +273,12 @@ export class KeyTracker {
       hash,
     );
     if (isRefusal(after)) return after;
-    this.#records.set(event.key, after);
-    if (after !== before) for (const listener of this.#listeners) listener(summaryOf(after));
     // No event both adds a dealing and prunes one.
     if (before !== undefined && after.others.length < before.others.length) {
       const gone = before.others.filter((one) => dealingWith(after, one.hash) === undefined);
       for (const dealing of gone) this.#forget(event.key, dealing);
     }
-    return after;
+    return after !== before && this.#options.shrinksErased === true ? shrunkIfErased(after) : after;
   }
 
   #forget(key: string, dealing: DealingRecord): void {
@@ -323,7 +330,10 @@ export class KeyTracker {
         const after = this.#advance(record, applied);
         if (!isRefusal(after)) record = after;
       }
-      if (record !== undefined) this.#options.onRejudged?.(record);
+      if (record === undefined) continue;
+      const before = this.get(key);
+      this.#records.set(record);
+      this.#options.onRejudged?.(record, before);
     }
     if (this.#haveAllAnnounced()) this.#provisional.clear();
   }

@@ -3,7 +3,7 @@
  * would slow every start.
  */
 
-/** Hashes in hex, between spaces, by their first digits. A hash whose string is full goes under a longer prefix. */
+/** Hashes in hex, each with an optional suffix, between spaces, by their first digits. A hash whose string is full goes under a longer prefix. */
 export type PackedHashes = Map<string, string>;
 
 /** Bounds each search, even if a sender chooses messages whose hashes start alike. */

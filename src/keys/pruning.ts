@@ -1,8 +1,8 @@
-/** @module Bounds a key's record over years of refreshes, and under a flood of requests. */
+/** @module Bounds a key's record over years of refreshes, under a flood of requests, and after its erasure. */
 import { isStep, kindOf, type KeyEvent } from "../streams/keys.js";
-import type { DealingRecord } from "./dealing.js";
+import { nodesWithShare, wasActivated, type DealingRecord } from "./dealing.js";
 import { mapDealings, newestDealing } from "./epochs.js";
-import type { Change, KeyRecord } from "./key-record.js";
+import { dealingsOf, type Change, type KeyRecord } from "./key-record.js";
 
 /** How many changes of each group are kept, so that their late events are still recognised. */
 const remembered = 16;
@@ -61,4 +61,26 @@ function withoutDealing(record: KeyRecord, { hash }: DealingRecord): KeyRecord {
   const { base } = record.others.find((one) => one.hash === hash) ?? {};
   const others = record.others.filter((one) => one.hash !== hash);
   return mapDealings({ ...record, others }, (one) => (one.base === hash ? { ...one, base } : one));
+}
+
+/**
+ * Shrinks a destroyed key that nobody can revive or still holds. Its dealings stay, because a backup names its public
+ * key, and a node whose disk is reverted must recognise its share. Its redeals stay as the record of its exposures.
+ */
+export function shrunkIfErased(record: KeyRecord): KeyRecord {
+  if (record.state !== "destroyed" || !dealingsOf(record).every(isErased)) return record;
+  const changes = record.changes.filter(({ kind }) => kind === "redeal");
+  return mapDealings({ ...record, changes, retentions: [] }, (one) => ({
+    ...one,
+    ready: new Map(),
+    // A node checks the proofs of a dealing before it erases an earlier one.
+    proofs: one.base === undefined ? new Map() : one.proofs,
+  }));
+}
+
+/** Any party that has not reported its erasure can still accept, and so count towards a revival. */
+function isErased(dealing: DealingRecord): boolean {
+  const { state, parties, erased, threshold } = dealing;
+  const mayReturn = wasActivated(state) && parties.length - erased.size >= threshold;
+  return !mayReturn && nodesWithShare(dealing).length === 0;
 }

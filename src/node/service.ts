@@ -3,6 +3,7 @@
  * its end and carried out the erasures that are due.
  */
 import { randomBytes } from "node:crypto";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
@@ -12,6 +13,7 @@ import type { IdentityKey } from "../identity/identity-key.js";
 import { eraseDrafts } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { consume, type Junk } from "../streams/consume.js";
+import { keyLogName } from "../streams/key-log.js";
 import { Publisher } from "../streams/publish.js";
 import { StreamReader } from "../streams/read.js";
 import { Receipts } from "../streams/receipts.js";
@@ -61,6 +63,8 @@ const forgetMs = 5000;
 const drainMs = 5000;
 const compareMs = 5000;
 const pruneMs = 3_600_000;
+/** A node decrypts this many shares before it serves, and any others in the background. */
+const sharesAtStart = 1000;
 
 export interface NodeOptions extends BrokerOptions {
   readonly key: IdentityKey;
@@ -130,7 +134,9 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   const store = await KeyStore.open(dataDir);
   await eraseDrafts(dataDir);
   const keyLog = new KeyLog(dataDir, log);
-  keyLog.isHistoryIntact = () => false;
+  // A node without a past has nothing to compare the stream with, and must not keep all of it in memory.
+  const isNew = [keyLogName, "seen"].every((name) => !existsSync(join(dataDir, name)));
+  keyLog.isHistoryIntact = () => isNew;
   undo.push(() => keyLog.close());
   const rates = await RateLimits.open(dataDir, now);
   const directory = join(dataDir, "journal");
@@ -387,7 +393,7 @@ interface Parts extends Files, NatsParts, History, Signer {
 /** Announces the node, and starts answering requests. */
 async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<RunningNode> {
   const { config, key, log, onFailure, now = Date.now } = options;
-  const { connection, outbox, answers, checkpoints, custody, handler, ignored, directory } = parts;
+  const { connection, outbox, answers, checkpoints, custody, handler, ignored } = parts;
   const { boot, rounds } = parts;
   const { name: node } = config;
   const stopping = new AbortController();
@@ -463,7 +469,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   void health.check();
   announcements.answerStatusProbes();
   announcements.beat();
-  log.info({ event: "serving", keys: directory.active.length }, "serving");
+  log.info({ event: "serving", keys: snapshot().activeKeys }, "serving");
 
   return {
     snapshot,
@@ -478,7 +484,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   };
 }
 
-/** Resolves when every share file is verified, so that the first heartbeat already counts only usable shares. */
+/** Resolves when the share files are verified, so that the first heartbeat already counts only usable shares. */
 async function watchHealth(
   { config, cluster, log }: NodeOptions,
   parts: Parts,
@@ -487,8 +493,8 @@ async function watchHealth(
   const { name: node, maxRequestLifetimeMs } = config;
   const { connection, directory, store, keys, pool, outbox, custody } = parts;
   const isLoaded = (entry: KeyEntry): boolean => keys.isLoaded(entry);
-  const shares = new ShareWatch({ node, directory, store, isLoaded, log });
-  await shares.check();
+  const shares = new ShareWatch({ directory, store, isLoaded, log });
+  await shares.check(sharesAtStart);
   const path = new PathWatch({
     node,
     connection,

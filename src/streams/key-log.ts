@@ -7,6 +7,8 @@ import type { StoredMessage } from "./envelope.js";
 import { linesOf } from "./lines.js";
 import { streamNames } from "./subjects.js";
 
+const closeBytes = 1 << 18;
+
 /** In a node's data directory. */
 export const keyLogName: string = `${streamNames.keys}.ndjson`;
 
@@ -24,6 +26,18 @@ export async function* readKeyLog(
   for await (const line of linesOf(createReadStream(path, { start }))) {
     if (line !== "") yield messageIn(line);
   }
+}
+
+/** A place shortly before the message with this number, if the numbers in the file ascend. @throws as `readKeyLog` */
+export async function offsetBefore(path: string, seq: number): Promise<number> {
+  let [low, high] = [0, (await stat(path)).size];
+  while (high - low > closeBytes) {
+    const middle = Math.floor((low + high) / 2);
+    let found: StoredMessage | undefined;
+    for await (found of readKeyLog(path, middle)) if (found !== undefined) break;
+    [low, high] = found !== undefined && found.seq < seq ? [middle, high] : [low, middle];
+  }
+  return low;
 }
 
 function messageIn(line: string): StoredMessage | undefined {

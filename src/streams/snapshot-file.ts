@@ -3,34 +3,32 @@ import { hash } from "node:crypto";
 import { mkdir, rm, stat } from "node:fs/promises";
 import { userInfo } from "node:os";
 import { basename, dirname, isAbsolute, join } from "node:path";
-import { deserialize, serialize } from "node:v8";
+import { DefaultSerializer, deserialize } from "node:v8";
 import type { Cluster } from "../identity/cluster.js";
 import { eraseDrafts, readSecretFile, writeSecretFile } from "../identity/secret-file.js";
-import { softwareVersion } from "../package.js";
+import { capabilities } from "./capabilities.js";
 import { clusterDigest } from "./cluster-digest.js";
+import { keyEventTypes } from "./keys.js";
 
-/** Increase this with every change to the saved state, or to the rules that produce it. */
-const stateVersion = 9;
-const maxBytes = 512 << 20;
+/** Increase this with every change to the saved state, or to the rules that produce it. Snapshots outlast releases. */
+export const stateVersion = 10;
+const maxBytes = 2 ** 31 - 1;
 const digestBytes = 32;
 
 export class SnapshotFile<Content> {
   readonly path: string;
-  /** Everything besides the stream on which the state depends. */
-  readonly #binding: () => string;
   readonly #cluster: Cluster;
+  readonly #reader: string;
   #roster: Cluster["roster"];
 
   /** `reader` names the kind of state and its owner. */
   constructor(path: string, cluster: Cluster, reader: string) {
     this.path = path;
     this.#cluster = cluster;
-    const versions = [stateVersion, softwareVersion, process.versions.v8];
-    this.#binding = () =>
-      JSON.stringify([versions, clusterDigest(cluster), cluster.roster?.hash, reader]);
+    this.#reader = reader;
   }
 
-  /** Whether the file was last read or written under an earlier roster, so that the next start would refuse it. */
+  /** Whether the file was last read or written under an earlier roster, so that the next start may refuse it. */
   get isObsolete(): boolean {
     return this.#roster !== this.#cluster.roster;
   }
@@ -39,20 +37,35 @@ export class SnapshotFile<Content> {
   async read(): Promise<{ content: Content; bytes: number } | undefined> {
     const bytes = await readSecretFile(this.path, maxBytes).catch(() => undefined);
     if (bytes === undefined) return undefined;
-    const body = bytes.subarray(digestBytes);
-    if (!this.#digestOf(body).equals(bytes.subarray(0, digestBytes))) return undefined;
-    this.#roster = this.#cluster.roster;
-    return { content: deserialize(body), bytes: body.length };
+    const [body, { rosters, roster: newest }] = [bytes.subarray(digestBytes), this.#cluster];
+    const bodyHash = hash("sha256", body);
+    // A roster that was approved on the stream is among the later events. One that was made by hand changes how earlier ones count.
+    const since = Math.max(0, rosters.findLastIndex(({ change }) => change?.byHand === true));
+    const candidates = newest === undefined ? [undefined] : rosters.slice(since);
+    const at = candidates.findIndex((one) =>
+      this.#digestOf(bodyHash, one).equals(bytes.subarray(0, digestBytes)),
+    );
+    if (at < 0) return undefined;
+    this.#roster = candidates[at];
+    try {
+      return { content: deserialize(body), bytes: body.length };
+    } catch {
+      // Node.js reads what its earlier versions wrote, but not what later ones did.
+      return undefined;
+    }
   }
 
   /** Copies the content before it returns, so the caller may go on changing it. */
   write(content: Content): { bytes: number; written: Promise<void> } {
-    const body = serialize(content);
+    const serializer = new DefaultSerializer();
+    // Leaves room for the digest, because a second copy of a large state would double the peak of memory.
+    serializer.writeRawBytes(Buffer.alloc(digestBytes));
+    serializer.writeHeader();
+    serializer.writeValue(content);
+    const bytes = serializer.releaseBuffer();
     this.#roster = this.#cluster.roster;
-    return {
-      bytes: body.length,
-      written: this.#store(Buffer.concat([this.#digestOf(body), body])),
-    };
+    this.#digestOf(hash("sha256", bytes.subarray(digestBytes)), this.#roster).copy(bytes);
+    return { bytes: bytes.length - digestBytes, written: this.#store(bytes) };
   }
 
   async remove(): Promise<void> {
@@ -66,8 +79,11 @@ export class SnapshotFile<Content> {
     await writeSecretFile(this.path, bytes);
   }
 
-  #digestOf(body: Buffer): Buffer {
-    return hash("sha256", this.#binding() + hash("sha256", body), "buffer");
+  /** Also covers everything besides the stream on which the state depends. */
+  #digestOf(bodyHash: string, roster: Cluster["roster"]): Buffer {
+    const rules = [stateVersion, keyEventTypes, capabilities];
+    const members = roster?.hash ?? clusterDigest(this.#cluster);
+    return hash("sha256", JSON.stringify([rules, members, this.#reader, bodyHash]), "buffer");
   }
 }
 

@@ -1,26 +1,29 @@
 /**
  * @module Saves the state that a member derives from THSM_KEY, so that its next start reads only the later events. A
  * member that starts from a snapshot knows what it would know had it never stopped. So a snapshot also preserves what a
- * dishonest server once hid, and must be compared with the whole stream from time to time.
+ * dishonest server once hid, and must be compared with the stream. Each comparison reads a few blocks of it, in turn.
  */
 import { hash } from "node:crypto";
 import { describeError, HsmError } from "../errors.js";
 import type { Logger } from "../log.js";
+import { dayMs } from "../util/durations.js";
 import type { StoredMessage } from "./envelope.js";
 import type { StreamReader } from "./read.js";
 import type { SnapshotFile } from "./snapshot-file.js";
 import { allKeys, streamNames } from "./subjects.js";
 
-const dayMs = 86_400_000;
-/** A snapshot is not used if no process has compared it with the stream for this long. */
+/** If no process has compared a snapshot with the stream for this long, a comparison precedes its use. */
 const longestUncheckedMs = 7 * dayMs;
 /** The first comparison waits, so that it slows neither a start nor a short command. */
 const firstCheckMs = 30_000;
+const checkEveryMs = 3_600_000;
 const retryMs = 600_000;
+const eventsPerBlock = 2048;
+const blocksPerCheck = 2;
 /** Replaying this many events takes about a tenth of a second. */
 const defaultInterval = 256;
-/** A large state is saved less often, so that saving costs no more than applying the events. */
-const bytesPerEvent = 8192;
+/** A large state is saved less often, so that saving costs less than applying the events. */
+const bytesPerEvent = 32_768;
 
 /** State that is derived from the stream. */
 export interface Projection<State> {
@@ -30,20 +33,27 @@ export interface Projection<State> {
   restore(state: State, seq: number): Promise<boolean> | boolean;
   /** Called instead, if the whole stream will be replayed. */
   startOver?(): Promise<unknown>;
-  /** Returns a further test that every message of the stream must pass in a comparison. */
-  checker?(): Promise<(message: StoredMessage) => boolean>;
+  /** A further test that each block's messages must pass in a comparison. */
+  isIntact?(messages: readonly StoredMessage[]): Promise<boolean>;
 }
 
 interface Position {
   readonly seq: number;
   /** Identifies the message at `seq`, including the time at which this store received it. */
   readonly last: string;
-  /** A hash chain over all messages up to `seq`. */
+  /** The first one has the events from 1 to `eventsPerBlock`. */
+  readonly blocks: Block[];
+}
+
+interface Block {
+  /** A hash chain over its messages. */
   readonly digest: string;
+  /** Increases with each comparison. 0 if the block has not been compared since it grew. */
+  turn: number;
 }
 
 export interface Snapshot<State> extends Position {
-  /** When all these messages were last read from the stream. */
+  /** When it was last compared with the stream. */
   readonly checkedAt: number;
   readonly state: State;
 }
@@ -59,7 +69,7 @@ export interface SnapshotsOptions<State> {
 
 export class Snapshots<State = unknown> {
   readonly #options: SnapshotsOptions<State>;
-  #position: Position = { seq: 0, last: "", digest: "" };
+  #position: Position = { seq: 0, last: "", blocks: [] };
   #checkedAt = Date.now();
   #saved = { seq: 0, bytes: 0, checkedAt: this.#checkedAt };
   #writing: Promise<void> | undefined;
@@ -81,12 +91,12 @@ export class Snapshots<State = unknown> {
     const isCurrent = content !== undefined && (await this.#isCurrent(content));
     if (!isCurrent || !(await projection.restore(content.state, content.seq))) {
       await projection.startOver?.();
-      this.#checkIn(dayMs);
+      this.#checkIn(checkEveryMs);
       return 0;
     }
-    const { seq, last, digest, checkedAt } = content;
-    this.#position = { seq, last, digest };
-    this.#checkedAt = checkedAt;
+    const { seq, last, blocks, checkedAt } = content;
+    this.#position = { seq, last, blocks };
+    if (isRecent(checkedAt)) this.#checkedAt = checkedAt;
     this.#saved = { seq, bytes, checkedAt };
     log.info({ event: "snapshot-loaded", seq }, "continuing from a snapshot of THSM_KEY");
     this.#checkIn(firstCheckMs);
@@ -95,8 +105,11 @@ export class Snapshots<State = unknown> {
 
   /** Call this for each message, in stream order. */
   note(message: StoredMessage): void {
-    const digest = chained(this.#position.digest, message);
-    this.#position = { seq: message.seq, last: nameOf(message), digest };
+    const [{ blocks }, at] = [this.#position, Math.floor((message.seq - 1) / eventsPerBlock)];
+    // A server may have withheld whole blocks.
+    while (blocks.length < at) blocks.push({ digest: "", turn: 0 });
+    blocks[at] = { digest: chained(blocks[at]?.digest ?? "", message), turn: 0 };
+    this.#position = { seq: message.seq, last: nameOf(message), blocks };
   }
 
   /** Call this when every noted message has been applied. It starts to write a snapshot if one is due. */
@@ -104,8 +117,8 @@ export class Snapshots<State = unknown> {
     const { file, projection, interval = defaultInterval } = this.#options;
     const [{ seq }, saved, checkedAt] = [this.#position, this.#saved, this.#checkedAt];
     const isOutdated = seq - saved.seq >= Math.max(interval, saved.bytes / bytesPerEvent);
-    const isDue =
-      isOutdated || (saved.seq > 0 && (saved.checkedAt !== checkedAt || file.isObsolete));
+    const isStale = Math.abs(checkedAt - saved.checkedAt) >= dayMs || file.isObsolete;
+    const isDue = isOutdated || (saved.seq > 0 && isStale);
     if (!isDue || this.#isStopped || this.#writing !== undefined) return;
     const state = projection.snapshot();
     if (state === undefined) return;
@@ -117,26 +130,14 @@ export class Snapshots<State = unknown> {
   }
 
   /**
-   * Reads the stream again from its beginning, and discards the snapshot if this process has seen other messages.
+   * Reads the next blocks again, and discards the snapshot if this process has seen other messages.
    * @throws HsmError `ERR_BROKER_UNREACHABLE`
    */
   async check(): Promise<void> {
-    const { file, projection, reader, log } = this.#options;
-    const [{ seq, digest }, startedAt] = [this.#position, Date.now()];
+    const { file, projection, log } = this.#options;
     if (this.#saved.seq === 0) return;
-    const isValid = await projection.checker?.();
-    let found = "";
-    if ((await reader.lastSeq(streamNames.keys, allKeys, seq)) < seq) {
-      throw new HsmError("ERR_BROKER_UNREACHABLE", "the NATS server that answered is behind");
-    }
-    for await (const entry of reader.replay(streamNames.keys, 1, seq)) {
-      if (this.#isStopped) return;
-      if ("message" in entry && isValid?.(entry.message) !== false) {
-        found = chained(found, entry.message);
-      }
-    }
-    if (found === digest) {
-      this.#checkedAt = startedAt;
+    if (await this.#agrees(this.#position, projection)) {
+      this.#checkedAt = Date.now();
       return;
     }
     log.error(
@@ -154,20 +155,42 @@ export class Snapshots<State = unknown> {
     await this.#writing;
   }
 
-  async #isCurrent({ seq, last, checkedAt }: Snapshot<State>): Promise<boolean> {
-    const { reader } = this.#options;
-    const ageMs = Date.now() - checkedAt;
-    if (ageMs < 0 || ageMs > longestUncheckedMs) return false;
+  async #isCurrent(snapshot: Snapshot<State>): Promise<boolean> {
+    const [{ reader }, { seq, last, checkedAt }] = [this.#options, snapshot];
     if ((await reader.lastSeq(streamNames.keys, allKeys, seq)) < seq) return false;
     const entry = await reader.at(streamNames.keys, seq);
-    return entry !== undefined && "message" in entry && nameOf(entry.message) === last;
+    if (entry === undefined || !("message" in entry) || nameOf(entry.message) !== last) return false;
+    return isRecent(checkedAt) || (await this.#agrees(snapshot));
+  }
+
+  /** Compares the blocks that have waited longest. Among those that were never compared, the newest come first. */
+  async #agrees({ seq, blocks }: Position, projection?: Projection<State>): Promise<boolean> {
+    const { reader } = this.#options;
+    const all = blocks.map((block, at) => ({ at, block }));
+    const sorted = all.toReversed().toSorted((one, other) => one.block.turn - other.block.turn);
+    const turn = (sorted.at(-1)?.block.turn ?? 0) + 1;
+    if ((await reader.lastSeq(streamNames.keys, allKeys, seq)) < seq) {
+      throw new HsmError("ERR_BROKER_UNREACHABLE", "the NATS server that answered is behind");
+    }
+    for (const { at, block } of sorted.slice(0, blocksPerCheck)) {
+      const [first, last] = [at * eventsPerBlock + 1, Math.min(seq, (at + 1) * eventsPerBlock)];
+      const messages: StoredMessage[] = [];
+      for await (const entry of reader.replay(streamNames.keys, first, last)) {
+        if (this.#isStopped) return true;
+        if ("message" in entry) messages.push(entry.message);
+      }
+      if (messages.reduce(chained, "") !== block.digest) return false;
+      if ((await projection?.isIntact?.(messages)) === false) return false;
+      block.turn = turn;
+    }
+    return true;
   }
 
   #checkIn(ms: number): void {
     if (this.#isStopped) return;
     this.#timer = setTimeout(() => {
       this.check().then(
-        () => this.#checkIn(dayMs),
+        () => this.#checkIn(checkEveryMs),
         () => this.#checkIn(retryMs),
       );
     }, ms).unref();
@@ -182,6 +205,10 @@ export class Snapshots<State = unknown> {
       "cannot write a snapshot of THSM_KEY, so the next start will take longer",
     );
   }
+}
+
+function isRecent(checkedAt: number): boolean {
+  return checkedAt <= Date.now() && Date.now() <= checkedAt + longestUncheckedMs;
 }
 
 function nameOf({ hash: messageHash, signature, time }: StoredMessage): string {

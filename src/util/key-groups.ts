@@ -9,12 +9,17 @@ export interface NamedKey {
 
 /** "keys ksk (0123abcd), zsk (4567cdef) and 3 more" */
 export function keysText(keys: readonly NamedKey[]): string {
-  const names = keys.slice(0, maxNamed).map(({ keyId, label }) => {
+  const names = keys.map(({ keyId, label }) => {
     const id = keyId.slice(0, 8);
     return label === undefined ? id : `${label} (${id})`;
   });
-  const more = keys.length > maxNamed ? ` and ${keys.length - maxNamed} more` : "";
-  return `${keys.length === 1 ? "key" : "keys"} ${names.join(", ")}${more}`;
+  return `${keys.length === 1 ? "key" : "keys"} ${listText(names, maxNamed)}`;
+}
+
+/** "a, b and 3 more" */
+export function listText(names: readonly string[], most: number = 20): string {
+  const more = names.length > most ? ` and ${names.length - most} more` : "";
+  return `${names.slice(0, most).join(", ")}${more}`;
 }
 
 /** Groups keys by a text, so that a fault that affects a thousand keys takes one line. Omits keys without a text. */

@@ -91,7 +91,7 @@ function agreedKey(messages: readonly StoredMessage[]): KeyRecord | undefined {
   }
   const source = { name: "n1", messages: oneHistory(cluster, [...log, ...log]) };
   const expected = essence(client.get(key));
-  expect(essence([...node.records][0]), "node").to.deep.equal(expected);
+  expect(essence(node.find(key)?.life.record), "node").to.deep.equal(expected);
   expect(essence(audit.record(key)), "audit").to.deep.equal(expected);
   const [recovered] = planRecovery(cluster, [{ name: "n1", messages: log }], []).keys;
   expect(essence(recovered), "recovery").to.deep.equal(expected);

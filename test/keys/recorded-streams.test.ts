@@ -28,9 +28,7 @@ describe("recorded streams of key events", () => {
         restarted.restore(deserialize(serialize(state)));
       }
       expect(full.snapshot()).to.not.equal(undefined);
-      expect(restarted.snapshot()?.records).to.deep.equal(
-        structuredClone(full.snapshot()?.records),
-      );
+      expect(structuredClone(restarted.get(key))).to.deep.equal(structuredClone(full.get(key)));
     });
   }
 });

@@ -10,7 +10,7 @@ import { dealingsOf, redealsOf, type KeyRecord } from "../../src/keys/key-record
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { canRedealFromEarlier } from "../../src/keys/redeal.js";
 import { erasureOf } from "../../src/node/keys/erasure-rule.js";
-import { KeyEntry } from "../../src/node/keys/key-directory.js";
+import { entryIn } from "../support/stored-key.js";
 import { requireAllowed } from "../../src/node/signing/policy.js";
 import { signRequest } from "../support/requests.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
@@ -449,7 +449,7 @@ describe("a key that is dealt anew", () => {
     );
     expect(record.proposal.clients).to.deep.equal(["bob"]);
     // The earlier shares are still there, and no longer sign for the client that was removed.
-    const earlier = new KeyEntry({ record }, record.others[0]!, "n1");
+    const earlier = entryIn(record, record.others[0]!.hash, "n1");
     const ask = (client: string) => (): void =>
       requireAllowed(
         signRequest({ client, key: keyId, inputs: ["00".repeat(32)] }),

@@ -22,6 +22,7 @@ export interface RigOptions {
   readonly isIntact?: boolean;
   /** Arrives just before a share is overwritten. */
   readonly duringErasure?: StoredMessage;
+  readonly beforeStart?: (directory: KeyDirectory) => void;
 }
 
 export interface CustodyRig {
@@ -40,7 +41,7 @@ export interface CustodyRig {
 export async function startCustody(
   dataDir: string,
   messages: readonly StoredMessage[],
-  { laterMs = 0, destroyDelaySeconds = 0, isIntact = true, duringErasure }: RigOptions = {},
+  { laterMs = 0, destroyDelaySeconds = 0, isIntact = true, duringErasure, beforeStart }: RigOptions = {},
   onPublish: (type: unknown, hear: (message: StoredMessage) => void) => void = () => undefined,
 ): Promise<CustodyRig> {
   const log = silentLogger;
@@ -53,6 +54,7 @@ export async function startCustody(
     onChange: (entry) => listeners.custody?.consider(entry),
   });
   for (const message of messages) directory.apply(message);
+  beforeStart?.(directory);
   const published: Record<string, unknown>[] = [];
   const unread: StoredMessage[] = [];
   const link = { isIntact, isConnected: true };

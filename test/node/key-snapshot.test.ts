@@ -67,12 +67,11 @@ describe("a node's snapshot of THSM_KEY", () => {
     await beforeStop?.(snapshots, directory);
     snapshots.saveIfDue();
     await snapshots.close();
-    const entries = [...directory.entries].map(({ dealing, published }) => [
-      dealing.hash,
-      published,
-    ]);
+    const entries = directory.entriesOf(keyId).map(({ hash }) => hash);
     const { ownSettings } = directory;
-    const state = structuredClone([directory.snapshot()?.keys, entries, ownSettings]);
+    const { keys, steps } = directory.snapshot() ?? {};
+    const records = keys?.records.map(([summary, group]) => [summary, group]);
+    const state = structuredClone([{ ...keys, records }, directory.find(keyId)?.record, steps, entries, ownSettings]);
     const ends = [directory.last?.hash, directory.lastOwn?.hash];
     return { resumedAt, errors, directory, state: [state, ends] };
   }
@@ -93,7 +92,7 @@ describe("a node's snapshot of THSM_KEY", () => {
     await run(stored, cluster, async (_, directory) => directory.noteJournaled(receipt));
     const { resumedAt, directory } = await run(stored);
     expect(resumedAt).to.equal(stored.length);
-    expect(directory.find(keyId, 2)?.published.has("erase")).to.equal(false);
+    expect(directory.find(keyId, 2)?.hasPublished("erase")).to.equal(false);
   });
 
   const reasons: Record<string, () => unknown> = {
@@ -109,8 +108,6 @@ describe("a node's snapshot of THSM_KEY", () => {
     "other users can write it": () => chmod(snapshotFile(), 0o666),
     "the key log is gone": () => rm(join(dir, keyLogName)),
     "the key log is truncated": () => truncate(join(dir, keyLogName), 1000),
-    "nobody has checked it for a week": () => afterDays(7.1),
-    "the clock was set back": () => afterDays(-1),
   };
   for (const [reason, prepare] of Object.entries(reasons)) {
     it(`is not used if ${reason}`, async () => {
@@ -132,14 +129,20 @@ describe("a node's snapshot of THSM_KEY", () => {
     expect((await run(rebuilt)).resumedAt).to.equal(0);
   });
 
-  it("stays in use for as long as it is compared with the stream", async () => {
-    await run(messages);
-    afterDays(6);
-    const { errors } = await run(messages, cluster, (snapshots) => snapshots.check());
-    afterDays(12);
-    expect(await run(messages)).to.deep.include({ resumedAt: messages.length, errors });
-    expect(errors).to.deep.equal([]);
-  });
+  for (const [when, days] of [
+    ["nobody has checked it for a week", 7.1],
+    ["the clock was set back", -1],
+  ] as const) {
+    it(`is compared with the stream before its use if ${when}`, async () => {
+      const altered = messages.with(20, { ...messages[0]!, seq: 21 });
+      await run(messages);
+      expect((await run(altered)).resumedAt).to.equal(messages.length);
+      afterDays(days);
+      expect((await run(altered)).resumedAt).to.equal(0);
+      afterDays(2 * days);
+      expect((await run(altered)).resumedAt).to.equal(messages.length);
+    });
+  }
 
   it("is compared again later if the answering server lags", async () => {
     await run(messages);

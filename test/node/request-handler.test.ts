@@ -27,6 +27,7 @@ import { streamNames } from "../../src/streams/subjects.js";
 import { numbersOf, testKey } from "../support/keys.js";
 import { digest } from "./fake-client.js";
 import { signRequest } from "../support/requests.js";
+import { setRecord } from "../support/stored-key.js";
 import { memoryCluster, storedMessage } from "./memory-cluster.js";
 import { eventually } from "../support/eventually.js";
 import { GuardChecks } from "../../src/node/keys/guard-checks.js";
@@ -56,6 +57,7 @@ describe("the request handler", () => {
   let ignored: IgnoredMessages;
   let answers: Answers;
   let entry: KeyEntry;
+  let directory: KeyDirectory;
   let pool: SigningPool;
   let signingKeys: SigningKeys;
   let outbox: NodeOutbox;
@@ -90,7 +92,7 @@ describe("the request handler", () => {
       log,
     });
     ignored = new IgnoredMessages(log);
-    const directory = new KeyDirectory({
+    directory = new KeyDirectory({
       cluster,
       node: "n1",
       ignored,
@@ -120,7 +122,7 @@ describe("the request handler", () => {
     directory.apply(
       storedMessage(keys.alice, streamNames.keys, `thsm.v1.key.${keyId}`, proposal, at(0)),
     );
-    entry.life.record = { ...entry.record, state: "active" };
+    setRecord(directory, { ...entry.record, state: "active" });
     const store = await KeyStore.open(dataDir);
     const [share] = dealt.shares;
     if (share === undefined) throw new Error("no share");
@@ -422,12 +424,12 @@ describe("the request handler", () => {
         return signed;
       };
     };
-    whileThreadsWork(() => (entry.life.record = { ...entry.record, state: "destroyed" }));
+    whileThreadsWork(() => (setRecord(directory, { ...entry.record, state: "destroyed" })));
     expect((await answer(request({ inputs }))).code).to.equal("ERR_KEY_NOT_ACTIVE");
-    entry.life.record = { ...entry.record, state: "active" };
+    setRecord(directory, { ...entry.record, state: "active" });
     // Also when the last portion is with a thread already.
     expect((await answer(request())).code).to.equal("ERR_KEY_NOT_ACTIVE");
-    entry.life.record = { ...entry.record, state: "active" };
+    setRecord(directory, { ...entry.record, state: "active" });
     whileThreadsWork(() => (now = noon + 15_000));
     expect((await answer(request({ inputs }))).code).to.equal("ERR_EXPIRED");
   });

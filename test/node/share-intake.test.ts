@@ -25,7 +25,7 @@ function proposed(more: object = {}): KeyEntry {
   const ignored = new IgnoredMessages(silentLogger);
   const directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange: () => undefined });
   directory.apply(storedMessage(keys.alice, streamNames.keys, subject, event));
-  const [entry] = directory.entries;
+  const [entry] = directory.entriesOf(String(body?.["key"]));
   if (entry === undefined) throw new TypeError("no key");
   return entry;
 }

@@ -9,7 +9,7 @@ import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import { KeyLog } from "../../src/node/keys/key-log.js";
 import { KeyStore } from "../../src/node/keys/key-store.js";
-import { unusableShares } from "../../src/node/keys/share-gaps.js";
+import { ShareGapFinder } from "../../src/node/keys/share-gaps.js";
 import { ShareWatch } from "../../src/node/keys/share-watch.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { keyLogName } from "../../src/streams/key-log.js";
@@ -41,6 +41,8 @@ describe("the check of a node's share files", () => {
   let path: string;
   let store: KeyStore;
   let shares: ShareWatch;
+  let gaps: ShareGapFinder;
+  let directory: KeyDirectory;
   let events: string[];
   const memory = { isLoaded: false, isStopped: false };
 
@@ -50,7 +52,7 @@ describe("the check of a node's share files", () => {
     store = await KeyStore.open(dataDir);
     await store.save(binding, new Uint8Array(100));
     const ignored = new IgnoredMessages(silentLogger);
-    const directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange: () => {} });
+    directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange: () => {} });
     const keyLog = await new KeyLog(dataDir, silentLogger).load();
     for (const message of history) {
       keyLog.add(cluster, message);
@@ -61,20 +63,22 @@ describe("the check of a node's share files", () => {
     Object.assign(memory, { isLoaded: false, isStopped: false });
     const record = ({ event }: { event: string }): void => void events.push(event);
     const log = { error: record, info: record } as unknown as Logger;
-    shares = new ShareWatch({ node: "n1", directory, store, isLoaded: () => memory.isLoaded, log });
+    shares = new ShareWatch({ directory, store, isLoaded: () => memory.isLoaded, log });
     await shares.check();
+    gaps = new ShareGapFinder({
+      directory,
+      shares,
+      store,
+      custody: { disputed: [], inventory: { locks: () => false } },
+      keys: { isLoaded: () => memory.isLoaded, isStopped: () => memory.isStopped },
+      rates: { refusalCause: () => undefined },
+    });
   });
   afterEach(() => rmSync(dataDir, { recursive: true }));
 
   async function cause(): Promise<string | undefined> {
     await shares.check();
-    return unusableShares({
-      shares,
-      store,
-      custody: { kept: [], inventory: { locks: () => false } },
-      keys: { isLoaded: () => memory.isLoaded, isStopped: () => memory.isStopped },
-      rates: { refusalCause: () => undefined },
-    }).get(key);
+    return gaps.unusable.get(key);
   }
   const offline = async (): Promise<string[]> =>
     (await checkShares(dataDir, "n1", cluster)).unusable.map((one) => `${one.keyId} ${one.cause}`);
@@ -117,6 +121,8 @@ describe("the check of a node's share files", () => {
   });
 
   it("tells a share that is only in memory, and one that has stopped", async () => {
+    expect(await cause()).to.equal(undefined);
+    directory.find(key)!.noteRequest();
     memory.isStopped = true;
     expect(await cause()).to.equal("stopped");
     Object.assign(memory, { isLoaded: true, isStopped: false });

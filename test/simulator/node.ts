@@ -7,7 +7,6 @@ import { describeError, HsmError, unlessRefused } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import type { KeptShare } from "../../src/identity/erasure-console.js";
 import { eraseDrafts } from "../../src/identity/secret-file.js";
-import { holderNames } from "../../src/keys/dealing.js";
 import { Custody } from "../../src/node/keys/custody.js";
 import { HistoryGuard } from "../../src/node/storage/history-guard.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
@@ -15,7 +14,7 @@ import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import { KeyLog } from "../../src/node/keys/key-log.js";
 import { KeyStore } from "../../src/node/keys/key-store.js";
 import type { NodeOutbox } from "../../src/node/storage/outbox.js";
-import { shareGapsOf } from "../../src/node/keys/share-gaps.js";
+import { ShareGapFinder } from "../../src/node/keys/share-gaps.js";
 import { ShareWatch } from "../../src/node/keys/share-watch.js";
 import { followKeys } from "../../src/node/keys/key-follower.js";
 import {
@@ -41,7 +40,7 @@ const lossWindowMs = 600_000;
 interface Serving {
   readonly directory: KeyDirectory;
   readonly store: KeyStore;
-  readonly shares: ShareWatch;
+  readonly gaps: ShareGapFinder;
   readonly guard: HistoryGuard;
   readonly custody: Custody;
   readonly tick: () => void;
@@ -105,13 +104,10 @@ export class SimulatedNode {
   /** The dealings whose shares `thsm status` counts on: the node is a holder, and does not report the share missing. */
   get countedOn(): string[] {
     if (this.#serving === undefined) return [];
-    const { missing } = shareGapsOf({ ...this.#serving, ...withoutSigning });
-    return this.#serving.directory.active
-      .filter(
-        ({ keyId, dealing }) =>
-          holderNames(dealing).includes(this.name) && !missing.includes(keyId),
-      )
-      .map(({ dealing }) => dealing.hash);
+    const { missing } = this.#serving.gaps.gaps;
+    return [...this.#serving.directory.held].flatMap(([key, { hash }]) =>
+      missing.includes(key) ? [] : hash,
+    );
   }
 
   /** Whether it would answer a request for this dealing. `state` is "proposed" for a dealer's test signature. */
@@ -126,8 +122,8 @@ export class SimulatedNode {
   sharesApproving(request: SignRequest): string[] {
     if (this.#serving === undefined) return [];
     const { directory, store, custody } = this.#serving;
-    return [...directory.entries]
-      .filter(({ binding }) => binding.key === request.key && store.has(binding))
+    return directory.entriesOf(request.key)
+      .filter(({ binding }) => store.has(binding))
       .filter((entry) =>
         unlessRefused(() => (custody.guardChecks.requireApproved(request, entry), true)),
       )
@@ -205,6 +201,8 @@ export class SimulatedNode {
     const ignored = new IgnoredMessages(log);
     const directory = new KeyDirectory({
       verify: claimedSender,
+      // Every access then unpacks the record, so nothing can rely on its identity.
+      capacity: this.#world.snapshotInterval === undefined ? undefined : 0,
       cluster,
       node,
       ignored,
@@ -215,7 +213,7 @@ export class SimulatedNode {
       this.#world.reach("started from a snapshot");
       const earlier = this.#readBy.get(this.disk.files.get("/keys.snapshot")) ?? [];
       link.read.push(...earlier.slice(0, state.last?.seq));
-      restore(state);
+      return restore(state);
     };
     const files = { dataDir, keyLog, snapshotInterval: this.#world.snapshotInterval };
     const follower = followKeys({ ...files, connection, reader, cluster, node, directory, log });
@@ -264,9 +262,10 @@ export class SimulatedNode {
       onDead: () => Promise.resolve(),
     };
     const custody = await Custody.start(options, told);
-    const shares = new ShareWatch({ node, directory, store, isLoaded: () => false, log });
+    const shares = new ShareWatch({ directory, store, isLoaded: () => false, log });
     await shares.check();
     if (!link.isOpen) return;
+    const gaps = new ShareGapFinder({ directory, shares, store, custody, ...withoutSigning });
 
     const tick = (): void => {
       this.#publish();
@@ -280,7 +279,7 @@ export class SimulatedNode {
       await catchUp();
       await link.ask(() => this.#republishPending(directory));
     };
-    this.#serving = { directory, store, shares, guard, custody, tick, afterReconnect };
+    this.#serving = { directory, store, gaps, guard, custody, tick, afterReconnect };
   }
 
   /** The journal syncs each entry, so an entry is one durable write. */

@@ -2,10 +2,11 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { silentLogger as log } from "../../src/log.js";
 import type { StreamReader } from "../../src/streams/read.js";
 import { SnapshotFile } from "../../src/streams/snapshot-file.js";
-import { Snapshots } from "../../src/streams/snapshots.js";
+import { Snapshots, type Snapshot } from "../../src/streams/snapshots.js";
 import { eventually } from "../support/eventually.js";
 import { adoption, advance, rosterCluster } from "../support/rosters.js";
 
@@ -14,20 +15,35 @@ describe("a snapshot under rosters", () => {
   before(async () => void (dir = await mkdtemp(join(tmpdir(), "thsm-snapshot-"))));
   after(() => rm(dir, { recursive: true }));
 
-  it("is valid for one roster, and is written again for the next", async () => {
+  it("stays valid under the next roster, and is written again for it", async () => {
     const cluster = rosterCluster();
-    const file = () => new SnapshotFile<never>(join(dir, "snapshot"), cluster, "test");
+    const file = () => new SnapshotFile<Snapshot<string>>(join(dir, "snapshot"), cluster, "test");
     const projection = { snapshot: () => "state", restore: () => true };
     const snapshots = new Snapshots({ file: file(), projection, reader: {} as StreamReader, log });
     for (const seq of [1000, 1001]) {
       snapshots.note({ ...adoption(advance(cluster, {}).step!), seq });
-      expect(await file().read()).to.equal(undefined);
-      const { content } = await eventually("the snapshot", () => {
+      expect((await file().read())?.content.seq).to.equal(seq === 1000 ? undefined : 1000);
+      const content = await eventually("the snapshot", async () => {
         snapshots.saveIfDue();
-        return file().read();
+        const saved = await file().read();
+        return saved?.content.seq === seq ? saved.content : undefined;
       });
       expect(content).to.include({ seq });
     }
     await snapshots.close();
+    advance(cluster, { byHand: true });
+    expect(await file().read()).to.equal(undefined);
+  });
+
+  it("is tied to its roster if the member has refused a cluster event", () => {
+    const cluster = rosterCluster();
+    const [clean, refusing] = [new KeyTracker(cluster), new KeyTracker(cluster)];
+    const event = adoption(advance(rosterCluster(), {}).step!);
+    expect(() => refusing.apply({ ...event, payload: Buffer.from("{") })).to.throw();
+    const states = [clean, refusing].map((one) => one.snapshot()!);
+    const restored = () => states.map((state) => new KeyTracker(cluster).restore(state));
+    expect(restored()).to.deep.equal([true, true]);
+    advance(cluster, {});
+    expect(restored()).to.deep.equal([true, false]);
   });
 });

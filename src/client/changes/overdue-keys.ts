@@ -36,7 +36,12 @@ export class OverdueKeys {
   async sweep(): Promise<void> {
     const { bus, client } = this.#options;
     const now = performance.now();
-    const overdue = [...bus.keys.all()].filter((record) => this.#isOverdue(record, now));
+    const overdue = [...bus.keys.table.pending]
+      .flatMap((key) => (key.summary.state === "proposed" ? key.record : []))
+      .filter((record) => this.#isOverdue(record, now));
+    for (const times of [this.#seenMs, this.#triedMs])
+      for (const keyId of times.keys())
+        if (bus.keys.record(keyId)?.state !== "proposed") times.delete(keyId);
     if (!bus.identity.isOpen) return;
     for (const record of overdue) {
       if (now < (this.#triedMs.get(record.keyId) ?? -Infinity) + retryMs) continue;
@@ -51,8 +56,8 @@ export class OverdueKeys {
 
   #isOverdue(record: KeyRecord, now: number): boolean {
     const { bus, client, isOurs } = this.#options;
-    const { keyId, proposal, state } = record;
-    if (state !== "proposed" || !bus.cluster.mayUse(client, proposal.token) || isOurs(keyId)) {
+    const { keyId, proposal } = record;
+    if (!bus.cluster.mayUse(client, proposal.token) || isOurs(keyId)) {
       this.#seenMs.delete(keyId);
       return false;
     }

@@ -32,8 +32,10 @@ export class ChangeWatcher {
 
   async #poll(): Promise<void> {
     if (!this.#bus.identity.isOpen) return;
-    for (const record of this.#bus.keys.all()) {
-      if (!this.#bus.cluster.mayUse(this.#client, record.proposal.token)) continue;
+    for (const key of this.#bus.keys.table.pending) {
+      const { hasOpenChange, token } = key.summary;
+      if (!hasOpenChange || !this.#bus.cluster.mayUse(this.#client, token)) continue;
+      const { record } = key;
       for (const redeal of redealsOf(record)) {
         const decision = this.#answerTo(record, redeal);
         if (decision !== undefined) await this.#publish(record, redeal.hash, decision);

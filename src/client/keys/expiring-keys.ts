@@ -3,7 +3,7 @@
  * of the token does this.
  */
 import { describeError } from "../../errors.js";
-import type { KeyRecord } from "../../keys/key-record.js";
+import type { StoredKey } from "../../keys/key-table.js";
 import type { Bus } from "../bus.js";
 import { decideDestruction } from "./decisions.js";
 
@@ -36,8 +36,11 @@ export class ExpiringKeys {
   async #sweep(): Promise<void> {
     const { identity, keys, log } = this.#bus;
     if (!identity.isOpen) return;
-    for (const record of keys.all()) {
-      if (!this.#isDue(record)) continue;
+    for (const [keyId, triedMs] of this.#triedMs)
+      if (performance.now() >= triedMs + retryMs) this.#triedMs.delete(keyId);
+    for (const pending of keys.table.pending) {
+      if (!this.#isDue(pending)) continue;
+      const { record } = pending;
       const { keyId: key, ends, owner } = record;
       this.#triedMs.set(key, performance.now());
       const reason = owner === undefined ? deletionWasDue : leaseExpired;
@@ -57,16 +60,14 @@ export class ExpiringKeys {
   }
 
   /** The nodes' clocks must agree, so that one host with a fast clock cannot destroy a key early. */
-  #isDue({ keyId, state, ends, proposal, dealing }: KeyRecord): boolean {
-    if (ends === undefined || state !== "active") {
-      this.#triedMs.delete(keyId);
-      return false;
-    }
-    if (
-      !this.#bus.cluster.mayUse(this.#client, proposal.token) ||
-      !this.#bus.health.isPast(ends, dealing.threshold)
-    )
-      return false;
-    return performance.now() >= (this.#triedMs.get(keyId) ?? -Infinity) + retryMs;
+  #isDue({ summary: { keyId, state, ends, token }, group }: StoredKey): boolean {
+    const { cluster, health } = this.#bus;
+    if (ends === undefined || state !== "active" || Date.parse(ends) > Date.now()) return false;
+    const { threshold } = group.outline.dealing;
+    return (
+      !this.#triedMs.has(keyId) &&
+      cluster.mayUse(this.#client, token) &&
+      health.isPast(ends, threshold)
+    );
   }
 }

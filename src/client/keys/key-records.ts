@@ -5,18 +5,18 @@ import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { fromHex, toBase64url } from "../../util/encoding.js";
 import {
+  cachedKeyOf,
   isImportedProposal,
   isKnownScheme,
   pointOf,
   rsaPublicKeyOf,
-  thresholdKeyOf,
   toleratedCompromises,
   publicNumbersOf,
 } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
-import { isDealing, nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
+import { isBlank, isDealing, nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
-import { dealingWith, recordIn, type KeyRecord } from "../../keys/key-record.js";
+import { dealingWith, recordIn, type BackupRecord, type KeyRecord } from "../../keys/key-record.js";
 import type { KeySummary } from "../../keys/key-summary.js";
 import { exposuresOf } from "../../keys/exposure.js";
 import { guardInForce, needsGuard } from "../../keys/guard-record.js";
@@ -43,19 +43,17 @@ import type { RosterTracker } from "../../keys/roster-tracker.js";
 interface ClientKeyState {
   readonly keys: TrackerState;
   readonly objects: ObjectsState;
-  readonly sequences: Map<string, number>;
+  readonly sequences: Map<string, number[]>;
 }
 
 export class KeyRecords {
   readonly #cluster: Cluster;
   readonly #lives: KeyTracker;
   readonly #follower: StreamFollower;
-  /** By the hash of the dealing's proposal. */
-  readonly #keys = new Map<string, ThresholdKey>();
   #infos = new WeakMap<KeyRecord, KeyInfo>();
   readonly #changes = new EventEmitter();
-  /** The sequence numbers of proposals (`dealing`) and acceptances (`dealing party`), for use as evidence. */
-  #sequences = new Map<string, number>();
+  /** By dealing: the sequence numbers of its proposal, and of each party's acceptance, for use as evidence. */
+  #sequences = new Map<string, number[]>();
   readonly #reader: StreamReader;
   readonly #log: Logger;
   #revision = 0;
@@ -68,7 +66,8 @@ export class KeyRecords {
     snapshotPath?: string,
   ) {
     this.#cluster = cluster;
-    this.#lives = new KeyTracker(cluster, { onPruned: (dealing) => this.#forget(dealing) });
+    this.#lives = new KeyTracker(cluster, {
+ shrinksErased: true, onPruned: ({ hash }) => this.#sequences.delete(hash) });
     this.#reader = reader;
     this.#log = log;
     this.objects = new TokenObjects(this.#lives);
@@ -108,7 +107,7 @@ export class KeyRecords {
           return keys && { keys, objects: this.objects.snapshot(), sequences: this.#sequences };
         },
         restore: ({ keys, objects, sequences }) => {
-          this.#lives.restore(keys);
+          if (!this.#lives.restore(keys)) return false;
           this.objects.restore(objects);
           this.#sequences = sequences;
           this.#revision += 1;
@@ -140,7 +139,7 @@ export class KeyRecords {
   #takeKeyEvent(message: StoredMessage): boolean {
     const event = this.#lives.apply(message)?.event;
     if (event !== undefined && isDealing(event)) {
-      this.#sequences.set(message.hash, message.seq);
+      if (!isBlank(event)) this.#noteSequence(message.hash, 0, message.seq);
       const { key, algorithm, scheme } = event;
       if (!isKnownScheme(event))
         this.#log.warn(
@@ -149,15 +148,13 @@ export class KeyRecords {
         );
     }
     if (event !== undefined && isStep(event, "accept")) {
-      this.#sequences.set(`${event.proposal} ${event.party}`, message.seq);
+      this.#noteSequence(event.proposal, event.party, message.seq);
     }
     return event !== undefined;
   }
 
-  #forget({ hash, parties }: DealingRecord): void {
-    this.#keys.delete(hash);
-    this.#sequences.delete(hash);
-    for (const index of parties.keys()) this.#sequences.delete(`${hash} ${index + 1}`);
+  #noteSequence(dealing: string, party: number, seq: number): void {
+    this.#sequences.set(dealing, Object.assign(this.#sequences.get(dealing) ?? [], { [party]: seq }));
   }
 
   get rosters(): RosterTracker {
@@ -179,27 +176,28 @@ export class KeyRecords {
     return this.#follower.catchUp();
   }
 
-  /** Every record, in order of proposal. */
+  /** Of every key, in order of proposal. */
+  *summaries(): Iterable<KeySummary> {
+    for (const { summary } of this.table.keys) yield summary;
+  }
+
+  /** @see KeyTable.select */
+  select(test: (summary: KeySummary) => boolean): Iterable<KeyRecord> {
+    return this.table.select(test);
+  }
+
+  /** @see KeyTable.onChange */
+  onChange(listener: (summary: KeySummary) => void): () => void {
+    return this.table.onChange(listener);
+  }
+
+  /** @see KeyTracker.all */
   all(): Iterable<KeyRecord> {
     return this.#lives.all();
   }
 
-  /** Of every key, in order of proposal. */
-  summaries(): Iterable<KeySummary> {
-    return this.#lives.summaries();
-  }
-
-  /** The records of the keys that pass the test, in order of proposal. */
-  *select(test: (summary: KeySummary) => boolean): Iterable<KeyRecord> {
-    for (const summary of this.summaries()) {
-      const record = test(summary) ? this.record(summary.keyId) : undefined;
-      if (record !== undefined) yield record;
-    }
-  }
-
-  /** @see KeyTracker.onChange */
-  onChange(listener: (summary: KeySummary) => void): () => void {
-    return this.#lives.onChange(listener);
+  get table(): KeyTracker["table"] {
+    return this.#lives.table;
   }
 
   record(keyId: string): KeyRecord | undefined {
@@ -257,7 +255,7 @@ export class KeyRecords {
    * @throws HsmError `ERR_BROKER_UNREACHABLE`
    */
   async proposalAndAcceptance({ hash }: DealingRecord, party: number): Promise<SignedMessage[]> {
-    const sequences = [hash, `${hash} ${party}`].flatMap((name) => this.#sequences.get(name) ?? []);
+    const sequences = [0, party].flatMap((at) => this.#sequences.get(hash)?.[at] ?? []);
     const entries = await Promise.all(
       sequences.map((seq) => this.#reader.at(streamNames.keys, seq)),
     );
@@ -267,10 +265,8 @@ export class KeyRecords {
   /** A token's active keys, in order of proposal, without those of an unsupported algorithm. */
   active(token: string): KeyInfo[] {
     const infos: KeyInfo[] = [];
-    for (const record of this.#lives.all()) {
-      const { state, proposal } = record;
-      if (state !== "active" || proposal.token !== token) continue;
-      if (proposal.algorithm === "rsa" || this.#pointOf(record) !== undefined) {
+    for (const record of this.select((one) => one.state === "active" && one.token === token)) {
+      if (record.proposal.algorithm === "rsa" || this.#pointOf(record) !== undefined) {
         infos.push(this.info(record));
       }
     }
@@ -291,15 +287,14 @@ export class KeyRecords {
    * own, so the public key must match too.
    */
   withBackup(hash: string, publicKey: string): KeyRecord[] {
-    return [...this.#lives.all()]
-      .filter(({ backups }) => backups.some((one) => one.hash === hash))
+    return this.#backedUp((one) => one.hash === hash)
       .filter((record) => this.publicKey(record) === publicKey)
       .toReversed();
   }
 
   /** Every backup of a token's keys, in order of proposal and time. */
   backups(token: string): RecordedBackup[] {
-    return [...this.#lives.all()]
+    return this.#backedUp(() => true)
       .filter(({ proposal }) => proposal.token === token)
       .flatMap((record) => {
         const { keyId, label, state: keyState, backups } = record;
@@ -316,17 +311,19 @@ export class KeyRecords {
       });
   }
 
+  #backedUp(test: (backup: BackupRecord) => boolean): KeyRecord[] {
+    const found: KeyRecord[] = [];
+    for (const record of this.#lives.all()) if (record.backups.some(test)) found.push(record);
+    return found;
+  }
+
   #pointOf(record: KeyRecord): Uint8Array | undefined {
-    return pointOf(record.proposal, () => this.key(record));
+    return pointOf(record.proposal, cachedKeyOf);
   }
 
   /** @throws HsmError as `thresholdKeyOf` */
-  key({ proposal, dealing }: KeyRecord): ThresholdKey {
-    const known = this.#keys.get(dealing.hash);
-    if (known !== undefined) return known;
-    const key = thresholdKeyOf(proposal);
-    this.#keys.set(dealing.hash, key);
-    return key;
+  key({ proposal }: KeyRecord): ThresholdKey {
+    return cachedKeyOf(proposal);
   }
 
   info(record: KeyRecord): KeyInfo {

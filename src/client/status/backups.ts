@@ -3,6 +3,7 @@ import { custodianText } from "../../identity/custodian.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
 import { jointsOf, redealsOf, type CustodianSet, type KeyRecord } from "../../keys/key-record.js";
 import { isExpired } from "../../keys/redeal.js";
+import { listText } from "../../util/key-groups.js";
 
 /** A set of custodians, `opening` of whom can restore keys without the nodes. */
 export interface KeyGuard {
@@ -21,7 +22,7 @@ export interface KeyCustody {
 }
 
 export function custodyOf(records: Iterable<KeyRecord>, now: number): KeyCustody {
-  const guards = new Map<string, KeyGuard>();
+  const guards = new Map<string, KeyGuard & { keys: string[] }>();
   const warnings: string[] = [];
   const without: string[] = [];
   for (const record of records) {
@@ -31,7 +32,8 @@ export function custodyOf(records: Iterable<KeyRecord>, now: number): KeyCustody
     if (backup === undefined && record.owner === undefined) without.push(label);
     const sets = [...(backup === undefined ? [] : [backup]), ...unfinishedSets(record)];
     for (const [name, { opening, custodians }] of new Map(sets.map((one) => [nameOf(one), one]))) {
-      const keys = [...(guards.get(name)?.keys ?? []), label];
+      const keys = guards.get(name)?.keys ?? [];
+      keys.push(label);
       guards.set(name, { opening, custodians: custodians.map(custodianText), keys });
     }
     for (const redeal of redealsOf(record)) {
@@ -55,7 +57,7 @@ export function notesOnBackups(
   const notes: string[] = [];
   if (without.length > 0 && (guards.length > 0 || hasCustodians)) {
     const although = guards.length > 0 ? "other keys do" : "the cluster has custodians";
-    notes.push(`these keys have no backup, although ${although}: ${without.join(", ")}`);
+    notes.push(`these keys have no backup, although ${although}: ${listText(without)}`);
   }
   if (hasCustodians && isOff)
     notes.push(

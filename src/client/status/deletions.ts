@@ -1,8 +1,10 @@
 /** @module The notes of `thsm status` on the deletion delay, and on destroyed keys that can still be revived. Pure. */
 import type { KeyRecord } from "../../keys/key-record.js";
+import { listText } from "../../util/key-groups.js";
 import { resultOf } from "../keys/destroy.js";
 import { needsOf } from "./health.js";
 
+const maxRevivable = 20;
 const units = [
   ["day", 86_400],
   ["hour", 3600],
@@ -26,15 +28,18 @@ export function deletionNotesOf(
     const labels = active
       .filter((_, i) => delays[i]?.revivable === seconds)
       .map(({ label }) => label);
-    const which = byDelay.length === 1 ? "a destroyed key" : `${labels.join(", ")}, if destroyed,`;
+    const which = byDelay.length === 1 ? "a destroyed key" : `${listText(labels)}, if destroyed,`;
     return seconds === 0
       ? `${which} cannot be revived: too few of its holders have a deletion delay`
       : `${which} can be revived for ${duration(seconds)}: enough of its holders keep their shares that long`;
   });
-  const revivable = records.filter(canBeRevived).map((record) => {
+  const destroyed = records.filter(canBeRevived);
+  const revivable = destroyed.slice(-maxRevivable).map((record) => {
     const until = resultOf(record).revivableUntil ?? "the nodes' administrators erase its shares";
     return `key ${record.label} is destroyed and can be revived until ${until}: thsm key keep ${record.keyId}`;
   });
+  if (destroyed.length > maxRevivable)
+    revivable.push(`${destroyed.length - maxRevivable} older destroyed keys can be revived too: thsm key list --destroyed`);
   return [...(delays.some(({ longest }) => longest > 0) ? delayNotes : []), ...revivable];
 }
 

@@ -12,14 +12,26 @@ import { findingsByKeys, type StatusFinding } from "./findings.js";
 const verifiedKeys = 8;
 const fewResharings = 2;
 
+/** Puts the records of the keys whose proofs are verified in place of their outlines. */
+export function withNewestProofs(
+  outlines: readonly KeyRecord[],
+  recordOf: (keyId: string) => KeyRecord | undefined,
+): KeyRecord[] {
+  const newest = new Set(outlines.filter(isGenerated).slice(-verifiedKeys));
+  return outlines.map((one) => (newest.has(one) ? recordOf(one.keyId) : undefined) ?? one);
+}
+
+function isJoint({ state, dealing }: KeyRecord): boolean {
+  return state === "active" && needsResharing(dealing);
+}
+
+function isGenerated(record: KeyRecord): boolean {
+  const { kind, protocol } = record.dealing;
+  return isJoint(record) && kind === "generation" && protocol === "joint" && !record.owner;
+}
+
 export function findingsOfJointKeys(records: readonly KeyRecord[]): StatusFinding[] {
-  const joint = records.filter(
-    ({ state, dealing }) => state === "active" && needsResharing(dealing),
-  );
-  const generated = joint.filter(
-    ({ dealing, owner }) =>
-      dealing.kind === "generation" && dealing.protocol === "joint" && owner === undefined,
-  );
+  const [joint, generated] = [records.filter(isJoint), records.filter(isGenerated)];
   const newest = new Set(generated.slice(-verifiedKeys));
   return [
     ...findingsByKeys("key-unconfirmed", generated, (record) => {

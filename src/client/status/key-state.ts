@@ -15,7 +15,7 @@ export async function readKeys(
   stateDirectory: string | undefined,
 ): Promise<KeyTracker> {
   // Skip `ready` events. They matter only to the dealer, and make up two in five of a key's events.
-  const tracker = new KeyTracker(cluster, { needs: (type) => type !== "ready" });
+  const tracker = new KeyTracker(cluster, { needs: (type) => type !== "ready", shrinksErased: true });
   const path = await snapshotPath(`status.${name}`, cluster, stateDirectory);
   const snapshots =
     path === undefined
@@ -24,10 +24,7 @@ export async function readKeys(
           file: new SnapshotFile(path, cluster, "status"),
           projection: {
             snapshot: () => tracker.snapshot(),
-            restore: (state) => {
-              tracker.restore(state);
-              return true;
-            },
+            restore: (state) => tracker.restore(state),
           },
           reader,
           log: silentLogger,

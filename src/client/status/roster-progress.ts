@@ -1,5 +1,6 @@
 /** @module How far a change of the roster has come, for the operator who proposed it. */
 import { holderNames } from "../../keys/dealing.js";
+import { needsRecord } from "../../keys/key-summary.js";
 import { successionOf, whyNotAutomatic } from "../../keys/replacement.js";
 import { silentLogger } from "../../log.js";
 import type { OpenMember } from "../../members/member.js";
@@ -44,7 +45,7 @@ export class RosterWatch {
     await this.#keys.catchUp().catch(() => undefined);
     const reports = reportsOf(connection);
     const newest = `${cluster.roster?.version} ${cluster.roster?.hash}`;
-    const moving = [...this.#keys.all()].filter((record) => {
+    const moving = this.#keys.table.outlines(needsRecord).filter((record) => {
       const { state, owner, dealing, others } = record;
       if (
         state !== "active" ||

@@ -50,6 +50,7 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
       !sessionKeys.has(keyId) &&
       !isLossAccepted(view.acceptKeyLoss ?? [], token, keyId),
   );
+  const guarded = records.filter(({ wasGuarded }) => wasGuarded);
   const findings = [
     ...findingsByKeys(
       "key-destroyed",
@@ -71,7 +72,7 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
     ...findingsByKeys("key-at-risk", atRisk, riskText),
     ...unfinishedWork(records, Date.now()),
     ...findingsOfJointKeys(records),
-  ].map((finding) => withMoveAdvice(finding, records));
+  ].map((finding) => withMoveAdvice(finding, guarded));
   return { margins, needs: [...needs, ...unrecordedKeys(records, view)], findings };
 }
 

@@ -10,6 +10,7 @@ import { nodesWithShare } from "../../keys/dealing.js";
 import { unconfirmedNodes } from "../../keys/settlement.js";
 import { retentionOf } from "../../keys/destruction.js";
 import type { KeyRecord, KeyState } from "../../keys/key-record.js";
+import { needsRecord } from "../../keys/key-summary.js";
 import type { KeyTracker } from "../../keys/key-tracker.js";
 import { StreamReader } from "../../streams/read.js";
 import { Receipts } from "../../streams/receipts.js";
@@ -49,6 +50,7 @@ import { overdueCertificate } from "../../streams/renewals.js";
 import { findingsOfArchives, unarchivedOf } from "./archives.js";
 import { approvalsOf, type Approvals } from "./approvals.js";
 import { findingsOfGuards, guardedKeysOf } from "./guards.js";
+import { withNewestProofs } from "./joint-keys.js";
 import { readKeys } from "./key-state.js";
 import { leavingNodes, notesOnProposals } from "./rosters.js";
 import { rosterFingerprint } from "../../identity/roster-text.js";
@@ -143,7 +145,7 @@ interface Observed {
   /** Of the nodes that are alive. */
   readonly reports: ReadonlyMap<string, NodeReport>;
   readonly blames: readonly BlameStatus[];
-  readonly lives: KeySummary | undefined;
+  readonly lives: KeyOverview | undefined;
   readonly streams: StreamsSeen;
   readonly endings: readonly string[];
   readonly retiredConsumers: readonly string[];
@@ -167,7 +169,7 @@ async function observe(
   const [blames = [], lives, streams, endings, retiredConsumers, archives, agents] =
     await Promise.all([
       unlessUnreachable(blamesOf(member, reader)),
-      unlessUnreachable(readKeys(member, reader, stateDirectory).then(summaryOf)),
+      unlessUnreachable(readKeys(member, reader, stateDirectory).then(overviewOf)),
       lookAtStreams(member, isEveryServerUp),
       certificateWarnings(member),
       notesOnRetiredConsumers(member),
@@ -428,8 +430,9 @@ const noKeys: Readonly<Record<KeyState, number>> = {
   destroyed: 0,
 };
 
-interface KeySummary {
+interface KeyOverview {
   readonly counts: Record<KeyState, number>;
+  /** Most are outlines. */
   readonly records: readonly KeyRecord[];
   readonly deletions: readonly string[];
   readonly proposals: readonly string[];
@@ -438,9 +441,9 @@ interface KeySummary {
   readonly approvals: Approvals;
 }
 
-function summaryOf(lives: KeyTracker): KeySummary {
+function overviewOf(lives: KeyTracker): KeyOverview {
   const counts = { ...noKeys };
-  const records = [...lives.all()];
+  const records = withNewestProofs(lives.table.outlines(needsRecord), (keyId) => lives.get(keyId));
   const older: OlderShares[] = [];
   for (const record of records) {
     const { keyId, label, state, dealing, others } = record;

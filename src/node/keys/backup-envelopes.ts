@@ -57,11 +57,11 @@ export class BackupEnvelopes {
     const { connection, now } = this.#options;
     const message = this.#outgoing.get(entry);
     if (message === undefined) return;
-    const { record, dealing, state, published } = entry;
+    const { record, dealing, state } = entry;
     const isRecorded = record.backups.some((one) => one.dealing === dealing.hash);
     const isOver = state !== "proposed" || now() >= expiryOf(dealing.proposal);
     if (isRecorded || isOver) this.#outgoing.delete(entry);
     // No envelope leaves before the journal has its hash.
-    else if (published.has("accept")) sendShare(connection, message);
+    else if (entry.hasPublished("accept")) sendShare(connection, message);
   }
 }

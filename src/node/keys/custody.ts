@@ -16,7 +16,7 @@ import { ActiveDealings } from "./active-dealings.js";
 import { BackupEnvelopes } from "./backup-envelopes.js";
 import { Dealings } from "./dealings.js";
 import { ErasureState } from "./erasure-state.js";
-import { Erasures, type ErasuresOptions } from "./erasures.js";
+import { Erasures, type DisputedShare, type ErasuresOptions } from "./erasures.js";
 import { GuardChecks } from "./guard-checks.js";
 import { GuardState } from "./guard-state.js";
 import { Guards } from "./guards.js";
@@ -143,7 +143,7 @@ export class Custody {
    * THSM_KEY is read. The directory must pass its changes to `listeners.custody`, which is set when they can be handled.
    */
   static async start(given: CustodyOptions, listeners: { custody?: Custody }): Promise<Custody> {
-    const { dataDir, directory } = given;
+    const { dataDir } = given;
     const [active, state] = [await ActiveDealings.open(dataDir), await ErasureState.open(dataDir)];
     const [guardState, inventory] = [await GuardState.read(dataDir), await Inventory.read(dataDir)];
     const guardChecks = new GuardChecks(guardState, { ...given, inventory });
@@ -159,7 +159,7 @@ export class Custody {
     await custody.#announce();
     await custody.#erasures.start();
     listeners.custody = custody;
-    for (const entry of directory.entries) custody.consider(entry);
+    custody.#considerAll();
     // A key that the history lacks has no entry, and its waits must be discarded.
     for (const key of guardState.keys) custody.#schedule(key);
     await custody.idle();
@@ -170,6 +170,11 @@ export class Custody {
   /** The shares on this disk that do not sign. */
   get kept(): KeptShare[] {
     return this.#erasures.kept;
+  }
+
+  /** Those of them that THSM_KEY does not account for. */
+  get disputed(): readonly DisputedShare[] {
+    return this.#erasures.disputed;
   }
 
   get keptCounts(): ReadonlyMap<string, number> {
@@ -196,7 +201,20 @@ export class Custody {
   applyRoster(): void {
     // The next tick reports a failure.
     this.#announce().catch(() => undefined);
-    for (const entry of this.#options.directory.entries) this.consider(entry);
+    this.#considerAll();
+  }
+
+  /** Leaves out the keys for which THSM_KEY and the disk both show that nothing is due, so that their records stay packed. */
+  #considerAll(): void {
+    const { directory, node } = this.#options;
+    const keys = new Set(this.#erasures.unsettledKeys);
+    for (const { summary } of directory.table.keys)
+      if (!summary.isPlain || summary.awaits.includes(node)) keys.add(summary.keyId);
+    for (const key of keys) this.#considerKey(key);
+  }
+
+  #considerKey(key: string): void {
+    for (const entry of this.#options.directory.entriesOf(key)) this.consider(entry);
   }
 
   /** Call this every second. Its tasks do not wait for each other, because some wait for NATS. It never rejects. */
@@ -311,8 +329,7 @@ export class Custody {
   async #advanceGuard(key: string): Promise<void> {
     if (!(await this.#guards.advance(key))) return;
     // Erasures have waited for the node's guard to match that of THSM_KEY.
-    for (const entry of this.#options.directory.entries)
-      if (entry.life.record.keyId === key) this.consider(entry);
+    this.#considerKey(key);
   }
 
   async #advanceGuards(): Promise<void> {
@@ -348,9 +365,8 @@ export class Custody {
   }
 
   async #resumeKeyLog(): Promise<void> {
-    const { keyLog, directory } = this.#options;
     // Confirmations and erasures have waited for it.
-    if (await keyLog.resume()) for (const entry of directory.entries) this.consider(entry);
+    if (await this.#options.keyLog.resume()) this.#considerAll();
   }
 
   /**

@@ -52,11 +52,11 @@ export class Dealings {
   /** Takes one action for a dealing that is open or in use. Returns whether another may follow. */
   async #act(entry: KeyEntry): Promise<boolean> {
     const { store, active } = this.#options;
-    const { published, binding, dealing } = entry;
+    const { binding, dealing } = entry;
     if (dealing.absent.includes(this.#options.node)) return false;
     if (!store.has(binding)) {
-      if (entry.state !== "proposed" || published.has("reject")) return false;
-      if (published.has("accept")) {
+      if (entry.state !== "proposed" || entry.hasPublished("reject")) return false;
+      if (entry.hasPublished("accept")) {
         const text = "another process accepted a share with this node's identity";
         await this.#events.reject(entry, new HsmError("ERR_CONFLICT", text));
       } else if (this.#intake.isOver(entry)) this.#intake.forget(entry);
@@ -65,17 +65,17 @@ export class Dealings {
       return false;
     }
     if (!active.has(binding.proposal) && !(await store.holds(binding))) {
-      if (entry.state === "proposed" && entry.isAuthorised && !published.has("reject")) {
+      if (entry.state === "proposed" && entry.isAuthorised && !entry.hasPublished("reject")) {
         await this.#events.reject(entry, takenKeyId);
       }
       return false;
     }
     // Published before the key can sign, or after an upgrade.
-    if (entry.record.proposal.zone !== undefined && !published.has("enforce-zone")) {
+    if (entry.record.proposal.zone !== undefined && !entry.hasPublished("enforce-zone")) {
       await this.#events.publish(entry, "enforce-zone");
       return true;
     }
-    if (!published.has("accept")) return await this.#accept(entry);
+    if (!entry.hasPublished("accept")) return await this.#accept(entry);
     if (entry.state === "proposed") await this.#withdrawIfOver(entry);
     // `Erasures` has recorded on disk that the dealing is active, or does so in the step that the activation queued.
     else if (isConfirmable(dealing) && active.has(binding.proposal)) await this.#confirm(entry);
@@ -86,7 +86,7 @@ export class Dealings {
     const { envelopes } = this.#options;
     let envelope: string | undefined;
     if (entry.dealing.protocol === "joint") {
-      if (entry.published.has("reject")) return false;
+      if (entry.hasPublished("reject")) return false;
       try {
         envelope = await envelopes.seal(entry);
       } catch (error) {
@@ -103,7 +103,7 @@ export class Dealings {
    * A confirmation lets the other nodes erase their earlier shares, so the share is first read back from disk.
    */
   async #confirm(entry: KeyEntry): Promise<void> {
-    if (entry.published.has("confirm")) return;
+    if (entry.hasPublished("confirm")) return;
     await this.#requireSecret();
     const { binding, dealing, party } = entry;
     const share = await this.#options.store.load(binding);
@@ -135,7 +135,7 @@ export class Dealings {
    * earlier one prevails.
    */
   async #withdrawIfOver(entry: KeyEntry): Promise<void> {
-    if (!this.#intake.isOver(entry) || entry.published.has("reject")) return;
+    if (!this.#intake.isOver(entry) || entry.hasPublished("reject")) return;
     await this.#options.catchUp();
     if (entry.state !== "proposed") return;
     await this.#events.reject(
@@ -188,7 +188,7 @@ export class Dealings {
       throw new HsmError("ERR_UNKNOWN_KEY", "received a share of an unknown key");
     this.#intake.requireFor(entry, sealed);
     const isOver = entry.state !== "proposed" || this.#intake.isOver(entry);
-    if (isOver || entry.published.has("reject") || store.has(entry.binding)) {
+    if (isOver || entry.hasPublished("reject") || store.has(entry.binding)) {
       // A redelivery after a crash, or an obsolete share. Publish any event that is still due.
       await this.advance(entry);
       return;

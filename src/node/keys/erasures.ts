@@ -53,6 +53,8 @@ export interface ErasuresOptions extends KeyEventPublisherOptions, WaitOptions {
 /** Runs a step after the key's earlier steps. */
 export type KeyQueue = (key: string, step: () => Promise<unknown>) => Promise<void>;
 
+export type DisputedShare = Pick<KeptShare, "key" | "dealing" | "cause">;
+
 export class Erasures {
   readonly #options: ErasuresOptions;
   readonly #enqueue: KeyQueue;
@@ -64,7 +66,12 @@ export class Erasures {
   /** Shares to erase as soon as they are no longer requested and the audit log is intact. */
   readonly #postponed = new Set<KeyEntry>();
   readonly #retiredAtMs = new WeakMap<KeyEntry, number>();
-  readonly #fingerprints = new WeakMap<KeyEntry, string>();
+  /** Of the pending shares. Their records may be packed. */
+  readonly #fingerprints = new WeakMap<KeyEntry, { epoch: number; publicKey: string }>();
+  /** Derived from the kept shares, and discarded when they change. */
+  #tally: { counts: Map<string, number>; disputed: DisputedShare[] } | undefined;
+  /** No delay ends before this value of `countedMs`. */
+  #nextDueMs = 0;
   /** The records of the dealings whose invalid proofs have been logged. */
   readonly #unproven = new WeakSet<object>();
   #countedAtMs: number;
@@ -86,20 +93,46 @@ export class Erasures {
   /** The shares on this disk that do not sign. */
   get kept(): KeptShare[] {
     const recorded = [...this.#pending].map(([entry, erasure]) => this.#describe(entry, erasure));
-    const unrecorded = this.#unrecorded.map(({ key, proposal = "" }): KeptShare => {
-      return { key, dealing: proposal, cause: "unrecorded", id: proposal };
-    });
+    const unrecorded = this.disputed.flatMap((one) =>
+      one.cause === "unrecorded" ? { ...one, id: one.dealing } : [],
+    );
     return [...recorded, ...unrecorded];
   }
 
   /** Cause → how many of `kept` have it. */
   get counts(): ReadonlyMap<string, number> {
+    return this.#tallied.counts;
+  }
+
+  get disputed(): readonly DisputedShare[] {
+    return this.#tallied.disputed;
+  }
+
+  /** The keys whose files differ from those of a key that simply signs, or is simply gone. */
+  get unsettledKeys(): string[] {
+    const { store, state, directory } = this.#options;
+    const missing = [...directory.held.values()].filter(({ binding }) => !store.has(binding));
+    return [
+      ...store.shares.flatMap((share) => (this.#isInUse(share) ? [] : share.key)),
+      ...missing.map(({ binding }) => binding.key),
+      ...state.files.states.keys(),
+    ];
+  }
+
+  get #tallied(): { counts: Map<string, number>; disputed: DisputedShare[] } {
+    if (this.#tally !== undefined) return this.#tally;
     const counts = new Map([
       ["destroyed", 0],
       ["unrecorded", this.#unrecorded.length],
     ]);
-    for (const { cause } of this.#pending.values()) counts.set(cause, (counts.get(cause) ?? 0) + 1);
-    return counts;
+    const disputed = this.#unrecorded.map(({ key, proposal = "" }): DisputedShare => {
+      return { key, dealing: proposal, cause: "unrecorded" };
+    });
+    for (const [{ life, hash }, { cause }] of this.#pending) {
+      counts.set(cause, (counts.get(cause) ?? 0) + 1);
+      if (cause === "contradicted") disputed.push({ key: life.summary.keyId, dealing: hash, cause });
+    }
+    return (this.#tally = { counts, disputed });
   }
 
   /** Call this once THSM_KEY is read, and before the first `handle`. */
@@ -107,7 +140,7 @@ export class Erasures {
     const { store, state, directory, log } = this.#options;
     // Nobody can revive a key that the history lacks, so its delay must not run.
     await state.discardDelays((dealing) => directory.entryOf(dealing) === undefined);
-    this.#unrecorded = await this.#withoutRecord(store.shares);
+    this.#setUnrecorded(await this.#withoutRecord(store.shares));
     for (const { key } of this.#unrecorded)
       log.warn(
         { event: "key-share-without-a-key-on-record", key },
@@ -168,9 +201,10 @@ export class Erasures {
    * the node's receipt lets the key fall back to the earlier shares, which all nodes keep until this one
    * confirms.
    */
-  #hasGivenUp({ binding, dealing, published }: KeyEntry): boolean {
+  #hasGivenUp(entry: KeyEntry): boolean {
+    const { binding, dealing } = entry;
     const { store, active } = this.#options;
-    const isAwaited = dealing.state === "active" && dealing.epoch > 0 && !published.has("confirm");
+    const isAwaited = dealing.state === "active" && dealing.epoch > 0 && !entry.hasPublished("confirm");
     return isAwaited && !store.has(binding) && !active.has(dealing.hash);
   }
 
@@ -222,10 +256,14 @@ export class Erasures {
     return false;
   }
 
-  #isDue({ binding }: KeyEntry, erasure: Erasure): boolean {
-    if (erasure.when !== "after-delay") return erasure.when === "now";
+  #isDue(entry: KeyEntry, erasure: Erasure): boolean {
+    return this.#msLeft(entry, erasure) <= 0;
+  }
+
+  #msLeft({ life, hash }: KeyEntry, erasure: Erasure): number {
+    if (erasure.when !== "after-delay") return erasure.when === "now" ? 0 : Infinity;
     const { state, destroyDelaySeconds } = this.#options;
-    return (state.msLeft(binding.key, binding.proposal, erasure.id) ?? destroyDelaySeconds) <= 0;
+    return state.msLeft(life.summary.keyId, hash, erasure.id) ?? 1000 * destroyDelaySeconds;
   }
 
   async #keep(entry: KeyEntry, erasure: PendingErasure): Promise<void> {
@@ -293,14 +331,14 @@ export class Erasures {
     const { key } = entry.binding;
     this.#setPending(entry, undefined);
     if (!store.has(entry.binding)) {
-      if (entry.published.has("erase")) return;
+      if (entry.hasPublished("erase")) return;
       await onDead(entry);
     } else {
       if (!this.#unrecorded.some((one) => one.key === key && one.proposal === undefined)) {
         this.#setUnrecorded([...this.#unrecorded, { key, proposal: undefined }]);
       }
       // A damaged file may still reveal most of the share.
-      if (entry.published.has("accept")) return;
+      if (entry.hasPublished("accept")) return;
     }
     await this.#reportErased(entry);
   }
@@ -308,8 +346,8 @@ export class Erasures {
   async #reportErased(entry: KeyEntry, hasJustErased = false): Promise<void> {
     // A node that rejected the dealing before it held a share owes no receipt.
     const isGone = entry.isWithdrawn || hasJustErased || this.#hasGivenUp(entry);
-    const isOwed = entry.isDead || (entry.published.has("accept") && isGone);
-    if (!isOwed || entry.published.has("erase")) return;
+    const isOwed = entry.isDead || (entry.hasPublished("accept") && isGone);
+    if (!isOwed || entry.hasPublished("erase")) return;
     const listsShares = hasJointReceipts(entry.life.record, entry.dealing);
     await this.#events.publish(entry, "erase", listsShares ? { holds: this.#held(entry) } : {});
   }
@@ -356,8 +394,12 @@ export class Erasures {
       this.#savedMs = state.countedMs;
       this.#isShown = false;
     }
+    if (state.countedMs < this.#nextDueMs) return;
+    this.#nextDueMs = Infinity;
     for (const [entry, erasure] of this.#pending) {
-      if (this.#isDue(entry, erasure)) this.#handleLater(entry);
+      const msLeft = this.#msLeft(entry, erasure);
+      if (msLeft <= 0) this.#handleLater(entry);
+      this.#nextDueMs = Math.min(this.#nextDueMs, state.countedMs + msLeft);
     }
   }
 
@@ -427,17 +469,22 @@ export class Erasures {
   }
 
   async #withoutRecord(shares: readonly StoredShare[]): Promise<StoredShare[]> {
-    const { directory, store, active } = this.#options;
     const found: StoredShare[] = [];
-    for (const share of shares) {
-      const { key, proposal } = share;
-      const entry = proposal === undefined ? directory.find(key, 0) : directory.entryOf(proposal);
-      const isInUse =
-        entry?.state === "active" && !entry.isRetired && active.has(entry.dealing.hash);
-      const isRecorded = entry !== undefined && (isInUse || (await store.holds(entry.binding)));
-      if (!isRecorded) found.push(share);
+    for (const share of shares.filter((one) => !this.#isInUse(one))) {
+      const entry = this.#entryOf(share);
+      if (entry === undefined || !(await this.#options.store.holds(entry.binding))) found.push(share);
     }
     return found;
+  }
+
+  #isInUse(share: StoredShare): boolean {
+    const entry = this.#entryOf(share);
+    return entry?.state === "active" && !entry.isRetired && this.#options.active.has(entry.hash);
+  }
+
+  #entryOf({ key, proposal }: StoredShare): KeyEntry | undefined {
+    const { directory } = this.#options;
+    return proposal === undefined ? directory.find(key, 0) : directory.entryOf(proposal);
   }
 
   async #forget(key: string): Promise<void> {
@@ -456,15 +503,16 @@ export class Erasures {
   }
 
   #describe(entry: KeyEntry, { when, cause, id }: PendingErasure): KeptShare {
-    const { key, proposal: dealing, epoch } = entry.binding;
-    const publicKey =
-      this.#fingerprints.get(entry) ??
-      digestOf("sha256", publicKeyDer(publicNumbersOf(entry.key())), "hex");
-    this.#fingerprints.set(entry, publicKey);
+    const [{ keyId: key, label }, dealing] = [entry.life.summary, entry.hash];
+    const known = this.#fingerprints.get(entry) ?? {
+      epoch: entry.dealing.epoch,
+      publicKey: digestOf("sha256", publicKeyDer(publicNumbersOf(entry.key())), "hex"),
+    };
+    this.#fingerprints.set(entry, known);
     const msLeft =
       when === "after-delay" ? this.#options.state.msLeft(key, dealing, id) : undefined;
     const left = msLeft === undefined ? {} : { secondsLeft: Math.max(0, Math.ceil(msLeft / 1000)) };
-    return { key, dealing, cause, id, label: entry.record.label, epoch, publicKey, ...left };
+    return { key, dealing, cause, id, label, ...known, ...left };
   }
 
   #handleLater(entry: KeyEntry): void {
@@ -473,12 +521,13 @@ export class Erasures {
 
   #setPending(entry: KeyEntry, erasure: PendingErasure | undefined): void {
     if (erasure !== undefined) this.#pending.set(entry, erasure);
-    else if (!this.#pending.delete(entry)) return;
-    this.#isShown = false;
+    else if (this.#pending.delete(entry)) this.#fingerprints.delete(entry);
+    else return;
+    [this.#isShown, this.#tally, this.#nextDueMs] = [false, undefined, 0];
   }
 
   #setUnrecorded(shares: readonly StoredShare[]): void {
     this.#unrecorded = shares;
-    this.#isShown = false;
+    [this.#isShown, this.#tally] = [false, undefined];
   }
 }

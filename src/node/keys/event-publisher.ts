@@ -36,8 +36,6 @@ export class KeyEventPublisher {
     const kind = (["joint", "refresh", "redeal"] as const).find((one) => kinds.includes(one));
     const type = wireName(kind ?? "generation", step);
     await this.#append(keyId, dealing.hash, { type, ...fields }, entry.party);
-    // A journaled event counts as published, although it is read back from the stream only later.
-    entry.published.add(step);
   }
 
   /** As `publish`, for a step of the redeal or refresh request with this hash. */

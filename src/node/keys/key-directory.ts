@@ -4,133 +4,22 @@
  */
 import { HsmError, type HsmErrorCode } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { isBlank, type DealingRecord, type PartyStep } from "../../keys/dealing.js";
-import { thresholdKeyOf } from "../../keys/group-key.js";
+import { holderNames, type PartyStep } from "../../keys/dealing.js";
 import { mistakesForSessionKey } from "../../keys/destruction.js";
-import {
-  dealingsOf,
-  dealingWith,
-  isDead,
-  recordIn,
-  type KeyRecord,
-  type KeyState,
-} from "../../keys/key-record.js";
+import { dealingsOf, dealingWith, isDead, type KeyRecord } from "../../keys/key-record.js";
+import type { KeyGroup, StoredKey } from "../../keys/key-table.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
-import { ecdsaCurveOf } from "../../scheme/ecdsa/curves.js";
-import { usesReference } from "../signing/protection-warnings.js";
-import type { ThresholdKey } from "../../scheme/index.js";
+import { addHash, hasHash, type PackedHashes } from "../../keys/packed-hashes.js";
+import type { RosterTracker } from "../../keys/roster-tracker.js";
 import type { SignedMessage, StoredMessage, verifyMessage } from "../../streams/envelope.js";
 import type { NodeSettings } from "../../streams/erasures.js";
 import { isKeyEventType, isStep, kindOf, stepOf, type KeyEvent } from "../../streams/keys.js";
 import { readKeyEvent } from "../../streams/open.js";
 import { parseSubject, streamNames } from "../../streams/subjects.js";
-import { unmetRequirement } from "../../streams/capabilities.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
-import type { ShareBinding } from "./key-store.js";
-import type { RosterTracker } from "../../keys/roster-tracker.js";
+import { KeyEntry, type EntryContext } from "./key-entry.js";
 
-/**
- * A key's current record, shared by all its entries. After years of refreshes, they are too many to update
- * singly.
- */
-interface SharedKeyRecord {
-  record: KeyRecord;
-}
-
-/** One dealing of a key, and this node's part in it. */
-export class KeyEntry {
-  readonly life: SharedKeyRecord;
-  dealing: DealingRecord;
-  /** This node's party index, counted from 1, or 0 if it is not a party. A blank proposal has no shares, and so no parties. */
-  readonly party: number;
-  /**
-   * The events that this node has published for the dealing, including those that are only journaled so far.
-   */
-  readonly published: Set<PartyStep> = new Set<PartyStep>();
-  /** When a client last requested a signature with this dealing, by the monotonic clock. */
-  lastRequestMs: number = -Infinity;
-  #key: ThresholdKey | undefined;
-  readonly #requiresConstantTime: boolean;
-
-  constructor(
-    life: SharedKeyRecord,
-    dealing: DealingRecord,
-    node: string,
-    requiresConstantTime = false,
-  ) {
-    this.#requiresConstantTime = requiresConstantTime;
-    this.life = life;
-    this.dealing = dealing;
-    this.party = isBlank(dealing.proposal) ? 0 : dealing.parties.indexOf(node) + 1;
-  }
-
-  /** The key as this dealing's parties see it. */
-  get record(): KeyRecord {
-    return recordIn(this.life.record, this.dealing);
-  }
-
-  get state(): KeyState {
-    return this.record.state;
-  }
-
-  /**
-   * Whether the proposer was a client of the token. If the client has since been removed, this node's
-   * acceptance shows that it was authorised at the time.
-   */
-  get isAuthorised(): boolean {
-    return this.record.isAuthorised || this.published.has("accept");
-  }
-
-  /**
-   * Whether the shares are to be erased, either with the key or because a later dealing has replaced this one.
-   */
-  get isDead(): boolean {
-    return isDead(this.record) || this.isRetired;
-  }
-
-  /** The key signs with the shares of a later dealing. */
-  get isRetired(): boolean {
-    return this.dealing.state === "retired";
-  }
-
-  /** THSM_KEY records this node's rejection, so no activation can rely on its share. */
-  get isWithdrawn(): boolean {
-    return this.dealing.rejected.has(this.party);
-  }
-
-  /** The node's settings forbid the only arithmetic that this machine has for the key. */
-  get isVariableTime(): boolean {
-    const { algorithm } = this.dealing.proposal;
-    return (
-      this.#requiresConstantTime &&
-      ecdsaCurveOf(algorithm) !== undefined &&
-      usesReference(algorithm)
-    );
-  }
-
-  /** Why this node must not take or use a share of this dealing. Undefined if it may. */
-  get unsupported(): string | undefined {
-    if (this.isVariableTime)
-      return "this node has no constant-time arithmetic for ECDSA, and requireConstantTime is set: install a build for its machine";
-    return unmetRequirement(this.dealing.requires);
-  }
-
-  /** What this node's share is bound to, at rest and in transit. */
-  get binding(): ShareBinding {
-    const { keyId: key, dealing } = this.record;
-    return { key, epoch: dealing.epoch, party: this.party, proposal: dealing.hash };
-  }
-
-  /**
-   * The validated public values of the dealing. They are parsed lazily, so that unused keys do not slow the
-   * start.
-   * @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_UNSUPPORTED_MECHANISM`
-   */
-  key(): ThresholdKey {
-    this.#key ??= thresholdKeyOf(this.record.proposal);
-    return this.#key;
-  }
-}
+export type { KeyEntry };
 
 export interface KeyDirectoryOptions {
   readonly cluster: Cluster;
@@ -138,6 +27,8 @@ export interface KeyDirectoryOptions {
   readonly ignored: IgnoredMessages;
   readonly requireConstantTime?: boolean;
   readonly verify?: typeof verifyMessage;
+  /** @see KeyTrackerOptions.capacity */
+  readonly capacity?: number | undefined;
   /** Called after each event that changed an entry, or a request to replace its shares, in stream order. */
   readonly onChange: (entry: KeyEntry) => void;
   /**
@@ -150,17 +41,17 @@ export interface KeyDirectoryOptions {
   readonly onSpared?: (key: string, client: string) => void;
 }
 
-type NodeKeyEvent = Extract<KeyEvent, { node: string }>;
-
 /** What the directory knows from THSM_KEY alone, as plain data. */
 export interface DirectoryState {
   readonly keys: TrackerState;
-  readonly ownEvents: Map<string, NodeKeyEvent[]>;
+  readonly steps: PackedHashes;
   readonly lastOwn: StoredMessage | undefined;
   readonly last: StoredMessage | undefined;
 }
 
 const reportEveryMs = 60_000;
+/** A request has long been answered or refused after this time. */
+const recentMs = 10_000;
 
 export class KeyDirectory {
   readonly #options: KeyDirectoryOptions;
@@ -168,16 +59,14 @@ export class KeyDirectory {
   /** By dealing: the hash of its proposal. */
   readonly #entries = new Map<string, KeyEntry>();
   /** By key id. */
-  readonly #shared = new Map<string, SharedKeyRecord>();
-  /** The redeal steps and receipts that this node has published, as `hash type`. */
-  readonly #steps = new Set<string>();
-  /**
-   * The stored events behind `#steps` and `KeyEntry.published`, by the hash that they name. A snapshot must not hold
-   * the events that are only journaled: if the broker loses one, the next start has to publish it again.
-   */
-  #ownEvents = new Map<string, NodeKeyEvent[]>();
+  readonly #held = new Map<string, KeyEntry>();
+  readonly #context: EntryContext;
+  /** This node's steps that THSM_KEY has stored: see `stepName`. */
+  #steps: PackedHashes = new Map();
+  /** Its steps that are only journaled. A snapshot must not hold them: if the broker loses one, the next start publishes it again. */
+  readonly #unstored = new Set<string>();
   /** Hashes of the messages that this process has journaled, or found unpublished at its start. */
-  readonly #journaled = new Set<string>();
+  readonly #journaled: PackedHashes = new Map();
   #isCaughtUp = false;
   readonly #spared = new Set<string>();
   #reportedMs = -Infinity;
@@ -187,15 +76,16 @@ export class KeyDirectory {
 
   constructor(options: KeyDirectoryOptions) {
     this.#options = options;
+    const { node, requireConstantTime, verify, capacity } = options;
+    const hasPublished = this.hasPublished.bind(this);
+    this.#context = { node, requireConstantTime, requested: new Set(), hasPublished };
     this.#lives = new KeyTracker(options.cluster, {
-      verify: options.verify,
-      needs: (type, node) => isNeeded(type, node === options.node),
-      onPruned: ({ hash }) => {
-        this.#entries.delete(hash);
-        this.#ownEvents.delete(hash);
-      },
-      onRejudged: (record) => {
-        this.#update(record);
+      verify,
+      capacity,
+      shrinksErased: true,
+      needs: (type, sender) => isNeeded(type, sender === node),
+      onRejudged: (record, before) => {
+        this.#update(record, before);
         for (const entry of this.#entriesOf(record)) options.onChange(entry);
       },
     });
@@ -204,26 +94,27 @@ export class KeyDirectory {
   /** @see KeyTracker.snapshot */
   snapshot(): DirectoryState | undefined {
     const keys = this.#lives.snapshot();
-    return keys && { keys, ownEvents: this.#ownEvents, lastOwn: this.#lastOwn, last: this.#last };
+    return keys && { keys, steps: this.#steps, lastOwn: this.#lastOwn, last: this.#last };
   }
 
-  /** Call this before the first event. It calls no listener. */
-  restore({ keys, ownEvents, lastOwn, last }: DirectoryState): void {
-    this.#lives.restore(keys);
-    [this.#ownEvents, this.#lastOwn, this.#last] = [ownEvents, lastOwn, last];
+  /** As `KeyTracker.restore`. It calls no listener. */
+  restore({ keys, steps, lastOwn, last }: DirectoryState): boolean {
+    if (!this.#lives.restore(keys)) return false;
+    [this.#steps, this.#lastOwn, this.#last] = [steps, lastOwn, last];
     this.#ownSettings = this.#lives.settingsOf(this.#options.node);
-    for (const record of this.#lives.all()) this.#update(record);
-    for (const event of [...ownEvents.values()].flat()) this.#remember(event);
+    for (const key of this.table.keys) this.#index(key);
+    return true;
   }
 
   /** The entry for the key's current dealing, or for the dealing of `epoch`. */
   find(key: string, epoch?: number): KeyEntry | undefined {
-    const record = this.#lives.get(key);
-    if (record === undefined) return undefined;
-    const { dealing, others } = record;
-    const isCurrent = epoch === undefined || epoch === dealing.epoch;
-    const wanted = isCurrent ? dealing : others.find((one) => one.epoch === epoch);
-    return wanted === undefined ? undefined : this.#entries.get(wanted.hash);
+    const stored = this.table.get(key);
+    if (stored === undefined) return undefined;
+    const isCurrent = epoch === undefined || epoch === stored.group.outline.dealing.epoch;
+    const hash = isCurrent
+      ? stored.summary.dealings[0]
+      : stored.record.others.find((one) => one.epoch === epoch)?.hash;
+    return this.#entries.get(hash ?? "");
   }
 
   entryOf(dealing: string): KeyEntry | undefined {
@@ -239,18 +130,31 @@ export class KeyDirectory {
     return this.#ownSettings;
   }
 
-  /** One for each dealing of each key. */
-  get entries(): Iterable<KeyEntry> {
-    return this.#entries.values();
+  /** One for each dealing of the key, by epoch. */
+  entriesOf(key: string): KeyEntry[] {
+    const record = this.#lives.get(key);
+    const dealings = record === undefined ? [] : dealingsOf(record);
+    return dealings.flatMap(({ hash }) => this.#entries.get(hash) ?? []);
   }
 
-  get records(): Iterable<KeyRecord> {
-    return this.#lives.all();
+  get table(): KeyTracker["table"] {
+    return this.#lives.table;
   }
 
-  /** Whether this node has published this step for the redeal request, statement event or cause of erasure with this hash. */
-  hasPublished(step: KeyEvent["type"], hash: string): boolean {
-    return this.#steps.has(`${hash} ${step}`);
+  /** By key id: the dealings that sign now, and of which THSM_KEY lists this node as a holder. */
+  get held(): ReadonlyMap<string, KeyEntry> {
+    return this.#held;
+  }
+
+  get recentlyRequested(): ReadonlySet<KeyEntry> {
+    const [{ requested }, sinceMs] = [this.#context, performance.now() - recentMs];
+    for (const entry of requested) if (entry.lastRequestMs < sinceMs) requested.delete(entry);
+    return requested;
+  }
+
+  /** Whether this node has published this step for the dealing, redeal request, statement event or cause of erasure with this hash. */
+  hasPublished(step: KeyEvent["type"] | PartyStep, hash: string): boolean {
+    return this.#unstored.has(hash + step) || hasHash(this.#steps, hash + step);
   }
 
   /** This node's newest message on THSM_KEY. */
@@ -263,11 +167,11 @@ export class KeyDirectory {
     return this.#last;
   }
 
-  /** Active keys whose current dealing includes this node. */
-  get active(): KeyRecord[] {
-    const { node } = this.#options;
-    return [...this.#lives.all()].filter(
-      ({ state, dealing }) => state === "active" && dealing.parties.includes(node),
+  /** The outlines of the active keys whose current dealing includes this node, and how many keys have each. */
+  get active(): KeyGroup[] {
+    return [...this.table.groups].filter(
+      ({ outline: { state, dealing } }) =>
+        state === "active" && dealing.parties.includes(this.#options.node),
     );
   }
 
@@ -287,9 +191,9 @@ export class KeyDirectory {
    */
   noteJournaled(message: SignedMessage): void {
     if (message.stream !== streamNames.keys) return;
-    this.#journaled.add(message.hash);
+    addHash(this.#journaled, message.hash);
     const event = readKeyEvent(message);
-    if (event !== undefined) this.#remember(event);
+    if (event !== undefined) this.#remember(event, false);
   }
 
   /**
@@ -300,24 +204,14 @@ export class KeyDirectory {
     this.#isCaughtUp = true;
   }
 
-  #remember(event: KeyEvent): void {
-    if ("party" in event) this.#entries.get(event.proposal)?.published.add(stepOf(event));
-    else if ((kindOf(event) === "redeal" && "node" in event) || isStep(event, "receipt")) {
-      this.#steps.add(`${event.proposal} ${event.type}`);
-    } else if (isStep(event, "retain")) {
-      this.#steps.add(`${event.id} ${event.type}`);
-    } else if (event.type === "node-settings" && event.n > (this.#ownSettings?.n ?? -1)) {
+  #remember(event: KeyEvent, isStored: boolean): void {
+    if (event.type === "node-settings" && event.n > (this.#ownSettings?.n ?? -1))
       this.#ownSettings = event;
-    }
-  }
-
-  #noteStored(event: NodeKeyEvent): void {
-    // A restart ends an attempt, so its steps need not be remembered.
-    if (["refresh", "joint"].includes(kindOf(event)) && !("party" in event)) return;
-    // Anyone can store an event again.
-    const { proposal, type, n } = event;
-    const others = this.#ownEvents.get(proposal)?.filter((one) => one.n !== n || one.type !== type);
-    this.#ownEvents.set(proposal, [...(others ?? []), event]);
+    const step = stepName(event);
+    if (step === undefined) return;
+    if (isStored) addHash(this.#steps, step);
+    if (hasHash(this.#steps, step)) this.#unstored.delete(step);
+    else this.#unstored.add(step);
   }
 
   #apply(message: StoredMessage): void {
@@ -330,7 +224,7 @@ export class KeyDirectory {
     const isOwn = "node" in event && event.node === node;
     // Even if the rules reject the event, because the hash chain continues from it.
     if (isOwn) this.#lastOwn = message;
-    if (isOwn && this.#isCaughtUp && !this.#journaled.has(message.hash)) onCopy?.(event);
+    if (isOwn && this.#isCaughtUp && !hasHash(this.#journaled, message.hash)) onCopy?.(event);
     const unknown = ("parties" in event ? event.parties : []).find(
       (name) => this.#options.cluster.find("node", name) === undefined,
     );
@@ -338,11 +232,11 @@ export class KeyDirectory {
       this.#reportUnknownMember(
         `${event.type} of key ${event.key} names the unknown node ${unknown}`,
       );
+    const before = this.#lives.get(event.key);
     const { record } = this.#lives.take(event, message.hash);
-    if (isOwn) this.#remember(event);
+    if (isOwn) this.#remember(event, true);
     if (record === undefined) return;
-    if (isOwn) this.#noteStored(event);
-    const changed = this.#update(record);
+    const changed = this.#update(record, before);
     if (event.type === "destroyed" && mistakesForSessionKey(record, event)) this.#spare(event);
     if (event.type === "proposed" && !record.isAuthorised) {
       this.#ignore("ERR_UNKNOWN_SENDER", `${event.client} has no token ${event.token}`);
@@ -354,31 +248,37 @@ export class KeyDirectory {
   }
 
   /** Returns the entries that are new or whose state has changed. */
-  #update(record: KeyRecord): KeyEntry[] {
-    const life = this.#shared.get(record.keyId) ?? { record };
-    this.#shared.set(record.keyId, life);
-    life.record = record;
-    // A joint generation has replaced the blank proposal.
-    if (dealingWith(record, record.hash) === undefined) this.#entries.delete(record.hash);
-    const changed: KeyEntry[] = [];
-    for (const dealing of dealingsOf(record)) {
-      const known = this.#entries.get(dealing.hash);
-      if (known?.dealing === dealing) continue;
-      const { node, requireConstantTime } = this.#options;
-      const entry = known ?? new KeyEntry(life, dealing, node, requireConstantTime);
-      if (known?.dealing.state !== dealing.state) changed.push(entry);
-      entry.dealing = dealing;
-      this.#entries.set(dealing.hash, entry);
+  #update(record: KeyRecord, before: KeyRecord | undefined): KeyEntry[] {
+    // They are pruned, or a joint generation has replaced the blank proposal.
+    for (const dealing of before === undefined ? [] : dealingsOf(before)) {
+      const entry = this.#entries.get(dealing.hash);
+      if (entry === undefined || dealingWith(record, dealing.hash) !== undefined) continue;
+      entry.forgotten = dealing;
+      this.#entries.delete(dealing.hash);
     }
-    return changed;
+    const stored = this.table.get(record.keyId);
+    if (stored !== undefined) this.#index(stored);
+    return dealingsOf(record)
+      .filter(({ hash, state }) => state !== (before && dealingWith(before, hash)?.state))
+      .flatMap(({ hash }) => this.#entries.get(hash) ?? []);
+  }
+
+  #index(key: StoredKey): void {
+    const { keyId, state, dealings } = key.summary;
+    for (const hash of dealings)
+      if (!this.#entries.has(hash)) this.#entries.set(hash, new KeyEntry(key, hash, this.#context));
+    const isHeld =
+      state === "active" && holderNames(key.group.outline.dealing).includes(this.#options.node);
+    const entry = isHeld ? this.find(keyId) : undefined;
+    if (entry === undefined) this.#held.delete(keyId);
+    else this.#held.set(keyId, entry);
   }
 
   /** Omits replaced dealings whose erasure this node has already reported. */
   #entriesOf(record: KeyRecord): KeyEntry[] {
-    return dealingsOf(record)
-      .map(({ hash }) => this.#entries.get(hash))
-      .filter((entry) => entry !== undefined)
-      .filter((entry) => isDead(record) || !entry.isRetired || !entry.published.has("erase"));
+    return this.entriesOf(record.keyId).filter(
+      (entry) => isDead(record) || !entry.isRetired || !entry.hasPublished("erase"),
+    );
   }
 
   #ignore(code: HsmErrorCode, why: string): void {
@@ -399,6 +299,14 @@ export class KeyDirectory {
     this.#reportedMs = performance.now();
     this.#options.onUnknownMember?.(reason);
   }
+}
+
+/** The hash that the event names, followed by its step. A restart ends an attempt, so the steps of one have no name. */
+function stepName(event: KeyEvent): string | undefined {
+  if ("party" in event) return event.proposal + stepOf(event);
+  if (isStep(event, "retain")) return event.id + event.type;
+  const isKept = (kindOf(event) === "redeal" && "node" in event) || isStep(event, "receipt");
+  return isKept ? event.proposal + event.type : undefined;
 }
 
 /** Skips the nodes' events that no rule depends on, except those that this node must remember having published. */

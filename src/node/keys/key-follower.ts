@@ -62,11 +62,9 @@ export function nodeProjection({
       return state && { directory: state, logBytes };
     },
     async restore(state, seq) {
-      if (!(await keyLog.loadAfter(state.logBytes, seq))) return false;
-      directory.restore(state.directory);
-      return true;
+      return (await keyLog.loadAfter(state.logBytes, seq)) && directory.restore(state.directory);
     },
     startOver: () => keyLog.load(),
-    checker: () => keyLog.checker(cluster),
+    isIntact: (messages) => keyLog.holds(cluster, messages),
   };
 }

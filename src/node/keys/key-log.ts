@@ -17,9 +17,11 @@ import {
   type SignedMessage,
   type StoredMessage,
 } from "../../streams/envelope.js";
-import { keyLogName, readKeyLog } from "../../streams/key-log.js";
+import { keyLogName, offsetBefore, readKeyLog } from "../../streams/key-log.js";
 import { parseJson } from "../../validation/validate.js";
 
+/** A node that was away for long has more lines to write than a string can hold. */
+const linesPerWrite = 4096;
 const inDoubt = new HsmError(
   "ERR_JOURNAL",
   "the node does not write its key log until it has confirmed that the audit log is unaltered",
@@ -30,9 +32,11 @@ export class KeyLog {
   isHistoryIntact: () => boolean = () => true;
   readonly #path: string;
   readonly #log: Logger;
-  readonly #verified = new Set<string>();
-  /** The newest history in the log, by sequence number. */
-  readonly #history: (string | undefined)[] = [];
+  /** By sequence number: the newest history in the log, after the message that was last added. */
+  readonly #history = new Map<number, string>();
+  #lastSeq = 0;
+  /** The message that was last added, if it is verified. */
+  #verified = "";
   readonly #unwritten: string[] = [];
   /** The file's length after the last complete write. Undefined until the first write of this process. */
   #size: number | undefined;
@@ -91,14 +95,28 @@ export class KeyLog {
   }
 
   /**
-   * Reads the whole file again. The result tells whether it holds a message that was added before, if it should.
+   * Whether the file has each of these consecutive messages of the stream, if it should.
    * @throws HsmError `ERR_JOURNAL`
    */
-  async checker(cluster: Cluster): Promise<(message: StoredMessage) => boolean> {
+  async holds(cluster: Cluster, messages: readonly StoredMessage[]): Promise<boolean> {
     await this.sync();
-    const onDisk = await new KeyLog(dirname(this.#path), this.#log).load();
-    return (message) =>
-      onDisk.#history[message.seq] === nameOf(message) || !isSignedJson(cluster, message);
+    const lacking = new Map(messages.map((one) => [one.seq, one]));
+    const lastSeq = messages.at(-1)?.seq ?? 0;
+    const isComplete = (): boolean => ![...lacking.values()].some((one) => isSignedJson(cluster, one));
+    try {
+      // The search may miss in a file that has several histories.
+      for (const start of [await offsetBefore(this.#path, messages[0]?.seq ?? 0), 0]) {
+        for await (const message of readKeyLog(this.#path, start)) {
+          if (message === undefined) continue;
+          const wanted = lacking.get(message.seq);
+          if (wanted !== undefined && nameOf(wanted) === nameOf(message)) lacking.delete(message.seq);
+          if (message.seq >= lastSeq && isComplete()) return true;
+        }
+      }
+    } catch {
+      // The next start reports the failure.
+    }
+    return isComplete();
   }
 
   /** Why the file cannot be written. Undefined while it can, and while writing only waits for an intact history. */
@@ -106,16 +124,19 @@ export class KeyLog {
     return this.#failure === inDoubt ? undefined : this.#failure?.message;
   }
 
-  /** As `verifyMessage`, but skips the arithmetic for a message that is in the log. */
+  /** As `verifyMessage`, but skips the arithmetic for the message that was last added. */
   readonly verify: typeof verifyMessage = (cluster, message) =>
-    (this.#verified.has(nameOf(message)) ? claimedSender : verifyMessage)(cluster, message);
+    (this.#verified === nameOf(message) ? claimedSender : verifyMessage)(cluster, message);
 
   /** Takes the next message of the stream, and starts to write it. Skips junk. */
   add(cluster: Cluster, message: StoredMessage): void {
     const name = nameOf(message);
-    if (this.#history[message.seq] === name) return;
-    if (!this.#verified.has(name) && !isSignedJson(cluster, message)) return;
-    this.#remember(message);
+    const isLogged = this.#history.get(message.seq) === name;
+    if (!isLogged && !isSignedJson(cluster, message)) return;
+    this.#verified = name;
+    this.#history.delete(message.seq);
+    if (isLogged) return;
+    this.#history.clear();
     this.#unwritten.push(formatEntry({ seq: message.seq, message }));
     this.#added++;
     this.sync().catch(() => undefined);
@@ -154,9 +175,9 @@ export class KeyLog {
       return;
     }
     const hasFailed = this.#failure !== undefined && this.#failure !== inDoubt;
-    const count = this.#unwritten.length;
+    const lines = this.#unwritten.slice(0, linesPerWrite);
     try {
-      await this.#append(this.#unwritten.join(""));
+      await this.#append(lines.join(""));
     } catch (cause) {
       const text = `cannot write ${this.#path}: ${reasonOf(cause)}; until this is fixed, the node does not confirm refreshes or redeals and does not erase shares of recorded keys`;
       if (!hasFailed)
@@ -170,7 +191,7 @@ export class KeyLog {
     if (hasFailed)
       this.#log.info({ event: "the-key-log-is-written-again" }, "the key log is writable again");
     this.#failure = undefined;
-    this.#unwritten.splice(0, count);
+    this.#unwritten.splice(0, lines.length);
     this.#synced = this.#added - this.#unwritten.length;
   }
 
@@ -194,10 +215,10 @@ export class KeyLog {
   }
 
   #remember(message: StoredMessage): void {
-    const name = nameOf(message);
-    this.#verified.add(name);
-    this.#history.length = Math.min(this.#history.length, message.seq);
-    this.#history[message.seq] = name;
+    if (message.seq <= this.#lastSeq)
+      for (const seq of this.#history.keys()) if (seq >= message.seq) this.#history.delete(seq);
+    this.#history.set(message.seq, nameOf(message));
+    this.#lastSeq = message.seq;
   }
 }
 

@@ -41,6 +41,7 @@ export class Rosters {
   #due = new Map<string, number>();
   /** How many of the rosters were compared with the console. */
   #compared = 0;
+  #warnings: { after?: unknown; byRoster: Map<string, string[]> } = { byRoster: new Map() };
   #isBusy = false;
   #lastError = "";
 
@@ -158,10 +159,9 @@ export class Rosters {
 
   #shown(roster: Roster, open: readonly [Roster, OpenProposal][]): ShownProposal[] {
     const { cluster, directory, node } = this.#options;
-    const keys = [...directory.records].filter(({ state }) => state === "active");
     // A replacement stays on the console until the keys have moved, because a resharing may need more approvals than it had.
     const unfinished = new Set(
-      directory.active.flatMap((one) => successionOf(cluster, one)?.rosters ?? []),
+      directory.active.flatMap(({ outline }) => successionOf(cluster, outline)?.rosters ?? []),
     );
     const late = cluster.rosters.flatMap((before, index) => {
       const next = cluster.rosters[index + 1];
@@ -176,12 +176,24 @@ export class Rosters {
     const proposed = open.map(([next, { operator, approvals }]) =>
       Object.assign(this.#describe(roster, next), {
         operator,
-        warnings: warningsOn(cluster, next, keys),
+        warnings: this.#warningsOn(next),
         approved: [...approvals.keys()],
         isDone: this.#approved.has(next.hash) && approvals.has(node),
       }),
     );
     return [...late, ...proposed];
+  }
+
+  /** They name keys, so they are renewed after each event, but not on every tick. */
+  #warningsOn(next: Roster): string[] {
+    const { cluster, directory } = this.#options;
+    if (this.#warnings.after !== directory.last)
+      this.#warnings = { after: directory.last, byRoster: new Map() };
+    const { byRoster } = this.#warnings;
+    const keys = (): KeyRecord[] => directory.table.outlines().filter((one) => one.state === "active");
+    const warnings = byRoster.get(next.hash) ?? warningsOn(cluster, next, keys());
+    byRoster.set(next.hash, warnings);
+    return warnings;
   }
 
   #describe(before: Roster, next: Roster): Omit<ShownProposal, "warnings" | "approved" | "isDone"> {

@@ -1,22 +1,21 @@
 /**
  * @module Verifies this node's share files at start and while it runs, so that damage shows before the next restart.
- * It only reads and reports: no finding changes what the node signs or erases.
+ * Each pass does a bounded amount of work, and continues where the last one ended. It only reads and reports: no finding changes what the node signs or erases.
  */
 import { describeError } from "../../errors.js";
-import { holderNames } from "../../keys/dealing.js";
 import type { Logger } from "../../log.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { KeyStore } from "./key-store.js";
 
 /** A file is read again when its metadata changes, and after this time in case the disk has changed it silently. */
 const rereadMs = 600_000;
-/** A pass decrypts at most this many unchanged files, to spread the work over many passes. */
-const maxRereads = 16;
+/** A pass decrypts this many unchanged files, and looks at the metadata of that many. */
+const rereadsPerPass = 16;
+const stampsPerPass = 200;
 const filesAtOnce = 8;
 
 export interface ShareWatchOptions {
-  readonly node: string;
-  readonly directory: Pick<KeyDirectory, "active" | "entryOf">;
+  readonly directory: Pick<KeyDirectory, "held">;
   readonly store: Pick<KeyStore, "has" | "load" | "stampOf" | "secretFault">;
   /** Whether the node still signs with a copy of the share in memory. */
   readonly isLoaded: (entry: KeyEntry) => boolean;
@@ -25,8 +24,8 @@ export interface ShareWatchOptions {
 
 interface FileCheck {
   readonly stamp: string;
+  /** When it was last decrypted. */
   readonly atMs: number;
-  readonly isDamaged: boolean;
 }
 
 export class ShareWatch {
@@ -34,52 +33,61 @@ export class ShareWatch {
   secretFault: string | undefined;
   readonly #options: ShareWatchOptions;
   readonly #checks = new WeakMap<KeyEntry, FileCheck>();
-  #next = 0;
+  readonly #damaged = new Set<KeyEntry>();
+  readonly #toReread: Rotation;
+  readonly #toStamp: Rotation;
+  readonly #toRepair = rotation(this.#damaged);
   #checking: Promise<void> | undefined;
 
   constructor(options: ShareWatchOptions) {
     this.#options = options;
+    this.#toReread = rotation(options.directory.held);
+    this.#toStamp = rotation(options.directory.held);
   }
 
-  /** The dealings that sign now, and of which THSM_KEY lists this node as a holder. */
-  get held(): KeyEntry[] {
-    const { node, directory } = this.#options;
-    return directory.active.flatMap(({ dealing }) =>
-      holderNames(dealing).includes(node) ? (directory.entryOf(dealing.hash) ?? []) : [],
-    );
+  get damaged(): ReadonlySet<KeyEntry> {
+    return this.#damaged;
   }
 
-  isDamaged(entry: KeyEntry): boolean {
-    return this.#checks.get(entry)?.isDamaged === true;
+  /** Checks the next shares in turn. Joins a pass that is in progress. Never rejects. */
+  check(rereads: number = rereadsPerPass): Promise<void> {
+    return (this.#checking ??= this.#pass(rereads).finally(() => (this.#checking = undefined)));
   }
 
-  /** Checks the next `count` shares in turn. Joins a pass that is in progress. Never rejects. */
-  check(count: number = Infinity): Promise<void> {
-    return (this.#checking ??= this.#pass(count).finally(() => (this.#checking = undefined)));
-  }
-
-  async #pass(count: number): Promise<void> {
-    const { held } = this;
-    const start = this.#next < held.length ? this.#next : 0;
-    const due = [...held.slice(start), ...held.slice(0, start)].slice(0, count);
-    this.#next = (start + due.length) % Math.max(1, held.length);
-    this.secretFault = await this.#options.store.secretFault();
-    const budget = { rereads: maxRereads };
-    for (let at = 0; at < due.length; at += filesAtOnce) {
-      await Promise.all(due.slice(at, at + filesAtOnce).map((one) => this.#verify(one, budget)));
+  async #pass(rereads: number): Promise<void> {
+    const { store, directory } = this.#options;
+    this.secretFault = await store.secretFault();
+    for (const entry of this.#damaged)
+      if (directory.held.get(entry.life.summary.keyId) !== entry) this.#damaged.delete(entry);
+    // A damaged share is tried more often, because the cause may lie outside the file.
+    let hasNews = await this.#verifyAll([...this.#toRepair(rereadsPerPass), ...this.#toReread(rereads)], true);
+    // An accident seldom affects only the files whose turn it is.
+    for (let left = directory.held.size; left > 0; left -= stampsPerPass) {
+      hasNews = (await this.#verifyAll(this.#toStamp(stampsPerPass), false)) || hasNews;
+      if (!hasNews) return;
     }
   }
 
-  async #verify(entry: KeyEntry, budget: { rereads: number }): Promise<void> {
+  /** Returns whether a share has become damaged or readable. */
+  async #verifyAll(entries: readonly KeyEntry[], mayReread: boolean): Promise<boolean> {
+    const [due, news] = [[...new Set(entries)], [false]];
+    for (let at = 0; at < due.length; at += filesAtOnce) {
+      const some = due.slice(at, at + filesAtOnce);
+      news.push(...(await Promise.all(some.map((one) => this.#verify(one, mayReread)))));
+    }
+    return news.includes(true);
+  }
+
+  async #verify(entry: KeyEntry, mayReread: boolean): Promise<boolean> {
     const { store, log, isLoaded } = this.#options;
     const { binding } = entry;
-    const before = this.#checks.get(entry);
     const stamp = await store.stampOf(binding);
-    if (before?.stamp === stamp) {
-      // A damaged share is tried more often, because the cause may lie outside the file.
-      const isDue = before.isDamaged || performance.now() - before.atMs > rereadMs;
-      if (!isDue || budget.rereads-- <= 0) return;
-    }
+    const before = this.#checks.get(entry) ?? { stamp, atMs: -Infinity };
+    this.#checks.set(entry, before);
+    const wasDamaged = this.#damaged.has(entry);
+    const isDue = wasDamaged || performance.now() - before.atMs > rereadMs;
+    const isNewlyGone = stamp === "" && !wasDamaged;
+    if (before.stamp === stamp && !isNewlyGone && !(isDue && mayReread)) return false;
     let error: string | undefined;
     try {
       (await store.load(binding)).fill(0);
@@ -87,17 +95,34 @@ export class ShareWatch {
       error = describeError(cause);
     }
     // The node may have erased the share meanwhile, because the key was destroyed or has newer shares.
-    if (entry.isDead) return;
-    const isDamaged = error !== undefined;
-    this.#checks.set(entry, { stamp, atMs: performance.now(), isDamaged });
+    if (entry.isDead) return false;
+    this.#checks.set(entry, { stamp, atMs: performance.now() });
     const { key, epoch } = binding;
-    if (isDamaged && before?.isDamaged !== true) {
+    if (error !== undefined && !wasDamaged) {
+      this.#damaged.add(entry);
       log.error(
         { event: "share-damaged", key, epoch, isInMemory: isLoaded(entry), error },
         "a share file is missing or damaged; a copy in memory is lost when the node stops: run thsm status",
       );
-    } else if (!isDamaged && before?.isDamaged === true && store.has(binding)) {
+    } else if (error === undefined && this.#damaged.delete(entry) && store.has(binding)) {
       log.info({ event: "share-readable-again", key, epoch }, "a share file is readable again");
     }
+    return wasDamaged !== this.#damaged.has(entry);
   }
+}
+
+type Rotation = (count: number) => KeyEntry[];
+
+/** Each call returns the next entries, and starts over at the end. The collection may change between calls. */
+function rotation(all: ReadonlyMap<string, KeyEntry> | ReadonlySet<KeyEntry>): Rotation {
+  let rest = all.values();
+  return (count) => {
+    const taken: KeyEntry[] = [];
+    while (taken.length < Math.min(count, all.size)) {
+      const { value } = rest.next();
+      if (value === undefined) rest = all.values();
+      else taken.push(value);
+    }
+    return taken;
+  };
 }

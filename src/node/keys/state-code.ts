@@ -16,33 +16,35 @@ import type { KeyDirectory } from "./key-directory.js";
 export interface StateSources {
   readonly node: string;
   readonly cluster: Cluster;
-  readonly directory: Pick<KeyDirectory, "records">;
+  readonly directory: Pick<KeyDirectory, "table">;
   readonly inventory: Inventory;
   readonly guardState: GuardState;
 }
 
 /** The state at one instant. */
 export class StateView {
-  readonly records: readonly KeyRecord[];
+  readonly records: Iterable<KeyRecord>;
   readonly #sources: StateSources;
   readonly #digest: string;
 
   constructor(sources: StateSources) {
     const { cluster, directory } = sources;
     this.#sources = sources;
-    this.records = [...directory.records];
-    const keys = this.records.map(factsOf).toSorted();
+    this.records = directory.table.select(() => true);
+    const keys = Array.from(this.records, factsOf).toSorted();
     this.#digest = hash("sha256", JSON.stringify([cluster.name, cluster.roster?.hash, keys]));
   }
 
   get report(): StateReport {
     const { node, inventory, guardState } = this.#sources;
-    const guards = this.records.flatMap((record) => {
+    const guards: string[] = [];
+    const records = new Map<string, KeyRecord>();
+    for (const record of this.records) {
       const guard = inventory.locks(record.keyId) ? guardInForce(record) : undefined;
-      return guard === undefined ? [] : `${record.keyId} ${guard.id}`;
-    });
+      if (guard !== undefined) guards.push(`${record.keyId} ${guard.id}`);
+      if (guardState.has(record.keyId)) records.set(record.keyId, record);
+    }
     // A code attests to THSM_KEY, so a node gives none while its own files know more, with or without a share.
-    const records = new Map(this.records.map((record) => [record.keyId, record]));
     const hidden = guardState.keys.find((key) => hides(records.get(key), guardState.of(key)));
     const [code, objection] = hidden ? ["", differenceOn(hidden)] : [this.#codeOf(node), ""];
     return { lost: inventory.lost, code, objection, guards };

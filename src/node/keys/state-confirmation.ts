@@ -144,7 +144,7 @@ export class StateConfirmation {
     return disputed && differenceOn(disputed);
   }
 
-  async #rebuild(records: readonly KeyRecord[], witness: string): Promise<void> {
+  async #rebuild(records: Iterable<KeyRecord>, witness: string): Promise<void> {
     const { inventory, queues, guardChecks, state, store, active, directory, log } = this.#options;
     // Any share may have signed. If THSM_KEY denies that, only the administrator erases it.
     const shares = inventory.lost.includes("active") || inventory.isReverted ? store.shares : [];
@@ -155,8 +155,9 @@ export class StateConfirmation {
     for (const { key } of store.shares)
       if (inventory.lost.includes(`erasures/${key}`))
         await queues.run(key, () => state.markUndestroyable(key));
-    for (const record of records.filter(({ keyId }) => inventory.locks(keyId))) {
+    for (const record of records) {
       const { keyId, destructions, dealing, others } = record;
+      if (!inventory.locks(keyId)) continue;
       // The node's own receipts show what its administrator has ordered it to keep.
       const causes = [...destructions, ...[dealing, ...others].map(({ hash }) => hash)];
       await queues.run(keyId, async () => {

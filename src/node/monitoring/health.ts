@@ -8,23 +8,23 @@ import { overdueCertificate } from "../../streams/renewals.js";
 import { streamNames } from "../../streams/subjects.js";
 import type { Denials } from "./denials.js";
 import type { Inventory } from "../keys/inventory.js";
+import type { KeyDirectory } from "../keys/key-directory.js";
 import type { KeyLog } from "../keys/key-log.js";
 import type { LaneFailure, NodeOutbox } from "../storage/outbox.js";
 import type { PathWatch } from "./path-watch.js";
-import { shareGapsOf, unusableShares, type ShareGapParts } from "../keys/share-gaps.js";
+import { ShareGapFinder, type ShareGapParts } from "../keys/share-gaps.js";
 import type { ShareWatch } from "../keys/share-watch.js";
 import type { RosterKeeper } from "../../identity/roster-files.js";
 
 /** How often the node checks itself. */
 export const checkMs = 5000;
-/** With up to this many keys, each check covers all share files. */
-const sharesPerCheck = 1000;
 /** Any client can ask for a check, so their rate is limited. */
 const minPauseMs = 500;
 
 export interface HealthParts extends ShareGapParts {
   readonly cluster: Cluster;
   readonly maxRequestLifetimeMs: number;
+  readonly directory: KeyDirectory;
   readonly shares: ShareWatch;
   readonly path: PathWatch;
   readonly denials: Denials;
@@ -40,12 +40,14 @@ export interface HealthParts extends ShareGapParts {
 
 export class Health {
   readonly #parts: HealthParts;
+  readonly #gaps: ShareGapFinder;
   #logged: ReadonlySet<string> = new Set();
   #overdue: readonly string[] = [];
   #checkedMs = -Infinity;
 
   constructor(parts: HealthParts) {
     this.#parts = parts;
+    this.#gaps = new ShareGapFinder(parts);
   }
 
   get report(): NodeHealthReport {
@@ -54,13 +56,13 @@ export class Health {
       ...membersReport(this.#parts.cluster),
       lifetimeMs: this.#parts.maxRequestLifetimeMs,
       ...(lag === undefined ? {} : { lag }),
-      ...shareGapsOf(this.#parts),
+      ...this.#gaps.gaps,
       faults: this.faults.slice(0, mostFaults).map(formatFault),
     };
   }
 
   get unusableShares(): ReadonlyMap<string, ShareCause> {
-    return unusableShares(this.#parts);
+    return this.#gaps.unusable;
   }
 
   get serversDown(): number | undefined {
@@ -96,7 +98,7 @@ export class Health {
     const { shares, path, denials, cluster, certFile } = this.#parts;
     if (performance.now() - this.#checkedMs < minPauseMs) return false;
     this.#checkedMs = performance.now();
-    await Promise.all([denials.probe(this.#hasRounds), shares.check(sharesPerCheck), path.check()]);
+    await Promise.all([denials.probe(this.#hasRounds), shares.check(), path.check()]);
     if (cluster.roster && certFile)
       this.#overdue = await overdueCertificate(certFile).catch(() => []);
     this.#logNewFaults();
@@ -104,7 +106,7 @@ export class Health {
   }
 
   get #hasRounds(): boolean {
-    return this.#parts.shares.held.some(({ dealing }) => dealing.proposal.algorithm !== "rsa");
+    return this.#parts.directory.active.some(({ outline }) => outline.proposal.algorithm !== "rsa");
   }
 
   #logNewFaults(): void {

@@ -253,7 +253,7 @@ export class RequestHandler {
       ignored.count("ERR_JOURNAL", `the lost journal may have an answer to request ${message.seq}`);
       return undefined;
     }
-    key.lastRequestMs = performance.now();
+    key.noteRequest();
     const content = await this.#decide(message, request, key, isNew);
     this.answers.add(content.code ?? content.kind);
     const { client, session, rid } = request;

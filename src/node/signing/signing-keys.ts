@@ -54,7 +54,7 @@ export class SigningKeys {
     return key !== undefined && this.#pool.isStopped(key);
   }
 
-  #inMemory({ dealing: { hash } }: KeyEntry): PoolKey | undefined {
+  #inMemory({ hash }: KeyEntry): PoolKey | undefined {
     const loaded = this.#loaded.get(hash);
     return loaded && this.#ready.get(loaded);
   }

@@ -1,0 +1,163 @@
+/**
+ * @module Holds the records of all keys. Only those that were used recently are objects. The others are compressed, which
+ * takes a tenth of the memory, and lets a snapshot load without parsing them.
+ */
+import { deserialize, serialize } from "node:v8";
+import { deflateRawSync, inflateRawSync } from "node:zlib";
+import type { KeyRecord } from "./key-record.js";
+import { outlineOf, shapeOf, summaryOf, type KeySummary } from "./key-summary.js";
+
+/** The keys that have one shape. */
+export interface KeyGroup {
+  readonly shape: string;
+  readonly outline: KeyRecord;
+  count: number;
+}
+
+export type TableState = (readonly [KeySummary, KeyGroup, packed: Uint8Array])[];
+
+export interface StoredKey {
+  readonly summary: KeySummary;
+  readonly group: KeyGroup;
+  /** The current record. An unchanged one may be another object on the next access. */
+  readonly record: KeyRecord;
+}
+
+class Row implements StoredKey {
+  summary: KeySummary;
+  group: KeyGroup;
+  /** At least one of these two is set. */
+  packed: Uint8Array | undefined;
+  unpacked: KeyRecord | undefined;
+  readonly #load: (row: Row) => KeyRecord;
+
+  constructor(summary: KeySummary, group: KeyGroup, load: (row: Row) => KeyRecord) {
+    this.summary = summary;
+    this.group = group;
+    this.#load = load;
+  }
+
+  get record(): KeyRecord {
+    return this.unpacked ?? this.#load(this);
+  }
+
+  pack(): Uint8Array {
+    // zlib returns a part of a much larger buffer.
+    return (this.packed ??= new Uint8Array(deflateRawSync(serialize(this.unpacked), { level: 1 })));
+  }
+}
+
+export class KeyTable {
+  /** In order of proposal. */
+  readonly #rows = new Map<string, Row>();
+  readonly #groups = new Map<string, KeyGroup>();
+  /** The rows with an unpacked record, the oldest first. */
+  readonly #recent = new Set<Row>();
+  /** The keys with an open change or a scheduled end. */
+  readonly #pending = new Set<Row>();
+  readonly #listeners = new Set<(summary: KeySummary) => void>();
+  readonly #capacity: number;
+
+  constructor(capacity: number = 2048) {
+    this.#capacity = capacity;
+  }
+
+  snapshot(): TableState {
+    return Array.from(this.#rows.values(), (row) => [row.summary, row.group, row.pack()]);
+  }
+
+  restore(state: TableState): void {
+    for (const [summary, group, packed] of state) {
+      this.#groups.set(group.shape, group);
+      this.#index(Object.assign(new Row(summary, group, this.#load), { packed }));
+    }
+  }
+
+  get(keyId: string): StoredKey | undefined {
+    return this.#rows.get(keyId);
+  }
+
+  /** In order of proposal. */
+  get keys(): Iterable<StoredKey> {
+    return this.#rows.values();
+  }
+
+  /** The keys with an open change, and the active ones with a scheduled end. */
+  get pending(): Iterable<StoredKey> {
+    return this.#pending;
+  }
+
+  /** Their number depends on the history of the cluster, and not on the number of keys. */
+  get groups(): Iterable<KeyGroup> {
+    return this.#groups.values();
+  }
+
+  /** The present records of the keys that pass the test. Each is unpacked only when an iteration reaches it. */
+  select(test: (summary: KeySummary) => boolean): Iterable<KeyRecord> {
+    const rows = [...this.#rows.values()].filter(({ summary }) => test(summary));
+    const held = rows.map((row) => row.unpacked ?? row.pack());
+    return {
+      *[Symbol.iterator]() {
+        for (const one of held) yield one instanceof Uint8Array ? unpack(one) : one;
+      },
+    };
+  }
+
+  /** For reports: every key as its outline with its names, or else as its record if `needsRecord` says so. */
+  outlines(needsRecord: (summary: KeySummary) => boolean = () => false): KeyRecord[] {
+    return Array.from(this.#rows.values(), (row) => {
+      const { keyId, label } = row.summary;
+      return needsRecord(row.summary) ? row.record : { ...row.group.outline, keyId, label };
+    });
+  }
+
+  /** Calls the listener after each later change to a key, until the returned function is called. */
+  onChange(listener: (summary: KeySummary) => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  set(record: KeyRecord): void {
+    const [summary, group] = [summaryOf(record), this.#join(record)];
+    const known = this.#rows.get(record.keyId);
+    if (known !== undefined && --known.group.count === 0) this.#groups.delete(known.group.shape);
+    const row = known ?? new Row(summary, group, this.#load);
+    this.#index(Object.assign(row, { summary, group, packed: undefined }));
+    this.#keepUnpacked(row, record);
+    for (const listener of this.#listeners) listener(summary);
+  }
+
+  #join(record: KeyRecord): KeyGroup {
+    const facts = shapeOf(record);
+    const shape = JSON.stringify(facts);
+    const group = this.#groups.get(shape) ?? { shape, outline: outlineOf(facts), count: 0 };
+    this.#groups.set(shape, group);
+    group.count++;
+    return group;
+  }
+
+  #index(row: Row): void {
+    const { keyId, hasOpenChange, state, ends } = row.summary;
+    this.#rows.set(keyId, row);
+    if (hasOpenChange || (state === "active" && ends !== undefined)) this.#pending.add(row);
+    else this.#pending.delete(row);
+  }
+
+  readonly #load = (row: Row): KeyRecord => this.#keepUnpacked(row, unpack(row.pack()));
+
+  #keepUnpacked(row: Row, record: KeyRecord): KeyRecord {
+    row.unpacked = record;
+    this.#recent.add(row);
+    for (const oldest of this.#recent.size > this.#capacity ? this.#recent : []) {
+      oldest.pack();
+      oldest.unpacked = undefined;
+      this.#recent.delete(oldest);
+      break;
+    }
+    return record;
+  }
+}
+
+function unpack(packed: Uint8Array): KeyRecord {
+  return deserialize(inflateRawSync(packed));
+}

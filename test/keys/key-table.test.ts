@@ -1,0 +1,116 @@
+import { hash } from "node:crypto";
+import { expect } from "chai";
+import { resultOf } from "../../src/client/keys/destroy.js";
+import { approvalsOf } from "../../src/client/status/approvals.js";
+import { custodyOf } from "../../src/client/status/backups.js";
+import { deletionNotesOf } from "../../src/client/status/deletions.js";
+import { findingsOfGuards } from "../../src/client/status/guards.js";
+import { withNewestProofs } from "../../src/client/status/joint-keys.js";
+import { sharesOf } from "../../src/client/status/shares.js";
+import { unlessRefused } from "../../src/errors.js";
+import type { Cluster } from "../../src/identity/cluster.js";
+import { exposuresOf } from "../../src/keys/exposure.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
+import { needsRecord } from "../../src/keys/key-summary.js";
+import { KeyTracker } from "../../src/keys/key-tracker.js";
+import { stateVersion } from "../../src/streams/snapshot-file.js";
+import { summaryOf } from "./key-summary.js";
+import { cluster as members } from "./members.js";
+import { recordedStreams } from "./recorded-streams.js";
+import { event, keyId, refreshedKey } from "./refreshed-key.js";
+
+function reportOn(cluster: Cluster, records: readonly KeyRecord[]): unknown {
+  const view = { cluster, reports: new Map(), isWorking: (node: string) => node !== "n2" };
+  return [
+    sharesOf(records, view),
+    custodyOf(records, 0),
+    deletionNotesOf(records, () => 60),
+    findingsOfGuards(cluster, records),
+    approvalsOf(records, 0),
+  ];
+}
+
+describe("the table of keys", () => {
+  it("gives the same state if every record is packed at once", () => {
+    for (const { name, cluster, key, final, entries } of recordedStreams) {
+      const tracker = new KeyTracker(cluster, { capacity: 0 });
+      for (const one of entries) tracker.judge(one.event, one.hash);
+      expect(tracker.get(key)).to.not.equal(tracker.get(key));
+      expect(summaryOf(tracker.get(key)!), name).to.deep.equal(final);
+    }
+  });
+
+  it("gives status the same verdicts from an outline as from the record", () => {
+    let compared = 0;
+    for (const { name, cluster, key, entries } of recordedStreams) {
+      const tracker = new KeyTracker(cluster);
+      for (const one of entries) {
+        tracker.judge(one.event, one.hash);
+        const stored = tracker.table.get(key);
+        if (stored === undefined || needsRecord(stored.summary)) continue;
+        const outlines = withNewestProofs(tracker.table.outlines(), (id) => tracker.get(id));
+        expect(reportOn(cluster, outlines), name).to.deep.equal(reportOn(cluster, [stored.record]));
+        compared++;
+      }
+      expect([...tracker.table.groups].map(({ count }) => count)).to.deep.equal([1]);
+    }
+    expect(compared).to.be.above(20);
+  });
+
+  it("lists a key as pending only while a change is open", () => {
+    const tracker = new KeyTracker(members);
+    const counts = refreshedKey(1).map((message) => {
+      tracker.apply(message);
+      return [...tracker.table.pending].length;
+    });
+    expect(counts.join("").replaceAll(/(.)\1+/g, "$1")).to.equal("01010");
+  });
+
+  it("keeps a selection as it was when it was made", () => {
+    const tracker = new KeyTracker(members, { capacity: 0 });
+    const messages = refreshedKey(1);
+    for (const message of messages.slice(0, 9)) tracker.apply(message);
+    const earlier = tracker.all();
+    for (const message of messages.slice(9)) tracker.apply(message);
+    const epochs = [earlier, earlier, tracker.all()].map(([one]) => one?.dealing.epoch);
+    expect(epochs).to.deep.equal([0, 0, 1]);
+  });
+
+  it("shrinks a key with its last receipt, and no replay revives it", () => {
+    const [whole, shrinking] = [{}, { shrinksErased: true }].map(
+      (options) => new KeyTracker(members, options),
+    ) as [KeyTracker, KeyTracker];
+    const history = refreshedKey(2);
+    const apply = (messages: typeof history): number => {
+      for (const tracker of [whole, shrinking])
+        for (const message of messages) unlessRefused(() => tracker.apply(message));
+      return shrinking.get(keyId)!.changes.length;
+    };
+    apply(history);
+    const { hash: proposal, dealing } = whole.get(keyId)!;
+    const destroyed = event("alice", "destroyed", { proposal });
+    const receipts = [1, 2, 3].map((party) =>
+      event(`n${party}`, "refreshed-erased", { proposal: dealing.hash, party }),
+    );
+    expect(apply([destroyed, ...receipts.slice(0, 2)])).to.equal(3);
+    expect(apply(receipts.slice(2))).to.equal(0);
+    apply([...history, event("bob", "revived", { proposal, after: destroyed.hash })]);
+    const [kept, shrunk] = [whole.get(keyId)!, shrinking.get(keyId)!];
+    expect(shrunk.state).to.equal("destroyed");
+    for (const view of [resultOf, exposuresOf]) expect(view(shrunk)).to.deep.equal(view(kept));
+  });
+
+  it("has the state that snapshots of this stateVersion hold", () => {
+    const states = recordedStreams.map(({ cluster, entries }) => {
+      const tracker = new KeyTracker(cluster, { shrinksErased: true });
+      for (const one of entries) tracker.judge(one.event, one.hash);
+      const { records = [], ...rest } = tracker.snapshot() ?? {};
+      return structuredClone([rest, records.map((one) => one.slice(0, 2)), [...tracker.all()]]);
+    });
+    const text = JSON.stringify(states, (_, value: unknown) =>
+      value instanceof Map || value instanceof Set ? [...value] : (value ?? null),
+    );
+    // If this fails, increase stateVersion, and then record the new digest.
+    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("10 DIGEST");
+  });
+});
