@@ -14,6 +14,7 @@ import type { Custodian } from "../identity/custodian.js";
 import type { PinState } from "../identity/pin-attempts.js";
 import type { KeyExposure } from "../keys/exposure.js";
 import { keyStates, type KeyState } from "../keys/key-record.js";
+import type { KeySummary } from "../keys/key-summary.js";
 import type { StatementState } from "../keys/statement-record.js";
 import {
   encodings,
@@ -26,7 +27,16 @@ import {
 import type { ClientFigures } from "./metrics-types.js";
 
 export { encodings, hashes, keyAlgorithms, keyStates };
-export type { ClientFigures, Custodian, Encoding, Hash, KeyAlgorithm, KeyState, PinState };
+export type {
+  ClientFigures,
+  Custodian,
+  Encoding,
+  Hash,
+  KeyAlgorithm,
+  KeyState,
+  KeySummary,
+  PinState,
+};
 
 /** The data to sign, in a form that each node can encode and check against the key's policy. */
 export interface SignInput {
@@ -525,6 +535,16 @@ export interface RedealResult extends OpenReceipts {
   readonly nodes: readonly string[];
 }
 
+/** The keys of all tokens, as the client has read them so far. No method contacts the cluster. */
+export interface KeyCatalog {
+  /** Returns an active key by its ID. */
+  get(keyId: string): KeyInfo | undefined;
+  /** Returns a summary of each key in any state, in order of creation. */
+  summaries(): Iterable<KeySummary>;
+  /** Calls `listener` after each change to a key, until you call the returned function. It must not throw. */
+  onChange(listener: (summary: KeySummary) => void): () => void;
+}
+
 /** Options of `refreshKeys`. */
 export interface RefreshOptions extends CallOptions {
   readonly keyIds: readonly string[];
@@ -826,6 +846,8 @@ export interface HsmClient {
    * read the keys from NATS. Later calls are answered locally.
    */
   keys(token: string, options?: CallOptions): Promise<readonly KeyInfo[]>;
+  /** Waits as `keys` does. With thousands of keys, the catalog is much cheaper than that list. */
+  keyCatalog(options?: CallOptions): Promise<KeyCatalog>;
   /** Returns all recorded backups of a token's keys, including those of destroyed keys. */
   backups(token: string, options?: CallOptions): Promise<readonly RecordedBackup[]>;
   /** Increases whenever a key or object changes. */

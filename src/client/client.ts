@@ -16,6 +16,7 @@ import type {
   StatementProgress,
   VetoedStatement,
   KeyBond,
+  KeyCatalog,
   DestroyedKey,
   DestroyResult,
   GenerateKeyOptions,
@@ -46,6 +47,7 @@ import { openBus, type Bus } from "./bus.js";
 import type { ReadyClientConfig } from "./config.js";
 import { destroyKey, resultOf } from "./keys/destroy.js";
 import { signingMetrics } from "./metrics.js";
+import { KeyCensus } from "./metrics-census.js";
 import type { ClientFigures } from "./metrics-types.js";
 import { ExpiringKeys } from "./keys/expiring-keys.js";
 import type { ChangeContext } from "./changes/driver.js";
@@ -98,6 +100,7 @@ export class Client implements HsmClient {
   #expiring: ExpiringKeys | undefined;
   #replacements: Replacements | undefined;
   #watcher: ChangeWatcher | undefined;
+  #census: KeyCensus | undefined;
   /** Redeals, restores and refreshes in progress in this process. */
   readonly #changes = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
@@ -145,7 +148,10 @@ export class Client implements HsmClient {
       software: softwareVersion,
       isConnected: this.connected,
       certificateEnds: tls === undefined ? {} : await expiriesOf(tls),
-      signing: this.#bus === undefined ? undefined : signingMetrics(this.#bus),
+      signing:
+        this.#bus === undefined
+          ? undefined
+          : await signingMetrics(this.#bus, (this.#census ??= new KeyCensus(this.#bus.keys))),
     };
   }
 
@@ -195,6 +201,20 @@ export class Client implements HsmClient {
     this.#requireToken(token);
     const bus = await this.#ready(options);
     return bus.keys.active(token);
+  }
+
+  async keyCatalog(options: CallOptions = {}): Promise<KeyCatalog> {
+    const { keys } = await this.#ready(options);
+    return {
+      get(keyId) {
+        const record = keys.record(keyId);
+        const key = record?.state === "active" ? keys.info(record) : undefined;
+        // A key of a later release has neither.
+        return record?.proposal.algorithm === "rsa" || key?.point !== undefined ? key : undefined;
+      },
+      summaries: () => keys.summaries(),
+      onChange: (listener) => keys.onChange(listener),
+    };
   }
 
   async backups(token: string, options: CallOptions = {}): Promise<readonly RecordedBackup[]> {
@@ -351,9 +371,11 @@ export class Client implements HsmClient {
 
   async statements(token: string, options: CallOptions = {}): Promise<readonly StatementInfo[]> {
     this.#requireToken(token);
-    return [...(await this.#ready(options)).keys.all()]
-      .filter(({ proposal }) => proposal.token === token)
-      .flatMap((record) => statementsOf(this.#cluster, record));
+    const { keys } = await this.#ready(options);
+    const statements: StatementInfo[] = [];
+    for (const record of keys.select((key) => key.token === token))
+      statements.push(...statementsOf(this.#cluster, record));
+    return statements;
   }
 
   /** Runs an operation that may give existing keys new shares. It is cancelled when the client closes. */
@@ -389,9 +411,9 @@ export class Client implements HsmClient {
 
   async destroyedKeys(token: string, options: CallOptions = {}): Promise<readonly DestroyedKey[]> {
     this.#requireToken(token);
-    return [...(await this.#ready(options)).keys.all()]
-      .filter(({ state, proposal }) => state === "destroyed" && proposal.token === token)
-      .map((record) => Object.assign(resultOf(record), { token, label: record.label }));
+    const { keys } = await this.#ready(options);
+    const destroyed = keys.select((key) => key.state === "destroyed" && key.token === token);
+    return Array.from(destroyed, (record) => ({ ...resultOf(record), token, label: record.label }));
   }
 
   relabelKey(keyId: string, names: Names, options: RelabelOptions = {}): Promise<void> {

@@ -35,8 +35,12 @@ export interface SigningFigures {
    * of missing nodes. Undefined if there is no key.
    */
   readonly spareNodes: number | undefined;
-  /** The margin of each active key of all tokens. */
+  /** The margin of each active key of all tokens. It is computed when read, which is slow with thousands of keys. */
   readonly margins: readonly KeyMargin[];
+  /** The lowest margins, of at most 100 keys. */
+  readonly weakestKeys: readonly KeyMargin[];
+  /** The number of active keys of which a retired node holds a share. */
+  readonly keysOnRetiredNodes: number;
   /** The number of keys that were destroyed and not revived, without session keys. */
   readonly destroyedKeys: number;
   /** The nodes whose cluster.toml differs from this client's. */

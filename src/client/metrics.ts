@@ -6,22 +6,21 @@ import { clusterDigest } from "../streams/cluster-digest.js";
 import { reportsOf } from "../streams/heartbeats.js";
 import type { Bus } from "./bus.js";
 import { ClientConfig } from "./config.js";
+import type { KeyCensus } from "./metrics-census.js";
 import type { SigningFigures } from "./metrics-types.js";
-import { isOutOfOrder, marginsOf } from "./status/margins.js";
+import { isOutOfOrder, marginsOf, type KeyMargin } from "./status/margins.js";
 import { isUsable } from "./status/health.js";
 
-export function signingMetrics(bus: Bus): SigningFigures {
+const maxWeakestKeys = 100;
+
+export async function signingMetrics(bus: Bus, census: KeyCensus): Promise<SigningFigures> {
+  await census.update();
   const { cluster, connection, calls, health, book, keys, collector, outbox } = bus;
   const nodes = health.seen().map((one) => ({
     ...one,
     isCulprit: book.isCulprit(one.node),
     isAvoided: book.isAvoided(one.node),
   }));
-  const records = [...keys.all()];
-  const epochs = new Map<number, number>();
-  for (const { state, dealing } of records) {
-    if (state === "active") epochs.set(dealing.epoch, (epochs.get(dealing.epoch) ?? 0) + 1);
-  }
   const reports = reportsOf(connection);
   const { timeoutMs } = new ClientConfig();
   const client = cluster.byKeyId(bus.identity.keyId)?.name;
@@ -33,8 +32,28 @@ export function signingMetrics(bus: Bus): SigningFigures {
     return isUsable({ node, alive, refuses, lag: report?.lag });
   });
   const isWorking = (node: string): boolean => working.some((one) => one.node === node);
-  const margins = marginsOf(records, { cluster, reports, isWorking, client });
-  const spare = margins.map((one) => one.spare);
+  const view = { cluster, reports, isWorking, client };
+  const marginsFor = (keyIds: Iterable<string>): KeyMargin[] =>
+    marginsOf(
+      [...keyIds].flatMap((keyId) => keys.record(keyId) ?? []),
+      view,
+    );
+  // Keys of one group have the same margin, unless a node's report names them.
+  const named = new Set(
+    [...reports.values()].flatMap((one) => [...one.missing, ...one.unrecorded]),
+  );
+  const candidates = marginsFor(named);
+  let keysOnRetiredNodes = 0;
+  for (const group of census.groups.values()) {
+    const sample: string[] = [];
+    for (const keyId of group)
+      if (!named.has(keyId) && sample.push(keyId) === maxWeakestKeys) break;
+    candidates.push(...marginsFor(sample));
+    const [first = ""] = group;
+    if (marginsFor([first])[0]?.lacking.some(({ cause }) => cause === "retired"))
+      keysOnRetiredNodes += group.size;
+  }
+  const weakestKeys = candidates.toSorted((a, b) => a.spare - b.spare).slice(0, maxWeakestKeys);
   const digest = clusterDigest(cluster);
   return {
     underWay: calls.inFlight,
@@ -42,14 +61,20 @@ export function signingMetrics(bus: Bus): SigningFigures {
     failures: calls.failures.all,
     stages: { nodes: calls.nodes, record: calls.record },
     nodes: nodes.filter(({ node }) => cluster.find("node", node)?.retired === false),
-    spareNodes: spare.length === 0 ? undefined : Math.min(...spare),
-    margins,
-    destroyedKeys: records.filter((one) => one.state === "destroyed" && one.owner === undefined)
-      .length,
+    spareNodes: weakestKeys[0]?.spare,
+    get margins() {
+      return marginsOf(
+        keys.select(({ state }) => state === "active"),
+        view,
+      );
+    },
+    weakestKeys,
+    keysOnRetiredNodes,
+    destroyedKeys: census.destroyed.size,
     differingNodes: [...reports].flatMap(([node, one]) =>
       one.cluster === digest || cluster.find("node", node)?.retired === true ? [] : [node],
     ),
-    epochs,
+    epochs: new Map([...census.epochs].map(([epoch, { size }]) => [epoch, size])),
     refused: collector.refused,
     unstored: outbox.waiting,
   };

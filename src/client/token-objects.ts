@@ -23,7 +23,16 @@ const code = "ERR_INVALID_ARGUMENT";
 
 const describing = ["url", "subjectKeyHash", "issuerKeyHash", "publicKeyInfo"] as const;
 
+const decoded = new WeakMap<KeptObject, TokenObject>();
+
+/** Returns the same instance until the object changes, by which the daemon recognises a change. */
 export function objectOf(event: KeptObject): TokenObject {
+  const object = decoded.get(event) ?? decode(event);
+  decoded.set(event, object);
+  return object;
+}
+
+function decode(event: KeptObject): TokenObject {
   const { object: objectId, token, label, id, value } = event;
   const kind = event.class;
   const bytes = fields.flatMap((name) => {

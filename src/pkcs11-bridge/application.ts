@@ -5,6 +5,7 @@
 import type { HsmClient, SigningSession } from "../client/index.js";
 import { describeError } from "../errors.js";
 import type { Logger } from "../log.js";
+import type { ObjectDirectory } from "./object-directory.js";
 import type { Hello } from "./rpc/messages.js";
 import {
   endSessionKeysAfterDisconnect,
@@ -38,15 +39,17 @@ export class Application {
   /** Logins and session key cleanups in progress. They also keep the identity unlocked. */
   pendingLogins = 0;
   readonly user: User;
+  readonly directory: ObjectDirectory;
   readonly limiter: CallLimiter;
   sockets = 0;
   readonly #reached = new Set<string>();
   readonly #sessions = new Map<string, Promise<SigningSession>>();
 
-  constructor(hello: Hello, user: User, maxCalls: number, log: Logger) {
+  constructor(hello: Hello, user: User, maxCalls: number, log: Logger, directory: ObjectDirectory) {
     this.name = `${hello.program}[${hello.pid}]`;
     this.log = log.child({ application: this.name });
     this.user = user;
+    this.directory = directory;
     this.tag = applicationTag(hello.application, user.uid);
     this.limiter = new CallLimiter(maxCalls, "maxCallsPerApplication");
   }
@@ -95,15 +98,22 @@ export class Applications {
   readonly #limits: ApplicationLimits;
   readonly #staysUnlocked: boolean;
   readonly #log: Logger;
+  readonly #directory: ObjectDirectory;
   /** Signing sessions that are being closed, including those of forgotten applications. */
   readonly #closing = new Set<Promise<void>>();
   #sockets = 0;
   #isStopping = false;
 
-  constructor(limits: ApplicationLimits, log: Logger, staysUnlocked: boolean = false) {
+  constructor(
+    limits: ApplicationLimits,
+    log: Logger,
+    directory: ObjectDirectory,
+    staysUnlocked: boolean = false,
+  ) {
     this.#staysUnlocked = staysUnlocked;
     this.#limits = limits;
     this.#log = log;
+    this.#directory = directory;
     this.users = new Users(limits);
   }
 
@@ -136,7 +146,13 @@ export class Applications {
     let application = this.#byUserAndId.get(key);
     if (application === undefined) {
       const { maxCallsPerApplication } = this.#limits;
-      application = new Application(hello, user, maxCallsPerApplication, this.#log);
+      application = new Application(
+        hello,
+        user,
+        maxCallsPerApplication,
+        this.#log,
+        this.#directory,
+      );
       this.#byUserAndId.set(key, application);
       user.applications++;
     }

@@ -67,10 +67,10 @@ async function* checkToken(
   token: string,
   reasons: ReadonlySet<string>,
 ): AsyncGenerator<CheckResult> {
-  const { result, value: keys } = await runCheck("cluster", async () => {
-    const list = client.keys(token, { timeoutMs: connectMs }).catch(async (error: unknown) => {
-      if (!(await client.figures()).isConnected) throw error;
-      return await client.keys(token, { timeoutMs: readMs });
+  const { result, value: catalog } = await runCheck("cluster", async () => {
+    const list = client.keyCatalog({ timeoutMs: connectMs }).catch(async (error: unknown) => {
+      if (!client.connected) throw error;
+      return await client.keyCatalog({ timeoutMs: readMs });
     });
     const text = `NATS is reachable, and the keys of token ${token} can be read`;
     return [
@@ -79,7 +79,10 @@ async function* checkToken(
     ];
   });
   yield result;
-  if (keys === undefined) return;
+  if (catalog === undefined) return;
+  const keys = [...catalog.summaries()].filter(
+    (key) => key.token === token && key.state === "active",
+  );
   // A new cluster has no keys, which is no error.
   const text =
     keys.length > 0

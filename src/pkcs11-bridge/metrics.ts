@@ -105,8 +105,8 @@ function metricsOfSigning(figures: SigningFigures): Metric[] {
     {
       name: "thsm_client_key_spare_nodes",
       type: "gauge",
-      help: "How many more nodes may fail before the key cannot sign. Only nodes with a usable share count.",
-      samples: figures.margins.map(({ keyId: key, label, token, spare: value }) => ({
+      help: "How many more nodes may fail before the key cannot sign. Only nodes with a usable share count. At most 100 keys, those with the lowest values.",
+      samples: figures.weakestKeys.map(({ keyId: key, label, token, spare: value }) => ({
         labels: { key, label, token },
         value,
       })),
@@ -115,9 +115,7 @@ function metricsOfSigning(figures: SigningFigures): Metric[] {
       name: "thsm_client_keys_on_retired_nodes",
       type: "gauge",
       help: "Active keys of which a retired node still holds a valid share.",
-      samples: figures.margins.filter(({ lacking }) =>
-        lacking.some(({ cause }) => cause === "retired"),
-      ).length,
+      samples: figures.keysOnRetiredNodes,
     },
     {
       name: "thsm_client_destroyed_keys",

@@ -1,13 +1,28 @@
-/** @module The client's key lists, indexed by object handle. Until the client has read them, searches get the saved ones. */
+/** @module Answers searches from an index that follows the client's keys. Until the client has read them, searches get the saved ones. */
 import { randomBytes } from "node:crypto";
-import { setTimeout as delay } from "node:timers/promises";
-import type { CallOptions, HsmClient, KeyInfo, TokenObject } from "../client/index.js";
-import type { Application } from "./application.js";
+import { setImmediate, setTimeout as delay } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
+import type {
+  CallOptions,
+  HsmClient,
+  KeyCatalog,
+  KeyInfo,
+  KeySummary,
+  TokenObject,
+} from "../client/index.js";
 import { isTransient } from "./errors-to-ckr.js";
-import { handleOf, handlesOf, privateObject, publicObject, storedObject } from "./objects.js";
+import {
+  entryIdOf,
+  keyEntry,
+  objectEntry,
+  ObjectIndex,
+  type Entry,
+  type Selector,
+} from "./object-index.js";
+import { privateObject, publicObject, storedObject } from "./objects.js";
 import { Writer } from "./rpc/codec.js";
-import type { ObjectLists, SavedObjects } from "./saved-objects.js";
-import { isOwnedBy, ownerTagOf } from "./session-keys.js";
+import type { Requests } from "./rpc/ops.js";
+import type { SavedObjects } from "./saved-objects.js";
 
 /** A page of a KEYS reply stays far below the frame limit. */
 const pageBytes = 256 * 1024;
@@ -17,23 +32,16 @@ const savedPrefix = Buffer.alloc(8, 0xff);
 const startMs = 3000;
 /** The longest wait for a slow disk, and for the cluster in a call that the module repeats until its own deadline. */
 const briefMs = 1000;
+/** Work on many keys lets other calls run after this long. */
+const turnMs = 5;
+/** For this many of an application's latest pages, the list is kept from which the next page is cut. */
+const keptLists = 4;
+const contents = { unchanged: 0, whole: 1, excerpt: 2 } as const;
 
 /** The target of a handle: one half of a key pair, or another object. */
 export type ListedObject =
   | { readonly half: "public" | "private"; readonly key: KeyInfo }
   | { readonly half: "neither"; readonly object: TokenObject };
-
-/** Listings depend on the application, because a session key is visible only to its owner. */
-type Requester = Pick<Application, "tag">;
-
-interface Listing {
-  readonly revision: number;
-  /** Every object, encoded for a KEYS reply. */
-  readonly objects: readonly Buffer[];
-  readonly byHandle: ReadonlyMap<bigint, ListedObject>;
-  /** Whether the listing omits session keys of this application. */
-  omitsKeysOf(tag: string): boolean;
-}
 
 /** What a KEYS reply is cut from. */
 interface List {
@@ -44,150 +52,237 @@ interface List {
 
 export interface ListingContext {
   readonly client: HsmClient;
-  readonly application: Requester;
+  /** A session key is visible only to its owner. */
+  readonly application: { readonly tag: string };
   readonly options: CallOptions;
 }
 
-/** Caches the object list of each token until the client's key directory changes. */
 export class ObjectDirectory {
-  // The client's revisions restart with each process. This prefix makes them unique.
+  // Revisions restart with each process. This prefix makes them unique.
   readonly #boot: Buffer = randomBytes(8);
-  /** By token, or by token and application if the application has session keys. */
-  readonly #listings = new Map<string, Listing>();
-  /** Caches the encoded objects of each key, because keys are numerous and rarely change. */
-  readonly #written = new WeakMap<KeyInfo, readonly Buffer[]>();
+  /** Increases when an application would see a change. Most key events change nothing for it. */
+  #revision = 0;
+  readonly #index = new ObjectIndex();
+  #catalog: KeyCatalog | undefined;
+  /** Certificates and data by their entries' ids, as of the client's revision `#storedAt`. */
+  #stored = new Map<string, TokenObject>();
+  #storedAt = -1;
+  /** Entries whose objects must be encoded again before the next reply. */
+  readonly #changed = new Set<Entry>();
+  /** Entries that the file lacked at the start. */
+  #unsaved: readonly Entry[] = [];
+  /** Lists that an application is reading. Without them, it would start again after every change. */
+  readonly #reading = new WeakMap<object, readonly (readonly [next: string, list: List])[]>();
   readonly #file: SavedObjects | undefined;
   readonly #startedAt = performance.now();
-  /** The file's content at the start. It is dropped when the client has read the keys. */
-  #saved: Promise<ObjectLists | undefined> | undefined;
-  #saving = { revision: -1, done: Promise.resolve() };
+  /** Built when the first search needs it, and dropped when the client has read the keys. */
+  #savedIndex: ObjectIndex | undefined;
 
   constructor(file?: SavedObjects) {
     this.#file = file;
-    this.#saved = file?.read();
   }
 
   /** Never uses a saved list, so no call acts on one. */
   async find(
-    { client, application, options }: ListingContext,
+    context: ListingContext,
     token: string,
     handle: bigint,
   ): Promise<ListedObject | undefined> {
+    const { client, options } = context;
     // Knot answers no query until it has tried to sign each zone.
     const brief = { ...options, timeoutMs: Math.min(options.timeoutMs ?? briefMs, briefMs) };
-    return (await this.#listing(client, token, application, brief)).byHandle.get(handle);
+    const catalog = await this.#follow(client, brief);
+    const isPrivate = (handle & 1n) === 1n;
+    if (!isPrivate) await this.#followStored(client, brief);
+    for (const { id } of visible(this.#index, context, token, ["pair", handle >> 1n])) {
+      const [object, key] = [this.#stored.get(id), catalog.get(id)];
+      if (isPrivate && key !== undefined) return { half: "private", key };
+      if (!isPrivate && object !== undefined) return { half: "neither", object };
+      if (key !== undefined && key.isPublicRemoved !== true) return { half: "public", key };
+    }
+    return undefined;
+  }
+
+  /** The selected keys that the application sees, and that pass the test. */
+  async keys(
+    context: ListingContext,
+    token: string,
+    selector: Selector | undefined,
+    test: (key: KeyInfo) => boolean = () => true,
+  ): Promise<KeyInfo[]> {
+    const catalog = await this.#follow(context.client, context.options);
+    const keys: KeyInfo[] = [];
+    await inTurns(visible(this.#index, context, token, selector), ({ id }) => {
+      const key = catalog.get(id);
+      if (key !== undefined && test(key)) keys.push(key);
+    });
+    return keys;
   }
 
   /** Brings the file up to date, without session keys. @throws HsmError if the client has not read the keys yet */
   async save(client: HsmClient): Promise<void> {
-    if (this.#file === undefined) return;
-    const revision = client.keysRevision;
-    const lists = new Map<string, readonly Buffer[]>();
-    for (const token of client.tokens)
-      lists.set(token, (await this.#listing(client, token, { tag: "" }, {})).objects);
-    this.#saved = undefined;
-    if (revision >= this.#saving.revision)
-      this.#saving = { revision, done: this.#file.save(lists) };
-    await this.#saving.done;
+    await this.#update(client, {});
+    await inTurns(this.#unsaved, (entry) => this.#encode(entry));
+    this.#unsaved = [];
+    await this.#file?.write();
   }
 
-  /**
-   * The body of a KEYS reply: one page of objects from index `first`, or "unchanged" if `known` is the current
-   * revision.
-   */
-  async page(
-    context: ListingContext,
-    token: string,
-    known: Uint8Array,
-    first: number,
-  ): Promise<Buffer> {
-    const acceptsSaved = savedPrefix.equals(known.subarray(0, savedPrefix.length));
-    const saved = acceptsSaved ? await this.#savedList(context, token) : undefined;
-    const { current, objects } = saved ?? (await this.#liveList(context, token));
-    if (current.equals(known)) return new Writer().fixed(current).u8(0).finish();
+  /** The body of a KEYS reply: one page of objects from index `first`, or "unchanged". */
+  async page(context: ListingContext, request: Requests["keys"]): Promise<Buffer> {
+    const { token, known, first, selector } = request;
+    const nameOf = (index: number): string => [token, index, selector].join(" ");
+    const reading = this.#reading.get(context.application) ?? [];
+    const { current, objects } =
+      reading.findLast(([next]) => next === nameOf(first))?.[1] ??
+      (await this.#savedList(context, request)) ??
+      (await this.#liveList(context, request));
+    const head = new Writer().fixed(current);
+    if (!selector && current.equals(known)) return head.u8(contents.unchanged).finish();
 
     const page = new Writer();
-    let count = 0;
-    for (const object of objects.slice(first)) {
-      if (page.size >= pageBytes) break;
-      page.fixed(object);
-      count++;
+    let end = first;
+    for (let object; page.size < pageBytes && (object = objects[end]); end++) page.fixed(object);
+    if (end < objects.length) {
+      const others = (this.#reading.get(context.application) ?? []).slice(1 - keptLists);
+      this.#reading.set(context.application, [...others, [nameOf(end), { current, objects }]]);
     }
-    const head = new Writer().fixed(current).u8(1).u32(objects.length).u16(count);
-    return head.fixed(page.finish()).finish();
+    head.u8(selector ? contents.excerpt : contents.whole).u32(objects.length);
+    return head
+      .u16(end - first)
+      .fixed(page.finish())
+      .finish();
   }
 
-  async #liveList({ client, application, options }: ListingContext, token: string): Promise<List> {
-    const { revision, objects } = await this.#listing(client, token, application, options);
+  async #liveList(
+    context: ListingContext,
+    { token, known, selector }: Requests["keys"],
+  ): Promise<List> {
+    await this.#update(context.client, context.options);
+    // Read the revision first: a concurrent change then marks this list as stale, never as current.
+    const current = new Writer().fixed(this.#boot).u64(BigInt(this.#revision)).finish();
+    if (!selector && current.equals(known)) return { current, objects: [] };
+    const entries = visible(this.#index, context, token, selector);
+    await inTurns(entries, (entry) => this.#encode(entry));
     // An application can use only keys that it was sent. So its keys are on disk, whenever the power fails.
-    const done = this.#saving.revision < revision ? this.save(client) : this.#saving.done;
-    await Promise.race([done, delay(briefMs, undefined, { ref: false })]);
-    return { current: new Writer().fixed(this.#boot).u64(BigInt(revision)).finish(), objects };
+    if (this.#file?.isBehind === true)
+      await Promise.race([this.#file.write(), delay(briefMs, undefined, { ref: false })]);
+    return { current, objects: entries.flatMap(({ objects = [] }) => objects) };
   }
 
-  /** Undefined if there is none, or if the client has read the keys. */
-  async #savedList({ client, options }: ListingContext, token: string): Promise<List | undefined> {
-    const objects = (await this.#saved)?.get(token);
-    if (objects === undefined) return undefined;
+  /** Undefined if the module accepts none, if there is none, or if the client has read the keys. */
+  async #savedList(
+    context: ListingContext,
+    { token, known, selector }: Requests["keys"],
+  ): Promise<List | undefined> {
+    if (this.#catalog !== undefined || !savedPrefix.equals(known.subarray(0, 8))) return undefined;
+    if (this.#file === undefined || !(await this.#file.isUsable)) return undefined;
+    const { client, options } = context;
     const leftMs = this.#startedAt + startMs - performance.now();
     const timeoutMs = Math.min(options.timeoutMs ?? startMs, Math.max(1, leftMs));
     try {
-      await client.keys(token, { ...options, timeoutMs });
+      await this.#follow(client, { ...options, timeoutMs });
       return undefined;
     } catch (error) {
       if (!isTransient(error)) throw error;
-      return { current: Buffer.concat([savedPrefix, this.#boot]), objects };
     }
+    this.#savedIndex ??= new ObjectIndex(this.#file.entries.values());
+    const objects = this.#savedIndex.select(token, selector).flatMap((one) => one.objects ?? []);
+    return { current: Buffer.concat([savedPrefix, this.#boot]), objects };
   }
 
-  #write(key: KeyInfo): readonly Buffer[] {
-    const known = this.#written.get(key);
-    if (known !== undefined) return known;
-    const written = [
-      ...(key.isPublicRemoved === true ? [] : [publicObject(key)]),
-      privateObject(key),
-    ];
-    this.#written.set(key, written);
-    return written;
+  async #update(client: HsmClient, options: CallOptions): Promise<void> {
+    await this.#follow(client, options);
+    await this.#followStored(client, options);
+    await inTurns([...this.#changed], (entry) => this.#encode(entry));
   }
 
-  async #listing(
-    client: HsmClient,
-    token: string,
-    { tag }: Requester,
-    options: CallOptions,
-  ): Promise<Listing> {
-    const own = `${token}/${tag}`;
-    for (const name of [own, token]) {
-      const cached = this.#listings.get(name);
-      if (cached?.revision === client.keysRevision && !cached.omitsKeysOf(tag)) return cached;
+  /** Builds the index, once the client has read the keys. */
+  async #follow(client: HsmClient, options: CallOptions): Promise<KeyCatalog> {
+    if (this.#catalog !== undefined) return this.#catalog;
+    const [catalog] = await Promise.all([client.keyCatalog(options), this.#file?.isUsable]);
+    const stored = await storedOf(client, options);
+    // Another call may have built it meanwhile.
+    if (this.#catalog !== undefined) return this.#catalog;
+    const entryOf = (key: KeySummary): Entry | undefined =>
+      key.state === "active" && !key.letGo.includes(client.name) ? keyEntry(key) : undefined;
+    const entries = [...catalog.summaries()].flatMap((key) => entryOf(key) ?? []);
+    for (const entry of entries) this.#index.set(entry.id, entry);
+    const saved = this.#file?.entries ?? new Map<string, Entry>();
+    for (const { id, names } of saved.values()) {
+      const isSame = stored.has(id) || isDeepStrictEqual(this.#index.get(id)?.names, names);
+      if (!isSame) this.#file?.set(id, undefined);
     }
-    // Read the revision first: a concurrent change then marks this listing as stale, never as current.
+    const { tokens } = client;
+    this.#unsaved = entries.filter(({ id, token }) => !saved.has(id) && tokens.includes(token));
+    catalog.onChange((key) => this.#set(key.keyId, entryOf(key), client));
+    this.#savedIndex = undefined;
+    return (this.#catalog = catalog);
+  }
+
+  /** The client reports no changes of these objects, but a token has at most 1,000. */
+  async #followStored(client: HsmClient, options: CallOptions): Promise<void> {
     const revision = client.keysRevision;
-    const all = await client.keys(token, options);
-    const others = await client.objects(token, options);
-    const hasOwn = all.some((key) => isOwnedBy(key, tag));
-    const programs = new Set(all.map(ownerTagOf));
-    const omitsKeysOf = (requester: string): boolean =>
-      requester !== tag && programs.has(requester);
-    const keys = all.filter(
-      (key) =>
-        (key.owner === undefined || isOwnedBy(key, tag)) &&
-        key.letGo?.includes(client.name) !== true,
-    );
-    const byHandle = new Map<bigint, ListedObject>();
-    for (const key of keys) {
-      const { publicKey, privateKey } = handlesOf(key.keyId);
-      if (key.isPublicRemoved !== true) byHandle.set(publicKey, { key, half: "public" });
-      byHandle.set(privateKey, { key, half: "private" });
+    if (revision === this.#storedAt) return;
+    const stored = await storedOf(client, options);
+    const before = this.#stored;
+    [this.#stored, this.#storedAt] = [stored, revision];
+    for (const id of before.keys()) if (!stored.has(id)) this.#set(id, undefined, client);
+    for (const [id, object] of stored) {
+      if (before.get(id) !== object) this.#set(id, objectEntry(object), client);
     }
-    for (const object of others) byHandle.set(handleOf(object), { object, half: "neither" });
-    const objects = [...keys.flatMap((key) => this.#write(key)), ...others.map(storedObject)];
-    const listing = { revision, objects, byHandle, omitsKeysOf };
-    for (const [name, { revision: old }] of this.#listings) {
-      if (old !== revision) this.#listings.delete(name);
+  }
+
+  #set(id: string, entry: Entry | undefined, { tokens }: HsmClient): void {
+    const before = this.#index.get(id);
+    if (!isDeepStrictEqual(before?.names, entry?.names)) {
+      this.#index.set(id, entry);
+      if (entry === undefined) this.#file?.set(id, undefined);
+      this.#revision++;
     }
-    this.#listings.set(hasOwn ? own : token, listing);
-    return listing;
+    const present = this.#index.get(id);
+    if (present !== undefined && tokens.includes(present.token)) this.#changed.add(present);
+  }
+
+  #encode(entry: Entry): void {
+    const { id, owner, objects: before } = entry;
+    if (!this.#changed.delete(entry) && before !== undefined) return;
+    const [object, key] = [this.#stored.get(id), this.#catalog?.get(id)];
+    const publicHalf = key && key.isPublicRemoved !== true ? [publicObject(key)] : [];
+    entry.objects = key
+      ? [...publicHalf, privateObject(key)]
+      : object
+        ? [storedObject(object)]
+        : [];
+    if (before !== undefined && !isDeepStrictEqual(before, entry.objects)) this.#revision++;
+    if (owner === undefined && this.#index.get(id) === entry) this.#file?.set(id, { ...entry });
+  }
+}
+
+function visible(
+  index: ObjectIndex,
+  { application }: ListingContext,
+  token: string,
+  selector: Selector | undefined,
+): Entry[] {
+  return index
+    .select(token, selector)
+    .filter(({ owner = application.tag }) => owner === application.tag);
+}
+
+async function storedOf(
+  client: HsmClient,
+  options: CallOptions,
+): Promise<Map<string, TokenObject>> {
+  const lists = await Promise.all(client.tokens.map((token) => client.objects(token, options)));
+  return new Map(lists.flat().map((object) => [entryIdOf(object), object]));
+}
+
+async function inTurns(entries: readonly Entry[], work: (entry: Entry) => void): Promise<void> {
+  let untilMs = performance.now() + turnMs;
+  for (const entry of entries) {
+    work(entry);
+    if (performance.now() < untilMs) continue;
+    await setImmediate();
+    untilMs = performance.now() + turnMs;
   }
 }

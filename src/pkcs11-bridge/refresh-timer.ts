@@ -1,9 +1,10 @@
 /**
- * @module Refreshes the shares of keys older than `refreshDays`, one key at a time, while an application is
+ * @module Refreshes the shares of keys older than `refreshDays`, a few keys at a time, while an application is
  * logged in.
  */
+import { setImmediate } from "node:timers/promises";
 import { isEcdsa } from "../dns/ecdsa-curves.js";
-import type { HsmClient, KeyInfo } from "../client/index.js";
+import type { HsmClient, KeyCatalog, KeyInfo, KeySummary } from "../client/index.js";
 import { describeError } from "../errors.js";
 import type { Logger } from "../log.js";
 import { dayMs } from "../util/durations.js";
@@ -11,6 +12,7 @@ import { dayMs } from "../util/durations.js";
 const intervalMs = 60_000;
 /** The first retry delay after a failed refresh. It doubles with each failure, up to a day. */
 const firstRetryMs = 3_600_000;
+const keysPerCall = 16;
 
 export interface RefreshTimerOptions {
   readonly days: number;
@@ -22,8 +24,13 @@ export interface RefreshTimerOptions {
 
 export class RefreshTimer {
   readonly #options: RefreshTimerOptions;
-  /** By key id: the time of the next attempt, and the current delay. */
-  readonly #failed = new Map<string, { readonly untilMs: number; readonly waitMs: number }>();
+  /** By key id, for each active token key: when to look at it next, in milliseconds since 1970. */
+  readonly #dueAt = new Map<string, number>();
+  /** By key id: the delay after the latest attempt, unless that has succeeded. */
+  readonly #failed = new Map<string, number>();
+  /** No key is due before this time. */
+  #earliest = Infinity;
+  #catalog: KeyCatalog | undefined;
   readonly #closing = new AbortController();
   readonly #timer: NodeJS.Timeout;
   #isBusy = false;
@@ -46,13 +53,16 @@ export class RefreshTimer {
     if (this.#isBusy || client?.unlocked !== true || !client.connected) return;
     this.#isBusy = true;
     try {
-      for (const token of client.tokens) {
-        for (const { keyId } of await client.keys(token)) {
-          // Another client may have refreshed the key meanwhile.
-          const key = (await client.keys(token)).find((one) => one.keyId === keyId);
-          if (key !== undefined && this.#isDue(key)) await this.#refresh(client, key);
-        }
+      const catalog = (this.#catalog ??= this.#follow(await client.keyCatalog()));
+      if (Date.now() < this.#earliest) return;
+      const group: string[] = [];
+      for (const [keyId, atMs] of this.#dueAt) {
+        if (this.#closing.signal.aborted) return;
+        if (atMs <= Date.now() && (await this.#begin(client, catalog, keyId))) group.push(keyId);
+        if (group.length === keysPerCall) await this.#refresh(client, group.splice(0));
       }
+      if (group.length > 0) await this.#refresh(client, group);
+      this.#earliest = [...this.#dueAt.values()].reduce((a, b) => Math.min(a, b), Infinity);
     } catch (error) {
       this.#options.log.warn(
         { event: "cannot-refresh-key-shares-now", reason: describeError(error) },
@@ -63,34 +73,51 @@ export class RefreshTimer {
     }
   }
 
-  #isDue({ keyId, algorithm, owner, dealtAt, isImported, usesResharing }: KeyInfo): boolean {
-    // A compromised node that knows the primes of an imported RSA key could spoil its refresh and lose the key.
-    if (algorithm === "rsa" && isImported === true) return false;
-    if (isEcdsa(algorithm) && usesResharing !== true) return false;
-    // Session keys are destroyed with their application.
-    if (owner !== undefined || this.#closing.signal.aborted) return false;
-    const isOld = Date.now() - Date.parse(dealtAt) >= this.#options.days * dayMs;
-    return isOld && performance.now() >= (this.#failed.get(keyId)?.untilMs ?? 0);
+  #follow(catalog: KeyCatalog): KeyCatalog {
+    const note = ({ keyId, state, owner, dealtAt }: KeySummary): void => {
+      // Session keys are destroyed with their application.
+      if (state !== "active" || owner !== undefined) return void this.#dueAt.delete(keyId);
+      const oldAt = Date.parse(dealtAt) + this.#options.days * dayMs;
+      // The events of a failed refresh must not shorten the delay.
+      const retryAt = this.#failed.has(keyId) ? (this.#dueAt.get(keyId) ?? 0) : 0;
+      this.#dueAt.set(keyId, Math.max(oldAt, retryAt));
+      this.#earliest = Math.min(this.#earliest, oldAt);
+    };
+    for (const summary of catalog.summaries()) note(summary);
+    catalog.onChange(note);
+    return catalog;
   }
 
-  async #refresh(client: HsmClient, { keyId: key }: KeyInfo): Promise<void> {
+  /** Schedules the next attempt, in case this one fails. Returns false for a key that this daemon does not refresh. */
+  async #begin(client: HsmClient, catalog: KeyCatalog, keyId: string): Promise<boolean> {
+    const waitMs = Math.min(dayMs, 2 * (this.#failed.get(keyId) ?? firstRetryMs / 2));
+    this.#failed.set(keyId, waitMs);
+    this.#dueAt.set(keyId, Date.now() + waitMs);
+    // Thousands of keys may be due, and calls must not wait for them.
+    await setImmediate();
+    const key = catalog.get(keyId);
+    return key !== undefined && client.tokens.includes(key.token) && isRefreshable(key);
+  }
+
+  async #refresh(client: HsmClient, keyIds: readonly string[]): Promise<void> {
     const { log } = this.#options;
-    const before = this.#failed.get(key)?.waitMs ?? firstRetryMs / 2;
-    const waitMs = Math.min(dayMs, 2 * before);
-    this.#failed.set(key, { untilMs: performance.now() + waitMs, waitMs });
-    const { signal } = this.#closing;
-    const [result] = await client.refreshKeys({ keyIds: [key], signal });
-    if (result?.failure === undefined) {
-      this.#failed.delete(key);
-      log.info(
-        { event: "key-shares-refreshed", key, epoch: result?.epoch },
-        "key shares refreshed",
-      );
-    } else {
-      log.error(
-        { event: "key-shares-not-refreshed", key, reason: result.failure },
-        "key shares not refreshed",
-      );
+    const results = await client.refreshKeys({ keyIds, signal: this.#closing.signal });
+    for (const { keyId: key, epoch, failure } of results) {
+      if (failure === undefined) {
+        this.#failed.delete(key);
+        log.info({ event: "key-shares-refreshed", key, epoch }, "key shares refreshed");
+      } else {
+        log.error(
+          { event: "key-shares-not-refreshed", key, reason: failure },
+          "key shares not refreshed",
+        );
+      }
     }
   }
+}
+
+function isRefreshable({ algorithm, isImported, usesResharing }: KeyInfo): boolean {
+  // A compromised node that knows the primes of an imported RSA key could spoil its refresh and lose the key.
+  if (algorithm === "rsa") return isImported !== true;
+  return !isEcdsa(algorithm) || usesResharing === true;
 }

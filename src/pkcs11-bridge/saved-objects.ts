@@ -1,10 +1,13 @@
 /**
  * @module The file in which the daemon keeps its tokens' object lists, so that a name server finds its keys after a
  * boot without the cluster. It is a cache of public data. Unlike a snapshot of THSM_KEY, it is never the basis of later
- * state, so it stays usable after upgrades, roster changes and any downtime.
+ * state, so it stays usable after upgrades, roster changes and any downtime. Changes are appended.
  */
 import { hash } from "node:crypto";
+import { constants, type Stats } from "node:fs";
+import { lstat, open } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { deserialize, serialize } from "node:v8";
 import {
   eraseDrafts,
@@ -15,25 +18,41 @@ import {
 } from "../client/index.js";
 import { describeError } from "../errors.js";
 import type { Logger } from "../log.js";
+import type { Entry } from "./object-index.js";
+import { Writer } from "./rpc/codec.js";
 
 const maxBytes = 512 << 20;
 const digestBytes = 32;
+const headBytes = 4 + digestBytes;
+/** The file is rewritten when it has this many more replaced entries than current ones. */
+const slackEntries = 1000;
 
-/** By token, the objects as encoded in a KEYS reply. */
-export type ObjectLists = ReadonlyMap<string, readonly Buffer[]>;
+/** By id. Undefined removes an entry. */
+type Changes = Map<string, Entry | undefined>;
 
 export class SavedObjects {
+  /** What the file has, or will have after the next write. */
+  readonly entries: Map<string, Entry> = new Map();
+  /** Resolves when `entries` has been read. False if the file is missing or damaged, is another client's, or another user can write it. */
+  readonly isUsable: Promise<boolean>;
   readonly #path: string;
   /** The client's identity key, so that the list of another cluster is never used. */
   readonly #keyId: string;
   readonly #log: Logger;
+  #pending: Changes = new Map();
+  /** The number of entries in the file, including replaced ones. */
+  #written = 0;
+  /** Identifies the file as this process left it. Any other file is replaced. */
+  #stamp: string | undefined;
   #writing: Promise<void> = Promise.resolve();
+  #writers = 0;
   #isFailing = false;
 
   constructor(path: string, keyId: string, log: Logger) {
     this.#path = path;
     this.#keyId = keyId;
     this.#log = log;
+    this.isUsable = this.#read().catch(() => false);
   }
 
   /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
@@ -43,31 +62,67 @@ export class SavedObjects {
     return new SavedObjects(path, (await IdentityLock.of(config)).keyId, log);
   }
 
-  /** Undefined if the file is missing or damaged, is another client's, or another user can write it. */
-  async read(): Promise<ObjectLists | undefined> {
-    try {
-      const bytes = await readSecretFile(this.#path, maxBytes);
-      const body = bytes.subarray(digestBytes);
-      return bytes.equals(this.#withDigest(body)) ? deserialize(body) : undefined;
-    } catch {
-      return undefined;
-    }
+  /** Whether the disk may lack a change. After a failure, only the periodic write tries again. */
+  get isBehind(): boolean {
+    return (
+      !this.#isFailing && (this.#pending.size > 0 || this.#writers > 0 || this.#stamp === undefined)
+    );
   }
 
-  /** Resolves when the file has these lists, or the failure is logged. */
-  save(lists: ObjectLists): Promise<void> {
-    this.#writing = this.#writing.then(() => this.#write(lists));
+  set(id: string, entry: Entry | undefined): void {
+    if (!isDeepStrictEqual(this.entries.get(id), entry)) this.#pending.set(id, entry);
+    this.#apply(id, entry);
+  }
+
+  /** Resolves when the file has all entries, or the failure is logged. */
+  write(): Promise<void> {
+    this.#writers++;
+    this.#writing = this.#writing.then(() => this.#write()).finally(() => this.#writers--);
     return this.#writing;
   }
 
-  async #write(lists: ObjectLists): Promise<void> {
+  #apply(id: string, entry: Entry | undefined): void {
+    if (entry === undefined) this.entries.delete(id);
+    else this.entries.set(id, entry);
+  }
+
+  async #read(): Promise<boolean> {
+    const stamp = stampOf(await lstat(this.#path));
+    const bytes = await readSecretFile(this.#path, maxBytes);
+    let at = 0;
+    // A power cut may have torn the last record. No application was shown its objects.
+    while (at + headBytes < bytes.length) {
+      const body = bytes.subarray(at + headBytes, at + headBytes + bytes.readUInt32BE(at));
+      if (!this.#headOf(body).equals(bytes.subarray(at, at + headBytes))) break;
+      const changes: Changes = deserialize(body);
+      for (const [id, entry] of changes) this.#apply(id, entry);
+      this.#written += changes.size;
+      at += headBytes + body.length;
+    }
+    if (at > 0 && at === bytes.length) this.#stamp = stamp;
+    return at > 0;
+  }
+
+  async #write(): Promise<void> {
     const path = this.#path;
     try {
-      const bytes = this.#withDigest(serialize(lists));
-      const present = await readSecretFile(path, maxBytes).catch(() => undefined);
-      if (present?.equals(bytes) === true) return;
-      await eraseDrafts(dirname(path), basename(path));
-      await writeFileDurably(path, bytes, 0o600);
+      const present = await lstat(path).then(stampOf, () => "");
+      const mayAppend =
+        present === this.#stamp && this.#written < 2 * this.entries.size + slackEntries;
+      const changes = mayAppend ? this.#pending : this.entries;
+      if (mayAppend && changes.size === 0) return;
+      const body = serialize(changes);
+      const record = Buffer.concat([this.#headOf(body), body]);
+      this.#written = (mayAppend ? this.#written : 0) + changes.size;
+      [this.#pending, this.#stamp] = [new Map(), undefined];
+      if (mayAppend) {
+        const file = await open(path, constants.O_WRONLY | constants.O_APPEND | constants.O_DSYNC);
+        await file.writeFile(record).finally(() => file.close());
+      } else {
+        await eraseDrafts(dirname(path), basename(path));
+        await writeFileDurably(path, record, 0o600);
+      }
+      this.#stamp = stampOf(await lstat(path));
       this.#isFailing = false;
     } catch (error) {
       if (!this.#isFailing)
@@ -79,8 +134,15 @@ export class SavedObjects {
     }
   }
 
-  #withDigest(body: Buffer): Buffer {
-    const text = `thsm/v1 objects\0${this.#keyId}\0${hash("sha256", body)}`;
-    return Buffer.concat([hash("sha256", text, "buffer"), body]);
+  #headOf(body: Buffer): Buffer {
+    const text = `thsm/v2 objects\0${this.#keyId}\0${hash("sha256", body)}`;
+    return new Writer()
+      .u32(body.length)
+      .fixed(hash("sha256", text, "buffer"))
+      .finish();
   }
+}
+
+function stampOf({ ino, size, mode, ctimeMs }: Stats): string {
+  return [ino, size, mode, ctimeMs].join();
 }

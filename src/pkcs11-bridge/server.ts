@@ -74,8 +74,9 @@ export class Pkcs11Server {
     this.#options = options;
     // Every call in progress adds a listener.
     setMaxListeners(0, this.#stop.signal);
-    this.#applications = new Applications(options, options.log, options.stayUnlocked);
-    this.#directory = new ObjectDirectory(options.savedObjects);
+    const { savedObjects, log, stayUnlocked } = options;
+    this.#directory = new ObjectDirectory(savedObjects);
+    this.#applications = new Applications(options, log, this.#directory, stayUnlocked);
     this.#services = {
       applications: this.#applications,
       calls: allCalls(this.#applications, this.#directory, options),
@@ -84,7 +85,7 @@ export class Pkcs11Server {
       allowImport: options.allowImport === true,
       isActivated: options.inherited !== undefined,
       stop: this.#stop.signal,
-      log: options.log,
+      log,
       countMalformed: () => ++this.#malformed,
       countCall: (name, result) => this.#calls.add(`${name} ${result}`),
     };

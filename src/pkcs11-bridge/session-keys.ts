@@ -8,6 +8,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { HsmClient, KeyBond, KeyInfo } from "../client/index.js";
 import { describeError } from "../errors.js";
 import type { Logger } from "../log.js";
+import type { ObjectDirectory } from "./object-directory.js";
 
 /** The part of an `Application` that its session keys depend on. */
 interface SessionKeyOwner {
@@ -15,6 +16,7 @@ interface SessionKeyOwner {
   readonly log: Logger;
   readonly logins: ReadonlySet<string>;
   readonly sockets: number;
+  readonly directory: ObjectDirectory;
 }
 
 /** A session key expires at most this long after its daemon stops, unless another daemon takes over. */
@@ -26,15 +28,6 @@ const reconnectMs = 2000;
 export function applicationTag(application: string, uid: number): string {
   const text = `thsm/v1 program\0${uid}\0${application}`;
   return createHash("sha256").update(text).digest("hex").slice(0, 32);
-}
-
-/** The tag of the application that owns this session key. */
-export function ownerTagOf({ owner }: KeyInfo): string | undefined {
-  return owner?.split(".")[0];
-}
-
-export function isOwnedBy(key: KeyInfo, tag: string): boolean {
-  return ownerTagOf(key) === tag;
 }
 
 export function leaseOf({ tag }: SessionKeyOwner, session: bigint): KeyBond {
@@ -102,9 +95,11 @@ export async function extendSessionKeys(
 
 async function ownKeys(
   client: HsmClient,
-  { tag }: SessionKeyOwner,
+  application: SessionKeyOwner,
   token: string,
 ): Promise<readonly KeyInfo[]> {
-  const keys = await client.keys(token).catch(() => []);
-  return keys.filter((key) => isOwnedBy(key, tag));
+  const context = { client, application, options: {} };
+  return await application.directory
+    .keys(context, token, ["owner", application.tag])
+    .catch(() => []);
 }

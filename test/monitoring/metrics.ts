@@ -85,6 +85,8 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
         ],
         spareNodes: 1,
         margins,
+        weakestKeys: margins,
+        keysOnRetiredNodes: 0,
         destroyedKeys: 0,
         differingNodes: [],
         epochs: new Map([[0, 1]]),

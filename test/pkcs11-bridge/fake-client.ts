@@ -28,7 +28,9 @@ import type {
   HsmClient,
   KeyAlgorithm,
   KeyBond,
+  KeyCatalog,
   KeyInfo,
+  KeySummary,
   Names,
   PinState,
   RelabelOptions,
@@ -95,6 +97,9 @@ export class FakeClient implements HsmClient {
   pin: string;
   /** Every call but lock() fails with this while it is set. */
   failure: HsmErrorCode | undefined;
+  /** How many keys were read, in full or as summaries. */
+  reads = 0;
+  readonly #listeners = new Set<(summary: KeySummary) => void>();
   signs = 0;
   generations = 0;
   inFlight = 0;
@@ -117,7 +122,15 @@ export class FakeClient implements HsmClient {
       this.#keys.push(...stored);
       this.keysRevision += stored.length;
     }
-    for (let i = 0; i < (options.keyCount ?? 0); i++) this.#keys.push(this.#forShow(i));
+    this.addKeysForShow(options.keyCount ?? 0);
+  }
+
+  addKeysForShow(count: number): void {
+    for (let i = 0; i < count; i++) {
+      const key = this.#forShow(this.#keys.length);
+      this.#keys.push(key);
+      for (const listener of this.#listeners) listener(summaryOf(key.info));
+    }
   }
 
   async unlock(pin: string | Uint8Array, _signal?: AbortSignal): Promise<Uint8Array> {
@@ -164,7 +177,28 @@ export class FakeClient implements HsmClient {
 
   async keys(token: string): Promise<readonly KeyInfo[]> {
     this.#maybeFail();
+    this.reads += this.#keys.length;
     return this.#keys.filter(({ info }) => info.token === token).map(({ info }) => info);
+  }
+
+  async keyCatalog(): Promise<KeyCatalog> {
+    this.#maybeFail();
+    return {
+      get: (keyId) => this.key(keyId),
+      summaries: () => {
+        this.reads += this.#keys.length;
+        return this.#keys.map(({ info }) => summaryOf(info));
+      },
+      onChange: (listener) => {
+        this.#listeners.add(listener);
+        return () => void this.#listeners.delete(listener);
+      },
+    };
+  }
+
+  key(keyId: string): KeyInfo | undefined {
+    this.reads++;
+    return this.#keys.find(({ info }) => info.keyId === keyId)?.info;
   }
 
   /** Signatures stay in flight until the test calls the returned function. */
@@ -228,7 +262,7 @@ export class FakeClient implements HsmClient {
     };
     const pem = privateKey.export({ type: "pkcs8", format: "pem" }).toString();
     this.#keys.push({ operationId, pem, info });
-    this.#changed();
+    this.#changed(info);
     return info;
   }
 
@@ -255,7 +289,7 @@ export class FakeClient implements HsmClient {
     if (stored === undefined) throw new HsmError("ERR_UNKNOWN_KEY", "no such key");
     const { owner: _owner, ends: _ends, ...info } = stored.info;
     this.#keys[index] = { ...stored, info };
-    this.#changed();
+    this.#changed(info);
   }
 
   async endSessionKey(keyId: string, owner: string): Promise<boolean> {
@@ -275,7 +309,7 @@ export class FakeClient implements HsmClient {
     const stored = this.#keys[index];
     if (stored === undefined) throw new HsmError("ERR_UNKNOWN_KEY", "no such key");
     this.#keys[index] = { ...stored, info: { ...stored.info, ...change } };
-    this.#changed();
+    this.#changed(this.#keys[index].info);
   }
 
   importKey(): Promise<never> {
@@ -326,8 +360,8 @@ export class FakeClient implements HsmClient {
     this.#maybeFail();
     const index = this.#keys.findIndex(({ info }) => info.keyId === keyId);
     if (index < 0) throw new HsmError("ERR_UNKNOWN_KEY", "no such key");
-    this.#keys.splice(index, 1);
-    this.#changed();
+    for (const { info } of this.#keys.splice(index, 1))
+      this.#changed({ ...info, state: "destroyed" });
     const erased = ["a", "b", "c"];
     const none = { pending: [], scheduled: [], lost: [], isRevivable: false };
     return { keyId, threshold: 2, mayBeStolen: 1, erased, ...none, beyondRecovery: true };
@@ -484,13 +518,22 @@ export class FakeClient implements HsmClient {
     if (this.failure !== undefined) throw new HsmError(this.failure, "failure on demand");
   }
 
-  #changed(): void {
+  #changed(key?: KeyInfo): void {
+    if (key !== undefined) for (const listener of this.#listeners) listener(summaryOf(key));
     this.keysRevision++;
     const file = this.#options.stateFile;
     if (file === undefined) return;
     writeFileSync(`${file}.new`, JSON.stringify(this.#keys));
     renameSync(`${file}.new`, file);
   }
+}
+
+/** The cast lets summaries gain fields that the daemon does not read. */
+function summaryOf(key: KeyInfo): KeySummary {
+  const { label, id } = key.publicNames ?? {};
+  const publicNames = { label, id: id && Buffer.from(id).toString("hex") };
+  const names = { id: Buffer.from(key.id).toString("hex"), publicNames };
+  return { letGo: [], ...key, ...names } as unknown as KeySummary;
 }
 
 async function newKey(algorithm: KeyAlgorithm, modulusLength: number): Promise<KeyObject> {

@@ -46,7 +46,7 @@ describe(`a list of ${pairs} key pairs`, function () {
     expect(proxy.total).to.be.at.most(fixed + 2 * pairs);
   });
 
-  needs(slow).it("is read to its end when it has changed, however long that takes", async () => {
+  needs(slow).it("shows a key that another program makes, though the daemon is slow", async () => {
     const child = bench.spawnScenario("late-key");
     const outcome = finished(child);
     await once(child.stdout ?? child, "data");

@@ -663,6 +663,31 @@ static void test_late_key(void)
   EXPECT(p11->C_Finalize(NULL), CKR_OK);
 }
 
+/* For each line of input, searches by that label or, for "*", for everything. Prints the result and the count, and then
+   the result of reading the label of the first object that it ever found. */
+static void test_searches(void)
+{
+  CK_OBJECT_HANDLE first = 0;
+  EXPECT(p11->C_Initialize(NULL), CKR_OK);
+  CK_SESSION_HANDLE session = open_session(0);
+  for (char line[80]; fgets(line, sizeof line, stdin) != NULL;) {
+    char text[80] = "";
+    CK_ATTRIBUTE wanted = {CKA_LABEL, line, strlen(line) - 1}, label = {CKA_LABEL, text, sizeof text - 1};
+    CK_OBJECT_HANDLE found[1000];
+    CK_ULONG count = 0;
+    CK_RV result = p11->C_FindObjectsInit(session, &wanted, line[0] == '*' ? 0 : 1);
+    if (result == CKR_OK) {
+      EXPECT(p11->C_FindObjects(session, found, 1000, &count), CKR_OK);
+      EXPECT(p11->C_FindObjectsFinal(session), CKR_OK);
+    }
+    if (first == 0 && count > 0) first = found[0];
+    CK_RV read = p11->C_GetAttributeValue(session, first, &label, 1);
+    printf("0x%lx %lu, 0x%lx %s\n", result, count, read, text);
+    fflush(stdout);
+  }
+  EXPECT(p11->C_Finalize(NULL), CKR_OK);
+}
+
 static void *search(void *session)
 {
   find(*(CK_SESSION_HANDLE *)session, &private_class, NULL);
@@ -1006,6 +1031,7 @@ int main(int count, char **arguments)
   else if (strcmp(scenario, "outage") == 0) test_outage(argument);
   else if (strcmp(scenario, "new-keys") == 0) test_new_keys();
   else if (strcmp(scenario, "late-key") == 0) test_late_key();
+  else if (strcmp(scenario, "searches") == 0) test_searches();
   else if (strcmp(scenario, "two-lists") == 0) test_two_lists();
   else if (strcmp(scenario, "closed-descriptors") == 0) test_closed_descriptors();
   else if (strcmp(scenario, "search-while-signing") == 0) test_search_while_signing();

@@ -247,8 +247,7 @@ describe("the PKCS#11 module", function () {
     try {
       const { code, stderr } = await finished(child);
       expect(code, stderr).to.equal(0);
-      const acceptsSaved = revision(0).fill(0xff, 0, 8);
-      expect(known).to.deep.equal([acceptsSaved, acceptsSaved, revision(2)]);
+      expect(known).to.deep.equal([revision(0), revision(0), revision(2)]);
     } finally {
       server.close();
     }

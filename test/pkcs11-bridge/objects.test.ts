@@ -241,14 +241,16 @@ describe("the daemon, asked about objects and PINs", function () {
     it(`keeps a session key that another thread makes permanent during ${op}`, async () => {
       await module.login("dns", pin);
       const { privateKey } = await makePair(7n);
-      const listed = await client.keys("dns");
-      const keys = client.keys.bind(client);
-      await client.makeKeyPermanent(listed[0]?.keyId ?? "", {});
+      const [before] = await client.keys("dns");
+      const endSessionKey = client.endSessionKey.bind(client);
       // The call sees the key as it was before the copy.
-      client.keys = () => Promise.resolve(listed);
+      client.endSessionKey = async (...key) => {
+        await client.makeKeyPermanent(before?.keyId ?? "", {});
+        return await endSessionKey(...key);
+      };
       const body = new Writer().text("dns").u64(op === "destroy" ? privateKey : 7n);
       expect((await module.call(op, body)).code).to.equal(ckr.OK);
-      expect(await keys("dns")).to.have.lengthOf(1);
+      expect(await client.keys("dns")).to.have.lengthOf(1);
     });
   }
 

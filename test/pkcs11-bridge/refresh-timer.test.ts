@@ -1,6 +1,12 @@
 /** @module Which keys the daemon refreshes, and when: a client that only writes down what it is asked. */
 import { expect } from "chai";
-import type { HsmClient, KeyInfo, RefreshOptions, RefreshResult } from "../../src/client/index.js";
+import type {
+  HsmClient,
+  KeyInfo,
+  KeySummary,
+  RefreshOptions,
+  RefreshResult,
+} from "../../src/client/index.js";
 import { silentLogger } from "../../src/log.js";
 import { RefreshTimer } from "../../src/pkcs11-bridge/refresh-timer.js";
 import { eventually } from "../support/eventually.js";
@@ -8,7 +14,7 @@ import { eventually } from "../support/eventually.js";
 const daysAgo = (days: number): string => new Date(Date.now() - days * 86_400_000).toISOString();
 
 describe("the timer of refreshes", () => {
-  it("takes keys whose shares are old, one after the other, while somebody is logged in", async () => {
+  it("takes keys whose shares are old, a few at a time, while somebody is logged in", async () => {
     const keys = [
       { keyId: "old", algorithm: "rsa", dealtAt: daysAgo(8) },
       { keyId: "young", algorithm: "rsa", dealtAt: daysAgo(6) },
@@ -17,8 +23,15 @@ describe("the timer of refreshes", () => {
       { keyId: "joint", algorithm: "p256", dealtAt: daysAgo(80), usesResharing: true },
       { keyId: "imported", algorithm: "rsa", dealtAt: daysAgo(80), isImported: true },
       { keyId: "session", algorithm: "rsa", dealtAt: daysAgo(80), owner: "a program" },
-    ] as unknown as KeyInfo[];
-    const asked: string[] = [];
+      ...Array.from({ length: 40 }, (_, i) => ({
+        keyId: `${i}`,
+        algorithm: "rsa",
+        dealtAt: daysAgo(i < 20 ? 9 : 1),
+      })),
+    ].map((key) => Object.assign(key, { token: "dns", state: "active" })) as unknown as (KeyInfo &
+      KeySummary)[];
+    let report = (_: KeySummary): void => {};
+    const asked: (readonly string[])[] = [];
     let looks = 0;
     let running = 0;
     let checks = 0;
@@ -30,20 +43,24 @@ describe("the timer of refreshes", () => {
       },
       connected: true,
       tokens: ["dns"],
-      async keys() {
-        looks += 1;
-        return keys;
-      },
+      keyCatalog: async () => ({
+        summaries: () => ((looks += keys.length), keys),
+        get: (keyId: string) => (looks++, keys.find((one) => one.keyId === keyId)),
+        onChange: (listener: typeof report) => (report = listener),
+      }),
       async refreshKeys({ keyIds }: RefreshOptions): Promise<RefreshResult[]> {
-        const [keyId = ""] = keyIds;
-        asked.push(keyId);
+        asked.push(keyIds);
         expect(++running).to.equal(1);
         await new Promise((resolve) => setTimeout(resolve, 5));
         running -= 1;
-        const failure = keyId === "failing" ? { failure: "n2 is away" } : {};
-        const at = keys.findIndex((one) => one.keyId === keyId);
-        if (keyId !== "failing") keys[at] = { ...(keys[at] as KeyInfo), dealtAt: daysAgo(0) };
-        return [{ keyId, epoch: 1, pending: [], unconfirmed: [], ...failure }];
+        return keys
+          .filter(({ keyId }) => keyIds.includes(keyId))
+          .map((key) => {
+            const fails = key.keyId === "failing";
+            report(fails ? key : { ...key, dealtAt: daysAgo(0) });
+            const result = { keyId: key.keyId, epoch: 1, pending: [], unconfirmed: [] };
+            return fails ? Object.assign(result, { failure: "n2 is away" }) : result;
+          });
       },
     };
     const timer = new RefreshTimer({
@@ -56,8 +73,17 @@ describe("the timer of refreshes", () => {
       await eventually("it has seen the locked client often", () => checks > 10);
       expect(looks).to.equal(0);
       isUnlocked = true;
-      await eventually("it has looked often", () => looks > 50);
-      expect(asked).to.deep.equal(["old", "failing", "joint"]);
+      const manyChecks = (until = checks + 50): Promise<unknown> =>
+        eventually("it has checked often", () => checks > until && running === 0);
+      await eventually("it has refreshed", () => asked.length >= 2);
+      await manyChecks();
+      const old = ["old", "failing", "joint", ...Array.from({ length: 20 }, (_, i) => `${i}`)];
+      expect(asked).to.deep.equal([old.slice(0, 16), old.slice(16)]);
+      // Each summary once, and each old token key once.
+      expect(looks).to.equal(keys.length + old.length + 2);
+      report({ ...(keys[1] as KeySummary), dealtAt: daysAgo(8) });
+      await manyChecks();
+      expect(asked.slice(2)).to.deep.equal([["young"]]);
     } finally {
       timer.close();
     }

@@ -1,5 +1,5 @@
 /** @module A daemon that starts without its cluster, and the list of objects that it saved before. */
-import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { expect } from "chai";
 import { silentLogger } from "../../src/log.js";
 import { ckr } from "../../src/pkcs11-bridge/ckr.js";
@@ -89,6 +89,12 @@ describe("the saved list of objects", function () {
     return tool("--read-object", "--type", "pubkey", ...name);
   }
 
+  async function savedEntries(identity = "own"): Promise<number> {
+    const saved = new SavedObjects(file, identity, silentLogger);
+    await saved.isUsable;
+    return saved.entries.size;
+  }
+
   const refusedLists = (): number => server?.figures().calls.get(`keys ${ckr.DEVICE_ERROR}`) ?? 0;
 
   it("has each key as soon as an application can know it, by id and by label", async () => {
@@ -159,6 +165,55 @@ describe("the saved list of objects", function () {
     expect((await list()).body.readUInt32BE(17)).to.equal(0);
   });
 
+  it("grows by a new key's objects only, also after a restart, and survives a torn write", async () => {
+    client.addKeysForShow(50);
+    await list();
+    const before = readFileSync(file);
+    const { ino } = statSync(file);
+    await restart();
+    await generate(1);
+    await list();
+    const after = readFileSync(file);
+    expect(statSync(file).ino).to.equal(ino);
+    expect(after.subarray(0, before.length).equals(before)).to.equal(true);
+    expect(after.length - before.length).to.be.within(500, 2000);
+    writeFileSync(file, after.subarray(0, -1));
+    await restartWithoutCluster();
+    expect((await list()).body.readUInt32BE(17)).to.equal(100);
+    client.failure = undefined;
+    await list();
+    expect(await savedEntries()).to.equal(51);
+  });
+
+  it("follows renamed keys and removed objects, and is rewritten before it grows large", async () => {
+    const keyId = await generate(1);
+    const data = {
+      token: "dns",
+      kind: "data",
+      label: "data",
+      id: Buffer.of(),
+      value: Buffer.of(1),
+    } as const;
+    const { objectId } = await client.storeObject(data);
+    await list();
+    expect(await savedEntries()).to.equal(2);
+    await client.removeObject(objectId);
+    await client.relabelKey(keyId, { label: "renamed" });
+    await restart();
+    await read("--label", "renamed");
+    expect(await savedEntries()).to.equal(1);
+    const { size } = statSync(file);
+    client.addKeysForShow(600);
+    await list();
+    for (const key of (await client.keys("dns")).slice(1)) await client.destroyKey(key.keyId);
+    await list();
+    await generate(2);
+    await list();
+    expect(statSync(file).size).to.be.below(2 * size);
+    await restartWithoutCluster();
+    expect((await read("--label", "renamed")).code).to.equal(0);
+  });
+
   it("has no session keys", async () => {
     await generate(1, { bond: { owner: "other.1", ends: new Date(Date.now() + 3_600_000) } });
     await list();
@@ -185,8 +240,7 @@ describe("the saved list of objects", function () {
       client.failure = undefined;
       const stop = new AbortController();
       const saving = server?.keepObjectsSaved(client, stop.signal);
-      const saved = new SavedObjects(file, identity, silentLogger);
-      await eventually("the file", async () => (await saved.read())?.get("dns")?.length === 2);
+      await eventually("the file", async () => (await savedEntries(identity)) === 1);
       stop.abort();
       await saving;
     });

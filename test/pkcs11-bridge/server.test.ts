@@ -389,31 +389,28 @@ describe("the daemon", () => {
       expect((await module.receive())?.[4]).to.equal(0);
     });
 
-    it("lists more keys than fit a frame, page by page", async function () {
+    it("lists more keys than fit a frame, page by page, while keys change", async function () {
       this.timeout(60_000);
       const module = await open();
-      const { keyId } = await client.generateKey({ token: "dns", label: "key", modulusBits: 1024 });
-      const [key] = await client.keys("dns");
-      if (key === undefined) throw new Error("no key");
-      const many = Array.from({ length: 3000 }, (_, i) => ({
-        ...key,
-        keyId: i.toString(16).padStart(8, "0") + keyId.slice(8),
-      }));
-      client.keys = async () => many;
-      client.keysRevision++;
+      client.addKeysForShow(1000);
+      const revisions = new Set<string>();
+      const page = async (first: number, known = "00".repeat(16)): Promise<Reader> => {
+        const body = new Writer().text("dns").fixed(Buffer.from(known, "hex")).u32(first);
+        return new Reader((await module.call("keys", body)).body);
+      };
       let first = 0;
-      let revision = Buffer.alloc(16);
       for (let total = 1; first < total;) {
-        const body = new Writer().text("dns").fixed(Buffer.alloc(16)).u32(first);
-        const reader = new Reader((await module.call("keys", body)).body);
-        revision = Buffer.from(reader.fixed(16));
+        const reader = await page(first);
+        revisions.add(reader.fixed(16).toString("hex"));
         expect(reader.u8()).to.equal(1);
         total = reader.u32();
         first += reader.u16();
+        client.addKeysForShow(1);
       }
-      expect(first).to.equal(6000);
-      const unchanged = new Writer().text("dns").fixed(revision).u32(0);
-      expect((await module.call("keys", unchanged)).body.length).to.equal(17);
+      expect([first, revisions.size]).to.deep.equal([2000, 1]);
+      const current = (await page(0)).fixed(16).toString("hex");
+      expect(revisions).not.to.include(current);
+      expect((await page(0, current)).fixed(17).at(-1)).to.equal(0);
     });
   });
 

@@ -122,9 +122,9 @@ export function keyCalls(
   }
 
   return {
-    keys: parseThenHandle(parsers.keys, async ({ token, known, first }, context) => {
-      assertToken(context.client, token);
-      return await directory.page(context, token, known, first);
+    keys: parseThenHandle(parsers.keys, async (request, context) => {
+      assertToken(context.client, request.token);
+      return await directory.page(context, request);
     }),
 
     generate: parseThenHandle(parsers.generate, (request, context) =>

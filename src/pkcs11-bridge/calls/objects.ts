@@ -11,6 +11,7 @@ import type {
 import { cka, cko, ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";
 import type { ObjectDirectory, ListedObject } from "../object-directory.js";
+import type { Selector } from "../object-index.js";
 import { handleOf, handlesOf, publicNames } from "../objects.js";
 import { importRefusal } from "../private-key.js";
 import { Reader, Writer } from "../rpc/codec.js";
@@ -22,6 +23,7 @@ import {
   storedPublicKey,
 } from "../stored-public-key.js";
 import { dayMs } from "../../util/durations.js";
+import { toHex } from "../../util/encoding.js";
 import {
   assertLoggedIn,
   assertToken,
@@ -119,7 +121,7 @@ export function objectCalls(
         fields: isPublicKey ? { ...fields, application: publicKeyMarker } : fields,
         ...(isCertificate ? { description: descriptionOf(attributes) } : {}),
       };
-      const present = isPublicKey ? await keyWithPublicKey(wanted, context) : undefined;
+      const present = isPublicKey ? await keyWithPublicKey(directory, wanted, context) : undefined;
       if (present !== undefined)
         return new Writer().u64(handlesOf(present.keyId).publicKey).finish();
       const object = await context.client.storeObject(wanted);
@@ -200,20 +202,21 @@ export function objectCalls(
  * object would outlive the key.
  */
 async function keyWithPublicKey(
+  directory: ObjectDirectory,
   { token, label, id, kind, value, fields = {} }: StoreObjectOptions,
-  { client, options }: CallContext,
+  context: CallContext,
 ): Promise<KeyInfo | undefined> {
   const numbers = storedPublicKey({ kind, value, fields });
   if (numbers === undefined) return undefined;
   const names = { ...(label === "" ? {} : { label }), ...(id.length === 0 ? {} : { id }) };
-  return (await client.keys(token, options)).find(
-    (key) =>
-      key.owner === undefined &&
-      key.isPublicRemoved !== true &&
-      key.letGo?.includes(client.name) !== true &&
-      isSamePublicKey(key, numbers) &&
-      hasNames(publicNames(key), names),
-  );
+  const selector: Selector | undefined =
+    id.length > 0 ? ["id", toHex(id)] : label === "" ? undefined : ["label", label];
+  const isSame = (key: KeyInfo): boolean =>
+    key.owner === undefined &&
+    key.isPublicRemoved !== true &&
+    isSamePublicKey(key, numbers) &&
+    hasNames(publicNames(key), names);
+  return (await directory.keys(context, token, selector, isSame))[0];
 }
 
 function namesIn({ label, id }: Requests["relabel"]): Names {

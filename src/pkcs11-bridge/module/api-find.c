@@ -10,7 +10,7 @@ static void collect(struct find *find, const struct token *token, const struct o
 {
   for (size_t i = 0; i < list->count; i++) {
     const struct object *object = &list->items[i];
-    if (token_is_visible(token, object) && object_matches(object, template, count)) {
+    if (object->packed != NULL && token_is_visible(token, object) && object_matches(object, template, count)) {
       find->handles[find->count++] = object->handle;
     }
   }
@@ -32,15 +32,55 @@ static CK_RV no_search(void)
   return REFUSE(CKR_OPERATION_NOT_INITIALIZED, "the session has no search: start one with C_FindObjectsInit");
 }
 
-/* A saved list may lack objects, so it answers only a search for a named object that it has. */
-static bool needs_cluster(const struct token *token, const CK_ATTRIBUTE *template, CK_ULONG count)
+static CK_RV start(struct find *find, const struct token *token, const struct object_list *list,
+                   const CK_ATTRIBUTE *template, CK_ULONG count)
 {
-  if (!keys_are_saved(token)) return false;
-  if (template_find(template, count, CKA_ID) == NULL && template_find(template, count, CKA_LABEL) == NULL) return true;
-  for (size_t i = 0; i < token->keys.count; i++) {
-    if (object_matches(&token->keys.items[i], template, count)) return false;
+  if (find->active) return search_active();
+  CK_OBJECT_HANDLE *handles = calloc(list->count + token->local.count + 1, sizeof *handles);
+  if (handles == NULL) return out_of_memory();
+  *find = (struct find){.active = true, .handles = handles, .count = 0, .next = 0};
+  collect(find, token, list, template, count);
+  collect(find, token, &token->local, template, count);
+  return CKR_OK;
+}
+
+static struct selector selector_of(const CK_ATTRIBUTE *template, CK_ULONG count)
+{
+  const CK_ATTRIBUTE *id = template_find(template, count, CKA_ID), *label = template_find(template, count, CKA_LABEL);
+  if (id != NULL) return (struct selector){.by = BY_ID, .name = id};
+  return (struct selector){.by = label != NULL ? BY_LABEL : BY_NOTHING, .name = label};
+}
+
+static bool has_match(const struct object_list *list, const CK_ATTRIBUTE *template, CK_ULONG count)
+{
+  for (size_t i = 0; i < list->count; i++) {
+    if (object_matches(&list->items[i], template, count)) return true;
   }
-  return true;
+  return false;
+}
+
+/* A saved list or a partial cache may lack objects, so it answers only a search for a named object that it has. */
+static CK_RV search(CK_SESSION_HANDLE handle, const struct target *target, const CK_ATTRIBUTE *template, CK_ULONG count,
+                    enum accepts accepts)
+{
+  struct selector selector = selector_of(template, count);
+  struct fetched fetched;
+  struct session *session;
+  CK_RV result = keys_fetch(target, &selector, accepts, &fetched);
+  if (result == CKR_OK) result = module_enter_session(handle, &session);
+  if (result != CKR_OK) {
+    list_clear(&fetched.list);
+    return result;
+  }
+  const struct token *token = &module.tokens[target->slot];
+  const struct object_list *list = fetched.is_excerpt ? &fetched.list : &token->keys;
+  bool is_answered = fetched.is_live || (!fetched.is_excerpt && token_is_complete(token)) ||
+                     (selector.by != BY_NOTHING && has_match(list, template, count));
+  if (is_answered) result = start(&session->find, token, list, template, count);
+  module_leave();
+  list_clear(&fetched.list);
+  if (is_answered) return result;
+  return search(handle, target, template, count, accepts == ACCEPTS_CACHED ? ACCEPTS_SAVED : ACCEPTS_NOTHING);
 }
 
 CK_RV C_FindObjectsInit(CK_SESSION_HANDLE handle, CK_ATTRIBUTE_PTR template, CK_ULONG count)
@@ -53,25 +93,7 @@ CK_RV C_FindObjectsInit(CK_SESSION_HANDLE handle, CK_ATTRIBUTE_PTR template, CK_
   if (session->find.active) return module_leave_with(search_active());
   struct target target = module_target(session->slot);
   module_leave();
-
-  result = keys_refresh(&target, NEED_SEARCH);
-  if (result == CKR_OK) result = module_enter_again(target.generation);
-  if (result != CKR_OK) return result;
-  bool must_wait = needs_cluster(&module.tokens[target.slot], template, count);
-  module_leave();
-  if (must_wait) result = keys_refresh(&target, NEED_MISSING);
-  if (result != CKR_OK) return result;
-
-  result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
-  if (session->find.active) return module_leave_with(search_active());
-  const struct token *token = &module.tokens[target.slot];
-  CK_OBJECT_HANDLE *handles = calloc(token->keys.count + token->local.count + 1, sizeof *handles);
-  if (handles == NULL) return module_leave_with(out_of_memory());
-  session->find = (struct find){.active = true, .handles = handles, .count = 0, .next = 0};
-  collect(&session->find, token, &token->keys, template, count);
-  collect(&session->find, token, &token->local, template, count);
-  return module_leave_with(CKR_OK);
+  return search(handle, &target, template, count, ACCEPTS_CACHED);
 }
 
 CK_RV C_FindObjects(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE_PTR objects, CK_ULONG max, CK_ULONG_PTR count)

@@ -123,7 +123,8 @@ CK_RV C_DestroyObject(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key)
 
   result = destroy_key(&entered.target, key);
   if (result != CKR_OK) return result;
-  result = keys_refresh(&entered.target, NEED_CHANGED);
+  keys_outdated(&entered.target);
+  result = keys_refresh(&entered.target, key, ACCEPTS_CACHED);
   if (result == CKR_OK) result = module_enter_again(entered.target.generation);
   if (result != CKR_OK) return result;
   if (takes_other) token_note_destroyed(&module.tokens[slot], other);

@@ -9,9 +9,10 @@ CK_RV enter_with(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, struct entered 
   CK_SLOT_ID slot = entered->session->slot;
   entered->target = module_target(slot);
   entered->object = token_find(&module.tokens[slot], key);
-  if (entered->object != NULL || (key & HANDLE_LOCAL) != 0) return CKR_OK;
+  bool is_cached = entered->object != NULL;
+  if (is_cached ? !token_take_doubt(&module.tokens[slot], entered->object) : (key & HANDLE_LOCAL) != 0) return CKR_OK;
   module_leave();
-  result = keys_refresh(&entered->target, NEED_MISSING);
+  result = keys_refresh(&entered->target, key, is_cached ? ACCEPTS_CACHED : ACCEPTS_NOTHING);
   if (result == CKR_OK) result = module_enter_session(handle, &entered->session);
   if (result == CKR_OK) entered->object = token_find(&module.tokens[slot], key);
   return result;

@@ -11,8 +11,8 @@ struct entered {
   struct target target;
 };
 
-/* Finds the session and the object, regardless of the login state. `object` is NULL if it does not exist. An
- * unknown handle causes one refresh of the list, because the key may be new. Holds the lock only on CKR_OK. */
+/* Finds the session and the object, regardless of the login state. `object` is NULL if it does not exist. Asks
+ * the daemon if the object is not cached, or may have changed. Holds the lock only on CKR_OK. */
 CK_RV enter_with(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, struct entered *entered);
 /* As enter_with(), but returns CKR_OBJECT_HANDLE_INVALID unless the object exists and is visible. */
 CK_RV enter_object(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, struct entered *entered);

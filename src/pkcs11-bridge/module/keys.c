@@ -3,59 +3,61 @@
 #include <string.h>
 
 #include "clock.h"
+#include "hello.h"
 #include "rpc.h"
 
 /* How long a slow daemon may delay a search if there is a cached list. */
 enum { REFRESH_MS = 2000 };
 /* If a fetch makes no progress for this long, a second thread asks, because the first connection may hang. */
 enum { STALLED_MS = 1000, READERS_MAX = 2 };
-/* The size limit of one list, about 70,000 objects, so that the peer cannot exhaust the application's memory. */
-enum { LIST_MAX = 96 * 1024 * 1024 };
+/* No object has a longer label or id. */
+enum { SELECTOR_MAX = 2048 };
+enum contents { UNCHANGED = 0, WHOLE = 1, EXCERPT = 2 };
 /* Starts the revision of a saved list. As the known revision, it tells the daemon that such a list is acceptable. */
 static const uint8_t saved_prefix[8] = {0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff};
 
 struct refresh {
   struct target target;
-  uint8_t known[REVISION_SIZE];    /* of the cached list; zeros if there is none */
+  struct selector selector;
+  uint8_t known[REVISION_SIZE];    /* of the last whole list; zeros if there is none */
   uint8_t revision[REVISION_SIZE]; /* of the pages received so far */
   struct object_list list;
   uint32_t total;
-  bool unchanged;
+  uint8_t contents;
   bool is_saved;
   bool accepts_cached;
   bool accepts_saved;
 };
 
-bool keys_are_saved(const struct token *token) { return token->loaded && token->listed == 0; }
-
 /* Parses one page of a KEYS reply. Returns CKR_DEVICE_ERROR if it is malformed. */
 static CK_RV take_page(struct refresh *refresh, struct reader *body)
 {
   const uint8_t *revision = read_fixed(body, REVISION_SIZE);
-  refresh->unchanged = read_u8(body) == 0;
-  if (body->failed) return rpc_malformed();
+  refresh->contents = read_u8(body);
+  if (body->failed || refresh->contents > (refresh->selector.by == BY_NOTHING ? WHOLE : EXCERPT)) return rpc_malformed();
   refresh->is_saved = memcmp(revision, saved_prefix, sizeof saved_prefix) == 0;
-  if (refresh->is_saved && !refresh->accepts_saved) return rpc_malformed();
-  if (refresh->unchanged) return reader_done(body) ? CKR_OK : rpc_malformed();
+  if (refresh->is_saved && !(refresh->accepts_saved && refresh->contents == EXCERPT)) return rpc_malformed();
+  bool is_same_list = refresh->list.count == 0 || memcmp(refresh->revision, revision, REVISION_SIZE) == 0;
+  memcpy(refresh->revision, revision, REVISION_SIZE);
+  if (refresh->contents == UNCHANGED) return reader_done(body) ? CKR_OK : rpc_malformed();
   refresh->total = read_u32(body);
   uint16_t count = read_u16(body);
   if (body->failed || (count == 0 && refresh->list.count < refresh->total)) return rpc_malformed();
-  /* The directory changed between two pages: start again. */
-  if (refresh->list.count > 0 && memcmp(refresh->revision, revision, REVISION_SIZE) != 0) {
+  /* The pages are of different lists, for example because the daemon has restarted: start again. */
+  if (!is_same_list) {
     list_clear(&refresh->list);
     refresh->total = 1;
     return CKR_OK;
   }
-  memcpy(refresh->revision, revision, REVISION_SIZE);
   for (uint16_t i = 0; i < count; i++) {
     struct object object;
     CK_RV result = object_parse(&object, body);
     if (result != CKR_OK) return result;
+    memcpy(object.revision, revision, REVISION_SIZE);
     if (!list_append(&refresh->list, &object)) {
       object_clear(&object);
       return out_of_memory();
     }
-    if (refresh->list.memory > LIST_MAX) return rpc_malformed();
   }
   return reader_done(body) ? CKR_OK : rpc_malformed();
 }
@@ -73,23 +75,33 @@ static void note_progress(const struct target *target)
   module_leave();
 }
 
+static void write_selector(struct writer *body, const struct selector *selector)
+{
+  if (selector->by == BY_NOTHING) return;
+  write_u8(body, (uint8_t)selector->by);
+  if (selector->by == BY_HANDLE) write_u64(body, selector->handle);
+  else write_bytes(body, selector->name->pValue, selector->name->ulValueLen > SELECTOR_MAX ? 0 : selector->name->ulValueLen);
+}
+
 static CK_RV fetch(struct refresh *refresh)
 {
   const struct target *target = &refresh->target;
   do {
-    uint8_t buffer[128];
+    uint8_t buffer[128 + SELECTOR_MAX];
     struct writer body = writer_over(buffer, sizeof buffer);
     write_text(&body, target->label);
     write_fixed(&body, refresh->known, REVISION_SIZE);
     write_u32(&body, (uint32_t)refresh->list.count);
     struct call call = {.op = OP_KEYS, .body = &body, .deadline = limit_of(refresh), .once = refresh->accepts_cached};
+    call.basic_size = body.size;
+    write_selector(&body, &refresh->selector);
     struct reply reply;
     CK_RV result = rpc_call(target->generation, &call, &reply);
     if (result == CKR_OK) result = take_page(refresh, &reply.body);
     reply_free(&reply);
     if (result != CKR_OK) return result;
-    note_progress(target);
-  } while (!refresh->unchanged && refresh->list.count < refresh->total);
+    if (refresh->contents != EXCERPT) note_progress(target);
+  } while (refresh->contents != UNCHANGED && refresh->list.count < refresh->total);
   list_order(&refresh->list);
   return CKR_OK;
 }
@@ -127,44 +139,51 @@ static bool must_fetch(const struct refresh *refresh, uint64_t wanted)
 }
 
 /* Needs the lock. */
-static void store_list(struct refresh *refresh, struct token *token, uint64_t number)
+static CK_RV store_list(struct refresh *refresh, struct token *token, uint64_t number)
 {
-  /* A newer list has already arrived. Any list from the cluster is newer than a saved one. */
-  if (token->listed >= (refresh->is_saved ? 1 : number)) return;
-  if (!refresh->is_saved) token->listed = number;
-  if (refresh->unchanged) return;
-  struct object_list old = token->keys;
+  if (number > token->answered) {
+    token->answered = number;
+    memcpy(token->revision, refresh->revision, REVISION_SIZE);
+  }
+  /* A newer list has already arrived. */
+  if (token->listed >= number) return CKR_OK;
+  if (refresh->contents == EXCERPT) {
+    if (memcmp(token->listed_revision, refresh->revision, REVISION_SIZE) == 0) return CKR_OK;
+    memset(token->listed_revision, 0, REVISION_SIZE);
+    if (refresh->selector.by == BY_HANDLE) list_forget_pair(&token->keys, refresh->selector.handle);
+    return list_merge(&token->keys, &refresh->list) ? CKR_OK : out_of_memory();
+  }
+  token->listed = number;
+  if (refresh->contents == UNCHANGED) return CKR_OK;
+  list_clear(&token->keys);
   token->keys = refresh->list;
-  refresh->list = old;
-  memcpy(token->revision, refresh->revision, REVISION_SIZE);
-  token->loaded = true;
+  refresh->list = (struct object_list){0};
+  memcpy(token->listed_revision, refresh->revision, REVISION_SIZE);
+  return CKR_OK;
 }
 
 /* Needs the lock, and releases it. */
-static CK_RV fetch_and_store(struct refresh *refresh)
+static CK_RV fetch_and_store(struct refresh *refresh, struct token *token)
 {
-  struct token *token = &module.tokens[refresh->target.slot];
   uint64_t number = ++token->asked;
-  if (token->listed > 0) refresh->accepts_saved = false;
+  bool is_reader = refresh->selector.by == BY_NOTHING;
   if (refresh->accepts_saved) memcpy(refresh->known, saved_prefix, sizeof saved_prefix);
-  if (token->listed > 0 || (token->loaded && refresh->accepts_saved))
-    memcpy(refresh->known, token->revision, REVISION_SIZE);
-  token->readers++;
-  token->progress_at = clock_now();
+  if (is_reader) {
+    memcpy(refresh->known, token->listed_revision, REVISION_SIZE);
+    token->readers++;
+    token->progress_at = clock_now();
+  }
   module_leave();
 
   CK_RV result = fetch(refresh);
 
   CK_RV entered = module_enter_again(refresh->target.generation);
-  if (entered == CKR_OK) {
-    token->readers--;
-    if (result == CKR_OK) store_list(refresh, token, number);
-    if ((is_unanswered(result) || refresh->is_saved) && number > token->unanswered) token->unanswered = number;
-    module_wake();
-    module_leave();
-  }
-  list_clear(&refresh->list);
-  return entered == CKR_OK ? result : entered;
+  if (entered != CKR_OK) return entered;
+  if (result == CKR_OK) result = store_list(refresh, token, number);
+  if (is_reader) token->readers--;
+  if (is_reader && is_unanswered(result) && number > token->unanswered) token->unanswered = number;
+  module_wake();
+  return module_leave_with(result);
 }
 
 static CK_RV list_overdue(void)
@@ -172,25 +191,39 @@ static CK_RV list_overdue(void)
   return REFUSE(CKR_DEVICE_ERROR, "the daemon did not send the list of objects in time: see the log of thsm-pkcs11d");
 }
 
-CK_RV keys_refresh(const struct target *target, enum need need)
+CK_RV keys_fetch(const struct target *target, const struct selector *selector, enum accepts accepts,
+                 struct fetched *fetched)
 {
+  *fetched = (struct fetched){0};
   CK_RV result = module_enter_again(target->generation);
   if (result != CKR_OK) return result;
   struct token *token = &module.tokens[target->slot];
   struct refresh refresh = {.target = *target};
+  if (hello_offers(FEATURE_INDEX)) refresh.selector = *selector;
   /* Any request sent from now on reflects all earlier changes. */
   uint64_t wanted = token->asked + 1;
-  /* The change succeeds even if this refresh fails. The next search then waits for a new list. */
-  if (need == NEED_CHANGED && token->needed < wanted) token->needed = wanted;
-  bool is_current = token->listed >= token->needed;
-  refresh.accepts_cached = token->loaded && (need == NEED_CHANGED || (need == NEED_SEARCH && is_current));
-  refresh.accepts_saved = need == NEED_SEARCH && is_current;
-  if (must_fetch(&refresh, wanted)) {
-    result = fetch_and_store(&refresh);
+  bool is_current = token->answered >= token->needed;
+  refresh.accepts_cached = accepts == ACCEPTS_CACHED && token->answered > 0 && (is_current || selector->by == BY_HANDLE);
+  refresh.accepts_saved = accepts != ACCEPTS_NOTHING && is_current && selector->name != NULL && !token_is_complete(token);
+  /* Threads that need the whole list share one request. */
+  if (refresh.selector.by != BY_NOTHING || must_fetch(&refresh, wanted)) {
+    result = fetch_and_store(&refresh, token);
+    fetched->is_live = result == CKR_OK && !refresh.is_saved;
+    fetched->is_excerpt = result == CKR_OK && refresh.contents == EXCERPT;
+    fetched->list = refresh.list;
   } else {
     if (module.generation != target->generation) result = finalized_meanwhile();
     else if (!is_settled(&refresh, wanted)) result = list_overdue();
+    fetched->is_live = token->listed >= wanted;
     module_leave();
   }
   return refresh.accepts_cached && is_unanswered(result) ? CKR_OK : result;
+}
+
+CK_RV keys_refresh(const struct target *target, CK_OBJECT_HANDLE handle, enum accepts accepts)
+{
+  struct fetched fetched;
+  CK_RV result = keys_fetch(target, &(struct selector){.by = BY_HANDLE, .handle = handle}, accepts, &fetched);
+  list_clear(&fetched.list);
+  return result;
 }

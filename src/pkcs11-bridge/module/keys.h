@@ -1,23 +1,36 @@
-/* The module's cache of a token's object list. Call these functions without the lock. */
+/* The module's cache of the token objects that the application has used. Call these functions without the lock. */
 #ifndef THSM_KEYS_H
 #define THSM_KEYS_H
 
 #include "module.h"
 
-/* The reason for a refresh. */
-enum need {
-  NEED_SEARCH,
-  NEED_MISSING, /* a handle is not in the cached list, or a saved list cannot answer a search */
-  NEED_CHANGED  /* this application has just changed an object */
+/* Which objects to request. The numbers are those of the protocol. */
+struct selector {
+  enum { BY_NOTHING = 0, BY_ID = 1, BY_LABEL = 2, BY_HANDLE = 3 } by;
+  const CK_ATTRIBUTE *name;
+  CK_OBJECT_HANDLE handle; /* selects both halves of a key pair */
 };
 
-/* Refreshes a slot's list. One thread asks the daemon, and the others wait for its result. If the daemon is
- * unreachable or busy, the cached list is used after a short wait. The call instead waits until the normal
- * deadline if there is no cached list, with NEED_MISSING, and in a search after this application's own change. */
-CK_RV keys_refresh(const struct target *target, enum need need);
-/* Whether the list is one that the daemon saved before it last started. It may lack objects. Needs the lock. */
-bool keys_are_saved(const struct token *token);
-/* Marks the cached list as stale after this application has created or destroyed an object. */
+/* What the caller accepts in place of the cluster's objects. */
+enum accepts {
+  ACCEPTS_CACHED, /* the cache, if the daemon is unreachable or busy; also a saved list, in a search by name */
+  ACCEPTS_SAVED,  /* a list that the daemon saved before it last started */
+  ACCEPTS_NOTHING
+};
+
+struct fetched {
+  bool is_live;    /* otherwise, objects may be missing or outdated */
+  bool is_excerpt; /* `list` has every selected object; otherwise look in the cache */
+  struct object_list list;
+};
+
+/* Asks the daemon, and updates the cache. Always clear `fetched->list` afterwards. A search accepts nothing after this
+ * application's own change, until the daemon has answered once. */
+CK_RV keys_fetch(const struct target *target, const struct selector *selector, enum accepts accepts,
+                 struct fetched *fetched);
+/* Updates the cache for one handle. */
+CK_RV keys_refresh(const struct target *target, CK_OBJECT_HANDLE handle, enum accepts accepts);
+/* Records that this application has created, changed or destroyed an object. */
 void keys_outdated(const struct target *target);
 
 #endif

@@ -12,6 +12,8 @@
 /* Bit 0 is set for the private key of a pair. */
 #define HANDLE_PRIVATE ((CK_OBJECT_HANDLE)1)
 
+enum { REVISION_SIZE = 16 };
+
 enum attribute_kind {
   KIND_BYTES = 0,
   KIND_BOOL = 1,
@@ -32,7 +34,8 @@ struct attribute {
 struct object {
   CK_OBJECT_HANDLE handle;
   CK_SESSION_HANDLE owner; /* 0 for objects on the token */
-  uint8_t *packed;
+  uint8_t revision[REVISION_SIZE]; /* of the token, when the daemon sent the object */
+  uint8_t *packed; /* NULL in the place of a forgotten object */
   size_t size;
 };
 

@@ -22,5 +22,7 @@ CK_RV relabel(const struct target *target, enum op op, CK_OBJECT_HANDLE key, con
   struct reply reply;
   CK_RV result = call_as_user(target, &call, &reply);
   reply_free(&reply);
-  return result == CKR_OK ? keys_refresh(target, NEED_CHANGED) : result;
+  if (result != CKR_OK) return result;
+  keys_outdated(target);
+  return keys_refresh(target, key, ACCEPTS_CACHED);
 }

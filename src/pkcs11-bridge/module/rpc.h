@@ -36,6 +36,7 @@ enum op {
 struct call {
   enum op op;
   const struct writer *body;
+  size_t basic_size; /* if not 0, a daemon without FEATURE_INDEX gets only this many bytes of the body */
   int64_t deadline; /* of the application's whole call, by clock_now(); it bounds all waits and retries */
   unsigned copies;  /* maximum number of transmissions, or 0 for no limit; failed connects do not count */
   bool once;        /* a broken or missing connection ends the call: no redial */

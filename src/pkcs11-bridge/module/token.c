@@ -18,7 +18,6 @@ bool list_append(struct object_list *list, struct object *object)
     list->by_handle = index;
   }
   list->by_handle[list->count] = list->count;
-  list->memory += sizeof *object + sizeof *list->by_handle + object->size;
   list->items[list->count++] = *object;
   *object = (struct object){0};
   return true;
@@ -36,17 +35,59 @@ void list_order(struct object_list *list)
   if (list->count > 0) qsort_r(list->by_handle, list->count, sizeof *list->by_handle, by_handle, list->items);
 }
 
-const struct object *list_find(const struct object_list *list, CK_OBJECT_HANDLE handle)
+/* The position in `by_handle` of the first object whose handle is not below `handle`. */
+static size_t rank_of(const struct object_list *list, CK_OBJECT_HANDLE handle)
 {
   size_t low = 0, high = list->count;
   while (low < high) {
     size_t middle = low + (high - low) / 2;
-    const struct object *object = &list->items[list->by_handle[middle]];
-    if (object->handle == handle) return object;
-    if (object->handle < handle) low = middle + 1;
+    if (list->items[list->by_handle[middle]].handle < handle) low = middle + 1;
     else high = middle;
   }
-  return NULL;
+  return low;
+}
+
+/* Also finds the place of a forgotten object. */
+static struct object *place_of(const struct object_list *list, CK_OBJECT_HANDLE handle)
+{
+  size_t rank = rank_of(list, handle);
+  struct object *object = rank < list->count ? &list->items[list->by_handle[rank]] : NULL;
+  return object != NULL && object->handle == handle ? object : NULL;
+}
+
+const struct object *list_find(const struct object_list *list, CK_OBJECT_HANDLE handle)
+{
+  const struct object *object = place_of(list, handle);
+  return object != NULL && object->packed != NULL ? object : NULL;
+}
+
+bool list_merge(struct object_list *list, const struct object_list *from)
+{
+  for (size_t i = 0; i < from->count; i++) {
+    CK_OBJECT_HANDLE handle = from->items[i].handle;
+    struct object copy, *place = place_of(list, handle);
+    if (place == NULL) {
+      size_t rank = rank_of(list, handle), last = list->count;
+      if (!list_append(list, &(struct object){.handle = handle})) return false;
+      memmove(list->by_handle + rank + 1, list->by_handle + rank, (last - rank) * sizeof *list->by_handle);
+      list->by_handle[rank] = last;
+      place = &list->items[last];
+    }
+    if (!object_copy(&copy, &from->items[i])) return false;
+    object_clear(place);
+    *place = copy;
+  }
+  return true;
+}
+
+void list_forget_pair(struct object_list *list, CK_OBJECT_HANDLE handle)
+{
+  for (CK_OBJECT_HANDLE half = 0; half <= HANDLE_PRIVATE; half++) {
+    struct object *place = place_of(list, (handle & ~HANDLE_PRIVATE) | half);
+    if (place == NULL) continue;
+    free(place->packed);
+    *place = (struct object){.handle = place->handle};
+  }
 }
 
 void list_clear(struct object_list *list)
@@ -55,6 +96,18 @@ void list_clear(struct object_list *list)
   free(list->items);
   free(list->by_handle);
   *list = (struct object_list){0};
+}
+
+bool token_is_complete(const struct token *token)
+{
+  return token->listed > 0 && memcmp(token->listed_revision, token->revision, REVISION_SIZE) == 0;
+}
+
+bool token_take_doubt(struct token *token, const struct object *object)
+{
+  if (object->owner != 0 || memcmp(object->revision, token->revision, REVISION_SIZE) == 0) return false;
+  memcpy(token->keys.items[object - token->keys.items].revision, token->revision, REVISION_SIZE);
+  return true;
 }
 
 bool token_is_visible(const struct token *token, const struct object *object)

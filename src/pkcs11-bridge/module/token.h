@@ -8,14 +8,13 @@
 #include "object.h"
 #include "wire.h"
 
-enum { REVISION_SIZE = 16, DESTROYED_KEPT = 16, REPORTED_KEPT = 32 };
+enum { DESTROYED_KEPT = 16, REPORTED_KEPT = 32 };
 
 /* Objects with an index by handle. */
 struct object_list {
   struct object *items;
   size_t count;
   size_t *by_handle; /* positions in `items`, ascending by handle */
-  size_t memory; /* total bytes appended */
 };
 
 struct token {
@@ -23,16 +22,17 @@ struct token {
   struct bytes pending_pin; /* in the memory of a thread that is waiting for the daemon to check it */
   uint64_t turns; /* the number of such checks so far */
   size_t code_size; /* of the recovery code: not 0 while the security officer is logged in */
-  bool loaded; /* `keys` holds the daemon's list at `revision`: a saved one while `listed` is 0 */
-  /* List requests are numbered. A reply to a request older than `listed` is discarded. */
+  /* Requests for objects are numbered. A reply to a request older than `listed` is not stored. */
   uint64_t asked; /* the newest request */
-  uint64_t listed; /* the request that `keys` came from */
-  uint64_t unanswered; /* the newest unanswered request; threads with a cached list need not repeat it */
+  uint64_t answered; /* the request that `revision` came from */
+  uint64_t listed; /* the newest request that the whole list answered */
+  uint64_t unanswered; /* the newest unanswered request for the whole list; threads with a cache need not repeat it */
   uint64_t needed; /* older requests predate this application's latest change */
-  unsigned readers; /* threads that are reading a list */
+  unsigned readers; /* threads that are reading the whole list */
   int64_t progress_at; /* when the latest page arrived, or the latest fetch began */
   uint8_t revision[REVISION_SIZE];
-  struct object_list keys;
+  uint8_t listed_revision[REVISION_SIZE]; /* zeros unless `keys` is exactly one whole list */
+  struct object_list keys; /* the last whole list, if any, and the objects that the daemon has sent since */
   struct object_list local; /* session objects in order of creation, so their handles ascend */
   /* Public keys that were destroyed with their private key. Destroying one again is no error. */
   CK_OBJECT_HANDLE destroyed[DESTROYED_KEPT];
@@ -54,8 +54,16 @@ bool list_append(struct object_list *list, struct object *object);
 /* To be called after the last append, unless the handles came in ascending order. */
 void list_order(struct object_list *list);
 const struct object *list_find(const struct object_list *list, CK_OBJECT_HANDLE handle);
+/* Adds or replaces copies of the objects in `from`. Returns false if memory runs out. */
+bool list_merge(struct object_list *list, const struct object_list *from);
+/* Removes the object, and the other half of its key pair. */
+void list_forget_pair(struct object_list *list, CK_OBJECT_HANDLE handle);
 void list_clear(struct object_list *list);
 
+/* Whether `keys` has all of the token's objects, as far as the module knows. */
+bool token_is_complete(const struct token *token);
+/* Whether the token has changed since the object was last checked. Counts as a check, so an outage delays one call only. */
+bool token_take_doubt(struct token *token, const struct object *object);
 /* Whether the login state lets the application see the object. */
 bool token_is_visible(const struct token *token, const struct object *object);
 /* The object by handle, hidden or not; NULL when there is none. */

@@ -9,6 +9,7 @@ const pairs = 1;
 const undestroyableKeys = 8;
 const templates = 16;
 const imports = 32;
+const selectors = 256;
 /** A feature of the module. */
 const errorReasons = 1;
 const curves: Readonly<Partial<Record<KeyAlgorithm, number>>> = { p256: 2, ed25519: 4, p384: 64 };
@@ -81,6 +82,7 @@ export function encodeWelcome(
     pairs |
       undestroyableKeys |
       templates |
+      selectors |
       (allowImport ? imports : 0) |
       (isActivated ? activated : 0),
   );

@@ -9,6 +9,7 @@ import {
   type EncryptionInput,
   type MechanismInput,
 } from "../mechanisms.js";
+import type { Selector } from "../object-index.js";
 import type { Reader } from "./codec.js";
 
 /** In the order of their numbers, from 1 on. */
@@ -50,7 +51,13 @@ export interface Requests {
   readonly login: { readonly token: string; readonly pin: Uint8Array };
   readonly resume: { readonly token: string; readonly ticket: Uint8Array };
   readonly logout: { readonly token: string };
-  readonly keys: { readonly token: string; readonly known: Uint8Array; readonly first: number };
+  readonly keys: {
+    readonly token: string;
+    readonly known: Uint8Array;
+    readonly first: number;
+    /** Undefined for all objects. */
+    readonly selector: Selector | undefined;
+  };
   readonly sign: {
     readonly token: string;
     readonly handle: bigint;
@@ -153,6 +160,7 @@ export const parsers: Parsers = {
     token: reader.text(),
     known: Buffer.from(reader.fixed(16)),
     first: reader.u32(),
+    selector: reader.isAtEnd ? undefined : readSelector(reader),
   }),
   sign: (reader) => ({
     token: reader.text(),
@@ -211,6 +219,14 @@ export const parsers: Parsers = {
     input: readEncryption(reader),
   }),
 };
+
+function readSelector(reader: Reader): Selector {
+  const by = reader.u8();
+  if (by === 1) return ["id", reader.bytes().toString("hex")];
+  if (by === 2) return ["label", reader.bytes().toString("utf8")];
+  if (by === 3) return ["pair", reader.u64() >> 1n];
+  throw new HsmError("ERR_INVALID_MESSAGE", `unknown selector ${by}`);
+}
 
 function readGenerate(reader: Reader): Requests["generate"] {
   return {

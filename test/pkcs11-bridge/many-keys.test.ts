@@ -1,0 +1,97 @@
+/** @module The work of the daemon and the module on a token with many keys, counted in keys read. */
+import { expect } from "chai";
+import { once } from "node:events";
+import { writeFileSync } from "node:fs";
+import { silentLogger } from "../../src/log.js";
+import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
+import { eventually } from "../support/eventually.js";
+import { FakeClient } from "./fake-client.js";
+import { Bench, buildModule, finished } from "./harness.js";
+
+const keyCount = 300;
+
+describe(`a token with ${keyCount} keys`, function () {
+  this.timeout(180_000);
+  let bench: Bench;
+  let client: FakeClient;
+  let server: Pkcs11Server;
+
+  before(buildModule);
+  beforeEach(async () => {
+    bench = new Bench(60);
+    client = new FakeClient({ tokens: ["dns", "other"], keyCount });
+    server = new Pkcs11Server({
+      socketPath: bench.socket,
+      socketMode: 0o600,
+      peers: [],
+      maxConnections: 16,
+      maxConnectionsPerApplication: 16,
+      maxConnectionsPerUser: 16,
+      maxCallsPerApplication: 16,
+      maxCallsPerUser: 16,
+      drainMs: 0,
+      log: silentLogger,
+      client: () => client,
+    });
+    await server.listen();
+  });
+  afterEach(async () => {
+    await server.close();
+    await bench.close();
+  });
+
+  /** Runs the scenario "searches" of module-test.c. */
+  async function withSearches(
+    steps: (search: (label: string) => Promise<string>) => Promise<void>,
+  ): Promise<void> {
+    const child = bench.spawnScenario("searches");
+    const outcome = finished(child);
+    await steps(async (label) => {
+      child.stdin?.write(`${label}\n`);
+      return String((await once(child.stdout ?? child, "data"))[0]).trim();
+    }).finally(() => child.stdin?.end());
+    const { code, stderr } = await outcome;
+    expect(code, stderr).to.equal(0);
+  }
+
+  it("reads no other key to generate, find, sign and log out", async () => {
+    writeFileSync(bench.path("digest"), Buffer.alloc(32, 1));
+    for (const parameters of [
+      ["--keypairgen", "--key-type", "EC:prime256v1", "--id", "07", "--label", "new"],
+      ["--sign", "--mechanism", "ECDSA", "--id", "07", "-i", bench.path("digest")],
+      ["--read-object", "--type", "pubkey", "--label", "key 7"],
+      ["--delete-object", "--type", "privkey", "--id", "07"],
+    ]) {
+      const { code, stderr } = await bench.pkcs11Tool(...parameters);
+      expect(code, stderr).to.equal(0);
+    }
+    await eventually("the last logout", () => !client.unlocked);
+    // The index takes one summary of each key.
+    expect(client.reads).to.be.within(keyCount, keyCount + 10);
+  });
+
+  it("shows an application what others have renamed and destroyed, after any search", async () => {
+    const { keyId = "" } = (await client.keys("dns"))[5] ?? {};
+    await withSearches(async (search) => {
+      expect(await search("key 5")).to.equal("0x0 1, 0x0 key 5");
+      await client.relabelKey(keyId, { label: "key 6" });
+      expect(await search("key 5")).to.equal("0x0 0, 0x0 key 6");
+      expect(await search("key 6")).to.equal("0x0 2, 0x0 key 6");
+      expect(await search("*")).to.equal(`0x0 ${keyCount}, 0x0 key 6`);
+      await client.destroyKey(keyId);
+      expect(await search("key 9")).to.equal("0x0 1, 0x82");
+      expect(await search("*")).to.equal(`0x0 ${keyCount - 1}, 0x82`);
+    });
+  });
+
+  it("finds used keys without the daemon, and reports no other key as absent", async () => {
+    bench.environment["THSM_PKCS11_TIMEOUT"] = "1";
+    await withSearches(async (search) => {
+      for (const label of ["key 5", "key 3", "key 200"]) await search(label);
+      await server.close();
+      expect(await search("key 3")).to.equal("0x0 1, 0x0 key 5");
+      expect(await search("key 4")).to.equal("0x30 0, 0x0 key 5");
+      expect(await search("*")).to.equal("0x30 0, 0x0 key 5");
+    });
+  });
+});
