@@ -4,29 +4,35 @@ import { holderNames } from "../keys/dealing.js";
 import { hasNewSize } from "../keys/group-key.js";
 import type { KeySummary } from "../keys/key-summary.js";
 import type { KeyRecords } from "./keys/key-records.js";
+import type { SigningFigures } from "./metrics-types.js";
+import { marginsOf, type KeyMargin, type MarginView } from "./status/margins.js";
 
 const keysPerTurn = 100;
+const maxWeakestKeys = 100;
+
+type Counted = "spareNodes" | "weakestKeys" | "keysOnRetiredNodes" | "destroyedKeys" | "epochs";
 
 export class KeyCensus {
   /** The ids of the active keys, by everything in their records on which the number of spare nodes depends. */
-  readonly groups: Map<string, Set<string>> = new Map();
-  /** The ids of the active keys, by epoch. */
-  readonly epochs: Map<number, Set<string>> = new Map();
-  /** Without session keys. */
-  readonly destroyed: Set<string> = new Set();
-  readonly #keys: Pick<KeyRecords, "record">;
+  readonly #groups = new Map<string, Set<string>>();
+  readonly #epochs = new Map<number, Set<string>>();
+  readonly #destroyed = new Set<string>();
   readonly #unread = new Set<string>();
+  readonly #keys: Pick<KeyRecords, "record">;
 
   constructor(keys: Pick<KeyRecords, "record" | "summaries" | "onChange">) {
     this.#keys = keys;
-    for (const summary of keys.summaries()) this.#note(summary);
-    keys.onChange((summary) => {
-      for (const sets of [this.groups, this.epochs]) remove(sets, summary.keyId);
-      this.#note(summary);
-    });
+    const note = ({ keyId, state, owner }: KeySummary): void => {
+      for (const sets of [this.#groups, this.#epochs]) remove(sets, keyId);
+      if (state === "active") this.#unread.add(keyId);
+      if (state === "destroyed" && owner === undefined) this.#destroyed.add(keyId);
+      else this.#destroyed.delete(keyId);
+    };
+    for (const summary of keys.summaries()) note(summary);
+    keys.onChange(note);
   }
 
-  /** Reads the keys that have changed. Call it before you read `groups` and `epochs`. */
+  /** Reads the keys that have changed. Call it before `figures`. */
   async update(): Promise<void> {
     let count = 0;
     for (const keyId of this.#unread) {
@@ -35,16 +41,36 @@ export class KeyCensus {
       if (record?.state !== "active") continue;
       const { proposal, dealing } = record;
       const use = [proposal.token, proposal.clients, proposal.algorithm, hasNewSize(proposal)];
-      add(this.groups, JSON.stringify([use, holderNames(dealing), dealing.threshold]), keyId);
-      add(this.epochs, dealing.epoch, keyId);
+      add(this.#groups, JSON.stringify([use, holderNames(dealing), dealing.threshold]), keyId);
+      add(this.#epochs, dealing.epoch, keyId);
       if (++count % keysPerTurn === 0) await setImmediate();
     }
   }
 
-  #note({ keyId, state, owner }: KeySummary): void {
-    if (state === "active") this.#unread.add(keyId);
-    if (state === "destroyed" && owner === undefined) this.destroyed.add(keyId);
-    else this.destroyed.delete(keyId);
+  figures(view: MarginView): Pick<SigningFigures, Counted> {
+    const marginsFor = (keyIds: readonly string[]): KeyMargin[] => {
+      const records = keyIds.flatMap((keyId) => this.#keys.record(keyId) ?? []);
+      return marginsOf(records, view);
+    };
+    // Keys of one group have the same margin, unless a node's report names them.
+    const reports = [...view.reports.values()];
+    const sample = new Set(reports.flatMap((one) => [...one.missing, ...one.unrecorded]));
+    let keysOnRetiredNodes = 0;
+    for (const group of this.#groups.values()) {
+      const size = sample.size + maxWeakestKeys;
+      for (const keyId of group) if (sample.add(keyId).size === size) break;
+      const [first = ""] = group;
+      const isRetired = marginsFor([first])[0]?.lacking.some(({ cause }) => cause === "retired");
+      if (isRetired === true) keysOnRetiredNodes += group.size;
+    }
+    const margins = marginsFor([...sample]).toSorted((a, b) => a.spare - b.spare);
+    return {
+      spareNodes: margins[0]?.spare,
+      weakestKeys: margins.slice(0, maxWeakestKeys),
+      keysOnRetiredNodes,
+      destroyedKeys: this.#destroyed.size,
+      epochs: new Map([...this.#epochs].map(([epoch, { size }]) => [epoch, size])),
+    };
   }
 }
 

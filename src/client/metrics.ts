@@ -8,10 +8,8 @@ import type { Bus } from "./bus.js";
 import { ClientConfig } from "./config.js";
 import type { KeyCensus } from "./metrics-census.js";
 import type { SigningFigures } from "./metrics-types.js";
-import { isOutOfOrder, marginsOf, type KeyMargin } from "./status/margins.js";
+import { isOutOfOrder, marginsOf } from "./status/margins.js";
 import { isUsable } from "./status/health.js";
-
-const maxWeakestKeys = 100;
 
 export async function signingMetrics(bus: Bus, census: KeyCensus): Promise<SigningFigures> {
   await census.update();
@@ -33,27 +31,6 @@ export async function signingMetrics(bus: Bus, census: KeyCensus): Promise<Signi
   });
   const isWorking = (node: string): boolean => working.some((one) => one.node === node);
   const view = { cluster, reports, isWorking, client };
-  const marginsFor = (keyIds: Iterable<string>): KeyMargin[] =>
-    marginsOf(
-      [...keyIds].flatMap((keyId) => keys.record(keyId) ?? []),
-      view,
-    );
-  // Keys of one group have the same margin, unless a node's report names them.
-  const named = new Set(
-    [...reports.values()].flatMap((one) => [...one.missing, ...one.unrecorded]),
-  );
-  const candidates = marginsFor(named);
-  let keysOnRetiredNodes = 0;
-  for (const group of census.groups.values()) {
-    const sample: string[] = [];
-    for (const keyId of group)
-      if (!named.has(keyId) && sample.push(keyId) === maxWeakestKeys) break;
-    candidates.push(...marginsFor(sample));
-    const [first = ""] = group;
-    if (marginsFor([first])[0]?.lacking.some(({ cause }) => cause === "retired"))
-      keysOnRetiredNodes += group.size;
-  }
-  const weakestKeys = candidates.toSorted((a, b) => a.spare - b.spare).slice(0, maxWeakestKeys);
   const digest = clusterDigest(cluster);
   return {
     underWay: calls.inFlight,
@@ -61,20 +38,14 @@ export async function signingMetrics(bus: Bus, census: KeyCensus): Promise<Signi
     failures: calls.failures.all,
     stages: { nodes: calls.nodes, record: calls.record },
     nodes: nodes.filter(({ node }) => cluster.find("node", node)?.retired === false),
-    spareNodes: weakestKeys[0]?.spare,
+    ...census.figures(view),
     get margins() {
-      return marginsOf(
-        keys.select(({ state }) => state === "active"),
-        view,
-      );
+      const active = keys.select(({ state }) => state === "active");
+      return marginsOf(active, view);
     },
-    weakestKeys,
-    keysOnRetiredNodes,
-    destroyedKeys: census.destroyed.size,
     differingNodes: [...reports].flatMap(([node, one]) =>
       one.cluster === digest || cluster.find("node", node)?.retired === true ? [] : [node],
     ),
-    epochs: new Map([...census.epochs].map(([epoch, { size }]) => [epoch, size])),
     refused: collector.refused,
     unstored: outbox.waiting,
   };

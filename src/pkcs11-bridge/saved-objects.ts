@@ -5,7 +5,7 @@
  */
 import { hash } from "node:crypto";
 import { constants, type Stats } from "node:fs";
-import { lstat, open } from "node:fs/promises";
+import { lstat, writeFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { deserialize, serialize } from "node:v8";
@@ -24,6 +24,7 @@ import { Writer } from "./rpc/codec.js";
 const maxBytes = 512 << 20;
 const digestBytes = 32;
 const headBytes = 4 + digestBytes;
+const appendDurably = constants.O_WRONLY | constants.O_APPEND | constants.O_DSYNC;
 /** The file is rewritten when it has this many more replaced entries than current ones. */
 const slackEntries = 1000;
 
@@ -116,8 +117,7 @@ export class SavedObjects {
       this.#written = (mayAppend ? this.#written : 0) + changes.size;
       [this.#pending, this.#stamp] = [new Map(), undefined];
       if (mayAppend) {
-        const file = await open(path, constants.O_WRONLY | constants.O_APPEND | constants.O_DSYNC);
-        await file.writeFile(record).finally(() => file.close());
+        await writeFile(path, record, { flag: appendDurably });
       } else {
         await eraseDrafts(dirname(path), basename(path));
         await writeFileDurably(path, record, 0o600);

@@ -17,7 +17,11 @@ export type PublicNumbers = Pick<
 export const publicKeyMarker: Buffer = Buffer.from("Threshold HSM public key");
 
 const nothing = new Uint8Array(0);
-const noModulus = { modulus: nothing, modulusBits: 0, publicExponent: nothing };
+export const noModulus: Omit<PublicNumbers, "algorithm"> = {
+  modulus: nothing,
+  modulusBits: 0,
+  publicExponent: nothing,
+};
 
 /**
  * The SubjectPublicKeyInfo of a STORE request, whose CKA_EC_POINT is a bare point.

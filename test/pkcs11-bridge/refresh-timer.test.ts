@@ -30,7 +30,7 @@ describe("the timer of refreshes", () => {
       })),
     ].map((key) => Object.assign(key, { token: "dns", state: "active" })) as unknown as (KeyInfo &
       KeySummary)[];
-    let report = (_: KeySummary): void => {};
+    let report: (summary: KeySummary) => void = () => {};
     const asked: (readonly string[])[] = [];
     let looks = 0;
     let running = 0;

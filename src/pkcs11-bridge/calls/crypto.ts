@@ -1,12 +1,13 @@
 /** @module The calls that sign and decrypt through the nodes, and that verify and encrypt locally. */
 import { encryptTo, verifySignature } from "../../client/index.js";
-import type { KeyInfo } from "../../client/index.js";
+import type { KeyInfo, PublicKey } from "../../client/index.js";
 import { ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";
 import type { ObjectDirectory } from "../object-directory.js";
 import { toPadding, toSignInput } from "../mechanisms.js";
 import { Writer } from "../rpc/codec.js";
-import { parsers } from "../rpc/ops.js";
+import { parsers, type Requests } from "../rpc/ops.js";
+import { noModulus } from "../stored-public-key.js";
 import { assertLoggedIn, noBody, parseThenHandle, type CallContext, type Calls } from "./call.js";
 
 /** Any peer can send a public key, and using it blocks all other calls. The module sends no larger keys. */
@@ -36,26 +37,13 @@ export function cryptoCalls(
       return new Writer().bytes(signature).finish();
     }),
 
-    verify: parseThenHandle(
-      parsers.verify,
-      async ({ modulus, publicExponent, input, signature }) => {
-        const key = givenKey(modulus, publicExponent);
-        const signed = toSignInput("", modulus.length, input);
-        if (!verifySignature(key, signed, signature)) {
-          throw new CkrError(ckr.SIGNATURE_INVALID, "the signature is invalid");
-        }
-        return noBody;
-      },
+    verify: parseThenHandle(parsers.verify, async (request) =>
+      verify(givenKey(request.modulus, request.publicExponent), request),
     ),
 
-    "verify-on-curve": parseThenHandle(parsers["verify-on-curve"], async (request) => {
-      const { algorithm, point, input, signature } = request;
-      const key = { algorithm, point, ...noModulus };
-      if (!verifySignature(key, toSignInput("", 0, input), signature)) {
-        throw new CkrError(ckr.SIGNATURE_INVALID, "the signature is invalid");
-      }
-      return noBody;
-    }),
+    "verify-on-curve": parseThenHandle(parsers["verify-on-curve"], async (request) =>
+      verify({ algorithm: request.algorithm, point: request.point, ...noModulus }, request),
+    ),
 
     decrypt: parseThenHandle(parsers.decrypt, async ({ token, handle, input }, context) => {
       const { application, client, options } = context;
@@ -75,11 +63,13 @@ export function cryptoCalls(
   };
 }
 
-const noModulus = {
-  modulus: new Uint8Array(0),
-  modulusBits: 0,
-  publicExponent: new Uint8Array(0),
-};
+function verify(
+  key: PublicKey,
+  { input, signature }: Pick<Requests["verify"], "input" | "signature">,
+): Uint8Array {
+  if (verifySignature(key, toSignInput("", key.modulus.length, input), signature)) return noBody;
+  throw new CkrError(ckr.SIGNATURE_INVALID, "the signature is invalid");
+}
 
 function givenKey(
   modulus: Uint8Array,

@@ -107,6 +107,9 @@ export function keyCalls(
     return handles(key);
   }
 
+  const generate = (request: Requests["generate"], context: CallContext): Promise<Uint8Array> =>
+    create({ ...requestDefaults, ...request }, context);
+
   async function importKey(request: Requests["import"], context: CallContext): Promise<Uint8Array> {
     if (!allowImport) throw new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, importRefusal);
     return await create(request, context, async (options) => {
@@ -127,20 +130,10 @@ export function keyCalls(
       return await directory.page(context, request);
     }),
 
-    generate: parseThenHandle(parsers.generate, (request, context) =>
-      create({ ...requestDefaults, ...request }, context),
-    ),
-
-    "generate-pair": parseThenHandle(parsers["generate-pair"], (request, context) =>
-      create({ ...requestDefaults, ...request }, context),
-    ),
-
-    "generate-on-curve": parseThenHandle(parsers["generate-on-curve"], (request, context) =>
-      create({ ...requestDefaults, ...request }, context),
-    ),
-
+    generate: parseThenHandle(parsers.generate, generate),
+    "generate-pair": parseThenHandle(parsers["generate-pair"], generate),
+    "generate-on-curve": parseThenHandle(parsers["generate-on-curve"], generate),
     "generate-restricted": parseThenHandle(parsers["generate-restricted"], create),
-
     import: parseThenHandle(parsers.import, importKey),
 
     "end-session": parseThenHandle(parsers["end-session"], async ({ token, session }, context) => {
