@@ -125,6 +125,13 @@ static size_t signature_size(void)
   return read_u32(&request) == CKM_EDDSA ? 64 : MODULUS_SIZE;
 }
 
+static bool has_selector(void)
+{
+  struct reader request = reader_over(sent + 13, sent_size - 13);
+  (void)read_bytes(&request);
+  return request.left > 16 + 4;
+}
+
 static void write_good_body(struct writer *to, uint8_t op)
 {
   static const uint8_t zeros[MODULUS_SIZE], revision[16] = "a revision......";
@@ -135,7 +142,7 @@ static void write_good_body(struct writer *to, uint8_t op)
     break;
   case OP_KEYS:
     write_fixed(to, revision, sizeof revision);
-    write_u8(to, 1);
+    write_u8(to, has_selector() ? 2 : 1);
     write_u32(to, 2);
     write_u16(to, 2);
     write_object(to, PUBLIC_HANDLE);

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "hello.h"
 #include "in-process.h"
 #include "pkcs11.h"
 
@@ -76,6 +77,8 @@ static void live(void)
   CK_ULONG count = 0;
   if (!WORKS(C_Initialize(NULL))) return;
   if (WORKS(C_OpenSession(0, CKF_SERIAL_SESSION | CKF_RW_SESSION, NULL, NULL, &session))) {
+    (void)WORKS(C_GetObjectSize(session, PUBLIC_HANDLE, &count));
+    if (WORKS(C_FindObjectsInit(session, &(CK_ATTRIBUTE){CKA_LABEL, "key", 3}, 1))) (void)WORKS(C_FindObjectsFinal(session));
     if (WORKS(C_FindObjectsInit(session, NULL, 0))) {
       (void)WORKS(C_FindObjects(session, &found, 1, &count));
       (void)WORKS(C_FindObjectsFinal(session));
@@ -93,6 +96,7 @@ static void live(void)
 
 int main(void)
 {
+  surroundings.more_features = FEATURE_INDEX;
   live();
   for (int mode = 0; mode < 2; mode++) {
     fails_on = mode == 1;
