@@ -152,12 +152,13 @@ static void change(CK_SESSION_HANDLE session, CK_OBJECT_HANDLE key, CK_BYTE *pin
   TIMED(C_SetPIN, session, pin, strlen((char *)pin), pin, strlen((char *)pin));
 }
 
-/* An application that has seen no object yet has no old list to go by. */
+/* The module's cache can answer this search only after the application has found the key once. */
 static void search(CK_SESSION_HANDLE session)
 {
   CK_OBJECT_HANDLE found;
   CK_ULONG count;
-  TIMED(C_FindObjectsInit, session, NULL, 0);
+  CK_ATTRIBUTE label = {CKA_LABEL, "opener", 6};
+  TIMED(C_FindObjectsInit, session, &label, 1);
   if (p11->C_FindObjects(session, &found, 1, &count) == CKR_OK) p11->C_FindObjectsFinal(session);
 }
 
