@@ -2,6 +2,7 @@
 import { expect } from "chai";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
+import { DaemonProbe } from "../../src/cli/doctor/daemon-probe.js";
 import { silentLogger } from "../../src/log.js";
 import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import { eventually } from "../support/eventually.js";
@@ -54,7 +55,7 @@ describe(`a token with ${keyCount} keys`, function () {
     expect(code, stderr).to.equal(0);
   }
 
-  it("reads no other key to generate, find, sign and log out", async () => {
+  it("reads no other key to generate, find, sign, log out and answer the doctor", async () => {
     writeFileSync(bench.path("digest"), Buffer.alloc(32, 1));
     for (const parameters of [
       ["--keypairgen", "--key-type", "EC:prime256v1", "--id", "07", "--label", "new"],
@@ -65,6 +66,8 @@ describe(`a token with ${keyCount} keys`, function () {
       const { code, stderr } = await bench.pkcs11Tool(...parameters);
       expect(code, stderr).to.equal(0);
     }
+    const probe = await DaemonProbe.connect(bench.socket);
+    expect(await probe.listKeys("dns").finally(() => probe.close())).to.equal(0);
     await eventually("the last logout", () => !client.unlocked);
     // The index takes one summary of each key.
     expect(client.reads).to.be.within(keyCount, keyCount + 10);
