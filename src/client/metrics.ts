@@ -6,22 +6,19 @@ import { clusterDigest } from "../streams/cluster-digest.js";
 import { reportsOf } from "../streams/heartbeats.js";
 import type { Bus } from "./bus.js";
 import { ClientConfig } from "./config.js";
+import type { KeyCensus } from "./metrics-census.js";
 import type { SigningFigures } from "./metrics-types.js";
 import { isOutOfOrder, marginsOf } from "./status/margins.js";
 import { isUsable } from "./status/health.js";
 
-export function signingMetrics(bus: Bus): SigningFigures {
+export async function signingMetrics(bus: Bus, census: KeyCensus): Promise<SigningFigures> {
+  await census.update();
   const { cluster, connection, calls, health, book, keys, collector, outbox } = bus;
   const nodes = health.seen().map((one) => ({
     ...one,
     isCulprit: book.isCulprit(one.node),
     isAvoided: book.isAvoided(one.node),
   }));
-  const records = [...keys.all()];
-  const epochs = new Map<number, number>();
-  for (const { state, dealing } of records) {
-    if (state === "active") epochs.set(dealing.epoch, (epochs.get(dealing.epoch) ?? 0) + 1);
-  }
   const reports = reportsOf(connection);
   const { timeoutMs } = new ClientConfig();
   const client = cluster.byKeyId(bus.identity.keyId)?.name;
@@ -33,8 +30,7 @@ export function signingMetrics(bus: Bus): SigningFigures {
     return isUsable({ node, alive, refuses, lag: report?.lag });
   });
   const isWorking = (node: string): boolean => working.some((one) => one.node === node);
-  const margins = marginsOf(records, { cluster, reports, isWorking, client });
-  const spare = margins.map((one) => one.spare);
+  const view = { cluster, reports, isWorking, client };
   const digest = clusterDigest(cluster);
   return {
     underWay: calls.inFlight,
@@ -42,14 +38,14 @@ export function signingMetrics(bus: Bus): SigningFigures {
     failures: calls.failures.all,
     stages: { nodes: calls.nodes, record: calls.record },
     nodes: nodes.filter(({ node }) => cluster.find("node", node)?.retired === false),
-    spareNodes: spare.length === 0 ? undefined : Math.min(...spare),
-    margins,
-    destroyedKeys: records.filter((one) => one.state === "destroyed" && one.owner === undefined)
-      .length,
+    ...census.figures(view),
+    get margins() {
+      const active = keys.select(({ state }) => state === "active");
+      return marginsOf(active, view);
+    },
     differingNodes: [...reports].flatMap(([node, one]) =>
       one.cluster === digest || cluster.find("node", node)?.retired === true ? [] : [node],
     ),
-    epochs,
     refused: collector.refused,
     unstored: outbox.waiting,
   };
