@@ -47,7 +47,6 @@ import { openBus, type Bus } from "./bus.js";
 import type { ReadyClientConfig } from "./config.js";
 import { destroyKey, resultOf } from "./keys/destroy.js";
 import { signingMetrics } from "./metrics.js";
-import { KeyCensus } from "./metrics-census.js";
 import type { ClientFigures } from "./metrics-types.js";
 import { ExpiringKeys } from "./keys/expiring-keys.js";
 import type { ChangeContext } from "./changes/driver.js";
@@ -100,7 +99,6 @@ export class Client implements HsmClient {
   #expiring: ExpiringKeys | undefined;
   #replacements: Replacements | undefined;
   #watcher: ChangeWatcher | undefined;
-  #census: KeyCensus | undefined;
   /** Redeals, restores and refreshes in progress in this process. */
   readonly #changes = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
@@ -148,10 +146,7 @@ export class Client implements HsmClient {
       software: softwareVersion,
       isConnected: this.connected,
       certificateEnds: tls === undefined ? {} : await expiriesOf(tls),
-      signing:
-        this.#bus === undefined
-          ? undefined
-          : await signingMetrics(this.#bus, (this.#census ??= new KeyCensus(this.#bus.keys))),
+      signing: this.#bus === undefined ? undefined : signingMetrics(this.#bus),
     };
   }
 

@@ -6,13 +6,12 @@ import { clusterDigest } from "../streams/cluster-digest.js";
 import { reportsOf } from "../streams/heartbeats.js";
 import type { Bus } from "./bus.js";
 import { ClientConfig } from "./config.js";
-import type { KeyCensus } from "./metrics-census.js";
+import { censusOf } from "./metrics-census.js";
 import type { SigningFigures } from "./metrics-types.js";
 import { isOutOfOrder, marginsOf } from "./status/margins.js";
 import { isUsable } from "./status/health.js";
 
-export async function signingMetrics(bus: Bus, census: KeyCensus): Promise<SigningFigures> {
-  await census.update();
+export function signingMetrics(bus: Bus): SigningFigures {
   const { cluster, connection, calls, health, book, keys, collector, outbox } = bus;
   const nodes = health.seen().map((one) => ({
     ...one,
@@ -38,10 +37,9 @@ export async function signingMetrics(bus: Bus, census: KeyCensus): Promise<Signi
     failures: calls.failures.all,
     stages: { nodes: calls.nodes, record: calls.record },
     nodes: nodes.filter(({ node }) => cluster.find("node", node)?.retired === false),
-    ...census.figures(view),
+    ...censusOf(keys.table, view),
     get margins() {
-      const active = keys.select(({ state }) => state === "active");
-      return marginsOf(active, view);
+      return marginsOf(keys.table.outlines(), view);
     },
     differingNodes: [...reports].flatMap(([node, one]) =>
       one.cluster === digest || cluster.find("node", node)?.retired === true ? [] : [node],

@@ -73,7 +73,6 @@ function hasNoExtras(record: KeyRecord): boolean {
     dealingsOf(record).some((one) => one.hash === hash && one.state !== "abandoned");
   return (
     !record.isUndestroyable &&
-    record.owner === undefined &&
     destructions.length + retentions.length === 0 &&
     // The size of a reshared RSA key's shares limits further resharings.
     (proposal.algorithm !== "rsa" || proposal.public === undefined) &&
@@ -83,7 +82,7 @@ function hasNoExtras(record: KeyRecord): boolean {
 }
 
 /** What a key has in common with the others of its kind: its algorithm, token, holders and custodians. */
-export interface KeyShape extends Pick<KeyRecord, "state" | "wasGuarded" | "backups"> {
+export interface KeyShape extends Pick<KeyRecord, "state" | "wasGuarded" | "owner" | "backups"> {
   readonly terms: Record<string, unknown>;
   readonly sharing: Partial<DealingRecord>;
   readonly confirmed: readonly number[];
@@ -98,6 +97,7 @@ export function shapeOf(record: KeyRecord): KeyShape {
   return {
     state: record.state,
     wasGuarded: record.wasGuarded,
+    owner: record.owner && "a session",
     backups: backup === undefined ? [] : [{ ...backup, hash: "", dealing: "", time: "" }],
     // Only the size of the modulus remains.
     terms: { ...terms, modulus: modulus?.slice(0, 1).padEnd(modulus.length, "A") },

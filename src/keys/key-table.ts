@@ -11,7 +11,7 @@ import { outlineOf, shapeOf, summaryOf, type KeySummary } from "./key-summary.js
 export interface KeyGroup {
   readonly shape: string;
   readonly outline: KeyRecord;
-  count: number;
+  readonly keyIds: Set<string>;
 }
 
 export type TableState = (readonly [KeySummary, KeyGroup, packed: Uint8Array])[];
@@ -21,6 +21,8 @@ export interface StoredKey {
   readonly group: KeyGroup;
   /** The current record. An unchanged one may be another object on the next access. */
   readonly record: KeyRecord;
+  /** Its group's outline, with its own id and label. */
+  readonly outline: KeyRecord;
 }
 
 class Row implements StoredKey {
@@ -39,6 +41,10 @@ class Row implements StoredKey {
 
   get record(): KeyRecord {
     return this.unpacked ?? this.#load(this);
+  }
+
+  get outline(): KeyRecord {
+    return { ...this.group.outline, keyId: this.summary.keyId, label: this.summary.label };
   }
 
   pack(): Uint8Array {
@@ -103,12 +109,9 @@ export class KeyTable {
     };
   }
 
-  /** For reports: every key as its outline with its names, or else as its record if `needsRecord` says so. */
+  /** For reports: every key as its outline, or else as its record if `needsRecord` says so. */
   outlines(needsRecord: (summary: KeySummary) => boolean = () => false): KeyRecord[] {
-    return Array.from(this.#rows.values(), (row) => {
-      const { keyId, label } = row.summary;
-      return needsRecord(row.summary) ? row.record : { ...row.group.outline, keyId, label };
-    });
+    return Array.from(this.keys, (key) => (needsRecord(key.summary) ? key.record : key.outline));
   }
 
   /** Calls the listener after each later change to a key, until the returned function is called. */
@@ -120,7 +123,8 @@ export class KeyTable {
   set(record: KeyRecord): void {
     const [summary, group] = [summaryOf(record), this.#join(record)];
     const known = this.#rows.get(record.keyId);
-    if (known !== undefined && --known.group.count === 0) this.#groups.delete(known.group.shape);
+    if (known !== undefined && known.group !== group) known.group.keyIds.delete(record.keyId);
+    if (known?.group.keyIds.size === 0) this.#groups.delete(known.group.shape);
     const row = known ?? new Row(summary, group, this.#load);
     this.#index(Object.assign(row, { summary, group, packed: undefined }));
     this.#keepUnpacked(row, record);
@@ -130,9 +134,9 @@ export class KeyTable {
   #join(record: KeyRecord): KeyGroup {
     const facts = shapeOf(record);
     const shape = JSON.stringify(facts);
-    const group = this.#groups.get(shape) ?? { shape, outline: outlineOf(facts), count: 0 };
+    const group = this.#groups.get(shape) ?? { shape, outline: outlineOf(facts), keyIds: new Set() };
     this.#groups.set(shape, group);
-    group.count++;
+    group.keyIds.add(record.keyId);
     return group;
   }
 

@@ -52,7 +52,7 @@ describe("the table of keys", () => {
         expect(reportOn(cluster, outlines), name).to.deep.equal(reportOn(cluster, [stored.record]));
         compared++;
       }
-      expect([...tracker.table.groups].map(({ count }) => count)).to.deep.equal([1]);
+      expect([...tracker.table.groups].map(({ keyIds }) => keyIds.size)).to.deep.equal([1]);
     }
     expect(compared).to.be.above(20);
   });

@@ -72,7 +72,7 @@ describe("a node with many keys", function () {
     await shares.check(count);
     await rig.pass(10_000, 1000);
     expect(gaps.gaps.missing).to.deep.equal([]);
-    expect(directory.active.map((one) => one.count)).to.deep.equal([count]);
+    expect(directory.active.map((one) => one.keyIds.size)).to.deep.equal([count]);
     expect([...unpacked]).to.deep.equal([]);
   });
 

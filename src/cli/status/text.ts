@@ -6,7 +6,7 @@ import {
   type NodeStatus,
   type StreamStatus,
 } from "../../client/index.js";
-import { groupKeys, keysText } from "../../util/key-groups.js";
+import { groupKeys, keysText, listText } from "../../util/key-groups.js";
 import { alignColumns } from "../columns.js";
 import { dayMs } from "../../util/durations.js";
 
@@ -32,7 +32,7 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
       ...guardLines(status),
       ...backups.map(
         (one) =>
-          `backup: any ${one.opening} of ${one.custodians.join(", ")} can restore ${one.keys.length === 1 ? "key" : "keys"} ${one.keys.join(", ")}, even after a refresh`,
+          `backup: any ${one.opening} of ${one.custodians.join(", ")} can restore ${one.keys.length === 1 ? "key" : "keys"} ${listText(one.keys)}, even after a refresh`,
       ),
     ],
     isTerminal ? streamTable(streams) : streams.map(streamLine),

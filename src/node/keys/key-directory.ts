@@ -167,7 +167,7 @@ export class KeyDirectory {
     return this.#last;
   }
 
-  /** The outlines of the active keys whose current dealing includes this node, and how many keys have each. */
+  /** The groups of the active keys whose current dealing includes this node. */
   get active(): KeyGroup[] {
     return [...this.table.groups].filter(
       ({ outline: { state, dealing } }) =>

@@ -88,7 +88,7 @@ export function snapshotOf(parts: NodeParts): NodeSnapshot {
     halted: guard.breach?.message,
     queued: pool.waiting,
     signed: pool.signed,
-    activeKeys: active.reduce((sum, { count }) => sum + count, 0),
+    activeKeys: active.reduce((sum, { keyIds }) => sum + keyIds.size, 0),
     epochs: epochsOf(active),
     keptShares: parts.custody.keptCounts,
     pendingGuards: parts.custody.pendingGuards,
@@ -104,9 +104,9 @@ export function snapshotOf(parts: NodeParts): NodeSnapshot {
 
 function epochsOf(keys: KeyDirectory["active"]): Map<number, number> {
   const epochs = new Map<number, number>();
-  for (const { outline, count } of keys) {
+  for (const { outline, keyIds } of keys) {
     const { epoch } = outline.dealing;
-    epochs.set(epoch, (epochs.get(epoch) ?? 0) + count);
+    epochs.set(epoch, (epochs.get(epoch) ?? 0) + keyIds.size);
   }
   return epochs;
 }
