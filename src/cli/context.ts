@@ -13,6 +13,7 @@ import {
   readClientConfig,
   type HsmClient,
   type KeyInfo,
+  type KeySummary,
   type RecordedBackup,
 } from "../client/index.js";
 import { HsmError, WrongPinError } from "../errors.js";
@@ -235,10 +236,16 @@ export async function chooseKey(
   wanted: string,
 ): Promise<KeyInfo> {
   const tokens = token === undefined ? client.tokens : [token];
-  const keys = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
-  const byLabel = keys.filter(({ label }) => label === wanted);
+  const catalog = await client.keyCatalog();
+  const active = (test: (key: KeySummary) => boolean): KeyInfo[] =>
+    [...catalog.summaries()].flatMap((key) =>
+      test(key) && tokens.includes(key.token) ? (catalog.get(key.keyId) ?? []) : [],
+    );
+  // This throws the error for a token that the client may not use.
+  if (token !== undefined && !client.tokens.includes(token)) await client.keys(token);
+  const byLabel = active(({ label }) => label === wanted);
   const id = wanted.trim().toLowerCase();
-  const byId = /^[0-9a-f]{4,32}$/.test(id) ? keys.filter(({ keyId }) => keyId.startsWith(id)) : [];
+  const byId = /^[0-9a-f]{4,32}$/.test(id) ? active(({ keyId }) => keyId.startsWith(id)) : [];
   const found = byLabel.length > 0 ? byLabel : byId;
   const [key, another] = found;
   if (key === undefined) {

@@ -1,9 +1,7 @@
 /** @module The client's figures on keys. A scrape of the metrics reads the groups of keys, and a sample of each. */
 import type { KeyTracker } from "../keys/key-tracker.js";
 import type { SigningFigures } from "./metrics-types.js";
-import { marginsOf, type MarginView } from "./status/margins.js";
-
-const maxWeakestKeys = 100;
+import { marginsOf, maxWeakestKeys, weakestOf, type MarginView } from "./status/margins.js";
 
 type Counted = "spareNodes" | "weakestKeys" | "keysOnRetiredNodes" | "destroyedKeys" | "epochs";
 
@@ -23,6 +21,6 @@ export function censusOf(table: KeyTracker["table"], view: MarginView): Pick<Sig
     for (const keyId of keyIds) if (sample.add(keyId).size === size) break;
   }
   const outlines = [...sample].flatMap((keyId) => table.get(keyId)?.outline ?? []);
-  const margins = marginsOf(outlines, view).toSorted((a, b) => a.spare - b.spare);
-  return { ...counts, spareNodes: margins[0]?.spare, weakestKeys: margins.slice(0, maxWeakestKeys) };
+  const weakestKeys = weakestOf(marginsOf(outlines, view));
+  return { ...counts, spareNodes: weakestKeys[0]?.spare, weakestKeys };
 }

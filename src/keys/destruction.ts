@@ -6,6 +6,8 @@ import { endChanges, fallBack, hasQuorum, mapDealings } from "./epochs.js";
 import { dealingsOf, type KeyRecord, type Outcome, type Retention } from "./key-record.js";
 import { unknownProposal, conflict, unauthorised } from "./refusal.js";
 
+export const destroyedReason = "the key was destroyed";
+
 export function destroy(before: KeyRecord, event: KeyEvent<"destroyed">, hash: string): Outcome {
   const { state, lastDecision } = before;
   if (state === "destroyed") return before;
@@ -15,7 +17,7 @@ export function destroy(before: KeyRecord, event: KeyEvent<"destroyed">, hash: s
   if (isStale || mistakesForSessionKey(before, event))
     return { ...before, destroyer: event.client };
   return {
-    ...endChanges(before, () => "the key was destroyed"),
+    ...endChanges(before, () => destroyedReason),
     state: "destroyed",
     lastDecision: hash,
     destroyer: event.client,

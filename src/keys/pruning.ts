@@ -1,6 +1,7 @@
 /** @module Bounds a key's record over years of refreshes, under a flood of requests, and after its erasure. */
 import { isStep, kindOf, type KeyEvent } from "../streams/keys.js";
 import { nodesWithShare, wasActivated, type DealingRecord } from "./dealing.js";
+import { destroyedReason } from "./destruction.js";
 import { mapDealings, newestDealing } from "./epochs.js";
 import { dealingsOf, type Change, type KeyRecord } from "./key-record.js";
 
@@ -65,11 +66,12 @@ function withoutDealing(record: KeyRecord, { hash }: DealingRecord): KeyRecord {
 
 /**
  * Shrinks a destroyed key that nobody can revive or still holds. Its dealings stay, because a backup names its public
- * key, and a node whose disk is reverted must recognise its share. Its redeals stay as the record of its exposures.
+ * key, and a node whose disk is reverted must recognise its share. Its redeals stay as the record of its exposures,
+ * and a change that the destruction cut short stays for its late events.
  */
 export function shrunkIfErased(record: KeyRecord): KeyRecord {
   if (record.state !== "destroyed" || !dealingsOf(record).every(isErased)) return record;
-  const changes = record.changes.filter(({ kind }) => kind === "redeal");
+  const changes = record.changes.filter(({ kind, end }) => kind === "redeal" || end === destroyedReason);
   return mapDealings({ ...record, changes, retentions: [] }, (one) => ({
     ...one,
     ready: new Map(),

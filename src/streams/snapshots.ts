@@ -20,6 +20,8 @@ const checkEveryMs = 3_600_000;
 const retryMs = 600_000;
 const eventsPerBlock = 2048;
 const blocksPerCheck = 2;
+/** A command ends before the first regular comparison, so it makes only this one. */
+const blocksWhenOverdue = 32;
 /** Replaying this many events takes about a tenth of a second. */
 const defaultInterval = 256;
 /** A large state is saved less often, so that saving costs less than applying the events. */
@@ -43,13 +45,15 @@ interface Position {
   readonly last: string;
   /** The first one has the events from 1 to `eventsPerBlock`. */
   readonly blocks: Block[];
+  /** The block whose turn is next. */
+  turn: number;
 }
 
 interface Block {
   /** A hash chain over its messages. */
   readonly digest: string;
-  /** Increases with each comparison. 0 if the block has not been compared since it grew. */
-  turn: number;
+  /** Since it last grew. */
+  isCompared: boolean;
 }
 
 export interface Snapshot<State> extends Position {
@@ -69,7 +73,7 @@ export interface SnapshotsOptions<State> {
 
 export class Snapshots<State = unknown> {
   readonly #options: SnapshotsOptions<State>;
-  #position: Position = { seq: 0, last: "", blocks: [] };
+  #position: Position = { seq: 0, last: "", blocks: [], turn: 0 };
   #checkedAt = Date.now();
   #saved = { seq: 0, bytes: 0, checkedAt: this.#checkedAt };
   #writing: Promise<void> | undefined;
@@ -94,8 +98,8 @@ export class Snapshots<State = unknown> {
       this.#checkIn(checkEveryMs);
       return 0;
     }
-    const { seq, last, blocks, checkedAt } = content;
-    this.#position = { seq, last, blocks };
+    const { seq, last, blocks, turn, checkedAt } = content;
+    this.#position = { seq, last, blocks, turn };
     if (isRecent(checkedAt)) this.#checkedAt = checkedAt;
     this.#saved = { seq, bytes, checkedAt };
     log.info({ event: "snapshot-loaded", seq }, "continuing from a snapshot of THSM_KEY");
@@ -107,9 +111,9 @@ export class Snapshots<State = unknown> {
   note(message: StoredMessage): void {
     const [{ blocks }, at] = [this.#position, Math.floor((message.seq - 1) / eventsPerBlock)];
     // A server may have withheld whole blocks.
-    while (blocks.length < at) blocks.push({ digest: "", turn: 0 });
-    blocks[at] = { digest: chained(blocks[at]?.digest ?? "", message), turn: 0 };
-    this.#position = { seq: message.seq, last: nameOf(message), blocks };
+    while (blocks.length < at) blocks.push({ digest: "", isCompared: false });
+    blocks[at] = { digest: chained(blocks[at]?.digest ?? "", message), isCompared: false };
+    Object.assign(this.#position, { seq: message.seq, last: nameOf(message) });
   }
 
   /** Call this when every noted message has been applied. It starts to write a snapshot if one is due. */
@@ -136,7 +140,7 @@ export class Snapshots<State = unknown> {
   async check(): Promise<void> {
     const { file, projection, log } = this.#options;
     if (this.#saved.seq === 0) return;
-    if (await this.#agrees(this.#position, projection)) {
+    if (await this.#agrees(this.#position, blocksPerCheck, projection)) {
       this.#checkedAt = Date.now();
       return;
     }
@@ -160,19 +164,21 @@ export class Snapshots<State = unknown> {
     if ((await reader.lastSeq(streamNames.keys, allKeys, seq)) < seq) return false;
     const entry = await reader.at(streamNames.keys, seq);
     if (entry === undefined || !("message" in entry) || nameOf(entry.message) !== last) return false;
-    return isRecent(checkedAt) || (await this.#agrees(snapshot));
+    return isRecent(checkedAt) || (await this.#agrees(snapshot, blocksWhenOverdue));
   }
 
-  /** Compares the blocks that have waited longest. Among those that were never compared, the newest come first. */
-  async #agrees({ seq, blocks }: Position, projection?: Projection<State>): Promise<boolean> {
-    const { reader } = this.#options;
-    const all = blocks.map((block, at) => ({ at, block }));
-    const sorted = all.toReversed().toSorted((one, other) => one.block.turn - other.block.turn);
-    const turn = (sorted.at(-1)?.block.turn ?? 0) + 1;
+  /** Compares the newest block that was never compared, and the next ones in turn. */
+  async #agrees(position: Position, count: number, projection?: Projection<State>): Promise<boolean> {
+    const [{ reader }, { seq, blocks }] = [this.#options, position];
+    const newest = blocks.findLastIndex(({ isCompared }) => !isCompared);
+    const due = new Set(newest < 0 ? [] : [newest]);
+    let { turn } = position;
+    while (due.size < Math.min(count, blocks.length)) due.add(turn++ % blocks.length);
+    const compared = [...blocks.entries()].filter(([at]) => due.has(at));
     if ((await reader.lastSeq(streamNames.keys, allKeys, seq)) < seq) {
       throw new HsmError("ERR_BROKER_UNREACHABLE", "the NATS server that answered is behind");
     }
-    for (const { at, block } of sorted.slice(0, blocksPerCheck)) {
+    for (const [at, block] of compared) {
       const [first, last] = [at * eventsPerBlock + 1, Math.min(seq, (at + 1) * eventsPerBlock)];
       const messages: StoredMessage[] = [];
       for await (const entry of reader.replay(streamNames.keys, first, last)) {
@@ -181,8 +187,9 @@ export class Snapshots<State = unknown> {
       }
       if (messages.reduce(chained, "") !== block.digest) return false;
       if ((await projection?.isIntact?.(messages)) === false) return false;
-      block.turn = turn;
+      block.isCompared = true;
     }
+    position.turn = turn % Math.max(1, blocks.length);
     return true;
   }
 

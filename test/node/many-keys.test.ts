@@ -119,7 +119,7 @@ describe("a node with many keys", function () {
     const stream = (): StoredMessage[] =>
       Array.from({ length: 9000 }, (_, i) => ({ ...history[i % history.length]!, seq: i + 1 }));
 
-    it("compares two blocks at a time, the newest first, and finds an altered event in any of them", async () => {
+    it("compares a new block and an old one at a time, and finds an altered event in any of them", async () => {
       const [messages, ranges, errors] = [stream(), [] as string[], [] as unknown[]];
       const reader = {
         lastSeq: () => Promise.resolve(messages.length),
@@ -136,9 +136,9 @@ describe("a node with many keys", function () {
       });
       for (const message of messages) snapshots.note(message);
       snapshots.saveIfDue();
-      messages[7] = { ...messages[8]!, seq: 8 };
+      messages[4100] = { ...messages[8]!, seq: 4101 };
       for (let i = 0; i < 2; i++) await snapshots.check();
-      expect([ranges.join(), errors]).to.deep.equal(["8193-9000,6145-8192,4097-6144,2049-4096", []]);
+      expect([ranges.join(), errors]).to.deep.equal(["1-2048,8193-9000,2049-4096,6145-8192", []]);
       await snapshots.check();
       expect(errors).to.deep.equal(["snapshot-differs-from-stream"]);
     });

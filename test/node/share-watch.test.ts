@@ -130,6 +130,16 @@ describe("the check of a node's share files", () => {
     expect(await cause()).to.equal("in-memory");
   });
 
+  it("remembers the damage while the key is destroyed", async () => {
+    flip();
+    expect(await cause()).to.equal("damaged");
+    const destroyed = say("alice", "destroyed", { proposal });
+    directory.apply(destroyed);
+    expect(await cause()).to.equal(undefined);
+    directory.apply(say("alice", "revived", { proposal, after: destroyed.hash }));
+    expect(gaps.unusable.get(key)).to.equal("damaged");
+  });
+
   it("does not decrypt an unchanged file again", async () => {
     store.load = () => Promise.reject(new Error("read again"));
     expect(await cause()).to.equal(undefined);

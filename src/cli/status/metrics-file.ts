@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { weakestOf } from "../../client/status/margins.js";
 import type { AuditSummary } from "../../audit/index.js";
 import {
   warningCodes,
@@ -61,8 +62,8 @@ export function statusMetrics(
     {
       name: "thsm_cluster_key_spare_nodes",
       type: "gauge",
-      help: "How many more nodes may fail before the key cannot sign. Only nodes with a usable share count.",
-      samples: margins.map(({ keyId: key, label, token, spare: value }) => ({
+      help: "How many more nodes may fail before the key cannot sign, for the 100 weakest keys. Only nodes with a usable share count.",
+      samples: weakestOf(margins).map(({ keyId: key, label, token, spare: value }) => ({
         labels: { key, label, token },
         value,
       })),

@@ -22,10 +22,12 @@ export async function reviveKey(
   const { keyId, lastDecision: after, proposal } = record;
   if (revived(record) === undefined) throw tooFewShares(keyId);
   const publicKey = bus.keys.publicKey(record);
-  const twin = [...bus.keys.all()]
-    .filter((one) => one.state === "active" && one.proposal.token === proposal.token)
-    .find((one) => publicKey !== undefined && bus.keys.publicKey(one) === publicKey);
-  if (twin !== undefined) {
+  const { token, algorithm } = proposal;
+  const others = bus.keys.select(
+    (one) => one.state === "active" && one.token === token && one.algorithm === algorithm,
+  );
+  for (const twin of publicKey === undefined ? [] : others) {
+    if (bus.keys.publicKey(twin) !== publicKey) continue;
     const text = `key ${keyId} cannot be revived: the active key ${twin.keyId} has the same public key`;
     throw new HsmError("ERR_CONFLICT", text);
   }

@@ -131,6 +131,13 @@ export function marginsOf(records: Iterable<KeyRecord>, view: MarginView): KeyMa
   });
 }
 
+export const maxWeakestKeys = 100;
+
+/** The keys that get a series in the metrics. */
+export function weakestOf(margins: readonly KeyMargin[]): KeyMargin[] {
+  return margins.toSorted((a, b) => a.spare - b.spare).slice(0, maxWeakestKeys);
+}
+
 /** Whether the key needs a restore if the shares of the `lost` nodes are gone too. */
 export function needsRestoreWithout(margin: KeyMargin, lost: readonly string[]): boolean {
   const idle = margin.lacking.flatMap(({ node, cause }) => (isLoss(cause) ? [] : node));

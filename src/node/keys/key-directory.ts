@@ -208,7 +208,8 @@ export class KeyDirectory {
     if (event.type === "node-settings" && event.n > (this.#ownSettings?.n ?? -1))
       this.#ownSettings = event;
     const step = stepName(event);
-    if (step === undefined) return;
+    // The stream refuses a step for a dealing that it has lost, so the step is due again if the dealing returns.
+    if (step === undefined || ("party" in event && !this.#entries.has(event.proposal))) return;
     if (isStored) addHash(this.#steps, step);
     if (hasHash(this.#steps, step)) this.#unstored.delete(step);
     else this.#unstored.add(step);

@@ -57,8 +57,10 @@ export class ShareWatch {
   async #pass(rereads: number): Promise<void> {
     const { store, directory } = this.#options;
     this.secretFault = await store.secretFault();
+    // A destroyed key may be revived, so its damage counts until the file is erased.
     for (const entry of this.#damaged)
-      if (directory.held.get(entry.life.summary.keyId) !== entry) this.#damaged.delete(entry);
+      if (!store.has(entry.binding) && directory.held.get(entry.binding.key) !== entry)
+        this.#damaged.delete(entry);
     // A damaged share is tried more often, because the cause may lie outside the file.
     let hasNews = await this.#verifyAll([...this.#toRepair(rereadsPerPass), ...this.#toReread(rereads)], true);
     // An accident seldom affects only the files whose turn it is.
