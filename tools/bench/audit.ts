@@ -1,9 +1,6 @@
 /**
- * @module `npm run bench:audit` compares the cost of an audit with that of its arithmetic, and writes
+ * @module `npm run bench -- audit` compares the cost of an audit with that of its arithmetic, and writes
  * bench/results-audit.json. It creates logs of RSA-2048 requests to a 3-of-5 cluster, with 1 and with 16 inputs.
- * `BENCH_SIGNATURES=20000` sets their length, and `BENCH_INPUTS=16` selects one request size. `SLOW=1` also
- * measures memory over 200,000 signatures (`BENCH_MEMORY_SIGNATURES`), without recombining them. With
- * `BENCH_SIGNATURES=0`, it measures only memory.
  */
 import { execFile } from "node:child_process";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -14,7 +11,7 @@ import { promisify } from "node:util";
 import { arithmeticSeconds } from "./audit-arithmetic.js";
 import { memoryTable, type MemoryRow } from "./audit-memory.js";
 import type { AuditRun, AuditRunOptions } from "./audit-run.js";
-import { note } from "./command-line.js";
+import { note, readNoFlags } from "./command-line.js";
 import { writeLongHistory } from "./long-history.js";
 import { auditedKey } from "./audited-key.js";
 import { isSlow } from "../../test/support/slow.js";
@@ -36,6 +33,13 @@ interface Row {
   readonly machineScaling: number;
   readonly notRecombinedPerSecond: number;
 }
+
+readNoFlags(`npm run bench -- audit
+
+  BENCH_SIGNATURES=20000          the length of the logs; 0 measures only memory
+  BENCH_INPUTS="1 16"             the inputs of a request
+  SLOW=1                          also measures memory, without recombining the signatures
+  BENCH_MEMORY_SIGNATURES=200000  the length of the logs for that`);
 
 const runFile = promisify(execFile);
 const signatures = Number(process.env["BENCH_SIGNATURES"] ?? 20_000);

@@ -4,6 +4,7 @@ import { parseArgs } from "node:util";
 /** What was typed behind the flags; each throws a RangeError that says what it expected. */
 interface Typed<Name extends string> {
   number(name: Name, usual: number, most: number, least?: number): number;
+  text(name: Name): string | undefined;
   list(name: Name, usual: string, known?: readonly string[]): string[];
 }
 
@@ -27,12 +28,21 @@ export function readFlags<Name extends string, Options>(
   return undefined;
 }
 
+/** For a benchmark without flags. Exits after --help, or if anything else was typed. */
+export function readNoFlags(usage: string): void {
+  if (readFlags(usage, [], () => true) === undefined) process.exit();
+}
+
 function typedOf(given: Readonly<Record<string, unknown>>): Typed<string> {
   return {
     number(name, usual, most, least = 1) {
       const wanted = Number(given[name] ?? usual);
       if (Number.isSafeInteger(wanted) && wanted >= least && wanted <= most) return wanted;
       throw new RangeError(`--${name}: expected a number from ${least} to ${most}`);
+    },
+    text(name) {
+      const text = given[name];
+      return typeof text === "string" ? text : undefined;
     },
     list(name, usual, known) {
       const text = given[name];

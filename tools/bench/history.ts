@@ -1,5 +1,5 @@
 /**
- * @module `npm run bench:history -- --messages 1000000`: what a long history, many keys and many clients cost those who start on
+ * @module `npm run bench -- history --messages 1000000`: what a long history, many keys and many clients cost those who start on
  * them, sign and look. Streams are filled as fast as they take it with what signatures leave, in its proportions. Starts are
  * measured before and after; signatures in turns with a second cluster that has none of it, so that a machine's moods fall on both.
  */
@@ -18,7 +18,7 @@ import { addClients, makeKeys, signBeside } from "./crowd.js";
 import { fill } from "./fill.js";
 import { inputFor, quantile, residentMiB, warmUp, warmUpSeconds } from "./measure.js";
 
-const usage = `npm run bench:history -- [--messages 1000000] [--keys N] [--clients N]
+const usage = `npm run bench -- history [--messages 1000000] [--keys N] [--clients N]
 
   --messages N  so many more are in the streams in the end
   --keys N      so many more RSA keys of 1024 bits; they sign in turns

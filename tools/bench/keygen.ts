@@ -1,5 +1,10 @@
-/** @module `npm run bench:keygen`: how long the nodes take to generate an elliptic key, beside a dealer, in turns. */
+/** @module `npm run bench -- keygen`: how long the nodes take to generate an elliptic key, beside a dealer, in turns. */
 import { TestCluster } from "../../test/support/dev-cluster.js";
+import { readNoFlags } from "./command-line.js";
+
+readNoFlags(`npm run bench -- keygen
+
+  BENCH_NODES=5  the number of nodes`);
 
 const rounds = 15;
 const parties = Number(process.env["BENCH_NODES"] ?? 5);

@@ -1,16 +1,13 @@
 /**
  * @module `npm run bench` measures signing end to end, with all processes on this machine, and compares it with the
- * limit that exponentiation sets. It writes bench/results.json. `BENCH_KEYS=1024,2048,ed25519
- * BENCH_QUORUMS=2-of-3,3-of-5 BENCH_SECONDS=10` select the measurements, and SLOW=1 selects all. `--compare` takes
- * a commit or a built checkout, and alternates between it and this checkout.
+ * limit that exponentiation sets. It writes bench/results.json.
  */
 import { mkdir, writeFile } from "node:fs/promises";
 import { availableParallelism, cpus } from "node:os";
-import { parseArgs } from "node:util";
 import { keyAlgorithms } from "../../src/client/index.js";
 import { arithmeticFor } from "../../src/scheme/index.js";
 import { TestCluster } from "../../test/support/dev-cluster.js";
-import { note } from "./command-line.js";
+import { note, readFlags } from "./command-line.js";
 import {
   exponentiationOf,
   load,
@@ -53,11 +50,18 @@ const inFlight = 64;
 const fewInFlight = 8;
 const cores = availableParallelism();
 
-const { values } = parseArgs({ options: { compare: { type: "string" } } });
-if (values.compare === undefined) await measureAll();
-else {
+const help = `npm run bench -- [library] [--compare COMMIT]
+
+  --compare COMMIT                   alternates between this checkout and that commit, or a built checkout
+  BENCH_KEYS=1024,2048,ed25519,p256  the key types
+  BENCH_QUORUMS=3-of-5               the clusters
+  BENCH_SECONDS=10                   the length of one measurement
+  SLOW=1                             selects all key types and clusters`;
+
+const flags = readFlags(help, ["compare"], (typed) => ({ other: typed.text("compare") }));
+if (flags?.other !== undefined) {
   for (const quorum of quorums) {
-    await compareWith(values.compare, {
+    await compareWith(flags.other, {
       quorum,
       kinds,
       seconds,
@@ -65,7 +69,7 @@ else {
       note,
     });
   }
-}
+} else if (flags !== undefined) await measureAll();
 
 async function measureAll(): Promise<void> {
   const rows: Row[] = [];

@@ -128,9 +128,18 @@ export function quantile(samples: readonly number[], q: number): number {
 /** Processor time of a process, or of one of its threads, so far, in milliseconds. */
 export async function processorMs(pid: number, thread?: number): Promise<number> {
   const file = thread === undefined ? `/proc/${pid}/stat` : `/proc/${pid}/task/${thread}/stat`;
+  return await userAndSystemMs(file, 11);
+}
+
+/** Processor time of this process's children that have ended, in milliseconds. */
+export function childrenMs(): Promise<number> {
+  return userAndSystemMs("/proc/self/stat", 13);
+}
+
+async function userAndSystemMs(file: string, field: number): Promise<number> {
   const stat = await readFile(file, "utf8");
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return ((Number(fields[11]) + Number(fields[12])) * 1000) / ticksPerSecond;
+  return ((Number(fields[field]) + Number(fields[field + 1])) * 1000) / ticksPerSecond;
 }
 
 /** Resident memory of a process in MiB: now, or the most that the kernel has seen. */

@@ -1,5 +1,5 @@
 /**
- * @module `npm run bench:memory` reports each process's memory while ods-hsmspeed signs through the module. It
+ * @module `npm run bench -- memory` reports each process's memory while ods-hsmspeed signs through the module. It
  * gives the mean of each tenth of the run, because a single sample depends on the garbage collector.
  */
 import { appendFile } from "node:fs/promises";
@@ -13,7 +13,7 @@ import { Hsmspeed } from "./hsmspeed.js";
 import { countSignatures, limitsFor } from "./long-run.js";
 import { processorMs, residentMiB } from "./measure.js";
 
-const usage = `npm run bench:memory -- [--signatures 100000] [--threads 64] [--bits 1024]
+const usage = `npm run bench -- memory [--signatures 100000] [--threads 64] [--bits 1024]
 
   --signatures N  in one run of ods-hsmspeed
   --threads N     of ods-hsmspeed: so many signatures are in flight

@@ -1,5 +1,5 @@
 /**
- * @module `npm run bench:overload` requests ten times as many signatures as the nodes can make, for a minute. It
+ * @module `npm run bench -- overload` requests ten times as many signatures as the nodes can make, for a minute. It
  * reports the throughput, the effect on another token, and the time to recover.
  */
 import { fork } from "node:child_process";
@@ -18,7 +18,7 @@ import { addClients } from "./crowd.js";
 import type { Flood, FloodOrder } from "./flood.js";
 import { inputFor, load, quantile, warmUp, warmUpSeconds } from "./measure.js";
 
-const usage = `npm run bench:overload -- [--seconds 60] [--times 10] [--sessions 20] [--bits 2048]
+const usage = `npm run bench -- overload [--seconds 60] [--times 10] [--sessions 20] [--bits 2048]
 
   --seconds N   how long
   --times N     so many times as many calls as the nodes can answer

@@ -1,8 +1,7 @@
 /**
- * @module `npm run bench:pkcs11` compares a 3-of-5 cluster on this machine with SoftHSM2, which holds the whole key
+ * @module `npm run bench -- pkcs11` compares a 3-of-5 cluster on this machine with SoftHSM2, which holds the whole key
  * in the application's process. One program signs through both modules in turns. Run it on an idle machine.
  */
-import { mkdir, writeFile } from "node:fs/promises";
 import { availableParallelism, cpus } from "node:os";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { openLive } from "../../src/audit/index.js";
@@ -14,11 +13,11 @@ import { note, readFlags, tableOf } from "./command-line.js";
 import { limitsFor } from "./long-run.js";
 import { quantile } from "./measure.js";
 import { keyTypes, signLoad, type KeyType, type LoadResult, type Token } from "./sign-load.js";
+import { createSoftHsm, softHsmHelp } from "./softhsm.js";
 import { processKinds, usageByKind } from "./usage.js";
 
 const usualKeys = "p256,ed25519,2048,p384";
-const usualModule = "/usr/lib/softhsm/libsofthsm2.so";
-const usage = `npm run bench:pkcs11 -- [--keys ${usualKeys}] [--seconds 5] [--rounds 5] [--warm-up 60] [--threads 64]
+const usage = `npm run bench -- pkcs11 [--keys ${usualKeys}] [--seconds 5] [--rounds 5] [--warm-up 60] [--threads 64]
 
   --keys LIST  some of ${Object.keys(keyTypes).join(", ")}
   --seconds N  the length of one turn
@@ -26,7 +25,7 @@ const usage = `npm run bench:pkcs11 -- [--keys ${usualKeys}] [--seconds 5] [--ro
   --warm-up N  how many seconds the cluster first signs with each key, so that Node.js has compiled its code
   --threads N  the number of concurrent callers
 
-SOFTHSM2_MODULE names SoftHSM2's module, if it is not ${usualModule}.`;
+${softHsmHelp}`;
 
 /** The streams get room for this many requests per second. */
 const maxRequestRate = 1000;
@@ -97,17 +96,6 @@ async function main(options: Options): Promise<void> {
     await connection.close();
     await cluster.close();
   }
-}
-
-async function createSoftHsm(directory: string): Promise<Token> {
-  const [file, tokens, pin] = [`${directory}/softhsm2.conf`, `${directory}/tokens`, "123456"];
-  await mkdir(tokens, { recursive: true });
-  await writeFile(file, `directories.tokendir = ${tokens}\nlog.level = ERROR\n`);
-  const module = process.env["SOFTHSM2_MODULE"] ?? usualModule;
-  const env = { ...process.env, SOFTHSM2_CONF: file, THSM_PIN: pin };
-  const token = ["--free", "--label", "dns", "--pin", pin, "--so-pin", pin];
-  await succeed("softhsm2-util", ["--module", module, "--init-token", ...token], { env });
-  return { module, env };
 }
 
 async function generateKeys({ cluster, softHsm }: Setup, type: KeyType): Promise<void> {

@@ -1,5 +1,5 @@
 /**
- * @module `npm run bench:refreshes`: start-up times after many refreshes of one key, beside those after ten. The two
+ * @module `npm run bench -- refreshes`: start-up times after many refreshes of one key, beside those after ten. The two
  * clusters take turns, so that other load on the machine affects both.
  */
 import { truncate } from "node:fs/promises";
@@ -11,7 +11,7 @@ import { note, readFlags, tableOf } from "./command-line.js";
 import { processorMs, quantile } from "./measure.js";
 import { addRefreshes } from "./past-refreshes.js";
 
-const usage = `npm run bench:refreshes -- [--refreshes 5000] [--starts 15]
+const usage = `npm run bench -- refreshes [--refreshes 5000] [--starts 15]
 
   --refreshes N  how often the key of the second cluster is refreshed
   --starts N     how many starts of each program are measured`;

@@ -1,6 +1,6 @@
 /**
  * @module What the scheme's operations cost, as multiples of T: one OpenSSL exponentiation with a
- * secret exponent as long as N, on this machine in this run. `node dist/tools/bench/scheme.js`
+ * secret exponent as long as N, on this machine in this run. `npm run bench -- scheme`
  */
 import { createHash } from "node:crypto";
 import { Bench } from "tinybench";
@@ -17,6 +17,9 @@ import {
 } from "../../src/scheme/index.js";
 import { Exponentiator } from "../../src/scheme/math/modexp.js";
 import { fixedRandom, testKey } from "../../test/support/keys.js";
+import { readNoFlags } from "./command-line.js";
+
+readNoFlags("npm run bench -- scheme");
 
 const rows: Record<string, Record<string, string>> = {};
 for (const modulusBits of modulusSizes) {

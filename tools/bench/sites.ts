@@ -1,4 +1,4 @@
-/** @module `npm run bench:sites` measures the latency of PKCS#11 calls in a cluster at three simulated sites. */
+/** @module `npm run bench -- sites` measures the latency of PKCS#11 calls in a cluster at three simulated sites. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { keyTypes } from "./sign-load.js";
 import type { SitesOptions } from "./sites-run.js";
 
 const usualKeys = "2048,1024,ed25519,p256";
-const usage = `npm run bench:sites -- [--keys ${usualKeys}] [--round-trip 50] [--leaders c] [--threads 64] [--seconds 10]
+const usage = `npm run bench -- sites [--keys ${usualKeys}] [--round-trip 50] [--leaders c] [--threads 64] [--seconds 10]
 
   --keys LIST      some of ${Object.keys(keyTypes).join(", ")}
   --round-trip MS  between any two sites

@@ -1,18 +1,16 @@
 /**
- * @module `npm run bench:zone -- --delegations 1000` makes Knot sign a registry's zone through the module, with all
+ * @module `npm run bench -- zone --delegations 1000` makes Knot sign a registry's zone through the module, with all
  * processes on this machine. It reports the time, CPU time, memory and stream usage, and validates the signed zone.
  */
-import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import { openLive } from "../../src/audit/index.js";
 import { auditorConfigOf } from "../../src/cli/dev/cluster.js";
-import { findNatsServer } from "../../src/cli/programs.js";
 import { TestCluster } from "../../test/support/dev-cluster.js";
 import { Knot, zone } from "../../test/support/knot.js";
-import { succeed } from "../../test/support/run.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { countSignatures, limitsFor } from "./long-run.js";
+import { startBuild } from "./other-build.js";
 import { secureEvery, writeTldZone } from "./tld-zone.js";
 import { processKinds, usageByKind, type KindUsage } from "./usage.js";
 
@@ -28,7 +26,7 @@ const algorithms: Readonly<Record<string, string>> = {
   p256: "algorithm: ecdsap256sha256",
   p384: "algorithm: ecdsap384sha384",
 };
-const usage = `npm run bench:zone -- [--delegations 1000] [--keys 1024,2048] [--denial nsec3,opt-out,nsec] [--threads 64] [--builds DIR,DIR]
+const usage = `npm run bench -- zone [--delegations 1000] [--keys 1024,2048] [--denial nsec3,opt-out,nsec] [--threads 64] [--builds DIR,DIR]
 
   --delegations N  how many names the zone delegates, ${100 / secureEvery} % of them with DS
   --keys LIST      the ZSK: ${Object.keys(algorithms).join(", ")}
@@ -155,18 +153,6 @@ async function measure(
     await live.connection.close();
     await cluster.close();
   }
-}
-
-/** A release has only its programs, so the streams have their default sizes. Those hold 300,000 signatures even without batches. */
-async function startBuild(build: string): Promise<TestCluster> {
-  const cluster = new TestCluster();
-  const up = ["--json", "dev", "up", "--detach", "--dir", cluster.dir, "--parties", "5"];
-  const command = [resolve(build, "dist/programs/thsm.js"), ...up, "--threshold", `${threshold}`];
-  // The other build has no .tools, and would find another nats-server.
-  const env = { ...cluster.env, THSM_NATS_SERVER: findNatsServer() };
-  const { stdout } = await succeed(process.execPath, command, { env });
-  Object.assign(cluster.env, JSON.parse(stdout.toString("utf8")));
-  return cluster;
 }
 
 /** What has been spent until now. */

@@ -183,14 +183,20 @@ export class KeyStore {
 
   /** Stores a share durably and atomically. `share` is secret; the caller erases it. */
   async save(binding: ShareBinding, share: Uint8Array): Promise<void> {
+    const bytes = this.seal(binding, share);
+    await writeSecretFile(this.#path(binding), bytes).finally(() => bytes.fill(0));
+    this.#present.add(nameOf(binding));
+  }
+
+  /** The content of a share's file, which the caller erases. */
+  seal(binding: ShareBinding, share: Uint8Array): Uint8Array {
     const salt = randomBytes(saltLength);
     const nonce = randomBytes(nonceLength);
     const key = this.#deriveKey(salt, binding.key);
     const sealed = encrypt({ key, nonce, associated: associatedData(binding) }, share);
     const bytes = joinSecrets([magic, salt, nonce, sealed]);
     for (const used of [key, sealed]) used.fill(0);
-    await writeSecretFile(this.#path(binding), bytes).finally(() => bytes.fill(0));
-    this.#present.add(nameOf(binding));
+    return bytes;
   }
 
   /**
