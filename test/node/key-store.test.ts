@@ -95,6 +95,22 @@ describe("key shares at rest", () => {
     expect(Buffer.from(await again.load(anew)).equals(share.toReversed())).to.equal(true);
   });
 
+  it("are known by key until the last one of a key is erased", async () => {
+    const anew = { ...binding, epoch: 1, proposal: "cd".repeat(32) };
+    for (const one of [binding, binding, anew, other]) await store.save(one, share);
+    for (const one of [store, await KeyStore.open(dataDir)]) {
+      const hashes = one.sharesOf(binding.key).map(({ proposal }) => proposal);
+      expect(hashes).to.have.members([undefined, anew.proposal]);
+      expect(one.keys).to.have.members([binding.key, binding.key, other.key]);
+    }
+    await store.erase(binding);
+    expect([store.has(binding), store.has(anew)]).to.deep.equal([false, true]);
+    expect(store.hasShareOf(binding.key)).to.equal(true);
+    await store.erase(anew);
+    expect(store.hasShareOf(binding.key)).to.equal(false);
+    expect(store.shares).to.deep.equal([{ key: other.key, proposal: undefined }]);
+  });
+
   it("are not read when others can read the secret", async () => {
     chmodSync(join(dataDir, "secret"), 0o640);
     expect(await codeOf(KeyStore.open(dataDir))).to.equal("ERR_UNTRUSTED_FILE");

@@ -46,14 +46,15 @@ export interface StoredShare {
 }
 
 type DealingId = Pick<ShareBinding, "key" | "epoch" | "proposal">;
+/** By key id, the hashes in the names of its files. */
+type Files = Map<string, readonly StoredShare["proposal"][]>;
 
 export class KeyStore {
   readonly #directory: string;
   readonly #secret: Buffer;
-  /** Names of the files. */
-  readonly #present: Set<string>;
+  readonly #present: Files;
 
-  private constructor(directory: string, secret: Buffer, present: Set<string>) {
+  private constructor(directory: string, secret: Buffer, present: Files) {
     this.#directory = directory;
     this.#secret = secret;
     this.#present = present;
@@ -70,7 +71,7 @@ export class KeyStore {
     // A killed process may have renamed or removed a share without syncing, and this one will report on what it finds.
     await syncDirectory(directory);
     const path = join(dataDir, "secret");
-    if ((await sharesIn(directory)).size === 0 && (await readIfPresent(path)) === undefined) {
+    if ((await readIfPresent(path)) === undefined && (await sharesIn(directory)).size === 0) {
       await writeSecretFile(path, randomBytes(secretLength));
     }
     return await KeyStore.inspect(dataDir);
@@ -143,24 +144,24 @@ export class KeyStore {
 
   /** The key id of each stored share. */
   get keys(): readonly string[] {
-    return [...this.#present].flatMap((name) => shareFile.exec(name)?.[1] ?? []);
+    return this.shares.map(({ key }) => key);
   }
 
   get shares(): readonly StoredShare[] {
-    return [...this.#present].flatMap((name) => {
-      const [, key, proposal] = shareFile.exec(name) ?? [];
-      return key === undefined ? [] : [{ key, proposal }];
-    });
+    return [...this.#present.keys()].flatMap((key) => this.sharesOf(key));
+  }
+
+  sharesOf(key: string): StoredShare[] {
+    return this.#present.get(key)?.map((proposal) => ({ key, proposal })) ?? [];
   }
 
   hasShareOf(key: string): boolean {
-    for (const name of this.#present) if (name.startsWith(key)) return true;
-    return false;
+    return this.#present.has(key);
   }
 
   /** Whether a file has this dealing's name. All proposals of one key id share the name of the first dealing. */
   has(share: DealingId): boolean {
-    return this.#present.has(nameOf(share));
+    return this.#present.get(share.key)?.includes(hashInName(share)) === true;
   }
 
   /** As `has`, but the file of a first dealing must also open under this binding. */
@@ -185,7 +186,7 @@ export class KeyStore {
   async save(binding: ShareBinding, share: Uint8Array): Promise<void> {
     const bytes = this.seal(binding, share);
     await writeSecretFile(this.#path(binding), bytes).finally(() => bytes.fill(0));
-    this.#present.add(nameOf(binding));
+    if (!this.has(binding)) addFile(this.#present, binding.key, hashInName(binding));
   }
 
   /** The content of a share's file, which the caller erases. */
@@ -240,11 +241,13 @@ export class KeyStore {
       if (!isMissing(error)) throw error;
     }
     await eraseFile(draft);
-    this.#present.delete(nameOf(share));
+    const left = this.#present.get(share.key)?.filter((hash) => hash !== hashInName(share)) ?? [];
+    if (left.length > 0) this.#present.set(share.key, left);
+    else this.#present.delete(share.key);
   }
 
-  #path(share: DealingId): string {
-    return join(this.#directory, nameOf(share));
+  #path({ key, epoch, proposal }: DealingId): string {
+    return join(this.#directory, epoch === 0 ? `${key}.share` : `${key}-${proposal}.share`);
   }
 
   #deriveKey(salt: Uint8Array, key: string): Buffer {
@@ -252,8 +255,12 @@ export class KeyStore {
   }
 }
 
-function nameOf({ key, epoch, proposal }: DealingId): string {
-  return epoch === 0 ? `${key}.share` : `${key}-${proposal}.share`;
+function hashInName({ epoch, proposal }: DealingId): string | undefined {
+  return epoch === 0 ? undefined : proposal;
+}
+
+function addFile(files: Files, key: string, hash: string | undefined): void {
+  files.set(key, files.get(key)?.concat(hash) ?? [hash]);
 }
 
 async function readShareFile(path: string): Promise<Buffer> {
@@ -264,8 +271,13 @@ async function readShareFile(path: string): Promise<Buffer> {
   return bytes;
 }
 
-async function sharesIn(directory: string): Promise<Set<string>> {
-  return new Set((await readIfThere(directory))?.filter((name) => shareFile.test(name)));
+async function sharesIn(directory: string): Promise<Files> {
+  const files: Files = new Map();
+  for (const name of (await readIfThere(directory)) ?? []) {
+    const [, key, hash] = shareFile.exec(name) ?? [];
+    if (key !== undefined) addFile(files, key, hash);
+  }
+  return files;
 }
 
 async function readIfThere(directory: string): Promise<string[] | undefined> {
