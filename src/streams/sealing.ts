@@ -3,6 +3,7 @@
  * key serves one dealing and exists only in memory, so ciphertexts left in the work queue or its backups cannot
  * be opened later. A custodian's part of a backup is sealed the same way, but to a long-term key.
  */
+import { createHmac, hkdfSync } from "node:crypto";
 import { Aes256Gcm, CipherSuite, DhkemX25519HkdfSha256, HkdfSha256 } from "@hpke/core";
 import { HsmError } from "../errors.js";
 import { joinSecrets } from "../native/secrets.js";
@@ -10,9 +11,27 @@ import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { sealingInfo, type SealedShare } from "./deals.js";
 import { formatVersion } from "./fields.js";
 
+// The library hashes with Web Crypto, which sends each call to another thread. That costs far more than the hashing.
+const extractAndExpand = async (
+  salt: Uint8Array,
+  ikm: Uint8Array,
+  info: Uint8Array,
+  n: number,
+): Promise<ArrayBuffer> => hkdfSync("sha256", ikm, salt, info, n);
+/** The key schedule calls this only with public values. */
+const extract = async (salt: Uint8Array, ikm: Uint8Array): Promise<ArrayBuffer> =>
+  Uint8Array.from(createHmac("sha256", salt).update(ikm).digest()).buffer;
+
+class Kem extends DhkemX25519HkdfSha256 {
+  constructor() {
+    super();
+    Object.assign(this._kdf, { extractAndExpand });
+  }
+}
+
 const suite = new CipherSuite({
-  kem: new DhkemX25519HkdfSha256(),
-  kdf: new HkdfSha256(),
+  kem: new Kem(),
+  kdf: Object.assign(new HkdfSha256(), { extract, extractAndExpand }),
   aead: new Aes256Gcm(),
 });
 
