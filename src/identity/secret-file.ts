@@ -3,17 +3,8 @@
  * the old file or the new one.
  */
 import { randomBytes } from "node:crypto";
-import { constants, type Stats } from "node:fs";
-import {
-  open,
-  readdir,
-  readFile,
-  realpath,
-  rename,
-  stat,
-  unlink,
-  type FileHandle,
-} from "node:fs/promises";
+import { constants, realpathSync, statSync, type Stats } from "node:fs";
+import { open, readdir, readFile, rename, stat, unlink, type FileHandle } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { codeOf, HsmError, reasonOf } from "../errors.js";
 import { readOpenFile } from "../util/small-file.js";
@@ -57,14 +48,14 @@ export async function readSecretFile(
  * @throws HsmError `ERR_INVALID_CONFIG` for a missing file, `ERR_UNTRUSTED_FILE`
  */
 export async function requireSecretFiles(paths: readonly string[]): Promise<void> {
-  for (const path of paths) {
-    const stats = await stat(path).catch((cause: unknown) => {
-      throw new HsmError("ERR_INVALID_CONFIG", `cannot read ${path}: ${reasonOf(cause)}`, {
-        cause,
-      });
-    });
-    requireOwnersOnly(path, stats);
-  }
+  for (const path of paths)
+    requireOwnersOnly(
+      path,
+      orRefuse(
+        () => statSync(path),
+        (reason) => `cannot read ${path}: ${reason}`,
+      ),
+    );
   for (const directory of new Set(paths.map((path) => dirname(path)))) {
     await requireSafeDirectory(directory);
   }
@@ -79,18 +70,28 @@ export async function requireSafeDirectory(
   directory: string,
   of: "files" | "a socket" = "files",
 ): Promise<void> {
-  const real = await realpath(directory).catch((cause: unknown) => {
-    throw new HsmError("ERR_INVALID_CONFIG", `cannot access directory ${directory}`, { cause });
-  });
-  await requireNotWorldWritable(directory, of);
+  const real = orRefuse(
+    () => realpathSync.native(directory),
+    () => `cannot access directory ${directory}`,
+  );
+  requireNotWorldWritable(directory, of);
   for (let above = dirname(real); ; above = dirname(above)) {
-    await requireNotWorldWritable(above, "files");
+    requireNotWorldWritable(above, "files");
     if (above === dirname(above)) return;
   }
 }
 
-async function requireNotWorldWritable(directory: string, of: "files" | "a socket"): Promise<void> {
-  const { mode } = await stat(directory);
+/** These checks are synchronous, because a call on another thread costs twenty times as much as the kernel's answer. */
+function orRefuse<T>(look: () => T, textOf: (reason: string) => string): T {
+  try {
+    return look();
+  } catch (cause) {
+    throw new HsmError("ERR_INVALID_CONFIG", textOf(reasonOf(cause)), { cause });
+  }
+}
+
+function requireNotWorldWritable(directory: string, of: "files" | "a socket"): void {
+  const { mode } = statSync(directory);
   // The sticky bit protects files, but not a socket: once its daemon removes it, any user can take the name.
   const isSticky = of === "files" && (mode & 0o1000) !== 0;
   if ((mode & 0o002) === 0 || isSticky) return;

@@ -42,7 +42,10 @@ export function installPlatform(): void {
     fileSystem((machine) => current.diskOf(machine)),
   );
   Object.assign(crypto, { randomBytes: (length: number) => current.entropy.bytes(length) });
+  Object.assign(syncFiles.realpathSync, { native: (path: string) => path });
   Object.assign(syncFiles, {
+    // Only owners and modes are read this way.
+    statSync: () => ({ mode: 0o600, uid: process.geteuid?.(), isFile: () => true }),
     async *createReadStream(path: string, { start = 0 } = {}) {
       yield (await files.readFile(path)).subarray(start);
     },
