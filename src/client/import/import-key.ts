@@ -120,9 +120,12 @@ async function readKey(
 }
 
 /** @throws HsmError `ERR_CONFLICT` if the token has the key: a second sharing would double the shares at risk */
-function requireNew(bus: Bus, token: string, { publicKey }: ForeignKey): void {
-  for (const { keyId, label, state, proposal, isAuthorised } of bus.keys.all()) {
-    if (proposal.token !== token || dnskeyNameOf(proposal) !== publicKey) continue;
+function requireNew(bus: Bus, token: string, { kind, publicKey }: ForeignKey): void {
+  const candidates = bus.keys.select(
+    (one) => one.token === token && one.algorithm === kind && one.state !== "destroyed",
+  );
+  for (const { keyId, label, state, proposal, isAuthorised } of candidates) {
+    if (dnskeyNameOf(proposal) !== publicKey) continue;
     const name = `${keyId} (${label})`;
     if (state === "active") {
       throw new HsmError("ERR_CONFLICT", `token ${token} already has this key: ${name}`);
