@@ -69,7 +69,7 @@ export class ManyZones {
   /** Resolves when every zone has a new ZSK, and no longer publishes the old one. */
   async rollZsks(): Promise<void> {
     const before = new Set([...(await this.#zsks()).values()].flat());
-    await this.#control("zone-key-rollover", "--", "zsk");
+    for (const zone of this.zones) await this.#control("zone-key-rollover", zone, "zsk");
     const isRolled = ([key = "", ...more]: string[]): boolean =>
       more.length === 0 && !before.has(key);
     const count = async (): Promise<number> =>

@@ -1,0 +1,66 @@
+/** @module The benchmarks with many keys and many zones run to their end, at their smallest sizes. */
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { packageFolder } from "../../../src/package.js";
+import { installed, needs, slow } from "../../support/needs.js";
+import { run, succeed } from "../../support/run.js";
+
+const dispatcher = join(packageFolder, "tools/bench/run");
+
+/** Without the dispatcher, whose bin/setup could rebuild the project under the other tests. */
+async function bench(name: string, ...flags: string[]): Promise<string> {
+  const program = join(packageFolder, `dist/tools/bench/${name}.js`);
+  return (await succeed(process.execPath, [program, ...flags], { timeoutMs: 900_000 })).text;
+}
+
+describe("npm run bench", function () {
+  this.timeout(1_800_000);
+
+  it("lists the benchmarks for an unknown name", async () => {
+    const { code, text } = await run(dispatcher, ["key"]);
+    expect(code).to.equal(1);
+    expect(text).to.match(/no benchmark key\n[^]*^ {2}keys /m);
+  });
+
+  needs(slow).it("has help for each benchmark that it lists", async () => {
+    const { text } = await succeed(dispatcher, ["--help"]);
+    const names = text.match(/(?<=^ {2})\w+/gm) ?? [];
+    expect(names).to.include.members(["library", "keys", "zones"]);
+    for (const name of names) {
+      const help = await succeed(dispatcher, [name, "--help"]);
+      expect(help.text).to.match(new RegExp(String.raw`^npm run bench -- \[?${name}\b`));
+    }
+  });
+
+  needs(slow).it(
+    "measures a cluster with synthetic keys that an earlier run has kept",
+    async () => {
+      const root = await mkdtemp(join(tmpdir(), "thsm-bench-"));
+      try {
+        const size = [
+          "--live",
+          "100",
+          "--erased",
+          "20",
+          "--parties",
+          "3",
+          "--dir",
+          join(root, "c"),
+        ];
+        await bench("keys", ...size, "--only", "fill");
+        const times = ["--seconds", "1", "--rounds", "1", "--warm-up", "0", "--idle", "2"];
+        const text = await bench("keys", ...size, ...times, "--builds", packageFolder);
+        expect(text).to.not.include("filling a cluster with 100 live and 20 erased keys");
+        expect(text.match(/^\| .* \| \d+\.\d\d \|$/gm), text).to.have.length(17);
+      } finally {
+        await rm(root, { recursive: true, force: true });
+      }
+    },
+  );
+
+  needs(slow, installed("softhsm2-util")).it("rolls ZSKs while it replaces a node", async () => {
+    expect(await bench("zones", "--zones", "2")).to.match(/times as long[^]*the audit is clean/);
+  });
+});
