@@ -48,14 +48,10 @@ export async function readSecretFile(
  * @throws HsmError `ERR_INVALID_CONFIG` for a missing file, `ERR_UNTRUSTED_FILE`
  */
 export async function requireSecretFiles(paths: readonly string[]): Promise<void> {
-  for (const path of paths)
-    requireOwnersOnly(
-      path,
-      orRefuse(
-        () => statSync(path),
-        (reason) => `cannot read ${path}: ${reason}`,
-      ),
-    );
+  for (const path of paths) {
+    const stats = orRefuse(`cannot read ${path}`, () => statSync(path));
+    requireOwnersOnly(path, stats);
+  }
   for (const directory of new Set(paths.map((path) => dirname(path)))) {
     await requireSafeDirectory(directory);
   }
@@ -70,9 +66,8 @@ export async function requireSafeDirectory(
   directory: string,
   of: "files" | "a socket" = "files",
 ): Promise<void> {
-  const real = orRefuse(
-    () => realpathSync.native(directory),
-    () => `cannot access directory ${directory}`,
+  const real = orRefuse(`cannot access directory ${directory}`, () =>
+    realpathSync.native(directory),
   );
   requireNotWorldWritable(directory, of);
   for (let above = dirname(real); ; above = dirname(above)) {
@@ -81,12 +76,12 @@ export async function requireSafeDirectory(
   }
 }
 
-/** These checks are synchronous, because a call on another thread costs twenty times as much as the kernel's answer. */
-function orRefuse<T>(look: () => T, textOf: (reason: string) => string): T {
+/** These checks are synchronous, because a call on another thread costs far more than the kernel's answer. */
+function orRefuse<T>(what: string, look: () => T): T {
   try {
     return look();
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_CONFIG", textOf(reasonOf(cause)), { cause });
+    throw new HsmError("ERR_INVALID_CONFIG", `${what}: ${reasonOf(cause)}`, { cause });
   }
 }
 

@@ -79,8 +79,8 @@ export class StreamFollower {
    * shorter than what was read from it
    */
   async catchUp(): Promise<void> {
-    // A read in progress may have fetched the last sequence number before the caller's message was stored.
     this.#needsEnd = true;
+    // A read in progress may have fetched the last sequence number before the caller's message was stored.
     await this.#running?.catch(() => undefined);
     await this.#run();
   }

@@ -12,28 +12,18 @@ import { sealingInfo, type SealedShare } from "./deals.js";
 import { formatVersion } from "./fields.js";
 
 // The library hashes with Web Crypto, which sends each call to another thread. That costs far more than the hashing.
-const extractAndExpand = async (
-  salt: Uint8Array,
-  ikm: Uint8Array,
-  info: Uint8Array,
-  n: number,
-): Promise<ArrayBuffer> => hkdfSync("sha256", ikm, salt, info, n);
+type Bytes = Uint8Array;
+const extractAndExpand = (salt: Bytes, ikm: Bytes, info: Bytes, length: number): ArrayBuffer =>
+  hkdfSync("sha256", ikm, salt, info, length);
 /** The key schedule calls this only with public values. */
-const extract = async (salt: Uint8Array, ikm: Uint8Array): Promise<ArrayBuffer> =>
-  Uint8Array.from(createHmac("sha256", salt).update(ikm).digest()).buffer;
-
-class Kem extends DhkemX25519HkdfSha256 {
-  constructor() {
-    super();
-    Object.assign(this._kdf, { extractAndExpand });
-  }
-}
+const extract = (salt: Bytes, ikm: Bytes): Bytes => createHmac("sha256", salt).update(ikm).digest();
 
 const suite = new CipherSuite({
-  kem: new Kem(),
+  kem: new DhkemX25519HkdfSha256(),
   kdf: Object.assign(new HkdfSha256(), { extract, extractAndExpand }),
   aead: new Aes256Gcm(),
 });
+Object.assign(Reflect.get(suite.kem, "_kdf"), { extractAndExpand });
 
 /** The recipient and the dealing to which a sealed share is bound. */
 export type Addressee = Pick<

@@ -94,23 +94,12 @@ export class KeyStore {
         `${path}: expected ${secretLength} bytes: ${advice}`,
       );
     }
-    await KeyStore.check(dataDir);
-    return new KeyStore(directory, secret, present);
-  }
-
-  /**
-   * Checks that no other user can read or replace the shares or the secret. Changes nothing.
-   * @throws HsmError `ERR_UNTRUSTED_FILE`
-   */
-  static async check(dataDir: string): Promise<void> {
-    const directory = join(dataDir, "keys");
-    const names = await readIfThere(directory);
-    if (names === undefined) return;
-    await requireSafeDirectory(directory);
-    const shares = names
-      .filter((name) => shareFile.test(name))
-      .map((name) => join(directory, name));
-    await requireSecretFiles(shares.length > 0 ? [join(dataDir, "secret"), ...shares] : []);
+    const store = new KeyStore(directory, secret, present);
+    // No other user may be able to read or replace a share.
+    if (!(await stat(directory).then(() => false, isMissing)))
+      await requireSafeDirectory(directory);
+    await requireSecretFiles(store.shares.map((share) => store.#pathOf(share)));
+    return store;
   }
 
   /** Why the secret on disk would not open the shares after a restart. Undefined if it would. */
@@ -137,9 +126,8 @@ export class KeyStore {
   }
 
   /** Checks what can be checked without the share's binding. @throws as `load` */
-  async requireWellFormed({ key, proposal }: StoredShare): Promise<void> {
-    const epoch = proposal === undefined ? 0 : 1;
-    (await readShareFile(this.#path({ key, epoch, proposal: proposal ?? "" }))).fill(0);
+  async requireWellFormed(share: StoredShare): Promise<void> {
+    (await readShareFile(this.#pathOf(share))).fill(0);
   }
 
   /** The key id of each stored share. */
@@ -246,8 +234,12 @@ export class KeyStore {
     else this.#present.delete(share.key);
   }
 
-  #path({ key, epoch, proposal }: DealingId): string {
-    return join(this.#directory, epoch === 0 ? `${key}.share` : `${key}-${proposal}.share`);
+  #path(share: DealingId): string {
+    return this.#pathOf({ key: share.key, proposal: hashInName(share) });
+  }
+
+  #pathOf({ key, proposal }: StoredShare): string {
+    return join(this.#directory, `${proposal === undefined ? key : `${key}-${proposal}`}.share`);
   }
 
   #deriveKey(salt: Uint8Array, key: string): Buffer {
@@ -273,20 +265,15 @@ async function readShareFile(path: string): Promise<Buffer> {
 
 async function sharesIn(directory: string): Promise<Files> {
   const files: Files = new Map();
-  for (const name of (await readIfThere(directory)) ?? []) {
+  const names = await readdir(directory).catch((error: unknown) => {
+    if (isMissing(error)) return [];
+    throw error;
+  });
+  for (const name of names) {
     const [, key, hash] = shareFile.exec(name) ?? [];
     if (key !== undefined) addFile(files, key, hash);
   }
   return files;
-}
-
-async function readIfThere(directory: string): Promise<string[] | undefined> {
-  try {
-    return await readdir(directory);
-  } catch (error) {
-    if (isMissing(error)) return undefined;
-    throw error;
-  }
 }
 
 function associatedData({ key, epoch, party, proposal }: ShareBinding): Buffer {
