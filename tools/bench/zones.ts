@@ -2,15 +2,17 @@
  * @module `npm run bench -- zones` makes Knot create and sign many small zones, with a 3-of-5 cluster and with SoftHSM2.
  * It then rolls all ZSKs while a node is replaced. It fails if a call fails, a zone is invalid or the audit has a finding.
  */
+import { execFile } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { createIdentity } from "../../src/cli/identity.js";
+import { parseBundle } from "../../src/deployment/bundle.js";
 import { developmentLimits } from "../../src/streams/settings.js";
 import { TestCluster, thsmProgram } from "../../test/support/dev-cluster.js";
 import { Knot } from "../../test/support/knot.js";
 import { admit, destroyNode } from "../../test/support/new-nodes.js";
-import { succeed } from "../../test/support/run.js";
 import { until } from "../../test/support/until.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { costOf, totalOf } from "./key-calls.js";
@@ -73,7 +75,7 @@ async function measure(zones: number, only: readonly string[]): Promise<void> {
     }
     await knot.stop();
     note("auditing");
-    const { text } = await thsm(cluster, "audit", "verify");
+    const text = await thsm(cluster, "audit", "verify");
     if (!/^0 findings/m.test(text)) throw new Error(text);
     console.log("No call failed, every zone is valid, and the audit is clean.");
   } finally {
@@ -130,9 +132,9 @@ async function rollAndReplace(knot: ManyZones, cluster: TestCluster): Promise<vo
   const change = ["--dir", dir, "--replace", lost, "--lost", "--wait", `${longestMs / 60_000}`];
   const approve = async (): Promise<void> => {
     const bundle = join(dir, "cluster.bundle");
-    await until("the bundle", async () =>
-      (await readFile(bundle, "utf8")).includes(`"${successor} member"`),
-    );
+    await until("the proposal", async () => {
+      return parseBundle(await readFile(bundle, "utf8"), bundle).file.proposal !== undefined;
+    });
     await admit(cluster, successor, approvers);
   };
   await Promise.all([
@@ -160,8 +162,15 @@ async function requireMoved(cluster: TestCluster, count: number): Promise<void> 
   }
 }
 
-function thsm({ env }: TestCluster, ...words: string[]): ReturnType<typeof succeed> {
-  return succeed(process.execPath, [thsmProgram, ...words], { env, timeoutMs: longestMs });
+/** Returns its output. It ends with the cluster, if another step fails first. */
+async function thsm(cluster: TestCluster, ...words: string[]): Promise<string> {
+  const limits = { env: cluster.env, timeout: longestMs, maxBuffer: Infinity };
+  const running = promisify(execFile)(process.execPath, [thsmProgram, ...words], limits);
+  cluster.adopt(running.child);
+  const { stdout } = await running.catch((error: Error & { stdout: string }) => {
+    throw new Error(`${error.message}${error.stdout}`);
+  });
+  return stdout;
 }
 
 function verdict(ours: Step, few: Step, many: Step): string {
