@@ -20,7 +20,14 @@ import { run } from "../../test/support/run.js";
 import { until } from "../../test/support/until.js";
 import { note } from "./command-line.js";
 import { Application } from "./key-calls.js";
-import { addKeys, dataDirOf, loggedEvents, modelOf, type KeyCounts } from "./past-keys.js";
+import {
+  addKeys,
+  dataDirOf,
+  loggedEvents,
+  modelOf,
+  type KeyCounts,
+  type Model,
+} from "./past-keys.js";
 
 export interface FillPlan extends KeyCounts {
   readonly parties: number;
@@ -97,16 +104,17 @@ export class FilledCluster {
     const env = await withCheapPin(() => bringUp(options));
     Object.assign(cluster.env, env);
     const client = await cluster.client();
-    const makeModel = async () => {
+    let model: Model;
+    try {
       const names = { label: "ffffffff", id: Buffer.alloc(4, 0xff) };
       const { keyId } = await client.generateKey({ token: "dns", algorithm: "p256", ...names });
       await this.#untilAllLog(keyId, "joint-confirmed");
-      const made = await modelOf(dir, nodes, keyId);
+      model = await modelOf(dir, nodes, keyId);
       await client.destroyKey(keyId);
       await this.#untilAllLog(keyId, "joint-erased");
-      return made;
-    };
-    const model = await makeModel().finally(() => client.close());
+    } finally {
+      await client.close();
+    }
     await Promise.all(nodes.map((node) => cluster.processes.stop(node)));
     await addKeys(dir, cluster.pin, model, this.#plan);
     return env;
@@ -153,7 +161,7 @@ export class FilledCluster {
     const scrapeOne = async (port: number): Promise<void> => {
       const response = await fetch(`http://127.0.0.1:${port}/metrics`);
       const text = await response.text();
-      if (!response.ok) throw new Error(`a scrape failed: ${text}`);
+      if (!response.ok) throw new Error(text);
     };
     const scrapeAll = (): void => {
       for (const port of this.#metricsPorts)
@@ -166,7 +174,8 @@ export class FilledCluster {
   /** @throws if a scrape has failed */
   stopScraping(): void {
     clearInterval(this.#scraping);
-    if (this.#scrapeFailure !== undefined) throw this.#scrapeFailure;
+    if (this.#scrapeFailure !== undefined)
+      throw new Error("a scrape of the metrics failed", { cause: this.#scrapeFailure });
   }
 
   /** Returns the milliseconds from its start until it serves. */
