@@ -46,14 +46,15 @@ export interface StoredShare {
 }
 
 type DealingId = Pick<ShareBinding, "key" | "epoch" | "proposal">;
+/** By key id, the hashes in the names of its files. */
+type Files = Map<string, readonly StoredShare["proposal"][]>;
 
 export class KeyStore {
   readonly #directory: string;
   readonly #secret: Buffer;
-  /** Names of the files. */
-  readonly #present: Set<string>;
+  readonly #present: Files;
 
-  private constructor(directory: string, secret: Buffer, present: Set<string>) {
+  private constructor(directory: string, secret: Buffer, present: Files) {
     this.#directory = directory;
     this.#secret = secret;
     this.#present = present;
@@ -70,7 +71,7 @@ export class KeyStore {
     // A killed process may have renamed or removed a share without syncing, and this one will report on what it finds.
     await syncDirectory(directory);
     const path = join(dataDir, "secret");
-    if ((await sharesIn(directory)).size === 0 && (await readIfPresent(path)) === undefined) {
+    if ((await readIfPresent(path)) === undefined && (await sharesIn(directory)).size === 0) {
       await writeSecretFile(path, randomBytes(secretLength));
     }
     return await KeyStore.inspect(dataDir);
@@ -93,23 +94,12 @@ export class KeyStore {
         `${path}: expected ${secretLength} bytes: ${advice}`,
       );
     }
-    await KeyStore.check(dataDir);
-    return new KeyStore(directory, secret, present);
-  }
-
-  /**
-   * Checks that no other user can read or replace the shares or the secret. Changes nothing.
-   * @throws HsmError `ERR_UNTRUSTED_FILE`
-   */
-  static async check(dataDir: string): Promise<void> {
-    const directory = join(dataDir, "keys");
-    const names = await readIfThere(directory);
-    if (names === undefined) return;
-    await requireSafeDirectory(directory);
-    const shares = names
-      .filter((name) => shareFile.test(name))
-      .map((name) => join(directory, name));
-    await requireSecretFiles(shares.length > 0 ? [join(dataDir, "secret"), ...shares] : []);
+    const store = new KeyStore(directory, secret, present);
+    // No other user may be able to read or replace a share.
+    if (!(await stat(directory).then(() => false, isMissing)))
+      await requireSafeDirectory(directory);
+    await requireSecretFiles(store.shares.map((share) => store.#pathOf(share)));
+    return store;
   }
 
   /** Why the secret on disk would not open the shares after a restart. Undefined if it would. */
@@ -136,31 +126,30 @@ export class KeyStore {
   }
 
   /** Checks what can be checked without the share's binding. @throws as `load` */
-  async requireWellFormed({ key, proposal }: StoredShare): Promise<void> {
-    const epoch = proposal === undefined ? 0 : 1;
-    (await readShareFile(this.#path({ key, epoch, proposal: proposal ?? "" }))).fill(0);
+  async requireWellFormed(share: StoredShare): Promise<void> {
+    (await readShareFile(this.#pathOf(share))).fill(0);
   }
 
   /** The key id of each stored share. */
   get keys(): readonly string[] {
-    return [...this.#present].flatMap((name) => shareFile.exec(name)?.[1] ?? []);
+    return this.shares.map(({ key }) => key);
   }
 
   get shares(): readonly StoredShare[] {
-    return [...this.#present].flatMap((name) => {
-      const [, key, proposal] = shareFile.exec(name) ?? [];
-      return key === undefined ? [] : [{ key, proposal }];
-    });
+    return [...this.#present.keys()].flatMap((key) => this.sharesOf(key));
+  }
+
+  sharesOf(key: string): StoredShare[] {
+    return this.#present.get(key)?.map((proposal) => ({ key, proposal })) ?? [];
   }
 
   hasShareOf(key: string): boolean {
-    for (const name of this.#present) if (name.startsWith(key)) return true;
-    return false;
+    return this.#present.has(key);
   }
 
   /** Whether a file has this dealing's name. All proposals of one key id share the name of the first dealing. */
   has(share: DealingId): boolean {
-    return this.#present.has(nameOf(share));
+    return this.#present.get(share.key)?.includes(hashInName(share)) === true;
   }
 
   /** As `has`, but the file of a first dealing must also open under this binding. */
@@ -183,14 +172,20 @@ export class KeyStore {
 
   /** Stores a share durably and atomically. `share` is secret; the caller erases it. */
   async save(binding: ShareBinding, share: Uint8Array): Promise<void> {
+    const bytes = this.seal(binding, share);
+    await writeSecretFile(this.#path(binding), bytes).finally(() => bytes.fill(0));
+    if (!this.has(binding)) addFile(this.#present, binding.key, hashInName(binding));
+  }
+
+  /** The content of a share's file, which the caller erases. */
+  seal(binding: ShareBinding, share: Uint8Array): Uint8Array {
     const salt = randomBytes(saltLength);
     const nonce = randomBytes(nonceLength);
     const key = this.#deriveKey(salt, binding.key);
     const sealed = encrypt({ key, nonce, associated: associatedData(binding) }, share);
     const bytes = joinSecrets([magic, salt, nonce, sealed]);
     for (const used of [key, sealed]) used.fill(0);
-    await writeSecretFile(this.#path(binding), bytes).finally(() => bytes.fill(0));
-    this.#present.add(nameOf(binding));
+    return bytes;
   }
 
   /**
@@ -234,11 +229,17 @@ export class KeyStore {
       if (!isMissing(error)) throw error;
     }
     await eraseFile(draft);
-    this.#present.delete(nameOf(share));
+    const left = this.#present.get(share.key)?.filter((hash) => hash !== hashInName(share)) ?? [];
+    if (left.length > 0) this.#present.set(share.key, left);
+    else this.#present.delete(share.key);
   }
 
   #path(share: DealingId): string {
-    return join(this.#directory, nameOf(share));
+    return this.#pathOf({ key: share.key, proposal: hashInName(share) });
+  }
+
+  #pathOf({ key, proposal }: StoredShare): string {
+    return join(this.#directory, `${proposal === undefined ? key : `${key}-${proposal}`}.share`);
   }
 
   #deriveKey(salt: Uint8Array, key: string): Buffer {
@@ -246,8 +247,12 @@ export class KeyStore {
   }
 }
 
-function nameOf({ key, epoch, proposal }: DealingId): string {
-  return epoch === 0 ? `${key}.share` : `${key}-${proposal}.share`;
+function hashInName({ epoch, proposal }: DealingId): string | undefined {
+  return epoch === 0 ? undefined : proposal;
+}
+
+function addFile(files: Files, key: string, hash: string | undefined): void {
+  files.set(key, files.get(key)?.concat(hash) ?? [hash]);
 }
 
 async function readShareFile(path: string): Promise<Buffer> {
@@ -258,17 +263,17 @@ async function readShareFile(path: string): Promise<Buffer> {
   return bytes;
 }
 
-async function sharesIn(directory: string): Promise<Set<string>> {
-  return new Set((await readIfThere(directory))?.filter((name) => shareFile.test(name)));
-}
-
-async function readIfThere(directory: string): Promise<string[] | undefined> {
-  try {
-    return await readdir(directory);
-  } catch (error) {
-    if (isMissing(error)) return undefined;
+async function sharesIn(directory: string): Promise<Files> {
+  const files: Files = new Map();
+  const names = await readdir(directory).catch((error: unknown) => {
+    if (isMissing(error)) return [];
     throw error;
+  });
+  for (const name of names) {
+    const [, key, hash] = shareFile.exec(name) ?? [];
+    if (key !== undefined) addFile(files, key, hash);
   }
+  return files;
 }
 
 function associatedData({ key, epoch, party, proposal }: ShareBinding): Buffer {
