@@ -3,7 +3,6 @@
  * key serves one dealing and exists only in memory, so ciphertexts left in the work queue or its backups cannot
  * be opened later. A custodian's part of a backup is sealed the same way, but to a long-term key.
  */
-import { createHmac, hkdfSync } from "node:crypto";
 import { Aes256Gcm, CipherSuite, DhkemX25519HkdfSha256, HkdfSha256 } from "@hpke/core";
 import { HsmError } from "../errors.js";
 import { joinSecrets } from "../native/secrets.js";
@@ -11,19 +10,11 @@ import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { sealingInfo, type SealedShare } from "./deals.js";
 import { formatVersion } from "./fields.js";
 
-// The library hashes with Web Crypto, which sends each call to another thread. That costs far more than the hashing.
-type Bytes = Uint8Array;
-const extractAndExpand = (salt: Bytes, ikm: Bytes, info: Bytes, length: number): ArrayBuffer =>
-  hkdfSync("sha256", ikm, salt, info, length);
-/** The key schedule calls this only with public values. */
-const extract = (salt: Bytes, ikm: Bytes): Bytes => createHmac("sha256", salt).update(ikm).digest();
-
 const suite = new CipherSuite({
   kem: new DhkemX25519HkdfSha256(),
-  kdf: Object.assign(new HkdfSha256(), { extract, extractAndExpand }),
+  kdf: new HkdfSha256(),
   aead: new Aes256Gcm(),
 });
-Object.assign(Reflect.get(suite.kem, "_kdf"), { extractAndExpand });
 
 /** The recipient and the dealing to which a sealed share is bound. */
 export type Addressee = Pick<

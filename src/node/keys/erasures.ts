@@ -358,8 +358,9 @@ export class Erasures {
     // No other share derives from one that was never active, and a fall-back may depend on this receipt.
     if (binding.epoch > 0 && !active.has(binding.proposal)) return [];
     const rank = (hash: string): number => (directory.entryOf(hash) === undefined ? 0 : 1);
-    return store.shares
-      .flatMap(({ key, proposal = "" }) => (key === binding.key && proposal !== "" ? proposal : []))
+    return store
+      .sharesOf(binding.key)
+      .flatMap(({ proposal }) => proposal ?? [])
       .filter((hash) => active.has(hash))
       .toSorted((one, other) => rank(one) - rank(other))
       .slice(0, maxListedDealings);
