@@ -2,8 +2,8 @@
  * @module The Merkle tree of RFC 6962, section 2.1: incremental roots, inclusion proofs and consistency
  * proofs. Leaves are passed as their hashes.
  */
-import { createHash } from "node:crypto";
 import { HsmError } from "../errors.js";
+import { sha256 } from "../util/sha256.js";
 
 export const hashLength = 32;
 const leafPrefix = Buffer.of(0);
@@ -13,11 +13,11 @@ const nodePrefix = Buffer.of(1);
 export type LeafHashes = ((index: number) => Uint8Array) & { readonly base?: GrowingTree };
 
 export function leafHash(entry: Uint8Array): Buffer {
-  return createHash("sha256").update(leafPrefix).update(entry).digest();
+  return sha256(leafPrefix, entry);
 }
 
 function nodeHash(left: Uint8Array, right: Uint8Array): Buffer {
-  return createHash("sha256").update(nodePrefix).update(left).update(right).digest();
+  return sha256(nodePrefix, left, right);
 }
 
 /** An append-only tree. It stores only the roots of its full subtrees, one for each set bit of `size`. */
@@ -77,7 +77,7 @@ export class GrowingTree {
   /** The root of the empty tree is the hash of the empty string. */
   root(): Buffer {
     const [last, ...larger] = this.#subtrees.toReversed();
-    if (last === undefined) return createHash("sha256").digest();
+    if (last === undefined) return sha256();
     return larger.reduce((right, left) => nodeHash(left, right), last);
   }
 }

@@ -11,8 +11,9 @@ import {
   type KeyObject,
 } from "node:crypto";
 import { HsmError } from "../errors.js";
-import { sodiumFunction } from "../native/libsodium.js";
+import { lockedBytes, sodiumFunction } from "../native/libsodium.js";
 import { toBase64url } from "../util/encoding.js";
+import { joined } from "../util/lists.js";
 
 export const seedLength = 32;
 const publicKeyLength = 32;
@@ -66,7 +67,7 @@ export class IdentityPublicKey {
       ({ buffer, length }) => buffer instanceof ArrayBuffer && length > 0,
     );
     if (!isPlain || signature.length !== signatureLength) return false;
-    const args = parts.flatMap(({ buffer, byteOffset, length }) => [buffer, byteOffset, length]);
+    const args = joined(parts.map(({ buffer, byteOffset, length }) => [buffer, byteOffset, length]));
     return sodiumFunction("crypto_sign_verify_detached")?.(...args) === true;
   }
 }
@@ -75,6 +76,8 @@ export class IdentityPublicKey {
 export class IdentityKey {
   readonly publicKey: IdentityPublicKey;
   readonly #key: KeyObject;
+  /** The seed and the public key, for libsodium. It makes the same signatures as OpenSSL in half the time. */
+  readonly #pair = lockedBytes(seedLength + publicKeyLength);
 
   /** `seed`: 32 secret bytes; the caller erases them. */
   constructor(seed: Uint8Array) {
@@ -86,10 +89,16 @@ export class IdentityKey {
     der.fill(0);
     const spki = createPublicKey(this.#key).export({ format: "der", type: "spki" });
     this.publicKey = new IdentityPublicKey(spki.subarray(spkiPrefix.length));
+    this.#pair?.set(seed);
+    this.#pair?.set(spki.subarray(spkiPrefix.length), seedLength);
   }
 
   sign(message: Uint8Array): Uint8Array {
-    return sign(null, message, this.#key);
+    const signature = Buffer.allocUnsafe(signatureLength);
+    // The native function does not check the types of its arguments.
+    const isUsable = this.#pair !== undefined && message instanceof Uint8Array;
+    const status = isUsable && sodiumFunction("crypto_sign_detached")?.(signature, message, this.#pair);
+    return status === 0 ? signature : sign(null, message, this.#key);
   }
 
   toJSON(): string {

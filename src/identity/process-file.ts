@@ -69,8 +69,13 @@ export class ProcessFile {
 
   /** A failure may leave a partial write, which `replace` repairs. */
   async append(text: string): Promise<void> {
-    await this.#file.appendFile(text);
-    this.#size += Buffer.byteLength(text);
+    // `appendFile` costs twice as much.
+    let rest = Buffer.from(text);
+    while (rest.length > 0) {
+      const { bytesWritten } = await this.#file.write(rest);
+      this.#size += bytesWritten;
+      rest = rest.subarray(bytesWritten);
+    }
   }
 
   /** Replaces the content atomically. */

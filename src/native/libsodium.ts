@@ -10,6 +10,12 @@ export function sodiumFunction(name: string): NativeFunction | undefined {
   return loaded[name];
 }
 
+/** Memory outside the heap, which libsodium erases when V8 collects the array. Undefined without libsodium. */
+export function lockedBytes(length: number): Uint8Array | undefined {
+  const buffer = sodiumFunction("sodium_malloc")?.(length);
+  return buffer instanceof ArrayBuffer ? new Uint8Array(buffer) : undefined;
+}
+
 function load(): Readonly<Record<string, NativeFunction>> {
   const module = { exports: {} };
   try {

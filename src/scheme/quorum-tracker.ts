@@ -3,6 +3,7 @@
  * that fails.
  */
 import { describeError, HsmError } from "../errors.js";
+import { defined } from "../util/lists.js";
 import { ascending } from "../util/threshold.js";
 import { maxQuorumsTried, subsets } from "./rsa/quorum.js";
 import type { Attempt, Judgement, PartyShare, ThresholdKey } from "./scheme.js";
@@ -212,7 +213,7 @@ export class QuorumTracker {
   }
 
   #sharesOf(input: number, parties: readonly number[]): PartyShare[] {
-    return parties.flatMap((party) => this.#good.get(party)?.shares[input] ?? []);
+    return defined(parties.map((party) => this.#good.get(party)?.shares[input]));
   }
 
   #accuse(party: number, hash: string, reason: string): void {

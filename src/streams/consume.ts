@@ -63,18 +63,17 @@ export async function consume(options: ConsumeOptions): Promise<void> {
         idle_heartbeat: heartbeatMs,
         // Otherwise the library first checks that the consumer exists, which is slow while it has no leader.
         bind: true,
+        // Messages that arrive together then advance in step, and share writes to the socket and the journal.
+        callback: (received) => deliver(received, options),
       });
       const stop = (): void => messages.stop();
       signal.addEventListener("abort", stop);
       // It may have fired while the consumer was looked up.
       if (signal.aborted) stop();
       void listen(messages, options);
-      try {
-        for await (const received of messages) deliver(received, options);
-      } finally {
-        signal.removeEventListener("abort", stop);
-        messages.stop();
-      }
+      const failure = await messages.closed();
+      signal.removeEventListener("abort", stop);
+      if (failure instanceof Error) throw failure;
     } catch (error) {
       if (signal.aborted || connection.isClosed()) return;
       const reason = describeError(error);
@@ -113,11 +112,8 @@ function deliver(received: JsMsg, { stream, handle, ignore, pending }: ConsumeOp
     if (received.info.stream !== stream) {
       throw new HsmError("ERR_BROKER", `expected ${stream}, got ${received.info.stream}`);
     }
-    message = {
-      ...assembleMessage(stream, subject, received.data, signatureOf(received.headers)),
-      seq,
-      time,
-    };
+    const signed = assembleMessage(stream, subject, received.data, signatureOf(received.headers));
+    message = Object.assign(signed, { seq, time });
   } catch (error) {
     const known = error instanceof HsmError;
     const reason = known ? error : new HsmError("ERR_INTERNAL", reasonOf(error));

@@ -4,16 +4,17 @@
  * subject.
  */
 import { hash as digestOf } from "node:crypto";
-import { headers, type MsgHdrs } from "nats";
+import { MsgHdrsImpl, type MsgHdrs } from "nats";
 import { HsmError } from "../errors.js";
 import type { Cluster, Member } from "../identity/cluster.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import type { StreamName } from "./subjects.js";
 
-const domain = Buffer.from("thsm/v1\0");
+const domain = "thsm/v1\0";
+const digestLength = 32;
 export const signatureHeader = "Thsm-Sig";
-const signatureForm = /^ed25519 ([0-9a-f]{16}) ([A-Za-z0-9_-]{86})$/;
+const signatureForm = /^ed25519 [0-9a-f]{16} [A-Za-z0-9_-]{86}$/;
 
 /** The `prev` of the first message of a chain. */
 export const chainStart: string = "0".repeat(64);
@@ -113,18 +114,26 @@ export function notSigned({ subject }: SignedMessage, { role, name }: Member): H
  * id, for a server that has lost the message but still treats it as a duplicate.
  */
 export function messageHeaders(message: SignedMessage, renewal = 0): MsgHdrs {
-  const h = headers();
-  h.set(signatureHeader, message.signature);
+  const h = new SentHeaders();
+  // A line break would end the header.
+  h.headers.set(signatureHeader, [MsgHdrsImpl.validHeaderValue(message.signature)]);
   if (message.stream !== "") {
     const id = Buffer.from(message.hash, "hex").toString("base64url");
-    h.set("Nats-Msg-Id", renewal === 0 ? id : `${id}.${renewal}`);
+    h.headers.set("Nats-Msg-Id", [renewal === 0 ? id : `${id}.${renewal}`]);
   }
   return h;
 }
 
+/** The library would allocate memory outside the heap for each block. */
+class SentHeaders extends MsgHdrsImpl {
+  override encode(): Uint8Array {
+    return Buffer.from(this.toString());
+  }
+}
+
 /** The signature among received headers. @throws HsmError `ERR_INVALID_SIGNATURE` without one. */
 export function signatureOf(h: MsgHdrs | undefined): string {
-  const values = h?.values(signatureHeader) ?? [];
+  const values = (h instanceof MsgHdrsImpl ? h.headers.get(signatureHeader) : undefined) ?? [];
   const [signature] = values;
   if (signature === undefined || values.length !== 1) {
     throw new HsmError(
@@ -136,11 +145,10 @@ export function signatureOf(h: MsgHdrs | undefined): string {
 }
 
 function fieldsOf(header: string): { keyId: string; signature: string } {
-  const [, keyId = "", signature = ""] = signatureForm.exec(header) ?? [];
-  if (keyId === "") {
+  if (!signatureForm.test(header)) {
     throw new HsmError("ERR_INVALID_SIGNATURE", `malformed ${signatureHeader} header`);
   }
-  return { keyId, signature };
+  return { keyId: header.slice(8, 24), signature: header.slice(25) };
 }
 
 function signatureIn(header: string): Uint8Array {
@@ -148,8 +156,10 @@ function signatureIn(header: string): Uint8Array {
 }
 
 function signedBytes(stream: string, subject: string, payload: Uint8Array): Buffer {
-  const digest = digestOf("sha256", payload, "buffer");
-  return Buffer.concat([domain, Buffer.from(`${stream}\0${subject}\0`, "utf8"), digest]);
+  const signed = Buffer.from(`${domain}${stream}\0${subject}\0${"\0".repeat(digestLength)}`);
+  // A buffer for the digest would cost more than the hash.
+  signed.write(digestOf("sha256", payload, "binary"), signed.length - digestLength, "binary");
+  return signed;
 }
 
 function messageHash(signed: Uint8Array, signature: Uint8Array): string {

@@ -237,10 +237,10 @@ function knownFieldsOf(type: new () => object, plain: unknown): unknown {
   if (typeof plain !== "object" || plain === null || isFirstScheme(plain)) return plain;
   const known = new type();
   // Release 0.2.0 drops any `preimages` and answers, so malformed ones must not invalidate the request in an audit.
-  const fields = Object.entries(plain).filter(([name, value]) =>
-    name === "preimages" ? isPreimageList(value) : Object.hasOwn(known, name),
-  );
-  return Object.fromEntries(fields);
+  const isKept = (name: string): boolean =>
+    name === "preimages" ? isPreimageList(Reflect.get(plain, name)) : Object.hasOwn(known, name);
+  if (Object.keys(plain).every(isKept)) return plain;
+  return Object.fromEntries(Object.entries(plain).filter(([name]) => isKept(name)));
 }
 
 /** Whether this is the only scheme of release 0.1.0, which publishes no events for keys of other schemes. */

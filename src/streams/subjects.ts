@@ -93,7 +93,7 @@ export function parseSubject(text: string): Subject {
   const tokens = text.split(".");
   const [thsm, v1, kind, a = "", b = "", c = "", d = ""] = tokens;
   const known =
-    `${thsm}.${v1}` === root && tokens.slice(3).every((token) => memberName.test(token));
+    thsm === "thsm" && v1 === "v1" && tokens.every((token, i) => i < 3 || memberName.test(token));
   if (known) {
     if (kind === "req" && tokens.length === 6) {
       return { kind: "request", client: a, session: b, ...parseAddress(c) };
@@ -196,5 +196,5 @@ function addressText(address: RequestAddress): string {
 }
 
 function join(...tokens: readonly string[]): string {
-  return [root, ...tokens].join(".");
+  return `${root}.${tokens.join(".")}`;
 }

@@ -32,6 +32,8 @@ export class AdaptiveTimeout {
 
   get ms(): number {
     if (this.#recent.length < minSamples) return initialMs;
+    // The usual case needs no sorting.
+    if (lateFactor * Math.max(...this.#recent) <= minTimeoutMs) return minTimeoutMs;
     const sorted = this.#recent.toSorted((a, b) => a - b);
     const p95 = sorted[Math.floor(sorted.length * 0.95)] ?? initialMs;
     return Math.min(maxAdaptiveTimeoutMs, Math.max(minTimeoutMs, lateFactor * p95));

@@ -35,15 +35,23 @@ function passes({ conditions, checks }: Field, value: unknown, object: object): 
 }
 
 /**
- * Replaces the two decorators that apply to every input and share of a batch. class-validator counts a string's
- * characters with two regular expressions, and never finds more than its length.
+ * Replaces the decorators of requests and answers. class-validator counts a string's characters with two regular
+ * expressions, and never finds more than its length.
  */
 function shortcutFor(
   name: string | undefined,
   [constraint]: readonly unknown[],
 ): Check | undefined {
-  if (name === "maxLength" && typeof constraint === "number") {
-    return (value) => typeof value === "string" && value.length <= constraint;
+  if (name === "isInt") return Number.isInteger;
+  if (name === "isArray") return Array.isArray;
+  if (name === "equals") return (value) => value === constraint;
+  if (name === "isIn" && Array.isArray(constraint)) return (value) => constraint.indexOf(value) >= 0;
+  if (typeof constraint === "number") {
+    if (name === "min") return (value) => typeof value === "number" && value >= constraint;
+    if (name === "max") return (value) => typeof value === "number" && value <= constraint;
+    if (name === "maxLength") return (value) => typeof value === "string" && value.length <= constraint;
+    if (name === "arrayMinSize") return (value) => Array.isArray(value) && value.length >= constraint;
+    if (name === "arrayMaxSize") return (value) => Array.isArray(value) && value.length <= constraint;
   }
   if (name === "matches" && constraint instanceof RegExp && constraint.flags === "") {
     return (value) => typeof value === "string" && constraint.test(value);

@@ -4,6 +4,7 @@
  */
 import type { SignedMessage } from "../../streams/envelope.js";
 import { chainVerdict } from "../../evidence/evidence.js";
+import { defined } from "../../util/lists.js";
 import type { Answer } from "../signing/collector.js";
 import type { Charge } from "./blame-book.js";
 
@@ -29,7 +30,7 @@ export class ChainWatch {
     let seen = this.#seen.get(node);
     if (seen === undefined) this.#seen.set(node, (seen = new Map()));
     const link: ChainLink = { n, prev, hash, message };
-    const links = [n - 1, n, n + 1].flatMap((number) => seen.get(number) ?? []);
+    const links = defined([seen.get(n - 1), seen.get(n), seen.get(n + 1)]);
     const verdict = chainVerdict([...links, link], node);
     if (verdict === undefined) {
       seen.set(n, link);

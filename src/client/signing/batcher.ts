@@ -60,6 +60,8 @@ export interface BatcherOptions {
   /** How long a request waits to fill, given the mean request duration. */
   readonly gatherMs: (meanMs: number) => number;
   readonly isDistant?: () => boolean;
+  /** Calls back at the end of this event loop turn. Default `setImmediate`. */
+  readonly defer?: (send: () => void) => void;
   /** Shared with the other batchers of the key. */
   readonly backlog?: Backlog;
   readonly grouping?: Pick<Grouping, "isTogether" | "count" | "learn">;
@@ -125,7 +127,7 @@ export class Batcher {
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    setImmediate(() => {
+    (this.#options.defer ?? setImmediate)(() => {
       this.#isScheduled = false;
       this.#send();
     });

@@ -5,6 +5,7 @@
 import { setMaxListeners } from "node:events";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import { toBase64url } from "../../util/encoding.js";
+import { defined } from "../../util/lists.js";
 import { needsGuard } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { needsPreimage } from "../../keys/policy.js";
@@ -46,6 +47,9 @@ export class Lanes {
   readonly #session: string;
   readonly #auditTrail: SessionRecord;
   readonly #batchers = new Map<string, Batcher>();
+  /** The number of lanes at which the idle ones are dropped. */
+  #sweepAt = 0;
+  readonly #deferred: (() => void)[] = [];
   readonly #runs = new Set<Promise<unknown>>();
   readonly #ending = new AbortController();
 
@@ -81,7 +85,10 @@ export class Lanes {
     const known = this.#batchers.get(lane);
     if (known !== undefined) return known;
     // Drop idle lanes, because keys come and go. A lane is recreated on demand.
-    for (const [name, one] of this.#batchers) if (one.isIdle) this.#batchers.delete(name);
+    if (this.#batchers.size >= this.#sweepAt) {
+      for (const [name, one] of this.#batchers) if (one.isIdle) this.#batchers.delete(name);
+      this.#sweepAt = 2 * this.#batchers.size;
+    }
     const { bus, window, batch } = this.#context;
     // Only the nodes check a guard, and they refuse a request as a whole.
     const most = needsGuard(record) ? 1 : batchFactor(key) * batch;
@@ -96,6 +103,7 @@ export class Lanes {
       ...(key.needsRound ? { inputsPerExtraRequest: fewestOfRound } : {}),
       batchBytes: needsPreimage(record) ? preimageBatchBytes : batchBytes,
       isDistant: () => bus.health.distance.isLong,
+      defer: this.#defer,
       gatherMs: (meanMs) => Math.min(maxGatherMs, meanMs / 10),
       sign: async (items) => {
         this.#context.onSigning?.();
@@ -106,6 +114,14 @@ export class Lanes {
     this.#batchers.set(lane, batcher);
     return batcher;
   }
+
+  /** All lanes send in one callback, so that their requests share a write to the socket and one to the outbox. */
+  readonly #defer = (send: () => void): void => {
+    if (this.#deferred.push(send) > 1) return;
+    setImmediate(() => {
+      for (const one of this.#deferred.splice(0)) one();
+    });
+  };
 
   /** Retries with the new dealing if the key was redealt or refreshed meanwhile: the old shares may be erased. */
   async #sign(
@@ -142,7 +158,7 @@ export class Lanes {
     const { bus } = this.#context;
     const { signal } = this.#ending;
     if (signal.aborted) throw new HsmError("ERR_ABORTED", "the session was closed");
-    const salts = items.flatMap(({ salt }) => salt ?? []);
+    const salts = defined(items.map(({ salt }) => salt));
     const work: Work = {
       kind,
       record,
@@ -180,7 +196,7 @@ export class Lanes {
     try {
       const outcome = await running;
       bus.calls.nodes.observe(outcome.elapsedMs);
-      const contributions = [...run.contributions(outcome.quorum)];
+      const contributions = run.contributions(outcome.quorum);
       const subjects = contributions.map(([{ message }]) => message.subject);
       for (const [answer, request] of contributions) {
         bus.storedCheck.watch(

@@ -10,6 +10,7 @@ import { fromBase64url, toBase64url, toHex } from "../../util/encoding.js";
 import { requestedDealing } from "../../keys/dealing.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
+import { defined, joined } from "../../util/lists.js";
 import { maxAdaptiveTimeoutMs } from "../../util/adaptive-timeout.js";
 import {
   QuorumTracker,
@@ -94,7 +95,7 @@ export class SigningRun {
       isCulprit: (node) => this.#isCulprit(node),
       isLate: (party, now) => this.#isLate(party, now),
     });
-    [this.#need] = work.inputs.flatMap((data, index) => needOf(data, work.salts?.[index]) ?? []);
+    [this.#need] = defined(work.inputs.map((data, index) => needOf(data, work.salts?.[index])));
     this.#endsMs = performance.now() + work.deadlineMs - Date.now();
     this.#done = new Promise((resolve, reject) => {
       this.#finish = resolve;
@@ -147,11 +148,12 @@ export class SigningRun {
   /** The answers from which the signatures were combined, each with its request. */
   contributions(quorum: readonly number[]): [Answer, SignedMessage][] {
     const combined = this.#attempts.filter(({ tracker }) => tracker === this.#won?.tracker);
-    const all = this.#answers.flatMap((answer): [Answer, SignedMessage][] => {
+    const all: [Answer, SignedMessage][] = [];
+    for (const answer of this.#answers) {
       const attempt = combined.find(({ message }) => message.hash === answer.body.request);
-      return attempt === undefined ? [] : [[answer, attempt.message]];
-    });
-    return quorum.flatMap((party) => all.filter(([{ body }]) => body.party === party));
+      if (attempt !== undefined) all.push([answer, attempt.message]);
+    }
+    return joined(quorum.map((party) => all.filter(([{ body }]) => body.party === party)));
   }
 
   /**
@@ -167,7 +169,7 @@ export class SigningRun {
   /** The evidence for an inquiry, once the run has ended. Undefined if no share was invalid. */
   get incident(): Incident | undefined {
     const accusations = this.#accusations();
-    const suspects = [...new Set(this.#trackers().flatMap((tracker) => tracker.suspects))];
+    const suspects = [...new Set(joined(this.#trackers().map((tracker) => tracker.suspects)))];
     if (accusations.length + suspects.length === 0) return undefined;
     return {
       record: this.#work.record,
@@ -408,7 +410,7 @@ export class SigningRun {
   }
 
   #accusations(): Accusation[] {
-    return this.#trackers().flatMap(({ accusations }) => accusations);
+    return joined(this.#trackers().map(({ accusations }) => accusations));
   }
 
   #trackers(): QuorumTracker[] {

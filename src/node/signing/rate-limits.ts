@@ -71,11 +71,9 @@ export class RateLimits {
     const before = this.#tails.get(key) ?? Promise.resolve();
     const taken = before.then(() => this.#takeFrom(key, rateLimit, ratePeriodSeconds, signatures));
     // A refusal reaches its own caller, and must not fail the next call.
-    this.#tails.set(
-      key,
-      taken.catch(() => undefined),
-    );
-    await taken;
+    const tail = taken.catch(() => undefined);
+    this.#tails.set(key, tail);
+    await taken.finally(() => this.#tails.get(key) === tail && this.#tails.delete(key));
   }
 
   /** Why the key's next signature would be refused, as far as is known without reading its file. */

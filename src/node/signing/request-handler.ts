@@ -13,6 +13,7 @@ import type { StoredMessage } from "../../streams/envelope.js";
 import { cutReason, formatVersion } from "../../streams/fields.js";
 import { readRequest, verifySender } from "../../streams/open.js";
 import type { SignRequest } from "../../streams/requests.js";
+import { receiptOf } from "../../streams/rounds.js";
 import type { ShareMessage } from "../../streams/shares.js";
 import { answerSubject, streamNames } from "../../streams/subjects.js";
 import { parseJson } from "../../validation/validate.js";
@@ -330,7 +331,7 @@ export class RequestHandler {
       return {
         kind: request.kind === "explain" ? "explanation" : "shares",
         shares: signed.shares.map((share) => toBase64url(share)),
-        ...(thresholdKey.wordsOf === undefined ? {} : { heard: [...signed.heard] }),
+        ...(thresholdKey.wordsOf === undefined ? {} : { heard: signed.heard.map(receiptOf) }),
         ...(isProven ? { proofs: signed.proofs.map((one) => toBase64url(one)) } : {}),
       };
     } catch (error) {

@@ -7,6 +7,7 @@ import type { Msg, NatsConnection } from "nats";
 import { describeError, HsmError, RoundError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { toBase64url } from "../../util/encoding.js";
+import { defined } from "../../util/lists.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { maxAdaptiveTimeoutMs, AdaptiveTimeout, waitLimitMs } from "../../util/adaptive-timeout.js";
 import { messageHeaders, type SignedMessage } from "../../streams/envelope.js";
@@ -62,7 +63,7 @@ interface RoundState {
   /** Sender → the quota charged for its early message. */
   readonly charged: Map<string, number>;
   /** The participants, once this node has opened the round. */
-  parties: ReadonlySet<string> | undefined;
+  parties: readonly string[] | undefined;
   /** When this node sent its own message, which it does only once. */
   openedMs: number | undefined;
   isFailed: boolean;
@@ -113,15 +114,14 @@ export class Rounds {
     }
     const openedMs = performance.now();
     const keptUntilMs = openedMs + keptMs;
-    Object.assign(round, {
-      parties: new Set(nodes.values()),
-      openedMs,
-      keptUntilMs,
-      untilMs: Math.max(keptUntilMs, openedMs + leftMs),
-    });
+    const names = [...nodes.values()];
+    round.parties = names;
+    round.openedMs = openedMs;
+    round.keptUntilMs = keptUntilMs;
+    round.untilMs = Math.max(keptUntilMs, openedMs + leftMs);
     const own = signRoundMessage(key, { node, boot, request, words: words.map(toBase64url) });
     round.words.set(node, own);
-    const others = [...nodes.values()].filter((name) => name !== node);
+    const others = names.filter((name) => name !== node);
     const broadcast = (how: "say" | "ask"): void => {
       for (const to of others) this.#send(to, own.message, how);
     };
@@ -129,9 +129,8 @@ export class Rounds {
       const one = round.words.get(name);
       return one?.body.words.length === words.length ? one : undefined;
     };
-    const received = (): SignedRoundMessage[] =>
-      [...nodes.values()].flatMap((name) => wordsOf(name) ?? []);
-    const waitMs = Math.min(this.waitMs(nodes.values(), leftMs), leftMs);
+    const received = (): SignedRoundMessage[] => defined(names.map(wordsOf));
+    const waitMs = Math.min(this.waitMs(names, leftMs), leftMs);
     broadcast("say");
     for (let part = 1; received().length < nodes.size; part++) {
       if (part > 1 && received().length >= enough) break;
@@ -146,7 +145,7 @@ export class Rounds {
     // All parties have opened the round, so they stop asking soon. A busy node would waste tens of megabytes.
     if (received().length === nodes.size)
       round.keptUntilMs = performance.now() + maxAdaptiveTimeoutMs;
-    const messages = [...nodes.values()].map(wordsOf);
+    const messages = names.map(wordsOf);
     // Relaying needs only the bytes. The parsed values would fill the old heap, and cause frequent full collections.
     for (const [name, { body, message }] of round.words) {
       round.words.set(name, { body: Object.assign({}, body, { words: [] }), message });
@@ -209,7 +208,7 @@ export class Rounds {
     const { body, message } = words;
     const { parties } = this.#rounds.get(body.request) ?? {};
     const isEarly = parties === undefined;
-    if (isEarly ? sender !== body.node : !parties.has(body.node)) {
+    if (isEarly ? sender !== body.node : !parties.includes(body.node)) {
       const text = `${sender} sent a round message of ${body.node} that this node does not expect`;
       throw new HsmError("ERR_INVALID_MESSAGE", text);
     }
@@ -225,7 +224,7 @@ export class Rounds {
       const now = performance.now();
       const tookMs = now - (round.openedMs ?? 0);
       this.#timeout.learn(tookMs);
-      this.#late = { nodes: [...(parties ?? [])].join(), tookMs, untilMs: now + keptMs };
+      this.#late = { nodes: parties?.join() ?? "", tookMs, untilMs: now + keptMs };
     }
     round.onMessage?.();
   }
@@ -238,7 +237,7 @@ export class Rounds {
     round.resendRequests.set(to, resendRequests);
     if (resendRequests > maxResendRequests) return;
     for (const [node, { message }] of round.words) {
-      if (node !== to && round.parties?.has(node) !== false) this.#send(to, message, "say");
+      if (node !== to && round.parties?.includes(node) !== false) this.#send(to, message, "say");
     }
   }
 

@@ -27,14 +27,14 @@ export type WorkerTask =
       readonly type: "sign" | "open";
       readonly handle: number;
       /** Left out for a key that the thread knows already. */
-      readonly material?: KeyMaterial;
+      readonly material?: KeyMaterial | undefined;
       readonly encodedMessages: readonly Uint8Array[];
       /** The index of the first of them among the request's inputs. */
       readonly first: number;
       readonly attempt: Attempt;
       readonly rounds: readonly Round[];
       /** Prove each share too. */
-      readonly proof?: ProofContext;
+      readonly proof?: ProofContext | undefined;
     }
   | { readonly type: "forget"; readonly handle: number };
 
@@ -72,16 +72,15 @@ export class Signers {
       const signer = await this.#signerFor(task.handle, task.material);
       if (signer === undefined) return undefined;
       const { type, encodedMessages, first, attempt, rounds, proof } = task;
-      const nothing: Signed = { shares: [], proofs: [], openings: [] };
       if (type === "open") {
-        return { ...nothing, openings: signer.open?.(encodedMessages, attempt, first) ?? [] };
+        return { shares: [], proofs: [], openings: signer.open?.(encodedMessages, attempt, first) ?? [] };
       }
       const shares = signer.sign(encodedMessages, attempt, rounds, first);
-      if (proof === undefined) return { ...nothing, shares };
+      if (proof === undefined) return { shares, proofs: [], openings: [] };
       const proofs = encodedMessages.flatMap(
         (message) => signer.prove?.(message, proof, attempt) ?? [],
       );
-      return { ...nothing, shares, proofs };
+      return { shares, proofs, openings: [] };
     } catch (error) {
       if (!(error instanceof HsmError)) throw error;
       const { code, message } = error;

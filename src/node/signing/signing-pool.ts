@@ -1,8 +1,8 @@
 /**
  * @module Computes signature shares on worker threads. Each thread is its own pool, so that a key is sent to
  * each once and can be erased from all of them. Owners, and each owner's requests, are served round-robin in
- * small portions, so one signature never waits behind thousands. A lone cheap job is computed on the main
- * thread.
+ * small portions, so one signature never waits behind thousands. The main thread computes a lone cheap job,
+ * and every job that costs less than a handover.
  */
 import { fileURLToPath } from "node:url";
 import { HsmError, RoundError } from "../../errors.js";
@@ -15,6 +15,7 @@ import type {
   RoundOpening,
   ThresholdKey,
 } from "../../scheme/index.js";
+import { defined, joined } from "../../util/lists.js";
 import { ThreadPool } from "../../util/thread-pool.js";
 import { FairQuota } from "./fair-quota.js";
 import {
@@ -39,6 +40,8 @@ const portionPrice = 8;
 const maxInlinePrice = 1;
 /** The same for a whole batch with a round, which would need two handovers that cost as much as its arithmetic. */
 const maxInlineRoundPrice = 2;
+/** Handing a job over keeps the main thread as busy as computing a job of this price. */
+const handoverPrice = 0.1;
 /** The second step of a round can follow the first at once, so the main thread may postpone this much of its rest. */
 const roundCreditMs = 20;
 
@@ -67,7 +70,8 @@ interface QueuedJob extends ShareJob {
   readonly type: "sign" | "open";
   /** Maximum number of inputs that a thread gets at once. */
   readonly portion: number;
-  readonly isCheap: boolean;
+  /** The price of all inputs. */
+  readonly price: number;
   readonly results: Signed[];
   next: number;
   inFlight: number;
@@ -186,20 +190,8 @@ export class SigningPool {
     const price = job.proof === undefined ? share : proven;
     const portion = Math.max(1, Math.floor(portionPrice / price));
     return new Promise((resolve, reject) => {
-      const isCheap = job.key.needsRound
-        ? count * price <= maxInlineRoundPrice
-        : count === 1 && price <= maxInlinePrice;
-      this.#enqueue({
-        ...job,
-        type,
-        portion,
-        isCheap,
-        results: [],
-        next: 0,
-        inFlight: 0,
-        resolve,
-        reject,
-      });
+      const progress = { results: [], next: 0, inFlight: 0, resolve, reject };
+      this.#enqueue({ type, portion, price: count * price, ...progress, ...job });
       this.#dispatch();
     });
   }
@@ -239,13 +231,14 @@ export class SigningPool {
         continue;
       }
       const from = job.next;
-      const isInline = job.isCheap && from === 0 && this.#isAtRest(job);
+      const isTiny = job.key.needsRound && job.price <= handoverPrice;
+      const isInline = isTiny || (from === 0 && isCheap(job) && this.#isAtRest(job));
       job.next += isInline ? job.encodedMessages.length : this.#portionOf(job);
       job.inFlight++;
       this.#waiting.give(job.owner, job.next - from);
       if (job.next < job.encodedMessages.length) this.#enqueue(job);
-      if (isInline) void this.#runInline(job);
-      else void this.#work(thread, job, from, job.next);
+      if (isInline && !isTiny) void this.#runInline(job);
+      else void this.#work(isTiny ? this.#main : thread, job, from, job.next);
     }
   }
 
@@ -280,15 +273,15 @@ export class SigningPool {
       first: from,
       attempt,
       rounds: rounds.slice(from, to),
-      ...(proof === undefined ? {} : { proof }),
+      proof,
+      material: thread.handles.has(key.handle) ? undefined : key.material,
     } as const;
     thread.inFlight++;
     try {
-      const material = thread.handles.has(key.handle) ? {} : { material: key.material };
       thread.handles.add(key.handle);
       // A thread lacks the signer if it was replaced after a crash, or has evicted it.
       const signed =
-        (await thread.pool.run({ ...task, ...material })) ??
+        (await thread.pool.run(task)) ??
         (await thread.pool.run({ ...task, material: key.material }));
       if (signed === undefined)
         throw new HsmError("ERR_INTERNAL", "a signing thread returned no result");
@@ -312,11 +305,11 @@ export class SigningPool {
     }
     if (job.inFlight === 0 && job.next === job.encodedMessages.length) {
       // `results` is sparse: it is indexed by each portion's first input.
-      const parts = job.results.filter((part) => part !== undefined);
+      const parts = defined(job.results);
       job.resolve({
-        shares: parts.flatMap(({ shares }) => shares),
-        proofs: parts.flatMap(({ proofs }) => proofs),
-        openings: parts.flatMap(({ openings }) => openings),
+        shares: joined(parts.map(({ shares }) => shares)),
+        proofs: joined(parts.map(({ proofs }) => proofs)),
+        openings: joined(parts.map(({ openings }) => openings)),
       });
     }
   }
@@ -330,6 +323,11 @@ export class SigningPool {
     job.next = job.encodedMessages.length;
     job.reject(error);
   }
+}
+
+function isCheap({ key, price, encodedMessages }: QueuedJob): boolean {
+  if (key.needsRound) return price <= maxInlineRoundPrice;
+  return encodedMessages.length === 1 && price <= maxInlinePrice;
 }
 
 function errorOf({ code, message, parties }: SigningFault): HsmError {

@@ -150,7 +150,7 @@ export class Journal {
     const { failure } = this.#commits;
     if (failure !== undefined) return Promise.reject(failure);
     const [n, prev] = [this.end.n + 1, this.end.hash];
-    const message = signMessage(this.#options.key, stream, subject, { ...body, n, prev });
+    const message = signMessage(this.#options.key, stream, subject, Object.assign({}, body, { n, prev }));
     const entry = { n, prev, time: body.time, message };
     this.#last = entry;
     return this.#commits.add({ entry, line: Buffer.from(formatLine(message)) });
@@ -207,7 +207,7 @@ export class Journal {
       const offset = next;
       next += line.length;
       // Without its newline.
-      return { ...entry, place: { path: segment.path, offset, length: line.length - 1 } };
+      return { place: { path: segment.path, offset, length: line.length - 1 }, ...entry };
     });
   }
 

@@ -3,18 +3,18 @@
  * sequence number. A record torn by a crash is ignored: its request was never acknowledged, and is delivered
  * again.
  */
-import { createHash } from "node:crypto";
 import { constants } from "node:fs";
 import { open, type FileHandle } from "node:fs/promises";
 import { dirname } from "node:path";
 import type { HsmError } from "../../errors.js";
 import { syncDirectory } from "../../identity/secret-file.js";
+import { sha256 } from "../../util/sha256.js";
 import { GroupCommit } from "./group-commit.js";
 import { writeAll } from "./write-all.js";
 
 const hashLength = 32;
 const recordLength = 2 * hashLength;
-const domain = Buffer.from("thsm/v1 leaf\0");
+const domain = "thsm/v1 leaf\0";
 /**
  * One sync covers all records of this period, which leaves the disk free for the journal. Only acknowledgements
  * wait for it, so a crash causes at most this period's requests to be redelivered.
@@ -119,8 +119,7 @@ function offsetOf(seq: number): number {
 }
 
 function recordOf({ seq, hash }: Leaf): Buffer {
-  const bytes = Buffer.alloc(hashLength);
-  bytes.write(hash, "hex");
+  const bytes = Buffer.from(hash.padEnd(2 * hashLength, "0"), "hex");
   return Buffer.concat([bytes, checksum(seq, bytes)]);
 }
 
@@ -132,7 +131,7 @@ function leafOf(seq: number, record: Buffer): Leaf | undefined {
 }
 
 function checksum(seq: number, bytes: Uint8Array): Buffer {
-  return createHash("sha256").update(domain).update(`${seq}\0`).update(bytes).digest();
+  return sha256(Buffer.from(`${domain}${seq}\0`), bytes);
 }
 
 /** Groups the leaves into runs of consecutive sequence numbers, so that each run takes one write. */

@@ -4,6 +4,7 @@
  * result.
  */
 import { HsmError } from "../../errors.js";
+import { defined } from "../../util/lists.js";
 import type { EcdsaCurve } from "./curves.js";
 import { arithmeticOf } from "./native.js";
 import { interpolation, leastCommonMultiple } from "../math/polynomial.js";
@@ -32,7 +33,7 @@ export function scaleOf(parties: readonly number[], degree: number): number {
 
 /** Every window of t+1 consecutive items. */
 function windowsOf<T>(list: readonly T[], degree: number): (readonly T[])[] {
-  return Array.from({ length: list.length - degree }, (_, i) => list.slice(i, i + degree + 1));
+  return list.slice(degree).map((_, i) => list.slice(i, i + degree + 1));
 }
 
 /**
@@ -55,7 +56,7 @@ export function commonPoints(
     const found = valuesAtZero(curve, candidates, degree, scale);
     const failed = found.indexOf(undefined);
     if (failed < 0) {
-      if (candidates.some(({ party }) => party === own)) return found.filter(isDefined);
+      if (candidates.some(({ party }) => party === own)) return defined(found);
       const text =
         "the values that this node derives from its key share are inconsistent with those of the other nodes";
       throw new HsmError("ERR_INVALID_KEY_SHARE", text);
@@ -122,8 +123,4 @@ function valuesAtZero(
   });
   const points = published.map((one) => one.points);
   return arithmeticOf(curve).commonSums(points, rows);
-}
-
-function isDefined<T>(value: T | undefined): value is T {
-  return value !== undefined;
 }

@@ -1,7 +1,6 @@
 /** @module Encoding and range checks of an ECDSA key's public record. */
 import { HsmError } from "../../errors.js";
 import { framedHash, splitBytes } from "../math/bytes.js";
-import { subsets } from "../rsa/quorum.js";
 import { isCommonPoint } from "./common-points.js";
 import type { EcdsaCurve } from "./curves.js";
 import { parsePoint } from "./points.js";
@@ -49,8 +48,13 @@ export function maxCompromisedOf(threshold: number): number {
 
 /** The excluded parties of each subset key, in lexicographic order. */
 export function excludedSets(maxStolen: number, parties: number): number[][] {
-  const all = Array.from({ length: parties }, (_, i) => i + 1);
-  return [...subsets(all, maxStolen)];
+  // Each signature needs this list several times, and `subsets` takes ten times as long.
+  if (maxStolen === 0) return [[]];
+  const sets = [];
+  for (const start of excludedSets(maxStolen - 1, parties)) {
+    for (let party = (start.at(-1) ?? 0) + 1; party <= parties; party++) sets.push([...start, party]);
+  }
+  return sets;
 }
 
 /**

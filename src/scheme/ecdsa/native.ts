@@ -2,7 +2,8 @@
 import { loadElliptic, Status, type EllipticAddon } from "../../native/elliptic.js";
 import type { Secret } from "../../native/secrets.js";
 import { computeWith, integerBytes, nativeSecrets, requireDone } from "../elliptic/native.js";
-import { concatBytes, splitBytes } from "../math/bytes.js";
+import { joined } from "../../util/lists.js";
+import { splitBytes } from "../math/bytes.js";
 import type { Derivation, EcdsaArithmetic } from "./arithmetic.js";
 import type { EcdsaCurve } from "./curves.js";
 import { referenceArithmetic } from "./reference.js";
@@ -71,7 +72,7 @@ function nativeArithmetic(addon: EllipticAddon, curve: EcdsaCurve): EcdsaArithme
     commonSums(points, rows) {
       const length = points[0]?.length ?? 0;
       if (length === 0) return [];
-      const sums = compute("commonSums", length, concatBytes(points), integerBytes(rows.flat()));
+      const sums = compute("commonSums", length, Buffer.concat(points), integerBytes(joined(rows)));
       return splitBytes(sums, pointLength).map((sum) => (sum.some(Boolean) ? sum : undefined));
     },
     verify({ publicKey, messages, signatures }) {
@@ -90,10 +91,11 @@ function nativeArithmetic(addon: EllipticAddon, curve: EcdsaCurve): EcdsaArithme
 
 /** The weights are those of `randomShares`, in the order in which each key's values are drawn. */
 function argumentsOf({ party, subsetKeys, excluded, context, names }: Derivation): Secret[] {
-  const weights = excluded.flatMap((parties) => {
+  const weights: number[] = [];
+  for (const parties of excluded) {
     const weight = parties.reduce((product, j) => product * (j - party), 1);
     const mask = parties.map((_, i) => weight * party ** (i + 1));
-    return [weight, weight, ...mask, ...mask];
-  });
+    weights.push(weight, weight, ...mask, ...mask);
+  }
   return [subsetKeys, integerBytes(weights), context, names];
 }

@@ -8,6 +8,7 @@
  */
 import { hash } from "node:crypto";
 import { HsmError, RoundError } from "../../errors.js";
+import { defined, joined } from "../../util/lists.js";
 import { concatBytes, framedHash, splitBytes } from "../math/bytes.js";
 import type { Attempt, Round, RoundOpening, Signer } from "../scheme.js";
 import type { Derivation, EcdsaArithmetic } from "./arithmetic.js";
@@ -64,7 +65,7 @@ export class EcdsaSigner implements Signer {
     const { names, derivation } = this.#name({ messages, attempt, first });
     const { pointLength } = this.#group.curve;
     const points = splitBytes(this.#arithmetic.commit(derivation), pointLength);
-    const words = concatBytes(names.flatMap((name, i) => [name, points[i] ?? noState]));
+    const words = concatBytes(joined(names.map((name, i) => [name, points[i] ?? noState])));
     return splitBytes(words, nameLength + pointLength).map((word) => ({ word, secret: noState }));
   }
 
@@ -121,11 +122,11 @@ export class EcdsaSigner implements Signer {
       Buffer.from(`thsm/v1 ${curve.algorithm}-prss ${protocolVersion}`),
       this.#group.hash,
       Buffer.from(request),
-      Uint8Array.from(parties),
+      Buffer.from(parties),
     ]);
-    const hashed = concatBytes([context, new Uint8Array(1 + curve.numberLength)]);
-    const shortNames = Buffer.alloc(messages.length * inputNameLength);
-    const names = Buffer.alloc(messages.length * nameLength);
+    const hashed = Buffer.concat([context], context.length + 1 + curve.numberLength);
+    const shortNames = Buffer.allocUnsafe(messages.length * inputNameLength).fill(0);
+    const names = Buffer.allocUnsafe(messages.length * nameLength).fill(0);
     for (const [i, message] of messages.entries()) {
       hashed[context.length] = first + i;
       hashed.set(message, context.length + 1);
@@ -149,12 +150,13 @@ export class EcdsaSigner implements Signer {
     rounds: readonly Round[],
   ): Uint8Array {
     const { curve, maxStolen } = this.#group;
-    const published = parties.flatMap((party, at): PartyPoints[] => {
-      const points = names.flatMap(
-        (name, i) => pointIn(rounds[i]?.words[at], name, curve.pointLength) ?? [],
+    const published: PartyPoints[] = [];
+    for (const [at, party] of parties.entries()) {
+      const points = defined(
+        names.map((name, i) => pointIn(rounds[i]?.words[at], name, curve.pointLength)),
       );
-      return points.length === names.length ? [{ party, points: concatBytes(points) }] : [];
-    });
+      if (points.length === names.length) published.push({ party, points: Buffer.concat(points) });
+    }
     let nonces;
     try {
       const scale = scaleOf(parties, maxStolen);
@@ -163,7 +165,7 @@ export class EcdsaSigner implements Signer {
       const isFault = error instanceof HsmError && error.code === "ERR_INVALID_KEY_SHARE";
       throw isFault ? this.#stop(error) : error;
     }
-    if (nonces !== undefined) return concatBytes(nonces);
+    if (nonces !== undefined) return Buffer.concat(nonces);
     const others = parties.filter((party) => party !== this.#share.index);
     throw new RoundError(others, "the nodes' round messages for this request are inconsistent");
   }
@@ -177,7 +179,7 @@ export class EcdsaSigner implements Signer {
     return this.#arithmetic.answer(derivation, {
       scalar: this.#share.secrets.scalar,
       scale: scaleOf(attempt.parties, this.#group.maxStolen),
-      messages: concatBytes(messages),
+      messages: Buffer.concat(messages),
       points,
     });
   }

@@ -52,5 +52,7 @@ export function nativeSecrets(
 /** As the addon reads integers. */
 export function integerBytes(integers: readonly number[]): Uint8Array {
   if (integers.some((one) => one !== (one | 0))) throw new RangeError("expected 32-bit integers");
-  return new Uint8Array(Int32Array.from(integers).buffer);
+  const bytes = Buffer.allocUnsafe(4 * integers.length);
+  new Int32Array(bytes.buffer, bytes.byteOffset, integers.length).set(integers);
+  return bytes;
 }

@@ -2,7 +2,8 @@
  * @module Numbers and bytes: I2OSP and OS2IP (RFC 8017 section 4), length-framed hashing, and
  * random numbers below a limit.
  */
-import { createHash } from "node:crypto";
+import { joined } from "../../util/lists.js";
+import { sha256 } from "../../util/sha256.js";
 import type { RandomSource } from "../types.js";
 
 /** OS2IP: the number in big-endian `bytes`; 0 for none. */
@@ -58,14 +59,15 @@ export function bitLength(value: bigint): number {
 /** The integer in four big-endian bytes. @throws RangeError outside 0 … 2^32-1. */
 export function uint32(value: number): Uint8Array {
   if (!Number.isInteger(value)) throw new RangeError(`${value} is not an integer`);
-  return numberToBytes(BigInt(value), 4);
+  const bytes = Buffer.allocUnsafe(4);
+  bytes.writeUInt32BE(value);
+  return bytes;
 }
 
-/** SHA-256 over the parts, each after its length in four bytes, so that no two lists hash alike. */
+/** SHA-256 over public parts, each after its length in four bytes, so that no two lists hash alike. */
 export function framedHash(parts: readonly Uint8Array[]): Uint8Array {
-  const hash = createHash("sha256");
-  for (const part of parts) hash.update(uint32(part.length)).update(part);
-  return hash.digest();
+  // A copy, because a key keeps its hash, and would keep a whole block of the pool.
+  return new Uint8Array(sha256(...joined(parts.map((part) => [uint32(part.length), part]))));
 }
 
 /**
