@@ -119,7 +119,7 @@ export class IdentityLock {
   close(): void {
     if (!this.#file.pinProtected || this.#key === undefined) return;
     this.#key = undefined;
-    // OpenSSL erases the key when V8 collects it, which could take hours in an idle process.
+    // OpenSSL and libsodium erase the key when V8 collects it, which could take hours in an idle process.
     clearTimeout(this.#collecting);
     this.#collecting = setTimeout(collectGarbage, collectionDelayMs).unref();
   }

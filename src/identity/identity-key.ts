@@ -67,7 +67,9 @@ export class IdentityPublicKey {
       ({ buffer, length }) => buffer instanceof ArrayBuffer && length > 0,
     );
     if (!isPlain || signature.length !== signatureLength) return false;
-    const args = joined(parts.map(({ buffer, byteOffset, length }) => [buffer, byteOffset, length]));
+    const args = joined(
+      parts.map(({ buffer, byteOffset, length }) => [buffer, byteOffset, length]),
+    );
     return sodiumFunction("crypto_sign_verify_detached")?.(...args) === true;
   }
 }
@@ -97,7 +99,8 @@ export class IdentityKey {
     const signature = Buffer.allocUnsafe(signatureLength);
     // The native function does not check the types of its arguments.
     const isUsable = this.#pair !== undefined && message instanceof Uint8Array;
-    const status = isUsable && sodiumFunction("crypto_sign_detached")?.(signature, message, this.#pair);
+    const status =
+      isUsable && sodiumFunction("crypto_sign_detached")?.(signature, message, this.#pair);
     return status === 0 ? signature : sign(null, message, this.#key);
   }
 

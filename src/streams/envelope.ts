@@ -133,7 +133,7 @@ class SentHeaders extends MsgHdrsImpl {
 
 /** The signature among received headers. @throws HsmError `ERR_INVALID_SIGNATURE` without one. */
 export function signatureOf(h: MsgHdrs | undefined): string {
-  const values = (h instanceof MsgHdrsImpl ? h.headers.get(signatureHeader) : undefined) ?? [];
+  const values = h?.values(signatureHeader) ?? [];
   const [signature] = values;
   if (signature === undefined || values.length !== 1) {
     throw new HsmError(

@@ -45,13 +45,17 @@ function shortcutFor(
   if (name === "isInt") return Number.isInteger;
   if (name === "isArray") return Array.isArray;
   if (name === "equals") return (value) => value === constraint;
-  if (name === "isIn" && Array.isArray(constraint)) return (value) => constraint.indexOf(value) >= 0;
+  if (name === "isIn" && Array.isArray(constraint))
+    return (value) => constraint.indexOf(value) >= 0;
   if (typeof constraint === "number") {
     if (name === "min") return (value) => typeof value === "number" && value >= constraint;
     if (name === "max") return (value) => typeof value === "number" && value <= constraint;
-    if (name === "maxLength") return (value) => typeof value === "string" && value.length <= constraint;
-    if (name === "arrayMinSize") return (value) => Array.isArray(value) && value.length >= constraint;
-    if (name === "arrayMaxSize") return (value) => Array.isArray(value) && value.length <= constraint;
+    if (name === "maxLength")
+      return (value) => typeof value === "string" && value.length <= constraint;
+    if (name === "arrayMinSize")
+      return (value) => Array.isArray(value) && value.length >= constraint;
+    if (name === "arrayMaxSize")
+      return (value) => Array.isArray(value) && value.length <= constraint;
   }
   if (name === "matches" && constraint instanceof RegExp && constraint.flags === "") {
     return (value) => typeof value === "string" && constraint.test(value);

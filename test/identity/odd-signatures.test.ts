@@ -1,5 +1,5 @@
 /** @module A member that could sign so that one reader takes it and another does not would split the history. */
-import { createHash, createPublicKey, verify } from "node:crypto";
+import { createHash, createPublicKey, randomBytes, verify } from "node:crypto";
 import { ed25519, ED25519_TORSION_SUBGROUP } from "@noble/curves/ed25519.js";
 import { bytesToNumberLE, numberToBytesLE } from "@noble/curves/utils.js";
 import { expect } from "chai";
@@ -37,6 +37,18 @@ describe("an identity's signature", () => {
       }
     }
     expect(verdicts.size).to.equal(2);
+  });
+
+  it("is the one that RFC 8032 defines, also after the caller has erased the seed", () => {
+    const seed = randomBytes(32);
+    const lent = Buffer.from(seed);
+    const key = new IdentityKey(lent);
+    lent.fill(0);
+    const shared = new Uint8Array(new SharedArrayBuffer(8)).fill(7);
+    for (const text of [message, message.subarray(3, 9), Buffer.alloc(0), shared]) {
+      const expected = ed25519.sign(Uint8Array.from(text), seed);
+      expect([...key.sign(text)]).to.deep.equal([...expected]);
+    }
   });
 
   it("has 64 bytes, in whatever memory, and may be of an empty message", () => {

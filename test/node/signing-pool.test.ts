@@ -2,7 +2,15 @@ import { createHash } from "node:crypto";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { SigningPool, type PoolKey, type ShareJob } from "../../src/node/signing/signing-pool.js";
-import { encodeMessage, serializeKeyShare, ShareSigner, ShoupKey } from "../../src/scheme/index.js";
+import { p256 } from "../../src/scheme/ecdsa/curves.js";
+import { prssOn } from "../../src/scheme/ecdsa/prss.js";
+import {
+  encodeMessage,
+  openKey,
+  serializeKeyShare,
+  ShareSigner,
+  ShoupKey,
+} from "../../src/scheme/index.js";
 import { testKey } from "../support/keys.js";
 import { rejection } from "../support/errors.js";
 import { replacements } from "../support/replace.js";
@@ -97,6 +105,27 @@ describe("the signing pool", function () {
     expect(pool.waiting).to.equal(0);
     const other = pool.addKey(new ShoupKey(dealt.group), serializeKeyShare(share, dealt.group));
     expect((await pool.sign(job(2, { key: other }))).shares).to.have.length(2);
+  });
+
+  it("starts single ECDSA inputs of many keys without a handover, and a faulty key fails alone", async () => {
+    const deal = await prssOn(p256).prepare(0, () => undefined);
+    const jobs = Array.from({ length: 8 }, (_, i) => {
+      const [one, other] = [deal(3, 3), deal(3, 3)];
+      const secret = (i === 3 ? other : one).secretOf(1);
+      return job(1, {
+        key: pool.addKey(openKey(one.record), secret),
+        encodedMessages: [new Uint8Array(32)],
+        attempt: { request: String(i), parties: [1, 2, 3] },
+      });
+    });
+    const busy = pool.sign(job(2));
+    const outcomes = Promise.allSettled(jobs.map((one) => pool.open(one)));
+    expect(await isAtOnce(outcomes)).to.equal(true);
+    expect(pool.progress).to.deep.equal({ isWaiting: true, done: 0 });
+    const isFaulty = jobs.map((_, i) => i === 3);
+    expect((await outcomes).map(({ status }) => status === "rejected")).to.deep.equal(isFaulty);
+    expect(jobs.map((one) => pool.isStopped(one.key))).to.deep.equal(isFaulty);
+    await busy;
   });
 
   it("keeps the main thread free of what takes long", async () => {

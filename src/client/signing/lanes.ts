@@ -47,8 +47,6 @@ export class Lanes {
   readonly #session: string;
   readonly #auditTrail: SessionRecord;
   readonly #batchers = new Map<string, Batcher>();
-  /** The number of lanes at which the idle ones are dropped. */
-  #sweepAt = 0;
   readonly #deferred: (() => void)[] = [];
   readonly #runs = new Set<Promise<unknown>>();
   readonly #ending = new AbortController();
@@ -84,11 +82,7 @@ export class Lanes {
     const lane = `${record.dealing.hash} ${input.encoding} ${input.hash ?? ""} ${need?.capability ?? ""} ${needsGuard(record)}`;
     const known = this.#batchers.get(lane);
     if (known !== undefined) return known;
-    // Drop idle lanes, because keys come and go. A lane is recreated on demand.
-    if (this.#batchers.size >= this.#sweepAt) {
-      for (const [name, one] of this.#batchers) if (one.isIdle) this.#batchers.delete(name);
-      this.#sweepAt = 2 * this.#batchers.size;
-    }
+    this.#dropIdleLanes();
     const { bus, window, batch } = this.#context;
     // Only the nodes check a guard, and they refuse a request as a whole.
     const most = needsGuard(record) ? 1 : batchFactor(key) * batch;
@@ -113,6 +107,14 @@ export class Lanes {
     });
     this.#batchers.set(lane, batcher);
     return batcher;
+  }
+
+  /** Keys come and go, and a lane is recreated on demand. Each call continues after the busy lane that ended the last. */
+  #dropIdleLanes(): void {
+    for (const [name, lane] of this.#batchers) {
+      this.#batchers.delete(name);
+      if (!lane.isIdle) return void this.#batchers.set(name, lane);
+    }
   }
 
   /** All lanes send in one callback, so that their requests share a write to the socket and one to the outbox. */

@@ -54,8 +54,8 @@ export interface SigningFault {
 }
 
 /**
- * Size of the LRU cache. If more keys sign in rotation, each signature costs twice as much. This many signers
- * of the largest kind fit into a thread's heap (signing-pool.ts).
+ * Size of the LRU cache. This many signers of the largest kind fit into a thread's heap (signing-pool.ts). If more keys
+ * sign in rotation, an RSA share costs twice as much, and a P-256 request 0.1 ms more.
  */
 const maxSigners = 1024;
 
@@ -73,7 +73,11 @@ export class Signers {
       if (signer === undefined) return undefined;
       const { type, encodedMessages, first, attempt, rounds, proof } = task;
       if (type === "open") {
-        return { shares: [], proofs: [], openings: signer.open?.(encodedMessages, attempt, first) ?? [] };
+        return {
+          shares: [],
+          proofs: [],
+          openings: signer.open?.(encodedMessages, attempt, first) ?? [],
+        };
       }
       const shares = signer.sign(encodedMessages, attempt, rounds, first);
       if (proof === undefined) return { shares, proofs: [], openings: [] };

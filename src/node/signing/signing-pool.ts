@@ -40,8 +40,8 @@ const portionPrice = 8;
 const maxInlinePrice = 1;
 /** The same for a whole batch with a round, which would need two handovers that cost as much as its arithmetic. */
 const maxInlineRoundPrice = 2;
-/** Handing a job over keeps the main thread as busy as computing a job of this price. */
-const handoverPrice = 0.1;
+/** Handing a job over keeps the main thread about as busy as computing a job of this price. */
+const handoverPrice = 0.05;
 /** The second step of a round can follow the first at once, so the main thread may postpone this much of its rest. */
 const roundCreditMs = 20;
 
@@ -298,7 +298,8 @@ export class SigningPool {
     } catch (error) {
       this.#drop(job, error);
     } finally {
-      this.#portions++;
+      // The main thread's work must not hide threads that hang.
+      if (thread !== this.#main) this.#portions++;
       thread.inFlight--;
       job.inFlight--;
       this.#dispatch();

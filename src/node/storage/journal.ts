@@ -150,7 +150,12 @@ export class Journal {
     const { failure } = this.#commits;
     if (failure !== undefined) return Promise.reject(failure);
     const [n, prev] = [this.end.n + 1, this.end.hash];
-    const message = signMessage(this.#options.key, stream, subject, Object.assign({}, body, { n, prev }));
+    const message = signMessage(
+      this.#options.key,
+      stream,
+      subject,
+      Object.assign({}, body, { n, prev }),
+    );
     const entry = { n, prev, time: body.time, message };
     this.#last = entry;
     return this.#commits.add({ entry, line: Buffer.from(formatLine(message)) });

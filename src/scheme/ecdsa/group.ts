@@ -52,7 +52,8 @@ export function excludedSets(maxStolen: number, parties: number): number[][] {
   if (maxStolen === 0) return [[]];
   const sets = [];
   for (const start of excludedSets(maxStolen - 1, parties)) {
-    for (let party = (start.at(-1) ?? 0) + 1; party <= parties; party++) sets.push([...start, party]);
+    for (let party = (start.at(-1) ?? 0) + 1; party <= parties; party++)
+      sets.push([...start, party]);
   }
   return sets;
 }
