@@ -13,7 +13,7 @@ import {
 import { HsmError } from "../errors.js";
 import { lockedBytes, sodiumFunction } from "../native/libsodium.js";
 import { toBase64url } from "../util/encoding.js";
-import { joined } from "../util/lists.js";
+import { flattened } from "../util/lists.js";
 
 export const seedLength = 32;
 const publicKeyLength = 32;
@@ -67,7 +67,7 @@ export class IdentityPublicKey {
       ({ buffer, length }) => buffer instanceof ArrayBuffer && length > 0,
     );
     if (!isPlain || signature.length !== signatureLength) return false;
-    const args = joined(
+    const args = flattened(
       parts.map(({ buffer, byteOffset, length }) => [buffer, byteOffset, length]),
     );
     return sodiumFunction("crypto_sign_verify_detached")?.(...args) === true;

@@ -1,6 +1,6 @@
 /** @module Replacements for `flat` and `flatMap` on the signing path. In Node.js 20, those call V8's runtime for each element. */
 
-export function joined<T>(lists: readonly (readonly T[])[]): T[] {
+export function flattened<T>(lists: readonly (readonly T[])[]): T[] {
   return ([] as T[]).concat(...lists);
 }
 

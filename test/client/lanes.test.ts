@@ -63,11 +63,11 @@ describe("the lanes of many keys", () => {
   });
 
   it("are not all scanned for each new one, and are dropped when they are idle", async () => {
-    const { get } = Object.getOwnPropertyDescriptor(Batcher.prototype, "isIdle") ?? {};
+    const original = Object.getOwnPropertyDescriptor(Batcher.prototype, "isIdle");
     let scanned = 0;
     replace.getter(Batcher.prototype, "isIdle", function (this: Batcher) {
       scanned++;
-      return get?.call(this) === true;
+      return original?.get?.call(this) === true;
     });
     const calls = Array.from({ length: 500 }, (_, i) => sign(`busy ${i}`));
     expect(scanned).to.be.below(2 * calls.length);

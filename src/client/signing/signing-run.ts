@@ -10,7 +10,7 @@ import { fromBase64url, toBase64url, toHex } from "../../util/encoding.js";
 import { requestedDealing } from "../../keys/dealing.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { defined, joined } from "../../util/lists.js";
+import { defined, flattened } from "../../util/lists.js";
 import { maxAdaptiveTimeoutMs } from "../../util/adaptive-timeout.js";
 import {
   QuorumTracker,
@@ -153,7 +153,7 @@ export class SigningRun {
       const attempt = combined.find(({ message }) => message.hash === answer.body.request);
       if (attempt !== undefined) all.push([answer, attempt.message]);
     }
-    return joined(quorum.map((party) => all.filter(([{ body }]) => body.party === party)));
+    return flattened(quorum.map((party) => all.filter(([{ body }]) => body.party === party)));
   }
 
   /**
@@ -169,7 +169,7 @@ export class SigningRun {
   /** The evidence for an inquiry, once the run has ended. Undefined if no share was invalid. */
   get incident(): Incident | undefined {
     const accusations = this.#accusations();
-    const suspects = [...new Set(joined(this.#trackers().map((tracker) => tracker.suspects)))];
+    const suspects = [...new Set(flattened(this.#trackers().map((tracker) => tracker.suspects)))];
     if (accusations.length + suspects.length === 0) return undefined;
     return {
       record: this.#work.record,
@@ -410,7 +410,7 @@ export class SigningRun {
   }
 
   #accusations(): Accusation[] {
-    return joined(this.#trackers().map(({ accusations }) => accusations));
+    return flattened(this.#trackers().map(({ accusations }) => accusations));
   }
 
   #trackers(): QuorumTracker[] {

@@ -15,7 +15,7 @@ import type {
   RoundOpening,
   ThresholdKey,
 } from "../../scheme/index.js";
-import { defined, joined } from "../../util/lists.js";
+import { defined, flattened } from "../../util/lists.js";
 import { ThreadPool } from "../../util/thread-pool.js";
 import { FairQuota } from "./fair-quota.js";
 import {
@@ -308,9 +308,9 @@ export class SigningPool {
       // `results` is sparse: it is indexed by each portion's first input.
       const parts = defined(job.results);
       job.resolve({
-        shares: joined(parts.map(({ shares }) => shares)),
-        proofs: joined(parts.map(({ proofs }) => proofs)),
-        openings: joined(parts.map(({ openings }) => openings)),
+        shares: flattened(parts.map(({ shares }) => shares)),
+        proofs: flattened(parts.map(({ proofs }) => proofs)),
+        openings: flattened(parts.map(({ openings }) => openings)),
       });
     }
   }

@@ -2,7 +2,7 @@
 import { loadElliptic, Status, type EllipticAddon } from "../../native/elliptic.js";
 import type { Secret } from "../../native/secrets.js";
 import { computeWith, integerBytes, nativeSecrets, requireDone } from "../elliptic/native.js";
-import { joined } from "../../util/lists.js";
+import { flattened } from "../../util/lists.js";
 import { splitBytes } from "../math/bytes.js";
 import type { Derivation, EcdsaArithmetic } from "./arithmetic.js";
 import type { EcdsaCurve } from "./curves.js";
@@ -72,7 +72,12 @@ function nativeArithmetic(addon: EllipticAddon, curve: EcdsaCurve): EcdsaArithme
     commonSums(points, rows) {
       const length = points[0]?.length ?? 0;
       if (length === 0) return [];
-      const sums = compute("commonSums", length, Buffer.concat(points), integerBytes(joined(rows)));
+      const sums = compute(
+        "commonSums",
+        length,
+        Buffer.concat(points),
+        integerBytes(flattened(rows)),
+      );
       return splitBytes(sums, pointLength).map((sum) => (sum.some(Boolean) ? sum : undefined));
     },
     verify({ publicKey, messages, signatures }) {

@@ -8,7 +8,7 @@
  */
 import { hash } from "node:crypto";
 import { HsmError, RoundError } from "../../errors.js";
-import { defined, joined } from "../../util/lists.js";
+import { defined, flattened } from "../../util/lists.js";
 import { concatBytes, framedHash, splitBytes } from "../math/bytes.js";
 import type { Attempt, Round, RoundOpening, Signer } from "../scheme.js";
 import type { Derivation, EcdsaArithmetic } from "./arithmetic.js";
@@ -65,7 +65,7 @@ export class EcdsaSigner implements Signer {
     const { names, derivation } = this.#name({ messages, attempt, first });
     const { pointLength } = this.#group.curve;
     const points = splitBytes(this.#arithmetic.commit(derivation), pointLength);
-    const words = concatBytes(joined(names.map((name, i) => [name, points[i] ?? noState])));
+    const words = concatBytes(flattened(names.map((name, i) => [name, points[i] ?? noState])));
     return splitBytes(words, nameLength + pointLength).map((word) => ({ word, secret: noState }));
   }
 

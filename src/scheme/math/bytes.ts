@@ -2,7 +2,7 @@
  * @module Numbers and bytes: I2OSP and OS2IP (RFC 8017 section 4), length-framed hashing, and
  * random numbers below a limit.
  */
-import { joined } from "../../util/lists.js";
+import { flattened } from "../../util/lists.js";
 import { sha256 } from "../../util/sha256.js";
 import type { RandomSource } from "../types.js";
 
@@ -67,7 +67,7 @@ export function uint32(value: number): Uint8Array {
 /** SHA-256 over public parts, each after its length in four bytes, so that no two lists hash alike. */
 export function framedHash(parts: readonly Uint8Array[]): Uint8Array {
   // A copy, because a key keeps its hash, and would keep a whole block of the pool.
-  return new Uint8Array(sha256(...joined(parts.map((part) => [uint32(part.length), part]))));
+  return new Uint8Array(sha256(...flattened(parts.map((part) => [uint32(part.length), part]))));
 }
 
 /**
