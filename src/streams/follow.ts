@@ -7,7 +7,7 @@ import { describeError, HsmError } from "../errors.js";
 import type { Logger } from "../log.js";
 import type { StoredMessage } from "./envelope.js";
 import { linkOf } from "./link.js";
-import type { Entry, StreamReader } from "./read.js";
+import type { StreamReader } from "./read.js";
 import { storedSubject, type StreamName } from "./subjects.js";
 import type { Snapshots } from "./snapshots.js";
 
@@ -40,22 +40,18 @@ export class StreamFollower {
   readonly #timer: NodeJS.Timeout;
   #recheck: NodeJS.Timeout | undefined;
   #applied = 0;
-  /** The stream has reported an end this far. After a hint, a replica may be slightly ahead of the leader. */
-  #confirmed = 0;
   #idleHints = 0;
   #running: Promise<void> | undefined;
   #hasResumed = false;
   #closed = false;
   #isNotified = false;
-  /** Whether the next run must read up to the stream's end. After a mere hint, one request for new messages will do. */
-  #needsEnd = false;
 
   constructor(options: FollowOptions) {
     this.#options = options;
     this.#subscription = options.connection.subscribe(storedSubject(options.filter), {
       callback: () => {
         if (++this.#idleHints > maxIdleHints) return;
-        this.#notify(true);
+        this.#notify();
         clearTimeout(this.#recheck);
         this.#recheck = setTimeout(() => {
           this.#idleHints = 0;
@@ -79,7 +75,6 @@ export class StreamFollower {
    * shorter than what was read from it
    */
   async catchUp(): Promise<void> {
-    this.#needsEnd = true;
     // A read in progress may have fetched the last sequence number before the caller's message was stored.
     await this.#running?.catch(() => undefined);
     await this.#run();
@@ -94,11 +89,10 @@ export class StreamFollower {
     await this.#options.snapshots?.close();
   }
 
-  #notify(isHint: boolean = false): void {
+  #notify(): void {
     if (this.#closed) return;
     this.#isNotified = true;
-    this.#needsEnd ||= !isHint || !this.#hasResumed || this.#options.reader.getsBatches !== true;
-    this.#run(!this.#needsEnd).catch((error: unknown) => {
+    this.#run().catch((error: unknown) => {
       const { log, stream } = this.#options;
       if (!this.#closed)
         log.warn(
@@ -108,68 +102,51 @@ export class StreamFollower {
     });
   }
 
-  #run(isHint: boolean = false): Promise<void> {
+  #run(): Promise<void> {
     if (this.#running === undefined) this.#isNotified = false;
-    this.#running ??= (isHint ? this.#readNext() : this.#advance()).finally(() => {
+    this.#running ??= this.#advance().finally(() => {
       this.#running = undefined;
       // A hint may announce a message after the end that was fetched. A new run reads it, so that hints cannot hold up `catchUp`.
-      if (this.#isNotified) this.#notify(true);
+      if (this.#isNotified) this.#notify();
     });
     return this.#running;
   }
 
-  /** The read that follows after `lagMs` finds whatever this one misses. */
-  async #readNext(): Promise<void> {
-    const { reader, stream } = this.#options;
-    const entries = await reader.next(stream, this.#applied + 1);
-    for (const entry of entries) await this.#apply(entry);
-    if (entries.length === 0) return;
-    this.#isNotified ||= this.#idleHints > maxIdleHints;
-    this.#idleHints = 0;
-  }
-
   async #advance(): Promise<void> {
-    const { reader, stream, filter, snapshots } = this.#options;
+    const { reader, stream, filter, apply, log, snapshots } = this.#options;
     const fromAnyReplica = (): Promise<number> => reader.lastSeq(stream, filter, this.#applied);
-    this.#needsEnd = false;
-    if (snapshots !== undefined && !this.#hasResumed)
-      this.#confirmed = this.#applied = await snapshots.resume();
+    if (snapshots !== undefined && !this.#hasResumed) this.#applied = await snapshots.resume();
     this.#hasResumed = true;
     for (;;) {
       this.#isNotified = false;
       const end = await (this.#options.end ?? fromAnyReplica)();
-      if (end < this.#confirmed) {
+      if (end < this.#applied) {
         throw new HsmError(
           "ERR_AUDIT_MISMATCH",
           `${stream} ends at message ${end}, but this process has already read up to message ${this.#applied}`,
         );
       }
       const last = Math.max(end, reader.reached(stream));
-      if (last <= this.#applied) {
-        this.#confirmed = last;
+      if (last === this.#applied) {
         snapshots?.saveIfDue();
         return;
       }
-      for await (const entry of reader.replay(stream, this.#applied + 1, last))
-        await this.#apply(entry);
-      this.#confirmed = this.#applied = last;
+      for await (const entry of reader.replay(stream, this.#applied + 1, last)) {
+        if (this.#closed) throw new HsmError("ERR_ABORTED", `no longer following ${stream}`);
+        try {
+          if ("junk" in entry) throw entry.junk;
+          snapshots?.note(entry.message);
+          await apply(entry.message);
+        } catch (error) {
+          log.warn(
+            { event: "message-ignored", stream, seq: entry.seq, error: describeError(error) },
+            "message ignored",
+          );
+        }
+        this.#applied = entry.seq;
+      }
+      this.#applied = last;
       this.#idleHints = 0;
     }
-  }
-
-  async #apply(entry: Entry): Promise<void> {
-    const { stream, apply, log, snapshots } = this.#options;
-    if (this.#closed) throw new HsmError("ERR_ABORTED", `no longer following ${stream}`);
-    try {
-      if ("junk" in entry) throw entry.junk;
-      snapshots?.note(entry.message);
-      await apply(entry.message);
-    } catch (error) {
-      log.warn(
-        { event: "message-ignored", stream, seq: entry.seq, error: describeError(error) },
-        "message ignored",
-      );
-    }
-    this.#applied = entry.seq;
   }
 }

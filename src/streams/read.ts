@@ -43,7 +43,7 @@ export class StreamReader {
    * account, which gets one reply per request. Once a batch has worked, a single message only means a lagging
    * replica.
    */
-  getsBatches: boolean | undefined;
+  #getsBatches: boolean | undefined;
 
   constructor(connection: NatsConnection) {
     this.#connection = connection;
@@ -166,18 +166,9 @@ export class StreamReader {
     }
   }
 
-  /**
-   * The entries from `from` on that one batch request returns, up to the first gap. It never fails, and does not show
-   * where the stream ends. Call it only if `getsBatches` is true.
-   */
-  async next(stream: StreamName, from: number): Promise<Entry[]> {
-    const found = await this.#batch(stream, from, from + keyBatchSize - 1);
-    return [...found.values()].filter(({ seq }, index) => seq === from + index);
-  }
-
   /** The batch is only an optimisation: `at` fetches each entry that it does not return. */
   async #range(stream: StreamName, first: number, last: number): Promise<Pending[]> {
-    const isBatch = first < last && this.getsBatches !== false;
+    const isBatch = first < last && this.#getsBatches !== false;
     const found = isBatch ? await this.#batch(stream, first, last) : undefined;
     const range: Pending[] = [];
     for (let seq = first; seq <= last; seq++) {
@@ -199,8 +190,8 @@ export class StreamReader {
       const seq = addEntry(found, stream, answer);
       return seq !== undefined && seq < last && ++answers < batch;
     });
-    if (found.size > 1) this.getsBatches = true;
-    else if (found.size === 1) this.getsBatches ??= false;
+    if (found.size > 1) this.#getsBatches = true;
+    else if (found.size === 1) this.#getsBatches ??= false;
     return found;
   }
 
