@@ -82,6 +82,15 @@ export class NodeFile extends LoginSettings {
   @Min(1)
   readonly journalDays?: number;
 
+  @Setting(
+    "refuse a token's new keys once it has as many shares as remain free of this number",
+    "100000",
+  )
+  @IsOptional()
+  @IsInt()
+  @Min(2)
+  readonly maxShares?: number | undefined;
+
   @MetricsAddress()
   readonly metrics?: string;
 }

@@ -2,6 +2,7 @@ import { expect } from "chai";
 import { silentLogger } from "../../src/log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory, type KeyEntry } from "../../src/node/keys/key-directory.js";
+import { KeyQuota } from "../../src/node/keys/key-quota.js";
 import { ShareIntake } from "../../src/node/keys/share-intake.js";
 import { streamNames } from "../../src/streams/subjects.js";
 import { examples } from "../streams/examples.js";
@@ -57,6 +58,7 @@ describe("what a node takes from a dealer", () => {
         cluster,
         store: { keys: [...held("own", own), ...held("other", others)], hasShareOf: () => false },
         directory: { find: (key) => (key.startsWith("own") ? entry : undefined) },
+        maxShares: 20_000,
         clockToleranceMs: 30_000,
         dealLifetimeMs: 120_000,
         now: Date.now,
@@ -67,5 +69,46 @@ describe("what a node takes from a dealer", () => {
     take(0, 10_000);
     take(4000, 10_000);
     await failure(() => take(5000, 10_000), "ERR_REFUSED_BY_POLICY");
+  });
+
+  it("includes a new dealing of an active key when its token has reached the quota", async () => {
+    const entry = proposed();
+    const store = { keys: ["a", "b"], hasShareOf: () => false };
+    const times = { clockToleranceMs: 30_000, dealLifetimeMs: 120_000, now: Date.now };
+    const directory = { find: () => entry };
+    const intake = new ShareIntake({ cluster, store, directory, maxShares: 4, ...times });
+    await failure(() => intake.requireAcceptable(entry), "ERR_REFUSED_BY_POLICY");
+    entry.life.record = { ...entry.life.record, state: "active" };
+    intake.requireAcceptable(entry);
+  });
+});
+
+describe("a token's quota of shares", () => {
+  it("takes 50,000 keys with one count at the start, and notices erasures at the limit", async () => {
+    const entry = proposed();
+    const held: string[] = [];
+    let [listings, lookUps, nowMs] = [0, 0, 0];
+    const quota = new KeyQuota({
+      store: {
+        get keys() {
+          listings++;
+          return held;
+        },
+      },
+      directory: { find: () => (lookUps++, entry) },
+      now: () => nowMs,
+    });
+    const admit = (): void => quota.admit(entry.record.proposal.token, true);
+    for (let i = 0; i < 50_000; i++) {
+      admit();
+      held.push(String(i));
+    }
+    expect([listings, lookUps]).to.deep.equal([1, 0]);
+    for (let i = 0; i < 3; i++) await failure(admit, "ERR_REFUSED_BY_POLICY");
+    expect(listings).to.equal(2);
+    held.pop();
+    nowMs += 10_000;
+    admit();
+    expect([listings, lookUps]).to.deep.equal([3, 50_000]);
   });
 });

@@ -7,21 +7,18 @@ import type { Cluster } from "../../identity/cluster.js";
 import type { SealedShare } from "../../streams/deals.js";
 import { expiryOf } from "../../keys/change.js";
 import { createSealingKey, type SealingKey } from "../../streams/sealing.js";
-import type { KeyDirectory, KeyEntry } from "./key-directory.js";
+import type { KeyEntry } from "./key-directory.js";
+import { KeyQuota, type KeyQuotaOptions } from "./key-quota.js";
 import type { KeyStore } from "./key-store.js";
-
-/** Limits the stored shares, so that no client can fill the disk or memory. One token gets at most half. */
-const maxKeys = 20_000;
 
 export const takenKeyId: HsmError = new HsmError(
   "ERR_CONFLICT",
   "this node holds a share of another key with this id: run thsm cluster recover, or generate a new key",
 );
 
-export interface ShareIntakeOptions {
+export interface ShareIntakeOptions extends KeyQuotaOptions {
   readonly cluster: Cluster;
   readonly store: Pick<KeyStore, "keys" | "hasShareOf">;
-  readonly directory: Pick<KeyDirectory, "find">;
   readonly clockToleranceMs: number;
   /** How far ahead a proposal may expire. */
   readonly dealLifetimeMs: number;
@@ -30,11 +27,13 @@ export interface ShareIntakeOptions {
 
 export class ShareIntake {
   readonly #options: ShareIntakeOptions;
+  readonly #quota: KeyQuota;
   /** One-time keys by the hash of the dealing's proposal: in memory only. */
   readonly #sealingKeys = new Map<string, SealingKey>();
 
   constructor(options: ShareIntakeOptions) {
     this.#options = options;
+    this.#quota = new KeyQuota(options);
   }
 
   isPrepared({ record }: KeyEntry): boolean {
@@ -94,7 +93,7 @@ export class ShareIntake {
       );
     }
     this.#requireSamePoint(entry);
-    this.#requireQuota(proposal.token);
+    this.#quota.admit(proposal.token, entry.life.record.state === "proposed");
     if (!entry.key().isSound()) {
       throw new HsmError(
         "ERR_INVALID_MESSAGE",
@@ -110,15 +109,6 @@ export class ShareIntake {
     if (before === undefined || now?.equals(before) !== true) {
       throw new HsmError("ERR_CONFLICT", "the new dealing has a different public key");
     }
-  }
-
-  #requireQuota(token: string): void {
-    const { store, directory } = this.#options;
-    const own = store.keys.filter((key) => directory.find(key)?.record.proposal.token === token);
-    // As in `FairQuota`: each token may use as much as remains free.
-    if (own.length < maxKeys - store.keys.length) return;
-    const text = `this node holds ${store.keys.length} key shares, and token ${token} has reached its quota`;
-    throw new HsmError("ERR_REFUSED_BY_POLICY", text);
   }
 
   /**
