@@ -188,12 +188,13 @@ function mayLead(
 }
 
 function goalOf({ agent, config, roster }: Loaded, peers: readonly AgentBeat[]): StreamGoal {
-  const { hosts, host, storage } = config;
+  const { hosts, host, storage, keyStorage } = config;
   const others = peers.map((peer) => peer.storage).filter((bytes) => bytes > 0);
   return {
     agent,
     servers: hosts.length,
     storage,
+    keyStorage,
     commonStorage: others.length === hosts.length - 1 ? Math.min(storage, ...others) : undefined,
     whenFull: agreedMode([modeOf(config), ...peers.map((peer) => peer.whenFull)], hosts.length),
     isRosterAgreed: peers.every((peer) => peer.roster === roster),
@@ -208,7 +209,7 @@ function storageWarning(
   const larger = peers.find((peer) => peer.storage > storage);
   return (
     larger &&
-    `its storage is ${formatBytes(storage)}, but ${larger.server} has ${formatBytes(larger.storage)}: run thsm agent set --storage with the same size on every server`
+    `its storage is ${formatBytes(storage)}, but ${larger.server} has ${formatBytes(larger.storage)}: run thsm agent set --storage or --key-storage with the same size on every server`
   );
 }
 

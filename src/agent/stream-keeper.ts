@@ -35,6 +35,7 @@ export interface StreamGoal {
   readonly agent: AgentInput;
   readonly servers: number;
   readonly storage: number;
+  readonly keyStorage?: number | undefined;
   /** The lowest storage of all servers. Undefined while an agent is silent. */
   readonly commonStorage: number | undefined;
   /** Undefined while no mode has a majority. The streams then stay as they are. */
@@ -106,13 +107,13 @@ export class StreamKeeper {
   }
 
   async #create(
-    { storage, commonStorage, servers, whenFull = "refuse" }: StreamGoal,
+    { storage, keyStorage, commonStorage, servers, whenFull = "refuse" }: StreamGoal,
     streams: Map<string, StreamInfo>,
   ): Promise<void> {
     // Consumers come last. With one, this is a running cluster whose server was reinstalled from its first bundle.
     const isInUse = [...streams.values()].some(({ state }) => state.consumer_count > 0);
     for (const { name = "", ...settings } of streamSettings(
-      limitsFor(commonStorage ?? storage),
+      limitsFor(commonStorage ?? storage, keyStorage),
       servers >= 3 ? 3 : 1,
       true,
     )) {
@@ -176,13 +177,14 @@ export class StreamKeeper {
   }
 
   #growthSteps(
-    { commonStorage }: StreamGoal,
+    { commonStorage, keyStorage }: StreamGoal,
     streams: ReadonlyMap<string, StreamInfo>,
   ): (() => Promise<void>)[] {
     if (commonStorage === undefined) return [];
     const growth = growthFor(
       commonStorage,
       (kind) => streams.get(streamNames[kind])?.config.max_bytes ?? 0,
+      keyStorage,
     );
     return growth.map(([kind, bytes]) => async () => {
       const stream = streamNames[kind];
@@ -238,8 +240,9 @@ export class StreamKeeper {
 export function growthFor(
   storage: number,
   sizeOf: (kind: keyof StreamLimits) => number,
+  keyStorage?: number,
 ): [keyof StreamLimits, number][] {
-  const wanted = limitsFor(storage);
+  const wanted = limitsFor(storage, keyStorage);
   const lackOf = (kind: keyof StreamLimits): number =>
     sizeOf(kind) > 0 ? Math.max(0, wanted[kind] - sizeOf(kind)) : 0;
   const sum = (of: typeof sizeOf): number =>

@@ -26,6 +26,7 @@ import { parseList } from "./parse.js";
 
 interface Flags {
   readonly storage?: number;
+  readonly keyStorage?: number;
   readonly retention?: string;
   readonly whenFull?: WhenFull;
   readonly placeLeader?: "on" | "off";
@@ -72,6 +73,11 @@ ${exitCodes}`,
       parseBytes,
     )
     .option(
+      "--key-storage <size>",
+      "raise the capacity of THSM_KEY, and the disk space for the streams by as much",
+      parseBytes,
+    )
+    .option(
       "--retention <time>",
       "how long archived entries stay in the streams, such as 12h (initially 30d)",
       parseRetention,
@@ -102,6 +108,7 @@ Before --when-full evict, upgrade all members and agents (docs/storage.md).
 
 Examples:
   thsm agent set --storage 200GiB
+  thsm agent set --key-storage 2GiB
   thsm agent set --when-full evict
   thsm agent set --block alice
 
@@ -116,7 +123,14 @@ ${exitCodes}`,
 
 async function change(file: string, flags: Flags): Promise<AgentConfig> {
   const old = await readAgentConfig(file);
-  const { storage = old.storage, retention = old.retention, block = [], unblock = [] } = flags;
+  const { keyStorage = old.keyStorage } = flags;
+  const growth = (keyStorage ?? 0) - (old.keyStorage ?? 0);
+  const {
+    storage = old.storage + Math.max(0, growth),
+    retention = old.retention,
+    block = [],
+    unblock = [],
+  } = flags;
   const { members } = await readCluster(join(dirname(file), agentFiles.cluster));
   const names = new Set([...members.map(({ name }) => name), ...old.blocked]);
   const unknown = [...block, ...unblock].find((name) => !names.has(name));
@@ -124,10 +138,13 @@ async function change(file: string, flags: Flags): Promise<AgentConfig> {
     throw invalid(`the roster has no member ${unknown}: choose from ${[...names].join(", ")}`);
   if (block.some((name) => unblock.includes(name)))
     throw invalid("--block and --unblock name the same member: omit one");
+  if (storage <= (keyStorage ?? 0))
+    throw invalid("--storage must exceed --key-storage, which it includes");
   if (storage !== old.storage)
     await checkStorage(old, storage, await readAgentState(dirname(file)));
   const config = agentConfigOf(old, {
     storage,
+    keyStorage,
     retention,
     blocked: [...new Set([...old.blocked, ...block])].filter((name) => !unblock.includes(name)),
     // Release 0.3.0 reads the file again once the setting is absent.
@@ -181,7 +198,15 @@ async function whenApplied(dir: string, config: AgentConfig): Promise<AgentState
 }
 
 function show(options: GlobalOptions, config: AgentConfig, state: AgentState | undefined): void {
-  const { name, storage, retention, whenFull = "refuse", placeLeader, blocked } = config;
+  const {
+    name,
+    storage,
+    keyStorage,
+    retention,
+    whenFull = "refuse",
+    placeLeader,
+    blocked,
+  } = config;
   const [isRunning, isApplied] = [state !== undefined, state?.settings === settingsDigest(config)];
   const unlockedUntil = isUnlocked(config, Date.now()) ? config.unlockedUntil : undefined;
   const roster = parseInt(state?.roster ?? "", 10) || undefined;
@@ -192,7 +217,7 @@ function show(options: GlobalOptions, config: AgentConfig, state: AgentState | u
     `server     ${name}`,
     `agent      ${isApplied ? "running" : isRunning ? "running, but has not applied these settings" : "not running"}`,
     `roster     ${roster ?? "unknown"}`,
-    `storage    ${formatBytes(storage)}`,
+    `storage    ${formatBytes(storage)}${keyStorage ? `, of which ${formatBytes(keyStorage)} for THSM_KEY` : ""}`,
     `retention  ${retention}`,
     `when full  ${whenFull}`,
     `placement  ${placeLeader ? "on" : "off"}`,
@@ -210,6 +235,7 @@ function show(options: GlobalOptions, config: AgentConfig, state: AgentState | u
       isApplied,
       roster,
       storage,
+      keyStorage,
       retention,
       whenFull,
       placeLeader,

@@ -88,7 +88,7 @@ async function rebuild(dir: string, bundle: string, clusterFile: string): Promis
       "ERR_INVALID_ARGUMENT",
       `${bundle} lacks ${missing.role} ${missing.name}: use the cluster.bundle of that host`,
     );
-  const { port, listen, monitorPort, syncAlways, storage, whenFull } = file.nats;
+  const { port, listen, monitorPort, syncAlways, storage, keyStorage, whenFull } = file.nats;
   const threshold = keys?.threshold ?? file.settings.threshold;
   const given: ClusterPlan = {
     ...productionPaths,
@@ -108,6 +108,7 @@ async function rebuild(dir: string, bundle: string, clusterFile: string): Promis
     ...(monitorPort && { monitorPort }),
     ...(whenFull && { whenFull }),
     ...(storage && { natsBytes: storage }),
+    ...(keyStorage && { keyStorage }),
     ...(file.metrics && { metrics: file.metrics }),
   };
   const hosts = file.parts.filter(({ role }) => role !== "provisioner");

@@ -33,7 +33,14 @@ import {
   noDealerlessOption,
   type KeysFlags,
 } from "./keys-flags.js";
-import { destroyDelayOption, productionDelayDays, parseName, parseToken } from "./parse.js";
+import { defaultZones, sizeForZones } from "./key-storage.js";
+import {
+  destroyDelayOption,
+  integerBetween,
+  productionDelayDays,
+  parseName,
+  parseToken,
+} from "./parse.js";
 import { chooseThreshold } from "./parties.js";
 import { fingerprintOf, readPart } from "../deployment/public-part.js";
 import {
@@ -59,6 +66,7 @@ export interface ClusterFlags extends KeysFlags, RosterTerms {
   readonly listen?: string;
   readonly threshold?: number;
   readonly storage?: number;
+  readonly zones?: number;
   readonly whenFull?: WhenFull;
   readonly syncAlways: boolean;
   readonly metrics?: string;
@@ -117,6 +125,11 @@ export function addClusterCommands(program: Command): void {
     .addOption(custodianThresholdOption())
     .addOption(destroyDelayOption(productionDelayDays))
     .addOption(storageOption())
+    .option(
+      "--zones <count>",
+      `size THSM_KEY for five years of this many zones, which adds to the default --storage (default: ${defaultZones})`,
+      integerBetween(1, 99_999),
+    )
     .addOption(whenFullOption("default: evict if an auditor archives"))
     .addOption(syncAlwaysOption())
     .addOption(metricsOption())
@@ -142,7 +155,7 @@ Example:
 ${exitCodes}`,
     )
     .action(async (files: string[], flags: ClusterFlags) => {
-      const { tolerances, ...created } = await createCluster(files, flags);
+      const { tolerances, forecast, ...created } = await createCluster(files, flags);
       const lines = created.members.map(
         ({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`,
       );
@@ -153,7 +166,13 @@ ${exitCodes}`,
 Run thsm join with ${created.bundle} on every host. Their administrators compare its code with each other.
 To renew the certificates automatically, run as root:
   systemctl enable --now "thsm-renew@$(systemd-escape --path ${created.dir}).timer"`;
-      const text = [...lines, ...tolerances, whenFullTexts[created.whenFull], steps].join("\n");
+      const text = [
+        ...lines,
+        ...tolerances,
+        ...forecast,
+        whenFullTexts[created.whenFull],
+        steps,
+      ].join("\n");
       print(program.opts<GlobalOptions>(), created, text);
     });
   addChangeCommand(program, cluster);
@@ -166,6 +185,7 @@ export interface CreatedCluster extends Partial<WrittenBundle> {
   readonly dir: string;
   readonly whenFull: WhenFull;
   readonly tolerances: readonly string[];
+  readonly forecast: readonly string[];
   readonly members: readonly {
     readonly role: string;
     readonly name: string;
@@ -192,12 +212,13 @@ export async function createCluster(
   }
   const keys = await keysIn(flags);
   const { bundles = false, quorum, archiving } = flags;
-  if (!bundles && (quorum ?? archiving) !== undefined)
-    throw new HsmError("ERR_INVALID_ARGUMENT", "--quorum and --archiving need --bundles");
+  if (!bundles && (quorum ?? archiving ?? flags.zones) !== undefined)
+    throw new HsmError("ERR_INVALID_ARGUMENT", "--zones, --quorum and --archiving need --bundles");
   if (!bundles && flags.whenFull === "evict")
     throw new HsmError("ERR_INVALID_ARGUMENT", "--when-full evict needs --bundles");
   const archivers = archiving ?? ofRole(parts, "auditor").map(({ name }) => name);
   const { whenFull = bundles && archivers.length > 0 ? "evict" : "refuse" } = flags;
+  const { forecast, ...sizes } = sizeForZones(flags, parties);
   const plan: ClusterPlan = {
     ...productionPaths,
     dir,
@@ -208,6 +229,7 @@ export async function createCluster(
     ...(servers === undefined ? {} : { servers }),
     ...(threshold === undefined ? {} : { threshold }),
     ...(storage === undefined ? {} : { natsBytes: storage }),
+    ...(bundles && sizes),
     ...(whenFull === "evict" && { whenFull }),
     port: flags.port,
     ...(flags.listen === undefined ? {} : { listen: flags.listen }),
@@ -229,5 +251,5 @@ export async function createCluster(
     fingerprint: fingerprintOf(part),
   }));
   const tolerances = describeTolerances(plan, parties, bundles);
-  return { dir, members, whenFull, tolerances, ...written };
+  return { dir, members, whenFull, tolerances, forecast: bundles ? [forecast] : [], ...written };
 }

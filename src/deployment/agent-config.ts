@@ -108,6 +108,15 @@ export class AgentConfig {
   readonly storage: number = defaultMaxBytes;
 
   @Setting(
+    "the part of storage that is set aside for `THSM_KEY`; `thsm agent set --key-storage`",
+    "none",
+  )
+  @IsOptional()
+  @IsInt()
+  @Min(1)
+  readonly keyStorage?: number | undefined;
+
+  @Setting(
     "how long archived entries stay in the streams, in s, m, h or d; `thsm agent set --retention`",
   )
   @Matches(retentionForm)

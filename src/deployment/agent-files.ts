@@ -14,7 +14,7 @@ import {
 import { createLogin } from "./member-files.js";
 import { editsOf, serverConfOf, storageIn } from "./server-conf.js";
 
-/** As in agent.toml. An existing agent.toml keeps its `storeDir`, `storage` and `whenFull`. */
+/** As in agent.toml. An existing agent.toml keeps its `storeDir`, `storage`, `keyStorage` and `whenFull`. */
 export interface AgentSettings extends Pick<
   AgentConfig,
   "name" | "host" | "hosts" | "listen" | "port" | "monitorPort" | "tls" | "storeDir" | "provisioner"
@@ -22,6 +22,7 @@ export interface AgentSettings extends Pick<
   readonly routePort?: number | undefined;
   readonly syncAlways?: boolean | undefined;
   readonly storage?: number | undefined;
+  readonly keyStorage?: number | undefined;
   readonly whenFull?: AgentConfig["whenFull"];
   /** The cluster is new, so the agent of its first server creates the streams. */
   readonly isNew: boolean;
@@ -58,6 +59,7 @@ export async function installAgent(
   const config = agentConfigOf(old ?? { version: 1 }, settings, {
     storeDir: old?.storeDir ?? settings.storeDir,
     storage: old?.storage ?? storageIn(found ?? "", settings.hosts.length) ?? settings.storage,
+    keyStorage: (old ?? settings).keyStorage,
     whenFull: (old ?? settings).whenFull,
     login: await login("login"),
     receiptLogin: await login("receiptLogin"),

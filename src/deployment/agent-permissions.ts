@@ -74,7 +74,7 @@ export const receiptPermissions: NatsPermissions = {
 
 export function withAgent(
   agent: AgentInput | undefined,
-  role: "provisioner" | "node" | "operator" | "auditor",
+  role: "provisioner" | "node" | "client" | "operator" | "auditor",
   name: string,
   { publish, subscribe }: NatsPermissions,
 ): NatsPermissions {
@@ -85,6 +85,8 @@ export function withAgent(
       : [],
     // A node that eviction has overtaken continues from the others' checkpoints.
     node: ["$JS.API.DIRECT.GET.THSM_AUDIT.thsm.v1.audit.node.*.checkpoint"],
+    // To check for room before a change to many keys.
+    client: ["$JS.API.STREAM.INFO.THSM_KEY"],
     // A recovery republishes the objects of retired clients.
     operator: agent.isUnlocked ? ["thsm.v1.key.object.>"] : [],
     auditor: [handOverSubject(name)],

@@ -33,6 +33,7 @@ export class ServerSettings {
   @IsOptional() @IsInt() readonly monitorPort?: number | undefined;
   @IsBoolean() readonly syncAlways!: boolean;
   @IsOptional() @IsInt() readonly storage?: number | undefined;
+  @IsOptional() @IsInt() readonly keyStorage?: number | undefined;
   /** Absent for `refuse`, so that release 0.3.0 reads the bundle. */
   @IsOptional() @IsIn(["evict"]) readonly whenFull?: "evict" | undefined;
   @Matches(userNKey) readonly provisioner!: string;
@@ -121,7 +122,7 @@ export function bundleCode({ file, cluster }: Bundle): string {
 
 /** The order in which release 0.3.0 wrote the fields. It wrote `custodians` and `custodianThreshold` in either order. */
 const fieldOrder =
-  `destroyDelayDays keys threshold custodians port listen monitorPort syncAlways storage whenFull provisioner
+  `destroyDelayDays keys threshold custodians port listen monitorPort syncAlways storage keyStorage whenFull provisioner
 version role name key identity login archiver hosts tlsRequest routeRequest`.split(/\s/);
 
 /** Tools that store or format JSON may reorder its fields. */

@@ -64,6 +64,8 @@ export interface ClusterPlan {
   readonly memberDir?: FolderOf;
   /** Disk limit of the streams on each server, in bytes. Default: that of `renderNatsConfig`. */
   readonly natsBytes?: number;
+  /** The part of that which is set aside for THSM_KEY. */
+  readonly keyStorage?: number;
   /** The setting of new servers' agents. Default: full streams refuse entries. */
   readonly whenFull?: "evict";
   /** HTTP monitoring, on the server's loopback address. */
@@ -110,6 +112,7 @@ class PlanFile {
   @IsString() readonly natsDir!: string;
   @IsString() readonly natsStoreDir!: string;
   @IsOptional() @IsInt() readonly natsBytes?: number;
+  @IsOptional() @IsInt() readonly keyStorage?: number;
   @IsOptional() @Equals("evict") readonly whenFull?: "evict";
   @IsOptional() @IsInt() readonly monitorPort?: number;
   @IsOptional() @IsBoolean() readonly syncAlways?: boolean;

@@ -205,7 +205,13 @@ function renderHsmAccount(cluster: NatsConfigInput, maxBytes: number): string[] 
     ...nodes.flatMap((user) =>
       renderUser("node", user, withAgent(agent, "node", user.name, nodePermissions(user.name))),
     ),
-    ...clients.flatMap((user) => renderUser("client", user, clientPermissions(user.name))),
+    ...clients.flatMap((user) =>
+      renderUser(
+        "client",
+        user,
+        withAgent(agent, "client", user.name, clientPermissions(user.name)),
+      ),
+    ),
     ...operators.flatMap((user) =>
       renderUser(
         "operator",

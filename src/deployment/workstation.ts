@@ -156,6 +156,7 @@ export async function saveWorkstation(
       monitorPort,
       syncAlways,
       storage,
+      keyStorage: plan.keyStorage,
       whenFull: plan.whenFull,
       provisioner: ofRole(parts, "provisioner")[0]?.login ?? "",
     },

@@ -1,7 +1,7 @@
 /** @module Faults that a node finds in itself or in the streams, and their form in its reports. */
 import type { StreamInfo } from "@nats-io/jetstream";
 import { evicts } from "./eviction.js";
-import { developmentLimits, streamSettings } from "./settings.js";
+import { developmentLimits, reserve, streamSettings } from "./settings.js";
 import { usageOf } from "./stream-usage.js";
 import { streamNames } from "./subjects.js";
 
@@ -53,12 +53,12 @@ export function isClusterFault({ code }: Fault): boolean {
 
 /** The size of a typical request or answer with its headers. A stream with less free space refuses them. */
 const usualBytes = 2048;
-/** The part of THSM_KEY that is kept for destructions, rosters, receipts and the rescue of keys. */
-const reserve = 0.1;
+export const enlargeKeys =
+  "run thsm agent set --key-storage SIZE on each NATS server, or without a roster thsm provision --grow --keys SIZE (docs/storage.md, “Enlarge the streams”)";
 export const reserveFault: Fault = {
   code: "stream-filling",
   stops: "nothing",
-  text: "THSM_KEY has reached its reserve of 10 %, so no key is generated, imported or refreshed: run thsm agent set --storage SIZE on each NATS server, or thsm provision --grow --keys SIZE (docs/storage.md, “Enlarge the streams”)",
+  text: `THSM_KEY has reached its reserve of 10 %, so no key is generated, imported or refreshed: ${enlargeKeys}`,
 };
 const declared = streamSettings(developmentLimits, 1);
 

@@ -50,17 +50,26 @@ const percentages = { requests: 13, shares: 62, audit: 18, keys: 1 } as const;
 export type SizedStream = keyof typeof percentages;
 export const sizedStreams: readonly SizedStream[] = ["requests", "shares", "audit", "keys"];
 
-/** The capacities that an agent gives the streams. With little storage, THSM_KEY gets some of the headroom. */
-export function limitsFor(storage: number): StreamLimits {
-  const part = (percent: number): number => Math.floor((storage * percent) / 100 / 1024) * 1024;
+/**
+ * The capacities that an agent gives the streams. `keyStorage` is the part of the storage that is set aside for THSM_KEY.
+ * With little storage, THSM_KEY gets some of the headroom.
+ */
+export function limitsFor(storage: number, keyStorage: number = 0): StreamLimits {
+  const rest = Math.max(0, storage - keyStorage);
+  const part = (percent: number): number => Math.floor((rest * percent) / 100 / 1024) * 1024;
   return {
     requests: part(percentages.requests),
     shares: part(percentages.shares),
     audit: part(percentages.audit),
-    keys: Math.max(part(percentages.keys), Math.min(developmentLimits.keys, part(3))),
+    keys: Math.max(keyStorage, part(percentages.keys), Math.min(developmentLimits.keys, part(3))),
     deals: Math.min(developmentLimits.deals, part(3)),
   };
 }
+
+/** The part of THSM_KEY that is kept for destructions, rosters, receipts and the rescue of keys. */
+export const reserve = 0.1;
+/** What a generation, refresh or move of one key adds to THSM_KEY for each node, rounded up. So does a whole rollover. */
+export const bytesPerShare = 5500;
 
 /** Flags of `thsm provision` that divide this much storage among the streams. */
 export function sizeFlags(storage: number, kinds: readonly SizedStream[] = sizedStreams): string {

@@ -2,6 +2,10 @@
 import type { StreamInfo } from "@nats-io/jetstream";
 import type { Metric } from "../metrics/open-metrics.js";
 import { dayMs } from "../util/durations.js";
+import { streamNames } from "./subjects.js";
+
+/** Zones that were added together roll their keys together, once in this time. */
+export const keyCycleMs: number = 31 * dayMs;
 
 export interface StreamUsage {
   readonly bytes: number;
@@ -19,14 +23,15 @@ export function usageOf({ config, state }: Pick<StreamInfo, "config" | "state">)
 
 /**
  * Time until the stream is full, at its average growth rate since its oldest message. Undefined if it has no
- * limit, if it evicts, or if it has less than a day of data, which is too little to extrapolate from.
+ * limit, if it evicts, or if it has too little data to extrapolate from: a day, or for THSM_KEY a month.
  */
 export function lastsMs(
-  { bytes, maxBytes, since, evicts }: StreamUsage,
+  { stream, bytes, maxBytes, since, evicts }: StreamUsage & { readonly stream?: string },
   now: number,
 ): number | undefined {
   const ageMs = now - Date.parse(since);
-  if (evicts === true || maxBytes <= 0 || bytes <= 0 || !(ageMs >= dayMs)) return undefined;
+  const leastMs = stream === streamNames.keys ? keyCycleMs : dayMs;
+  if (evicts === true || maxBytes <= 0 || bytes <= 0 || !(ageMs >= leastMs)) return undefined;
   return Math.max(0, maxBytes - bytes) * (ageMs / bytes);
 }
 

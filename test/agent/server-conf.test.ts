@@ -120,6 +120,13 @@ describe("an agent's server.conf", () => {
 });
 
 describe("the growth of the streams", () => {
+  it("gives THSM_KEY alone the storage that is set aside for it", () => {
+    const sizes = limitsFor(2 ** 31);
+    expect(growthFor(2 ** 31 + 2 ** 30, (one) => sizes[one], 2 ** 30)).to.deep.equal([
+      ["keys", 2 ** 30],
+    ]);
+  });
+
   it("stays within the storage if one stream has more than its part, and then ends", () => {
     const sizes = { ...limitsFor(2 ** 30), keys: 3 * 2 ** 30 };
     for (const [kind, bytes] of growthFor(2 ** 33, (one) => sizes[one])) sizes[kind] = bytes;

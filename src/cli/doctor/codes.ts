@@ -133,7 +133,8 @@ export const doctorCodes = {
   STREAM_FILLS: {
     meaning:
       "A stream is at least 80 % full, or will be full within 14 days. A full stream can stop signing.",
-    advice: "Rotate the audit log or raise the limit: see docs/storage.md, “Stream capacity”.",
+    advice:
+      "Raise the limit, or rotate a stream other than THSM_KEY: see docs/storage.md, “Stream capacity”.",
   },
   NODE_AWAY: {
     meaning: "A node is not running, or sends no heartbeats.",

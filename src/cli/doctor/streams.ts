@@ -156,7 +156,9 @@ export function reportFull(run: DoctorRun, stream: string, text: string): void {
   // A rotation keeps all of THSM_KEY.
   const command =
     kind === "keys"
-      ? `${grow}    # on the admin workstation`
+      ? run.hasRoster
+        ? "thsm agent set --key-storage SIZE    # on each NATS server"
+        : `${grow}    # on the admin workstation`
       : `thsm audit rotate /archive/$(date +%F)    # as the auditor; or on the admin workstation: ${grow}`;
   run.report(
     "STREAM_FILLS",
@@ -182,7 +184,7 @@ function checkStream(run: DoctorRun, info: StreamInfo, servers: number): void {
     const text = `${name} has only ${replicas} of 3 replicas, so one NATS server's failure stops it: set num_replicas to 3`;
     reportAltered(run, name, text);
   }
-  const left = lastsMs({ bytes, maxBytes, since }, Date.now()) ?? Infinity;
+  const left = lastsMs({ stream: name, bytes, maxBytes, since }, Date.now()) ?? Infinity;
   if (maxBytes <= 0 || name === streamNames.deals || evicts(info.config)) return;
   if (bytes < alarmFraction * maxBytes && left > fullWarningMs) return;
   const days = left === Infinity ? "" : ` and will be full in ${Math.floor(left / dayMs)} days`;

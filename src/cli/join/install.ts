@@ -178,7 +178,7 @@ async function installServer(
   const held = existsSync(config) ? await readAgentConfig(config) : undefined;
   const conf = (await readIfPresent(join(dir, agentFiles.serverConf)))?.toString("utf8") ?? "";
   const { listen, monitorPort, syncAlways } = held ?? file.nats;
-  const { port, storage, whenFull, provisioner } = file.nats;
+  const { port, storage, keyStorage, whenFull, provisioner } = file.nats;
   try {
     await installAgent(dir, {
       name,
@@ -189,6 +189,7 @@ async function installServer(
       monitorPort,
       syncAlways: syncAlways || startsSyncing,
       storage,
+      keyStorage,
       whenFull,
       provisioner,
       tls: file.authorities.length > 0,

@@ -13,11 +13,20 @@ import { PermissionViolationError, RequestError, type MsgHdrs } from "nats";
 import type { OpenMember } from "../../members/member.js";
 import type { NodeHealthReport } from "../../streams/beats.js";
 import { evicts } from "../../streams/eviction.js";
-import { isClusterFault, parseFault, streamFaultsOf, type Fault } from "../../streams/faults.js";
+import {
+  enlargeKeys,
+  isClusterFault,
+  parseFault,
+  streamFaultsOf,
+  type Fault,
+} from "../../streams/faults.js";
 import { probeHeaders } from "../../streams/probe.js";
+import { StreamReader } from "../../streams/read.js";
 import { lastsMs } from "../../streams/stream-usage.js";
 import { nodeConsumer } from "../../streams/settings.js";
 import { keptStreams, sharesTo, streamNames, type KeptStream } from "../../streams/subjects.js";
+import { dayMs } from "../../util/durations.js";
+import { keysLastMs } from "./key-forecast.js";
 import type { StreamCopies } from "./health.js";
 import type { StatusFinding } from "./findings.js";
 import { withoutPlaceholder } from "./server-names.js";
@@ -31,11 +40,15 @@ const retryMs = 400;
 const flushMs = 1000;
 const nodeSubscriptions = 9;
 const nanosInMs = 1_000_000;
+/** Enough to order disks. */
+const keysWarningMs = 90 * dayMs;
 
 export interface StreamView {
   readonly stream: string;
   /** Absent for a client, and when nobody answers for the stream. */
   readonly info?: StreamInfo;
+  /** Only for THSM_KEY: the time until it reaches its reserve. */
+  readonly lastsMs?: number | undefined;
   readonly isLed: boolean;
   readonly isMissing: boolean;
 }
@@ -56,7 +69,15 @@ export async function lookAtStreams(
   const views = await Promise.all(
     Object.values(streamNames).map(async (stream): Promise<StreamView> => {
       try {
-        return { stream, info: await manager.streams.info(stream), isLed: true, isMissing: false };
+        const view = {
+          stream,
+          info: await manager.streams.info(stream),
+          isLed: true,
+          isMissing: false,
+        };
+        if (stream !== streamNames.keys) return view;
+        const forecast = keysLastMs(new StreamReader(member.connection), view.info, Date.now());
+        return { ...view, lastsMs: await forecast.catch(() => undefined) };
       } catch (error) {
         const isMissing =
           error instanceof JetStreamApiError && error.code === JetStreamApiCodes.StreamNotFound;
@@ -194,7 +215,7 @@ export function copiesOf(view: StreamView, faults: readonly Fault[]): StreamCopi
 
 /** `isEveryServerUp`: a server that does not even greet has its own warning. */
 export function findingsOfStreams(
-  { denied }: StreamsSeen,
+  { views, denied }: StreamsSeen,
   faults: readonly Fault[],
   isEveryServerUp: boolean,
 ): StatusFinding[] {
@@ -202,6 +223,11 @@ export function findingsOfStreams(
     ...denied.map((what): StatusFinding => {
       const text = `NATS does not permit this client to ${what}: run thsm doctor on the NATS servers, to restore its permissions in server.conf`;
       return { code: "permission-denied", text };
+    }),
+    // At 0, the nodes report the reserve.
+    ...views.flatMap(({ lastsMs: leftMs = 0 }): StatusFinding[] => {
+      const text = `THSM_KEY will refuse new keys in about ${Math.ceil(leftMs / dayMs)} days: ${enlargeKeys}`;
+      return leftMs > 0 && leftMs < keysWarningMs ? [{ code: "stream-filling", text }] : [];
     }),
     ...faults
       .filter(
@@ -211,12 +237,16 @@ export function findingsOfStreams(
   ];
 }
 
-export function statusOf({ config, state, cluster }: StreamInfo): StreamStatus {
+/** `forecastMs` replaces the estimate from the average growth. */
+export function statusOf(
+  { config, state, cluster }: StreamInfo,
+  forecastMs?: number,
+): StreamStatus {
   const away = cluster?.replicas?.flatMap(({ name, offline }) => (offline ? [name] : [])) ?? [];
   const { messages, bytes, first_ts: since } = state;
   const { name: stream, max_bytes: maxBytes } = config;
   const mode = evicts(config) ? { evicts: true } : {};
-  const lasts = lastsMs({ bytes, maxBytes, since, ...mode }, Date.now());
+  const lasts = forecastMs ?? lastsMs({ stream, bytes, maxBytes, since, ...mode }, Date.now());
   const lasting = lasts === undefined ? {} : { lastsMs: lasts };
   return { stream, messages, bytes, maxBytes, ...mode, ...lasting, away };
 }

@@ -75,7 +75,7 @@ describe("the reserve of THSM_KEY", function () {
     await failure(client.generateKey({ ...keyOptions, label: "second" }), "ERR_STREAM_FULL");
     await failure(client.refreshKeys({ keyIds: [key.keyId] }), "ERR_STREAM_FULL");
     const { text } = await cluster.thsm("key", "generate", "--label", "third");
-    expect(text).to.match(/thsm agent set --storage.*ERR_STREAM_FULL/);
+    expect(text).to.match(/thsm agent set --key-storage.*ERR_STREAM_FULL/);
     expect(await client.generateKey({ ...keyOptions, operationId })).to.include({
       keyId: key.keyId,
     });

@@ -1,0 +1,31 @@
+/** @module Sizes THSM_KEY of a new cluster for the expected number of zones. */
+import type { ClusterPlan } from "../deployment/cluster-plan.js";
+import { defaultMaxBytes } from "../deployment/nats-config.js";
+import { HsmError } from "../errors.js";
+import { bytesPerShare, limitsFor, reserve } from "../streams/settings.js";
+
+export const defaultZones = 100;
+const months = 60;
+const mebibyte = 1 << 20;
+
+/** Returns the settings, and a sentence on how long they last. @throws HsmError `ERR_INVALID_ARGUMENT` */
+export function sizeForZones(
+  { zones, storage }: { readonly zones?: number; readonly storage?: number },
+  nodes: number,
+): Pick<ClusterPlan, "natsBytes" | "keyStorage"> & { readonly forecast: string } {
+  const count = zones ?? defaultZones;
+  // Each zone starts with two keys, and rolls one of them every month.
+  const monthly = (count * nodes * bytesPerShare) / (1 - reserve);
+  const needed = Math.ceil((monthly * (2 + months)) / mebibyte) * mebibyte;
+  const natsBytes = storage ?? defaultMaxBytes + needed;
+  const fits = storage === undefined || 2 * needed <= storage;
+  if (!fits && zones !== undefined) {
+    const text = `${zones} zones need ${needed / mebibyte} MiB for THSM_KEY: specify a --storage of at least twice that`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
+  const usual = limitsFor(natsBytes).keys;
+  const bytes = fits ? Math.max(needed, usual) : usual;
+  const years = Math.max(0, bytes / monthly - 2) / 12;
+  const forecast = `THSM_KEY holds ${Math.floor(bytes / mebibyte)} MiB, which lasts ${count} zones with monthly rollovers about ${years.toFixed(1)} years. To enlarge it, run thsm agent set --key-storage.`;
+  return { natsBytes, ...(bytes > usual && { keyStorage: bytes }), forecast };
+}

@@ -1,0 +1,34 @@
+/** @module Forecasts when THSM_KEY reaches its reserve, from a few dozen of its entries. */
+import type { StreamInfo } from "@nats-io/jetstream";
+import type { StreamReader } from "../../streams/read.js";
+import { reserve } from "../../streams/settings.js";
+import { keyCycleMs } from "../../streams/stream-usage.js";
+import { allKeys, streamNames } from "../../streams/subjects.js";
+
+/**
+ * Takes the lower growth of the last two months, so that one bulk load or node replacement raises no alarm. Undefined
+ * if the stream did not grow in both.
+ */
+export async function keysLastMs(
+  reader: Pick<StreamReader, "nextEntry">,
+  { config, state }: Pick<StreamInfo, "config" | "state">,
+  nowMs: number,
+): Promise<number | undefined> {
+  const entriesBefore = async (ms: number): Promise<number> => {
+    let [low, high] = [0, Date.parse(state.first_ts) < ms ? state.last_seq : 0];
+    while (low < high) {
+      const middle = Math.ceil((low + high) / 2);
+      const entry = await reader.nextEntry(streamNames.keys, allKeys, middle);
+      if (entry && "message" in entry && Date.parse(entry.message.time) < ms) low = middle;
+      else high = middle - 1;
+    }
+    return low;
+  };
+  const [older, old] = await Promise.all([
+    entriesBefore(nowMs - 2 * keyCycleMs),
+    entriesBefore(nowMs - keyCycleMs),
+  ]);
+  const growth = (Math.min(old - older, state.last_seq - old) * state.bytes) / state.messages;
+  const room = Math.max(0, (1 - reserve) * config.max_bytes - state.bytes);
+  return growth > 0 && config.max_bytes > 0 ? (keyCycleMs * room) / growth : undefined;
+}
