@@ -18,6 +18,7 @@ import {
   type ShownRedeal,
   type ConsoleVerdict,
 } from "../identity/console.js";
+import { groupKeys } from "../util/key-groups.js";
 import { print, prompted, printMessage, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { bareFingerprint } from "./parse.js";
@@ -213,12 +214,9 @@ async function headOf(
 
 /** The requests that may come from one command. Only the fingerprint shows that they do. */
 function runsOf(redeals: readonly ShownRedeal[]): ShownRedeal[][] {
-  const runs = new Map<string, ShownRedeal[]>();
-  for (const one of redeals) {
-    const name = JSON.stringify([one.client, one.reason]);
-    runs.set(name, [...(runs.get(name) ?? []), one]);
-  }
-  return [...runs.values()];
+  return groupKeys(redeals, (one) => JSON.stringify([one.client, one.reason])).map(
+    ([, run]) => run,
+  );
 }
 
 function awaitingApproval(run: readonly ShownRedeal[], node: string): string[] {
@@ -246,10 +244,9 @@ function coveredBy(fingerprint: string, { node, redeals }: ConsoleState): string
 
 /** Requests that differ only in their keys are described together. */
 function changesOf(redeals: readonly ShownRedeal[]): ShownRedeal[][] {
-  const changes = new Map<string, ShownRedeal[]>();
-  for (const one of redeals) {
+  const changes = groupKeys(redeals, (one) => {
     const { client, reason, token, threshold, nextThreshold, holders, next, lost } = one;
-    const name = JSON.stringify([
+    return JSON.stringify([
       client,
       reason,
       token,
@@ -266,9 +263,8 @@ function changesOf(redeals: readonly ShownRedeal[]): ShownRedeal[][] {
       one.newcomers,
       one.avoidsResharing,
     ]);
-    changes.set(name, [...(changes.get(name) ?? []), one]);
-  }
-  return [...changes.values()];
+  });
+  return changes.map(([, change]) => change);
 }
 
 function describe(change: readonly ShownRedeal[]): string {
@@ -356,7 +352,8 @@ async function ask(
   } else {
     // Other administrators may have completed some requests while this one was typing.
     const now = await console.state();
-    const seen = now.redeals.filter(({ hash }) => asked.some((one) => one.hash === hash));
+    const shown = new Set(asked.map(({ hash }) => hash));
+    const seen = now.redeals.filter(({ hash }) => shown.has(hash));
     await decide(options, console, now, coveredBy(answer, { ...now, redeals: seen }), "approve");
   }
 }
@@ -369,7 +366,8 @@ async function decide(
   hashes: readonly string[],
   verdict: ConsoleVerdict,
 ): Promise<void> {
-  const unknown = hashes.find((hash) => redeals.every((one) => one.hash !== hash));
+  const [pending, named] = [new Set(redeals.map(({ hash }) => hash)), new Set(hashes)];
+  const unknown = hashes.find((hash) => !pending.has(hash));
   if (unknown !== undefined) {
     if (
       verdict === "reject" &&
@@ -381,21 +379,20 @@ async function decide(
       `node ${node} has no pending request ${unknown}: specify the full hash, as thsm node approve shows it`,
     );
   }
-  const chosen = redeals.filter(({ hash }) => hashes.includes(hash));
+  const chosen = redeals.filter(({ hash }) => named.has(hash));
   const avoiding = chosen.find(({ avoidsResharing }) => avoidsResharing === true);
   if (verdict === "approve" && avoiding !== undefined && options.allowDealer !== true) {
     const text = `nothing was approved: client ${avoiding.client} would obtain the whole key ${avoiding.key}, although the nodes could reshare it. If the requester intends that, specify --allow-dealer`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  const keys = chosen.map(({ key }) => key);
-  const twice = keys.find((key, index) => keys.indexOf(key) !== index);
+  const [twice] = groupKeys(chosen, ({ key }) => key).find(([, same]) => same.length > 1) ?? [];
   if (verdict === "approve" && twice !== undefined) {
     const text = `nothing was approved: two of these requests are for key ${twice}, and each would obtain it. Ask the requester which one is theirs`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   for (const hash of hashes) await console.submit(hash, verdict);
   const isTaken = async (): Promise<boolean> => {
-    const now = (await console.state()).redeals.filter(({ hash }) => hashes.includes(hash));
+    const now = (await console.state()).redeals.filter(({ hash }) => named.has(hash));
     return now.every(({ approved }) => verdict === "approve" && approved.includes(node));
   };
   const decision = verdict === "approve" ? "approved" : "rejected";

@@ -29,7 +29,7 @@ import { openFilePart } from "./parts.js";
 import { maxBytes } from "./saved-file.js";
 
 /** The maximum number of keys in a request. */
-const maxRestores = 1000;
+const maxRestores = 50_000;
 
 class RequestFile {
   @Equals(1) readonly version!: number;
@@ -68,14 +68,17 @@ export function requestText(
     readonly backup: Uint8Array;
   }[],
 ): string {
-  const asked = restores.map(({ key, message, backup }) => ({
-    key,
-    payload: Buffer.from(message.payload).toString("utf8"),
-    signature: message.signature,
-    backup: Buffer.from(backup).toString("utf8"),
-  }));
-  const text = `${JSON.stringify({ version: 1, type: "thsm-restore-request", restores: asked })}\n`;
-  if (asked.length <= maxRestores && Buffer.byteLength(text) <= maxBytes.request) return text;
+  const asked = restores.map(({ key, message, backup }) =>
+    JSON.stringify({
+      key,
+      payload: Buffer.from(message.payload).toString("utf8"),
+      signature: message.signature,
+      backup: Buffer.from(backup).toString("utf8"),
+    }),
+  );
+  const bytes = asked.reduce((sum, one) => sum + Buffer.byteLength(one) + 1, 100);
+  if (asked.length <= maxRestores && bytes <= maxBytes.request)
+    return `{"version":1,"type":"thsm-restore-request","restores":[${asked.join()}]}\n`;
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
     `a request holds at most ${maxRestores} backups and ${maxBytes.request >> 20} MiB: restore fewer keys at a time`,

@@ -4,12 +4,12 @@ import { normalizedText, readSmallFile } from "../util/small-file.js";
 
 type Kind = "key file" | "backup" | "answer" | "request";
 
-/** With 32 nodes and 16 custodians, a key takes under 300 kB in a backup or a request, and 3 kB in an answer. */
+/** With 32 nodes and 16 custodians, a key takes under 300 kB in a backup or a request, and 3 kB in an answer. A request must fit into a string. */
 export const maxBytes: Readonly<Record<Kind, number>> = {
   "key file": 1 << 20,
   backup: 1 << 20,
-  answer: 4 << 20,
-  request: 32 << 20,
+  answer: 160 << 20,
+  request: 480 << 20,
 };
 
 /**

@@ -79,12 +79,19 @@ describe("a false record by a client of another token", () => {
     };
     const restoreBeside = (publicKey: string, changes: object = {}): Promise<unknown> => {
       const dealing = { state: "active", requires: [] };
-      const active = { state: "active", proposal, keyId: names.key, dealing, ...changes };
+      const active = {
+        state: "active",
+        proposal,
+        keyId: names.key,
+        dealing,
+        backups: [],
+        ...changes,
+      };
       const keys = {
         catchUp: () => Promise.resolve(),
-        all: () => [active],
+        summaries: () => [active],
+        onChange: () => () => undefined,
         record: () => active,
-        withBackup: () => [],
         publicKey: () => publicKey,
       };
       const context = { bus: { keys }, cluster, client: "alice", check };

@@ -147,8 +147,9 @@ describe("a backup of envelopes", function () {
       requestText(Array.from({ length }, () => ({ key, message, backup: bytes })));
     const answer = await answerText(custodian, readRequest(Buffer.from(request(1))), 0);
     expect(bytes.length).to.be.below(maxBytes.backup);
-    expect(1000 * answer.length).to.be.below(maxBytes.answer);
-    expect(request(100).length).to.be.below(maxBytes.request);
-    await failure(() => request(150), "ERR_INVALID_ARGUMENT");
+    expect(50_000 * answer.length).to.be.below(maxBytes.answer);
+    expect(1500 * request(1).length).to.be.below(maxBytes.request);
+    const tooMany = Array.from({ length: 50_001 }, () => ({ key, message, backup: Buffer.of() }));
+    await failure(() => requestText(tooMany), "ERR_INVALID_ARGUMENT");
   });
 });

@@ -109,7 +109,7 @@ describe("files that people carry", function () {
       "ERR_INVALID_CONFIG",
     );
     expect(error.message).to.contain("longer than 1048576 bytes");
-    await failure(readSavedFile("/dev/zero", "request"), "ERR_INVALID_ARGUMENT");
+    await failure(readSavedFile("/dev/zero", "backup"), "ERR_INVALID_ARGUMENT");
   });
 
   const signature = (name: string, bytes: number) => ({

@@ -31,10 +31,12 @@ export async function newBackupWarnings(
 ): Promise<string[]> {
   const ofToken = async (token: string): Promise<string[]> => {
     const [keys, backups] = await Promise.all([client.keys(token), client.backups(token)]);
+    const current = backups.filter(({ state }) => state === "present");
+    const [wanted, byKey] = [new Set(keyIds), new Map(current.map((one) => [one.keyId, one]))];
     return keys
-      .filter(({ keyId }) => keyIds.includes(keyId))
+      .filter(({ keyId }) => wanted.has(keyId))
       .flatMap(({ keyId, label, mayBeStolen }) => {
-        const present = backups.find((one) => one.keyId === keyId && one.state === "present");
+        const present = byKey.get(keyId);
         if (present?.envelopes === undefined) return [];
         return backupMargin(label, present.envelopes.length, mayBeStolen).warning ?? [];
       });

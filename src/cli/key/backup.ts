@@ -5,7 +5,7 @@
  * @module
  */
 import type { Command } from "commander";
-import type { HsmClient, KeyInfo, RecordedBackup } from "../../client/index.js";
+import type { HsmClient, RecordedBackup } from "../../client/index.js";
 import { backupHash } from "../../custodians/backup.js";
 import {
   envelopeMismatch,
@@ -16,6 +16,7 @@ import {
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError } from "../../errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
+import { groupKeys } from "../../util/key-groups.js";
 import { oneLine } from "../../util/one-line.js";
 import { backupFiles } from "./backup-flags.js";
 import { backupMargin, type BackupMargin } from "./backup-margin.js";
@@ -77,8 +78,9 @@ damaged, forged or unknown, or should be deleted.`,
       const options = program.opts<GlobalOptions>();
       const files = await backupFiles(paths);
       await withClient(options, async (client) => {
-        const recorded = await backupsOf(client, token);
-        const found = await Promise.all(files.map((file) => classify(file, recorded)));
+        const recorded = new Map(groupKeys(await backupsOf(client, token), ({ hash }) => hash));
+        const found: Verdict[] = [];
+        for (const file of files) found.push(await classify(file, recorded));
         const verdicts = [...found, ...(await missing(client, token, found))];
         const lines = verdicts.map(({ state, file, text }) =>
           oneLine(
@@ -92,10 +94,10 @@ damaged, forged or unknown, or should be deleted.`,
     });
 }
 
-/** `recorded` lists each key's backups in the order in which they were recorded. */
+/** `recorded` lists the backups by hash, in the order in which they were recorded. */
 export async function classify(
   file: string,
-  recorded: readonly RecordedBackup[],
+  recorded: ReadonlyMap<string, readonly RecordedBackup[]>,
 ): Promise<Verdict> {
   let bytes: Buffer;
   try {
@@ -107,7 +109,7 @@ export async function classify(
   const hash = backupHash(bytes);
   const header = headOf(bytes);
   // Match the public key too, because any client can record this hash for a key of its own.
-  const same = recorded.filter((one) => one.hash === hash && one.publicKey === header?.publicKey);
+  const same = (recorded.get(hash) ?? []).filter((one) => one.publicKey === header?.publicKey);
   // Others can copy the hash only after the file's own dealing has recorded it.
   const own = same.find(({ keyId }) => keyId === header?.key);
   // A key that was restored with --as-new shares its backup with the original key. A joint dealing never shares one.
@@ -164,10 +166,9 @@ async function missing(
 ): Promise<Verdict[]> {
   const tokens = token === undefined ? client.tokens : [token];
   const keys = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
-  const isHere = ({ keyId }: KeyInfo): boolean =>
-    found.some(({ key, state }) => key === keyId && state === "good");
+  const here = new Set(found.flatMap(({ key, state }) => (state === "good" ? key : [])));
   return keys
-    .filter((key) => key.owner === undefined && !isHere(key))
+    .filter((key) => key.owner === undefined && !here.has(key.keyId))
     .map(({ keyId, label, backup }) => {
       const name = `key ${label} (${keyId.slice(0, 8)})`;
       return backup === undefined

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { isDeepStrictEqual } from "node:util";
 import type { Command } from "commander";
 import {
   oneLine,
@@ -20,6 +21,7 @@ import { HsmError } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { newBackupWarnings } from "./backup-margin.js";
+import { announceResume, KeyProgress, resumeOption } from "./many-keys.js";
 import {
   chooseKey,
   clusterFileOf,
@@ -43,6 +45,7 @@ export interface RedealFlags {
 
 interface KeyRedealFlags extends RedealFlags, BackupFlags {
   readonly all?: boolean;
+  readonly resume?: number;
   readonly dealer?: boolean;
   readonly dir?: string;
   readonly client: readonly string[];
@@ -78,6 +81,7 @@ export function addKeyRedeal(key: Command, program: Command): void {
       .description("give keys new shares, to change their nodes, threshold, clients or custodians")
       .argument("[keys...]", "the keys' labels, ids or id prefixes")
       .option("--all", "select all keys of this client's tokens; --token narrows this")
+      .addOption(resumeOption())
       .option(
         "--client <name>",
         "allow only this client to sign afterwards (repeatable)",
@@ -128,10 +132,34 @@ ${redealExitCodes}`,
         const nodes = flags.nodes ?? all;
         const clients = flags.client.length === 0 ? {} : { clients: [...new Set(flags.client)] };
         const terms = { nodes, repair: flags.repair, ...thresholdIn(flags), ...clients };
-        return keys.map(({ keyId }) => Object.assign({ keyId }, terms));
+        const due = keys.filter((one) => !isFinished(one, terms, flags));
+        announceResume(due.length, flags.resume);
+        return due.map(({ keyId }) => Object.assign({ keyId }, terms));
       };
       await redeal(program, flags, requestsOf, backup);
     });
+}
+
+/** Whether the run that is resumed has redealt the key. Its new shares alone could also come from a refresh. */
+export function isFinished(
+  key: KeyInfo,
+  { nodes, threshold = key.threshold, clients = key.policy.clients }: Omit<RedealWish, "keyId">,
+  {
+    resume = Infinity,
+    custodians,
+    dealer,
+  }: Pick<KeyRedealFlags, "resume" | "custodians" | "dealer">,
+): boolean {
+  const isNew = (time = ""): boolean => Date.parse(time) > resume;
+  return (
+    isNew(key.dealtAt) &&
+    isDeepStrictEqual(
+      [key.parties, key.threshold, key.policy.clients],
+      [nodes, threshold, clients],
+    ) &&
+    (custodians === undefined || isNew(key.backup?.time)) &&
+    (dealer !== true || key.exposures.some(({ time, isCertain }) => isCertain && isNew(time)))
+  );
 }
 
 export function addNodeReplace(node: Command, program: Command): void {
@@ -213,13 +241,13 @@ async function redeal(
   backup: Pick<RedealOptions, "backup"> = {},
 ): Promise<void> {
   const { dealer: usesDealer = false } = flags;
-  await showRedeal(program, async (client, run, reshared) => {
+  await showRedeal(program, async (client, run, progress, reshared) => {
     const requests = await requestsOf(client);
     if (requests.length === 0) throw new HsmError("ERR_UNKNOWN_KEY", "there are no keys to redeal");
     const { reason = "another choice of nodes", without, lost, wait } = flags;
-    const wanted = new Set(requests.map(({ keyId }) => keyId));
-    const keys = (await Promise.all(client.tokens.map((token) => client.keys(token)))).flat();
-    const chosen = keys.filter(({ keyId }) => wanted.has(keyId));
+    const all = (await Promise.all(client.tokens.map((token) => client.keys(token)))).flat();
+    const keys = new Map(all.map((key) => [key.keyId, key]));
+    const chosen = requests.flatMap(({ keyId }) => keys.get(keyId) ?? []);
     requireEffect(lost, chosen);
     const resharable = chosen.filter((one) => one.usesResharing === true);
     if (!usesDealer) for (const { keyId } of resharable) reshared.add(keyId);
@@ -227,7 +255,7 @@ async function redeal(
     const timeoutMs = wait * 60_000;
     const deferred: RedealResult[] = [];
     for (const request of requests) {
-      const key = keys.find(({ keyId }) => keyId === request.keyId);
+      const key = keys.get(request.keyId);
       const warning = key && spareWarning(key, request);
       if (warning !== undefined) printMessage(oneLine(warning));
       const failure =
@@ -237,8 +265,10 @@ async function redeal(
       const { keyId, epoch, threshold, parties: nodes } = key;
       deferred.push({ keyId, epoch, threshold, nodes, pending: [], unconfirmed: [], failure });
     }
+    const wishes = requests.filter(({ keyId }) => deferred.every((one) => one.keyId !== keyId));
+    progress.keys = wishes.length;
     const results = await client.redealKeys({
-      wishes: requests.filter(({ keyId }) => deferred.every((one) => one.keyId !== keyId)),
+      wishes,
       reason,
       without,
       lost,
@@ -294,14 +324,15 @@ export function resharingWarnings(
 }
 
 /**
- * Runs a redeal or restore, and displays its progress and results. Ctrl-C cancels it. `deal` adds the ids of the keys
- * that need no dealer to `reshared`.
+ * Runs a redeal or restore, and displays its progress and results. Ctrl-C cancels it. `deal` tells `progress` the
+ * number of keys, and adds the ids of those that need no dealer to `reshared`.
  */
 export async function showRedeal(
   program: Command,
   deal: (
     client: HsmClient,
     run: Pick<RedealOptions, "signal" | "onProgress" | "onFingerprint">,
+    progress: KeyProgress,
     reshared: Set<string>,
   ) => Promise<readonly RedealResult[]>,
 ): Promise<void> {
@@ -311,15 +342,17 @@ export async function showRedeal(
     let labels = await labelsOf(client);
     const nameOf = (keyId: string): string => labels.get(keyId) ?? keyId;
     const reshared = new Set<string>();
+    const progress = new KeyProgress();
     const run: Parameters<typeof deal>[1] = {
       signal: untilInterrupted(),
-      onProgress: (progress) =>
-        printMessage(
-          lines(describeProgress(progress, nameOf(progress.keyId), reshared.has(progress.keyId))),
+      onProgress: (one) =>
+        progress.show(
+          one.step,
+          lines(describeProgress(one, nameOf(one.keyId), reshared.has(one.keyId))),
         ),
       onFingerprint: printFingerprint,
     };
-    const results = await deal(client, run, reshared);
+    const results = await deal(client, run, progress, reshared);
     // A restore may have created new keys.
     labels = await labelsOf(client);
     print(

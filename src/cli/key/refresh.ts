@@ -19,11 +19,13 @@ import {
 } from "../context.js";
 import { parseList, integerBetween } from "../parse.js";
 import { dayMs } from "../../util/durations.js";
+import { announceResume, KeyProgress, resumeOption } from "./many-keys.js";
 import { describeReceipts, keysOf, labelsOf } from "./redeal.js";
 
 interface RefreshFlags {
   readonly all?: boolean;
   readonly olderThan?: number;
+  readonly resume?: number;
   readonly token?: string;
   readonly without: readonly string[];
 }
@@ -41,6 +43,7 @@ export function addKeyRefresh(key: Command, program: Command): void {
       "select only keys whose shares are older than this",
       integerBetween(1, 99_999),
     )
+    .addOption(resumeOption())
     .option("--token <name>", "select only keys of this token")
     .option("--without <client>", "do not wait for this client (repeatable)", parseList, [])
     .addHelpText(
@@ -75,7 +78,7 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not refreshed.`,
 
 async function refresh(program: Command, wanted: string[], flags: RefreshFlags): Promise<void> {
   const options = program.opts<GlobalOptions>();
-  const { all, token, without, olderThan = 0 } = flags;
+  const { all, token, without, olderThan = 0, resume } = flags;
   await withClient(options, async (client) => {
     await login(options, client);
     const known = all === true ? await keysOf(client, token) : [];
@@ -96,23 +99,27 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
         `imported RSA keys are refreshed only if you name them (docs/threat-model.md): ${labels}`,
       );
     }
+    const skipped = new Set([...others, ...imported]);
     const keys =
       all === true
-        ? known.filter((one) => !others.includes(one) && !imported.includes(one))
+        ? known.filter((one) => !skipped.has(one))
         : await Promise.all(wanted.map((one) => chooseKey(client, token, one)));
-    const due = keys.filter(({ dealtAt }) => Date.parse(dealtAt) <= Date.now() - olderThan * dayMs);
+    const latestMs = Math.min(resume ?? Infinity, Date.now() - olderThan * dayMs);
+    const due = keys.filter(({ dealtAt }) => Date.parse(dealtAt) <= latestMs);
     if (due.length === 0) {
       print(options, [], "no key is due for a refresh");
       return;
     }
     const labels = await labelsOf(client);
     const nameOf = (keyId: string): string => labels.get(keyId) ?? keyId;
+    announceResume(due.length, resume);
+    const overall = new KeyProgress(due.length);
     const results = await client.refreshKeys({
       keyIds: due.map(({ keyId }) => keyId),
       without,
       signal: untilInterrupted(),
       onProgress: (progress) =>
-        printMessage(oneLine(describeProgress(progress, nameOf(progress.keyId)))),
+        overall.show(progress.step, oneLine(describeProgress(progress, nameOf(progress.keyId)))),
     });
     const lines = results.map((one) => oneLine(describeResult(one, nameOf(one.keyId))));
     print(options, results, lines.join("\n"));

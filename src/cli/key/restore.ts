@@ -15,6 +15,7 @@ import { HsmError } from "../../errors.js";
 import { backupFiles } from "./backup-flags.js";
 import { configFile, printMessage, warnOfUnusedFlag, type GlobalOptions } from "../context.js";
 import { parseList, parseNames, parseZone } from "../parse.js";
+import type { KeyProgress } from "./many-keys.js";
 import { showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
 import { describeRequest } from "../restore-request.js";
 
@@ -116,16 +117,24 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
       if (backups.length === 0)
         throw new HsmError("ERR_INVALID_ARGUMENT", "no backup files (*.backup) were found");
       // Restore a destroyed key only if its file is named, because a directory may hold unwanted backups.
-      const revived = flags.asNew === true ? backups.filter((file) => paths.includes(file)) : [];
+      const named = new Set(paths);
+      const revived = flags.asNew === true ? backups.filter((file) => named.has(file)) : [];
       // A lock is permanent, and a directory may also hold the backups of ZSKs.
-      if (flags.locked === true && backups.some((file) => !paths.includes(file)))
+      if (flags.locked === true && backups.some((file) => !named.has(file)))
         throw new HsmError(
           "ERR_INVALID_ARGUMENT",
           "with --locked, specify the backup files of the KSKs, not a directory",
         );
       const selection = await selectionOf(program.opts<GlobalOptions>(), flags);
-      const request = { ...restoreOptionsOf(flags), ...selection, backups, revived };
-      await showRedeal(program, (client, run) => client.restoreKeys({ ...request, ...run }));
+      await showRedeal(program, (client, run, progress) =>
+        client.restoreKeys({
+          ...restoreOptionsOf(flags, progress),
+          ...selection,
+          backups,
+          revived,
+          ...run,
+        }),
+      );
     });
 }
 
@@ -142,7 +151,10 @@ async function selectionOf(
   };
 }
 
-function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> {
+function restoreOptionsOf(
+  flags: RestoreFlags,
+  progress: KeyProgress,
+): Omit<RestoreOptions, "backups"> {
   const { exchange, nodes, threshold, lost, without, wait, token, client: clients, zone } = flags;
   const { rehearse: isRehearsal = false, asNew = false, locked = false } = flags;
   const { reason = isRehearsal ? "a rehearsal" : "too many nodes are lost" } = flags;
@@ -161,7 +173,9 @@ function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> 
     ...(token === undefined ? {} : { token }),
     ...(clients === undefined ? {} : { clients }),
     onRequest: ({ file, content, fingerprint }) => {
-      printMessage(describeRequest(readRequest(content), zone));
+      const request = readRequest(content);
+      progress.keys = request.restores.length;
+      printMessage(describeRequest(request, zone));
       requestText = `request for the custodians: ${file}\n  fingerprint ${fingerprint}`;
       printMessage(requestText);
     },

@@ -1,15 +1,43 @@
-/** @module Keeps new keys and refreshes out of the reserve of THSM_KEY. A client may not ask NATS, so it asks the nodes. */
+/** @module Checks for room in THSM_KEY, and keeps new keys and refreshes out of its reserve. */
 import { HsmError } from "../../errors.js";
-import { reserveFault } from "../../streams/faults.js";
+import { enlargeKeys, reserveFault } from "../../streams/faults.js";
 import { reportsOf } from "../../streams/heartbeats.js";
-import { statusProbeSubject } from "../../streams/subjects.js";
+import { bytesPerShare, reserve } from "../../streams/settings.js";
+import { statusProbeSubject, streamNames } from "../../streams/subjects.js";
 import type { Bus } from "../bus.js";
 import { clusterFaultsOf } from "../status/streams.js";
 import { awaitHeartbeats } from "./waiting.js";
 
 const answerMs = 1000;
+/** The part that even moves leave free, for destructions and rosters. */
+const lastResort = 0.01;
 
-/** Returns the refusal, if most of the reporting nodes agree on it. @throws HsmError `ERR_ABORTED` */
+/**
+ * Returns the refusal of a change to several keys that would not fit. Only agents permit a client to read the usage.
+ * If it is unknown, the change proceeds.
+ */
+export async function roomRefusal(
+  { cluster, reader }: Pick<Bus, "cluster" | "reader">,
+  keys: number,
+  mayUseReserve: boolean = true,
+): Promise<HsmError | undefined> {
+  if (keys < 2 || cluster.roster === undefined) return undefined;
+  const state = await reader.state(streamNames.keys).catch(() => undefined);
+  const { bytes = 0, maxBytes = 0 } = state?.usage ?? {};
+  const needed = keys * cluster.parties.length * bytesPerShare;
+  const least = (bytes + needed) / (1 - (mayUseReserve ? lastResort : reserve));
+  if (maxBytes <= 0 || least <= maxBytes) return undefined;
+  const text = `${keys} keys need about ${Math.ceil(needed / 2 ** 20)} MiB of THSM_KEY, which must therefore hold at least ${Math.ceil(least / 2 ** 20)}MiB: ${enlargeKeys}`;
+  return new HsmError("ERR_STREAM_FULL", text);
+}
+
+/** @throws HsmError the result of `roomRefusal` */
+export async function requireRoom(...change: Parameters<typeof roomRefusal>): Promise<void> {
+  const refusal = await roomRefusal(...change);
+  if (refusal !== undefined) throw refusal;
+}
+
+/** Returns the refusal of a new key or a refresh, if most of the reporting nodes agree on it. @throws HsmError `ERR_ABORTED` */
 export async function reserveRefusal(
   { connection, health }: Pick<Bus, "connection" | "health">,
   signal: AbortSignal,

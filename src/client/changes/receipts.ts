@@ -6,7 +6,7 @@ import type { KeyRecord } from "../../keys/key-record.js";
 import { unconfirmedNodes } from "../../keys/settlement.js";
 import type { OpenReceipts } from "../api.js";
 import type { Bus } from "../bus.js";
-import { waitFor } from "./waiting.js";
+import { waitForEach } from "./waiting.js";
 
 /**
  * Nodes erase as soon as all holders have confirmed their new shares and the old ones are no longer requested.
@@ -60,7 +60,7 @@ export async function awaitReceipts<
     );
   };
   try {
-    await waitFor(bus, () => !results.some(isOpen), signal, AbortSignal.timeout(longestMs));
+    await waitForEach(bus, results, (one) => !isOpen(one), signal, longestMs);
   } catch (error) {
     // The new shares are already active, so a cancellation ends only the wait.
     if (!signal.aborted) throw error;

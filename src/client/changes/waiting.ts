@@ -30,6 +30,22 @@ export async function waitFor(
   }
 }
 
+/** Waits until `isDone` has held for each item. An event costs one test, however many items remain. @throws as `waitFor` */
+export function waitForEach<T>(
+  bus: Pick<Bus, "keys">,
+  items: readonly T[],
+  isDone: (item: T) => boolean,
+  signal: AbortSignal,
+  limitMs: number,
+): Promise<void> {
+  const rest = [...items];
+  const isEmpty = (): boolean => {
+    for (let last = rest.at(-1); last !== undefined && isDone(last); last = rest.at(-1)) rest.pop();
+    return rest.length === 0;
+  };
+  return waitFor(bus, isEmpty, signal, AbortSignal.timeout(limitMs));
+}
+
 /** For conditions that no event announces. @throws HsmError `ERR_ABORTED` */
 export async function pause(ms: number, signal: AbortSignal): Promise<void> {
   await delay(ms, undefined, { signal }).catch(() => Promise.reject(cancelledError()));

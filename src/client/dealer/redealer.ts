@@ -1,13 +1,31 @@
 /**
- * @module Controls a dealer process that reconstructs and redeals keys. While approvals are pending, one such
- * process holds only the one-time keys of all requests.
+ * @module Controls a dealer process that reconstructs and redeals keys. While approvals are pending, such
+ * processes hold only the one-time keys of the requests.
  */
 import { HsmError } from "../../errors.js";
 import type { PublicRecord } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { ReleasedPart } from "../../custodians/restore-request.js";
+import { laneOf } from "../changes/bulk.js";
 import type { ToDealer } from "./protocol.js";
 import { DealingProcess } from "./dealing-process.js";
+
+/** One process for each lane, because a process deals one key at a time. */
+export class Redealers {
+  readonly #started: Redealer[] = [];
+
+  of(keyId: string): Redealer {
+    return (this.#started[laneOf(keyId)] ??= new Redealer());
+  }
+
+  get areAlive(): boolean {
+    return this.#started.every(({ isAlive }) => isAlive);
+  }
+
+  end(): void {
+    this.#started.forEach((one) => one.end());
+  }
+}
 
 export class Redealer extends DealingProcess {
   /**

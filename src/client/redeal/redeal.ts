@@ -1,18 +1,20 @@
 /** @module Redeals keys: the holders' administrators approve, and the holders reshare or release their shares to a dealer. */
-import { HsmError } from "../../errors.js";
+import { HsmError, reasonOf } from "../../errors.js";
 import { fingerprintsOf } from "../../identity/approvals.js";
 import { presentBackup } from "../../keys/backups.js";
 import type { SealedShare } from "../../streams/deals.js";
 import { listenForShares } from "../../streams/share-channel.js";
-import type { RedealOptions, RedealResult } from "../api.js";
+import type { RedealOptions, RedealResult, RedealWish } from "../api.js";
 import { custodianSetOf, requireBackup } from "../changes/backup.js";
+import { inBatches } from "../changes/bulk.js";
 import { activeRecord, type ChangeContext } from "../changes/driver.js";
+import { requireRoom } from "../changes/key-reserve.js";
 import { awaitReceipts } from "../changes/receipts.js";
 import { lossWarning } from "../status/key-loss.js";
-import { guardViolationOf, planRedeal } from "./plan.js";
+import { guardViolationOf, planRedeal, type RedealPlan } from "./plan.js";
 import { ReleasedShares } from "./released-shares.js";
 import { approvingHolders, reshare } from "./reshare.js";
-import { RedealRun, type KeySource, type OpenRedeal } from "./run.js";
+import { RedealRun, resultOf, type KeySource, type OpenRedeal } from "./run.js";
 
 /** `enrollmentMs` is how long nodes have to accept their new shares. */
 type Options = RedealOptions & { readonly enrollmentMs: number };
@@ -27,25 +29,38 @@ export async function redealKeys(
   const { wishes: requests, lost = [], backup, usesDealer = false } = options;
   if (backup !== undefined) await requireBackup(backup);
   const custodians = backup && custodianSetOf(backup);
-  const plans = requests.map((request) =>
-    planRedeal(cluster, activeRecord(bus, request.keyId), request, {
-      lost,
-      custodians,
-      usesDealer,
-    }),
-  );
-  for (const plan of plans) {
+  const planOf = (wish: RedealWish): RedealPlan => {
+    const terms = { lost, custodians, usesDealer };
+    const plan = planRedeal(cluster, activeRecord(bus, wish.keyId), wish, terms);
     const violation = guardViolationOf(cluster, plan);
-    if (violation !== undefined)
-      throw new HsmError("ERR_REFUSED_BY_POLICY", `key ${plan.record.label}: ${violation}`);
-    const { record, threshold, nodes } = plan;
+    if (violation === undefined) return plan;
+    throw new HsmError("ERR_REFUSED_BY_POLICY", `key ${plan.record.label}: ${violation}`);
+  };
+  for (const wish of requests) {
+    // One key of many may have been destroyed since the caller listed them.
+    if (requests.length > 1 && bus.keys.record(wish.keyId)?.state === "destroyed") continue;
+    const { record, threshold, nodes } = planOf(wish);
     const { algorithm, scheme } = record.proposal;
     const key = { label: record.label, algorithm, scheme, threshold };
     const warning = lossWarning(cluster, key, nodes.length);
     if (warning && !backup && !presentBackup(record)) options.onWarning?.(warning);
   }
-  const run = new RedealRun(context, options, signal);
-  const results = await run.execute(plans, () => new Holders(run, options));
+  await requireRoom(bus, requests.length);
+  // Administrators approve only what their consoles show, so each batch has its own fingerprint.
+  const runBatch = async (wishes: readonly RedealWish[]): Promise<RedealResult[]> => {
+    const [plans, refused]: [RedealPlan[], RedealResult[]] = [[], []];
+    for (const wish of wishes) {
+      try {
+        plans.push(planOf(wish));
+      } catch (error) {
+        // The key has changed since the check above.
+        refused.push(resultOf(bus, wish.keyId, reasonOf(error)));
+      }
+    }
+    const run = new RedealRun(context, options, signal);
+    return [...(await run.execute(plans, () => new Holders(run, options))), ...refused];
+  };
+  const results = await inBatches(requests, runBatch, (one, why) => resultOf(bus, one.keyId, why));
   return await awaitReceipts(bus, results, signal);
 }
 
@@ -124,11 +139,12 @@ class Holders implements KeySource {
   }
 
   #sharesOf(redeal: OpenRedeal): ReleasedShares {
-    const { context, signal, relay } = this.#run;
+    const { context, signal, relays } = this.#run;
     const { keys, log } = context.bus;
     const [key, { record }] = [redeal.record.keyId, keys.key(redeal.record)];
     const shares =
-      this.#shares.get(redeal) ?? new ReleasedShares({ key, record, relay, log, signal });
+      this.#shares.get(redeal) ??
+      new ReleasedShares({ key, record, relay: relays.of(key), log, signal });
     this.#shares.set(redeal, shares);
     return shares;
   }

@@ -1,6 +1,6 @@
 /**
- * @module Runs the redeal requests of one command. It publishes them together, so that people approve them together, and
- * deals each key as soon as its `KeySource` is ready.
+ * @module Runs the redeal requests of one command. It signs them together, so that people approve them together, publishes
+ * them in batches, and deals each key as soon as its `KeySource` is ready.
  */
 import { describeError, HsmError } from "../../errors.js";
 import { proposedNumbers } from "../../keys/group-key.js";
@@ -8,6 +8,8 @@ import { redealsOf } from "../../keys/key-record.js";
 import { maxRedealLifetimeMs } from "../../keys/redeal.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import type { BackupWish, RedealOptions, RedealProgress, RedealResult } from "../api.js";
+import type { Bus } from "../bus.js";
+import { inBatches, inLanes } from "../changes/bulk.js";
 import {
   ChangeDriver,
   otherClients,
@@ -17,19 +19,22 @@ import {
 import { dealingMs, sharesFromDealer } from "../changes/share-delivery.js";
 import { namesOf, withoutRepeats } from "../changes/progress.js";
 import { openReceipts } from "../changes/receipts.js";
-import { waitFor } from "../changes/waiting.js";
+import { pause, waitFor, waitForEach } from "../changes/waiting.js";
 import { timerMs } from "../deadline.js";
-import { Redealer } from "../dealer/redealer.js";
-import { publishKeyEvent } from "../keys/decisions.js";
+import { Redealers, type Redealer } from "../dealer/redealer.js";
+import { signKeyEvent } from "../keys/decisions.js";
 import { requestBody, type RedealPlan } from "./plan.js";
 
 export type RunOptions = Omit<RedealOptions, "wishes">;
 
-/** A published request. */
-export type OpenRedeal<Plan extends RedealPlan = RedealPlan> = Plan & {
+export type SignedRedeal<Plan extends RedealPlan = RedealPlan> = Plan & {
   readonly message: SignedMessage;
   /** Undefined in a resharing. */
   readonly sealingKey: string | undefined;
+};
+
+/** A published request. */
+export type OpenRedeal<Plan extends RedealPlan = RedealPlan> = SignedRedeal<Plan> & {
   readonly driver: ChangeDriver<"redeal">;
   readonly report: (step: RedealProgress["step"], nodes: readonly string[], total: number) => void;
 };
@@ -40,8 +45,8 @@ export interface KeySource<Plan extends RedealPlan = RedealPlan> {
   readonly pollMs?: number;
   /** A request that has ended is still completed. */
   readonly outlivesRequest?: boolean;
-  /** Called once, when all requests are published. */
-  ask(): Promise<void>;
+  /** Called once with all requests, when the first batch is published. */
+  ask(requests: readonly SignedRedeal<Plan>[]): Promise<void>;
   collect?(): Promise<void>;
   /** The reason to give if the time is up now. Undefined if the request can be completed. */
   reasonNotReady(redeal: OpenRedeal<Plan>): string | undefined | Promise<string | undefined>;
@@ -55,25 +60,23 @@ export interface KeySource<Plan extends RedealPlan = RedealPlan> {
 export const defaultApprovalMs = 3_600_000;
 /** A running member acknowledges a request within a second or two. */
 const acknowledgeMs = 20_000;
+/** What each further key adds to the time for acknowledgements, to the life of the requests, and to the pause between rounds. */
+const perKeyMs = { acknowledge: 100, life: 3000, pause: 1 };
 
 export class RedealRun<Plan extends RedealPlan = RedealPlan> {
   readonly context: ChangeContext;
   readonly signal: AbortSignal;
   /** By the hash of the request. */
   readonly open: Map<string, OpenRedeal<Plan>> = new Map();
+  /** The processes that hold the one-time keys of the requests. Resharings start none. */
+  readonly relays: Redealers = new Redealers();
   readonly #options: RunOptions;
-  #relay: Redealer | undefined;
   #woken = new AbortController();
 
   constructor(context: ChangeContext, options: RunOptions, signal: AbortSignal) {
     this.context = context;
     this.signal = signal;
     this.#options = options;
-  }
-
-  /** The process that holds the one-time keys of the requests. Resharings never start it. */
-  get relay(): Redealer {
-    return (this.#relay ??= new Redealer());
   }
 
   /** @throws HsmError as `HsmClient.redealKeys` */
@@ -84,31 +87,33 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     const endsMs = performance.now() + timeoutMs;
-    let source: KeySource<Plan> | undefined;
+    const { bus } = this.context;
+    const source = sourceOf();
     try {
-      source = sourceOf();
-      for (const plan of plans) await this.#request(plan, timeoutMs);
-      await this.context.bus.keys.catchUp();
-      await source.ask();
-      const results: RedealResult[] = [];
-      while (this.open.size > 0) {
-        const [{ driver, record }, failure] = await this.#finishNext(source, endsMs);
-        this.open.delete(driver.hash);
-        const { keyId, dealing } = this.context.bus.keys.record(record.keyId) ?? record;
-        const { epoch, threshold, parties: nodes } = dealing;
-        const result = { keyId, epoch, threshold, nodes, ...openReceipts(this.context.bus, keyId) };
-        results.push(failure === undefined ? result : { ...result, failure });
-      }
-      return results;
+      const lifeMs = Math.min(maxRedealLifetimeMs, timeoutMs + (plans.length - 1) * perKeyMs.life);
+      const requests: SignedRedeal<Plan>[] = [];
+      for (const plan of plans) requests.push(await this.#sign(plan, lifeMs));
+      const runBatch = async (batch: readonly SignedRedeal<Plan>[]): Promise<RedealResult[]> => {
+        for (const request of batch) await this.#publish(request);
+        await bus.keys.catchUp();
+        if (batch[0] === requests[0]) await source.ask(requests);
+        const failures = await this.#finishAll(source, endsMs);
+        return batch.map(({ record, message }) =>
+          resultOf(bus, record.keyId, failures.get(message.hash)),
+        );
+      };
+      return await inBatches(requests, runBatch, (one, why) =>
+        resultOf(bus, one.record.keyId, why),
+      );
     } catch (cause) {
       // Otherwise nodes would go on releasing their shares for these requests.
       const reason = describeError(cause);
       await Promise.all([...this.open.values()].map(({ driver }) => driver.cancel(reason)));
       throw cause;
     } finally {
-      // Ending the process destroys the keys that it has reconstructed.
-      this.#relay?.end();
-      await source?.close();
+      // Ending the processes destroys the keys that they have reconstructed.
+      this.relays.end();
+      await source.close();
     }
   }
 
@@ -122,20 +127,23 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
    * @throws HsmError `ERR_CONFLICT`, naming the members that did not respond
    */
   async requireAcknowledgements(): Promise<void> {
-    const silent = (): string[] =>
-      [...this.open.values()].flatMap(({ driver, nodes, holders, record }) =>
-        [...holders, ...nodes, ...otherClients(this.context, record, this.#options.without)].filter(
-          // Nobody acknowledges a request that has ended, and its own reason is more useful.
-          (name) => driver.change?.end === undefined && driver.change?.seen.has(name) !== true,
-        ),
-      );
-    const late = AbortSignal.timeout(acknowledgeMs);
-    await waitFor(this.context.bus, () => silent().length === 0, this.signal, late);
-    const names = [...new Set(silent())].toSorted();
+    const silent = (redeal: OpenRedeal): string[] => {
+      const { driver, nodes, holders, record } = redeal;
+      // Nobody acknowledges a request that has ended, and its own reason is more useful.
+      if (this.#endOf(redeal) !== undefined) return [];
+      const clients = otherClients(this.context, record, this.#options.without);
+      const { seen } = driver.change ?? {};
+      return [...holders, ...nodes, ...clients].filter((name) => seen?.has(name) !== true);
+    };
+    const open = [...this.open.values()];
+    const limitMs = acknowledgeMs + (open.length - 1) * perKeyMs.acknowledge;
+    const isKnown = (redeal: OpenRedeal): boolean => silent(redeal).length === 0;
+    await waitForEach(this.context.bus, open, isKnown, this.signal, limitMs);
+    const names = [...new Set(open.flatMap(silent))].toSorted();
     if (names.length === 0) return;
     throw new HsmError(
       "ERR_CONFLICT",
-      `no response from ${names.join(", ")} within ${acknowledgeMs / 1000} s. Each must run this version with the current cluster.toml, and a client ` +
+      `no response from ${names.join(", ")} within ${Math.round(limitMs / 1000)} s. Each must run this version with the current cluster.toml, and a client ` +
         "needs a logged-in application. Use --lost for a node that is permanently gone, or --without to skip a client",
     );
   }
@@ -162,18 +170,25 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
     return failure?.reason;
   }
 
-  async #request(plan: Plan, timeoutMs: number): Promise<void> {
-    const { bus, client } = this.context;
+  async #sign(plan: Plan, lifeMs: number): Promise<SignedRedeal<Plan>> {
+    const { bus, cluster, client } = this.context;
     const { keyId } = plan.record;
+    const sealingKey =
+      plan.isResharing === true
+        ? undefined
+        : await this.relays.of(keyId).listen(keyId, this.signal);
+    const terms = { ...plan, keyId, base: plan.record.dealing.hash, sealingKey };
+    const body = requestBody(cluster, client, terms, this.#options.reason, lifeMs);
+    return { ...plan, sealingKey, message: signKeyEvent(bus, keyId, body) };
+  }
+
+  async #publish(plan: SignedRedeal<Plan>): Promise<void> {
+    const [{ keyId }, { hash }] = [plan.record, plan.message];
+    this.signal.throwIfAborted();
     // The process behind an earlier request of this client has presumably died.
     for (const earlier of this.#requestsOfClient(keyId))
       await earlier.cancel("a newer request replaced it");
-    const sealingKey =
-      plan.isResharing === true ? undefined : await this.relay.listen(keyId, this.signal);
-    const terms = { ...plan, keyId, base: plan.record.dealing.hash, sealingKey };
-    const body = requestBody(this.context.cluster, client, terms, this.#options.reason, timeoutMs);
-    const message = await publishKeyEvent(bus, keyId, body);
-    const { hash } = message;
+    await this.context.bus.publisher.publish(plan.message);
     const onProgress = withoutRepeats(this.#options.onProgress);
     const report: OpenRedeal["report"] = (step, nodes, total) => {
       if (nodes.length === 0 && (step === "approved" || step === "accepted")) return;
@@ -181,52 +196,62 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
       onProgress({ keyId, hash, step, nodes, total, open });
     };
     const driver = new ChangeDriver(this.context, "redeal", keyId, hash, this.signal);
-    this.open.set(hash, { ...plan, message, sealingKey, driver, report });
+    this.open.set(hash, { ...plan, driver, report });
     report("proposed", [], plan.needed);
   }
 
-  /** Waits until a request has been completed or has failed. Returns it, with the reason for a failure. */
-  async #finishNext(
-    source: KeySource<Plan>,
-    endsMs: number,
-  ): Promise<[OpenRedeal<Plan>, string | undefined]> {
+  /** Goes through the open requests until none is left. Returns the reasons for failures, by hash. */
+  async #finishAll(source: KeySource<Plan>, endsMs: number): Promise<Map<string, string>> {
     const { bus } = this.context;
-    for (;;) {
-      const { revision } = bus.keys;
+    const failures = new Map<string, string>();
+    const advance = async (redeal: OpenRedeal<Plan>): Promise<void> => {
+      await this.#requireNoImpostor(redeal);
+      let failure = source.outlivesRequest === true ? undefined : this.#endOf(redeal);
+      const missing = failure ?? (await source.reasonNotReady(redeal));
+      if (missing === undefined) failure = await source.complete(redeal);
+      else if (failure === undefined) {
+        if (performance.now() < endsMs) return;
+        await redeal.driver.cancel((failure = missing));
+      }
+      this.open.delete(redeal.driver.hash);
+      if (failure !== undefined) failures.set(redeal.driver.hash, failure);
+    };
+    while (this.open.size > 0) {
+      const [{ revision }, open] = [bus.keys, [...this.open.values()]];
       this.#woken = new AbortController();
       await source.collect?.();
-      await this.#requireNoImpostor();
-      for (const redeal of this.open.values()) {
-        const end = redeal.driver.change?.end;
-        if (end !== undefined && source.outlivesRequest !== true) return [redeal, end];
-        const missing = await source.reasonNotReady(redeal);
-        if (missing === undefined) return [redeal, await source.complete(redeal)];
-        if (performance.now() < endsMs) continue;
-        await redeal.driver.cancel(missing);
-        return [redeal, missing];
-      }
+      for (const redeal of open) await this.#requireNoImpostor(redeal);
+      await inLanes(open, ({ driver }) => driver.keyId, advance);
+      if (this.open.size < open.length) continue;
       source.onWait?.();
       const waitMs = Math.min(source.pollMs ?? Infinity, Math.ceil(endsMs - performance.now()));
       const limits = [this.#woken.signal, AbortSignal.timeout(timerMs(waitMs))];
       await waitFor(bus, () => bus.keys.revision !== revision, this.signal, ...limits);
+      // Otherwise each event would cost a look at every request.
+      await pause(open.length * perKeyMs.pause, this.signal);
     }
+    return failures;
+  }
+
+  /** A request for a key that was destroyed just before leaves no record. */
+  #endOf({ driver }: OpenRedeal): string | undefined {
+    const { state } = this.context.bus.keys.record(driver.keyId) ?? {};
+    return driver.change?.end ?? (state === "active" ? undefined : `the key is ${state}`);
   }
 
   /**
    * Another process of this client ends this run's request before it publishes its own.
-   * @throws HsmError `ERR_CONFLICT` if a second request in this client's name is open beside one of this run
+   * @throws HsmError `ERR_CONFLICT` if a second request in this client's name is open beside this one
    */
-  async #requireNoImpostor(): Promise<void> {
+  async #requireNoImpostor({ driver }: OpenRedeal): Promise<void> {
     const { client } = this.context;
-    for (const { driver } of this.open.values()) {
-      const other = this.#requestsOfClient(driver.keyId).find(({ hash }) => hash !== driver.hash);
-      // The other process may have displaced this run's request with many of its own.
-      if (other === undefined || driver.change?.end !== undefined) continue;
-      const text = `another process has requested a redeal of key ${driver.keyId} as client ${client}`;
-      await other.cancel(text);
-      const advice = `If that was not you, the client is compromised: retire it with thsm cluster change --retire ${client}`;
-      throw new HsmError("ERR_CONFLICT", `${text}, so the redeal was cancelled. ${advice}`);
-    }
+    const other = this.#requestsOfClient(driver.keyId).find(({ hash }) => hash !== driver.hash);
+    // The other process may have displaced this run's request with many of its own.
+    if (other === undefined || driver.change?.end !== undefined) return;
+    const text = `another process has requested a redeal of key ${driver.keyId} as client ${client}`;
+    await other.cancel(text);
+    const advice = `If that was not you, the client is compromised: retire it with thsm cluster change --retire ${client}`;
+    throw new HsmError("ERR_CONFLICT", `${text}, so the redeal was cancelled. ${advice}`);
   }
 
   /** The key's open requests in this client's name. */
@@ -236,6 +261,12 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
       .filter(({ request, end }) => request.client === this.context.client && end === undefined)
       .map(({ hash }) => new ChangeDriver(this.context, "redeal", keyId, hash, this.signal));
   }
+}
+
+export function resultOf(bus: Bus, keyId: string, failure: string | undefined): RedealResult {
+  const { epoch = 0, threshold = 0, parties: nodes = [] } = bus.keys.record(keyId)?.dealing ?? {};
+  const result = { keyId, epoch, threshold, nodes, ...openReceipts(bus, keyId) };
+  return failure === undefined ? result : { ...result, failure };
 }
 
 export function stepReporter({

@@ -2,7 +2,7 @@
  * @module Refreshes keys: the holders deal sub-shares to each other. The client computes the next public record from their
  * commitments, but learns no secret.
  */
-import { describeError } from "../../errors.js";
+import { describeError, type HsmError } from "../../errors.js";
 import { needsResharing, type DealingRecord } from "../../keys/dealing.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { usesResharing } from "../../keys/resharing.js";
@@ -19,9 +19,10 @@ import {
   type Failure,
   type ShareSource,
 } from "../changes/driver.js";
+import { inLanes } from "../changes/bulk.js";
 import { Disputes } from "../changes/disputes.js";
 import { dealJointly, type JointOrder } from "../changes/joint.js";
-import { reserveRefusal } from "../changes/key-reserve.js";
+import { requireRoom, reserveRefusal } from "../changes/key-reserve.js";
 import { namesOf, withoutRepeats } from "../changes/progress.js";
 import { awaitReceipts } from "../changes/receipts.js";
 import { awaitHeartbeats } from "../changes/waiting.js";
@@ -44,41 +45,50 @@ export async function refreshKeys(
   options: RefreshOptions & { readonly mayUseReserve?: boolean },
   signal: AbortSignal,
 ): Promise<RefreshResult[]> {
-  const { bus, cluster } = context;
-  for (const keyId of options.keyIds) activeRecord(bus, keyId);
-  const results: Omit<RefreshResult, "pending" | "unconfirmed">[] = [];
-  for (const keyId of options.keyIds) {
-    const refusal = options.mayUseReserve === true ? undefined : await reserveRefusal(bus, signal);
-    // Once a key has been refreshed, the caller needs the results.
-    if (refusal !== undefined && results.length === 0) throw refusal;
-    const record = activeRecord(bus, keyId);
-    const blocker = refusal
-      ? describeError(refusal)
-      : whyNotRefreshable(record, usesResharing(cluster, record));
-    const failure = blocker ?? (await refreshKey(context, options, keyId, signal));
+  const { bus } = context;
+  const { keyIds, mayUseReserve = false } = options;
+  const refusal = async (): Promise<HsmError | undefined> =>
+    mayUseReserve ? undefined : await reserveRefusal(bus, signal);
+  // One key of many may have been destroyed since the caller listed them.
+  if (keyIds.length === 1) for (const keyId of keyIds) activeRecord(bus, keyId);
+  await requireRoom(bus, keyIds.length, mayUseReserve);
+  const refused = await refusal();
+  if (refused !== undefined) throw refused;
+  const silent = new Map<string, string>();
+  const results = await inLanes(keyIds, String, async (keyId) => {
+    const late = await refusal();
+    const failure = late
+      ? describeError(late)
+      : await refreshKey(context, options, keyId, silent, signal);
     const { epoch } = bus.keys.record(keyId)?.dealing ?? { epoch: 0 };
-    results.push({ keyId, epoch, ...(failure === undefined ? {} : { failure }) });
-  }
+    return { keyId, epoch, ...(failure === undefined ? {} : { failure }) };
+  });
   return await awaitReceipts(bus, results, signal);
 }
 
-/** Returns the reason for a failure, or undefined on success. */
+/** Returns the reason for a failure, or undefined on success. `silent` spares later keys the wait for the same members. */
 async function refreshKey(
   context: ChangeContext,
   options: RefreshOptions,
   keyId: string,
+  silent: Map<string, string>,
   signal: AbortSignal,
 ): Promise<string | undefined> {
   const { bus, cluster } = context;
   const [complaints, disputes] = [new Complaints(), new Disputes()];
   for (let attempt = 1; ; attempt++) {
     await bus.keys.catchUp();
-    const record = activeRecord(bus, keyId);
+    const record = bus.keys.record(keyId);
+    if (record?.state !== "active") return "the key is no longer active";
     const { dealing: base, others } = record;
+    const members = [record.proposal.token, ...base.parties].join();
+    const blocker =
+      whyNotRefreshable(record, usesResharing(cluster, record)) ?? silent.get(members);
+    if (blocker !== undefined) return blocker;
     // Failed attempts stay in THSM_KEY, so a scheduled refresh must not start one that cannot succeed.
     const gone = (): string[] => base.parties.filter((node) => bus.health.isGone(node));
     await awaitHeartbeats(() => gone().length === 0, readyMs, signal);
-    if (gone().length > 0) return new NoResponse(gone()).message;
+    if (gone().length > 0) return silent.set(members, new NoResponse(gone()).message).get(members);
     if (attempt === 1) for (const one of others) if (one.epoch > base.epoch) complaints.add(one);
 
     const failure = usesResharing(cluster, record)
@@ -88,6 +98,7 @@ async function refreshKey(
     const { reason, cause } = failure;
     if (signal.aborted) throw cause;
     if (cause instanceof WrongCommitments) complaints.distrust(cause.dealers);
+    if (cause instanceof NoResponse) silent.set(members, reason);
     const isTransient = cause instanceof WrongCommitments || cause instanceof ChangeFailed;
     if (!isTransient || cause instanceof NoResponse || attempt === maxAttempts) return reason;
     bus.log.warn({ event: "refresh-failed", key: keyId, reason }, "refresh failed; retrying");

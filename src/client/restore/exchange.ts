@@ -5,7 +5,12 @@
 import { mkdir, readdir, rm, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { BackupFile } from "../../custodians/joint-backup.js";
-import { readAnswer, requestText, type RestoreAnswer } from "../../custodians/restore-request.js";
+import {
+  readAnswer,
+  requestText,
+  type ReleasedPart,
+  type RestoreAnswer,
+} from "../../custodians/restore-request.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import { requestFingerprint } from "../../identity/approvals.js";
@@ -13,7 +18,7 @@ import { writeFileDurably } from "../../identity/secret-file.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import type { RestoreOptions } from "../api.js";
 import type { Bus } from "../bus.js";
-import type { Redealer } from "../dealer/redealer.js";
+import type { Redealers } from "../dealer/redealer.js";
 
 /** A backup file, with its parsed public fields. */
 export interface OpenedBackup {
@@ -28,6 +33,8 @@ export interface CustodianRequest {
   readonly message: SignedMessage;
   readonly backup: OpenedBackup;
 }
+
+type GivenPart = Pick<RestoreAnswer, "custodian" | "key"> & { readonly part: ReleasedPart };
 
 /** A backup part that has been verified. */
 interface VerifiedPart {
@@ -45,10 +52,12 @@ export const exchangePollMs = 500;
 export class Exchange {
   readonly #options: RestoreOptions;
   readonly #directory: string;
-  readonly #redealer: Redealer;
+  readonly #dealers: Redealers;
   readonly #asked = new Map<string, CustodianRequest>();
   /** The path, size and time of each file that was read. A file that was still being copied is read again. */
   readonly #seen = new Set<string>();
+  /** By request hash: the parts that are still encrypted. No process decrypts one before its request is due. */
+  readonly #given = new Map<string, GivenPart[]>();
   /** The verified parts, as `request custodian`. */
   readonly #verified = new Set<string>();
   /** Verified parts that do not count yet. */
@@ -61,10 +70,10 @@ export class Exchange {
   #requestFile: string | undefined;
   #isUnreadable = false;
 
-  constructor(options: RestoreOptions, redealer: Redealer) {
+  constructor(options: RestoreOptions, dealers: Redealers) {
     this.#options = options;
     this.#directory = resolve(options.exchange);
-    this.#redealer = redealer;
+    this.#dealers = dealers;
   }
 
   /** @throws HsmError `ERR_INVALID_ARGUMENT` when the request cannot be written */
@@ -85,12 +94,13 @@ export class Exchange {
     this.#options.onRequest?.({ file, content, fingerprint });
   }
 
-  /** Reads new answers. A part counts once `record` has returned true for it. */
+  /** Reads new answers, and verifies their parts for the `due` requests. A part counts once `record` has returned true for it. */
   async collect(
     signal: AbortSignal,
+    due: readonly string[] = [...this.#asked.keys()],
     record?: (part: VerifiedPart) => Promise<boolean>,
   ): Promise<void> {
-    if (!this.#redealer.isAlive) {
+    if (!this.#dealers.areAlive) {
       const text =
         "the dealer process has exited, so the custodians' answers can no longer be decrypted: start the restore again";
       throw new HsmError("ERR_KEY_ABANDONED", text);
@@ -98,7 +108,11 @@ export class Exchange {
     for (const name of await this.#list()) {
       if (!name.endsWith(".answer")) continue;
       const answer = await this.#read(join(this.#directory, name));
-      if (answer !== undefined) await this.#verify(answer, signal);
+      if (answer !== undefined) this.#sort(answer);
+    }
+    for (const hash of due) {
+      for (const given of this.#given.get(hash) ?? []) await this.#verify(given, signal);
+      this.#given.delete(hash);
     }
     for (const part of this.#unrecorded.slice()) {
       try {
@@ -185,34 +199,35 @@ export class Exchange {
     }
   }
 
-  async #verify({ custodian, key, parts }: RestoreAnswer, signal: AbortSignal): Promise<void> {
-    for (const given of parts) {
-      const { wish: requestHash, signature } = given;
-      const asked = this.#asked.get(requestHash);
-      const name = `${requestHash} ${key}`;
-      if (asked === undefined) {
-        this.#refuse(`the answer of ${custodian}: it belongs to a different request`);
-        break;
-      }
-      if (this.#verified.has(name)) continue;
-      const { file, bytes } = asked.backup;
-      const index = file.custodianKeys.indexOf(key);
-      let isEnough: boolean;
-      try {
-        if (index < 0) {
-          const text = `the backup has no part for this key of custodian ${custodian}`;
-          throw new HsmError("ERR_UNKNOWN_SENDER", text);
-        }
-        isEnough = await this.#redealer.takePart(asked.key, key, given, bytes, signal);
-      } catch (error) {
-        if (signal.aborted || !this.#redealer.isAlive) throw error;
-        this.#refuse(`the answer of ${custodian}: ${describeError(error)}`);
-        continue;
-      }
-      this.#verified.add(name);
-      const known = file.custodians[index] ?? custodian;
-      this.#unrecorded.push({ request: asked, name: known, custodian: key, signature, isEnough });
+  #sort({ custodian, key, parts }: RestoreAnswer): void {
+    for (const part of parts) {
+      if (!this.#asked.has(part.wish))
+        return this.#refuse(`the answer of ${custodian}: it belongs to a different request`);
+      this.#given.set(part.wish, [...(this.#given.get(part.wish) ?? []), { custodian, key, part }]);
     }
+  }
+
+  async #verify({ custodian, key, part }: GivenPart, signal: AbortSignal): Promise<void> {
+    const { wish: requestHash, signature } = part;
+    const asked = this.#asked.get(requestHash);
+    const name = `${requestHash} ${key}`;
+    if (asked === undefined || this.#verified.has(name)) return;
+    const { file, bytes } = asked.backup;
+    const index = file.custodianKeys.indexOf(key);
+    let isEnough: boolean;
+    try {
+      if (index < 0) {
+        const text = `the backup has no part for this key of custodian ${custodian}`;
+        throw new HsmError("ERR_UNKNOWN_SENDER", text);
+      }
+      isEnough = await this.#dealers.of(asked.key).takePart(asked.key, key, part, bytes, signal);
+    } catch (error) {
+      if (signal.aborted || !this.#dealers.areAlive) throw error;
+      return this.#refuse(`the answer of ${custodian}: ${describeError(error)}`);
+    }
+    this.#verified.add(name);
+    const known = file.custodians[index] ?? custodian;
+    this.#unrecorded.push({ request: asked, name: known, custodian: key, signature, isEnough });
   }
 
   #refuse(what: string): void {

@@ -3,11 +3,11 @@ import { backupHash } from "../../custodians/backup.js";
 import { describeError } from "../../errors.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { activeRecord, type ChangeContext } from "../changes/driver.js";
+import { requireRoom } from "../changes/key-reserve.js";
 import { awaitReceipts } from "../changes/receipts.js";
-import type { Redealer } from "../dealer/redealer.js";
 import { publishDecision } from "../keys/decisions.js";
 import { planSharing, type RedealPlan } from "../redeal/plan.js";
-import { RedealRun, type KeySource, type OpenRedeal } from "../redeal/run.js";
+import { RedealRun, type KeySource, type OpenRedeal, type SignedRedeal } from "../redeal/run.js";
 import { Exchange, exchangePollMs, type OpenedBackup } from "./exchange.js";
 import { rehearsedReason } from "../../keys/exposure.js";
 
@@ -40,12 +40,13 @@ export async function restoreActive(
       restores: backupHash(backup.bytes),
     });
   });
+  await requireRoom(bus, plans.length);
   const run = new RedealRun<RestorePlan>(context, options, signal);
   if (options.isRehearsal === true) {
-    const results = await run.execute(plans, () => new Rehearsal(run, run.relay, options));
+    const results = await run.execute(plans, () => new Rehearsal(run, options));
     return results.map((one) => Object.assign(one, { isRehearsed: true } as const));
   }
-  const results = await run.execute(plans, () => new Restore(run, run.relay, options));
+  const results = await run.execute(plans, () => new Restore(run, options));
   return await awaitReceipts(bus, results, signal);
 }
 
@@ -53,17 +54,14 @@ export async function restoreActive(
 class Custodians {
   readonly pollMs = exchangePollMs;
   protected readonly run: RedealRun<RestorePlan>;
-  protected readonly dealer: Redealer;
   protected readonly exchange: Exchange;
 
-  constructor(run: RedealRun<RestorePlan>, dealer: Redealer, options: RestoreOptions) {
+  constructor(run: RedealRun<RestorePlan>, options: RestoreOptions) {
     this.run = run;
-    this.dealer = dealer;
-    this.exchange = new Exchange(options, dealer);
+    this.exchange = new Exchange(options, run.relays);
   }
 
-  async ask(): Promise<void> {
-    const requests = [...this.run.open.values()];
+  async ask(requests: readonly SignedRedeal<RestorePlan>[]): Promise<void> {
     await this.exchange.ask(
       requests.map(({ record, message, backup }) => ({ key: record.keyId, message, backup })),
     );
@@ -71,13 +69,17 @@ class Custodians {
 
   async collect(): Promise<void> {
     const { context, open, signal } = this.run;
-    await this.exchange.collect(signal, async ({ request, custodian, signature }) => {
-      const { driver } = open.get(request.message.hash) ?? {};
-      if (driver === undefined) return false;
-      const approval = { type: "redeal-vouched", custodian, signature } as const;
-      await publishDecision(context.bus, context.client, driver, approval);
-      return true;
-    });
+    await this.exchange.collect(
+      signal,
+      [...open.keys()],
+      async ({ request, custodian, signature }) => {
+        const { driver } = open.get(request.message.hash) ?? {};
+        if (driver === undefined) return false;
+        const approval = { type: "redeal-vouched", custodian, signature } as const;
+        await publishDecision(context.bus, context.client, driver, approval);
+        return true;
+      },
+    );
   }
 
   reasonNotReady({ driver, needed }: OpenRedeal): string | undefined {
@@ -94,9 +96,9 @@ class Custodians {
 }
 
 class Restore extends Custodians implements KeySource<RestorePlan> {
-  override async ask(): Promise<void> {
+  override async ask(requests: readonly SignedRedeal<RestorePlan>[]): Promise<void> {
     await this.run.requireAcknowledgements();
-    await super.ask();
+    await super.ask(requests);
   }
 
   override reasonNotReady(redeal: OpenRedeal): string | undefined {
@@ -106,7 +108,7 @@ class Restore extends Custodians implements KeySource<RestorePlan> {
   }
 
   complete(redeal: OpenRedeal<RestorePlan>): Promise<string | undefined> {
-    return this.run.deal(redeal, this.dealer, enrollmentMs);
+    return this.run.deal(redeal, this.run.relays.of(redeal.driver.keyId), enrollmentMs);
   }
 }
 
@@ -115,10 +117,10 @@ class Rehearsal extends Custodians implements KeySource<RestorePlan> {
   readonly outlivesRequest = true;
 
   async complete({ driver, nodes, threshold }: OpenRedeal): Promise<string | undefined> {
-    const { signal } = this.run;
+    const { signal, relays } = this.run;
     let fault: string | undefined;
     try {
-      await this.dealer.redeal(driver.keyId, nodes.length, threshold, signal);
+      await relays.of(driver.keyId).redeal(driver.keyId, nodes.length, threshold, signal);
     } catch (cause) {
       if (signal.aborted) throw cause;
       fault = describeError(cause);

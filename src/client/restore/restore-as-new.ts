@@ -8,11 +8,12 @@ import { HsmError, reasonOf } from "../../errors.js";
 import { fromHex } from "../../util/encoding.js";
 import { keyAlgorithms } from "../../scheme/index.js";
 import { encodings, hashes, type KeyInfo, type RedealResult, type RestoreOptions } from "../api.js";
-import type { Bus } from "../bus.js";
 import type { NewKeyOptions, ProposalTerms } from "../keygen/key-proposal.js";
 import { requireBackup } from "../changes/backup.js";
+import { inLanes } from "../changes/bulk.js";
+import { requireRoom } from "../changes/key-reserve.js";
 import type { KeygenContext } from "../keygen/deal-new-key.js";
-import { Redealer } from "../dealer/redealer.js";
+import { Redealers } from "../dealer/redealer.js";
 import type { ChangeContext } from "../changes/driver.js";
 import { pause } from "../changes/waiting.js";
 import { signKeyEvent } from "../keys/decisions.js";
@@ -20,6 +21,7 @@ import { requestBody } from "../redeal/plan.js";
 import { defaultApprovalMs } from "../redeal/run.js";
 import { policyOfLimits } from "../keygen/policy-limits.js";
 import { Exchange, exchangePollMs, type CustodianRequest, type OpenedBackup } from "./exchange.js";
+import type { PublicKeys } from "./public-keys.js";
 
 export interface RestoreContext extends ChangeContext {
   /**
@@ -32,6 +34,8 @@ export interface RestoreContext extends ChangeContext {
   readonly make: (options: NewKeyOptions, dealer: KeygenContext["dealer"]) => Promise<KeyInfo>;
 }
 
+export type IndexedContext = RestoreContext & { readonly publicKeys: PublicKeys };
+
 /** The key to make from a backup. */
 interface NewKey extends Pick<ProposalTerms, "threshold" | "minimum"> {
   readonly backup: OpenedBackup;
@@ -40,11 +44,11 @@ interface NewKey extends Pick<ProposalTerms, "threshold" | "minimum"> {
 }
 
 /**
- * Collects the custodians' parts, and creates a new key from each backup in turn.
+ * Collects the custodians' parts, and creates a new key from each backup.
  * @throws HsmError as `HsmClient.restoreKeys`
  */
 export async function restoreAsNew(
-  context: RestoreContext,
+  context: IndexedContext,
   backups: readonly { readonly backup: OpenedBackup; readonly isLocked: boolean }[],
   options: RestoreOptions,
   signal: AbortSignal,
@@ -55,20 +59,21 @@ export async function restoreAsNew(
   // Validate everything before the custodians are asked.
   const keys: NewKey[] = [];
   for (const { backup, isLocked } of backups) {
-    requireNew(bus, backup);
+    requireNew(context, backup);
     const keyOptions = keyOptionsOf(context, backup, options, isLocked);
     const { threshold, minimum } = context.check(keyOptions);
     requireDefaultSharing(nodes, threshold, options);
     if (keyOptions.backup !== undefined) await requireBackup(keyOptions.backup);
     keys.push({ backup, keyOptions, nodes, threshold, minimum });
   }
-  const redealer = new Redealer();
-  const exchange = new Exchange(options, redealer);
+  if (options.isRehearsal !== true) await requireRoom(bus, keys.length);
+  const dealers = new Redealers();
+  const exchange = new Exchange(options, dealers);
   try {
     const asked: CustodianRequest[] = [];
     for (const { backup, threshold } of keys) {
       const { key } = backup.file;
-      const sealingKey = await redealer.listen(key, signal);
+      const sealingKey = await dealers.of(key).listen(key, signal);
       // The request has the usual format but is not published, as it redeals no recorded key.
       const origin = { keyId: key, base: "0".repeat(64), restores: backupHash(backup.bytes) };
       const terms = { ...origin, nodes, threshold, lost: [], sealingKey };
@@ -88,23 +93,22 @@ export async function restoreAsNew(
       if (performance.now() >= endsMs) throw new HsmError("ERR_DEADLINE", missing);
       await pause(exchangePollMs, signal);
     }
-    const results: RedealResult[] = [];
-    for (const one of keys) results.push(await dealAsNew(context, redealer, one, options, signal));
-    return results;
+    return await inLanes(
+      keys,
+      ({ backup }) => backup.file.key,
+      (one) => dealAsNew(context, dealers, one, options, signal),
+    );
   } finally {
-    redealer.end();
+    dealers.end();
     await exchange.close();
   }
 }
 
 /** @throws HsmError `ERR_CONFLICT` if the key is active: a second sharing would double the shares at risk */
-function requireNew({ keys }: Bus, { file }: OpenedBackup): void {
-  const known = [...keys.all()].find(
-    (record) =>
-      record.state === "active" &&
-      record.proposal.algorithm === file.algorithm &&
-      keys.publicKey(record) === file.publicKey,
-  );
+function requireNew({ publicKeys }: IndexedContext, { file }: OpenedBackup): void {
+  const known = publicKeys
+    .find(file.publicKey)
+    .find(({ state, proposal }) => state === "active" && proposal.algorithm === file.algorithm);
   if (known === undefined) return;
   const text = `key ${known.label} (${known.keyId}) is active and has the same public key as the backup: there is nothing to restore`;
   throw new HsmError("ERR_CONFLICT", text);
@@ -129,26 +133,34 @@ function requireDefaultSharing(
 
 /** Deals a reconstructed key as a new key. A rehearsal distributes no shares. */
 async function dealAsNew(
-  { make, bus }: RestoreContext,
-  redealer: Redealer,
+  context: IndexedContext,
+  dealers: Redealers,
   { backup, keyOptions, nodes, threshold }: NewKey,
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RedealResult> {
   const { key } = backup.file;
+  const redealer = dealers.of(key);
   const base = { keyId: key, formerly: key, epoch: 0, nodes, pending: [], unconfirmed: [] };
   try {
     // Check again, because the custodians may have taken days to answer.
-    requireNew(bus, backup);
+    requireNew(context, backup);
     if (options.isRehearsal === true) {
       await redealer.redeal(key, nodes.length, threshold, signal);
       return { ...base, threshold, isRehearsed: true };
     }
-    const made = await make(keyOptions, {
+    const made = await context.make(keyOptions, {
       deal: (count, needed, dealSignal) => redealer.redeal(key, count, needed, dealSignal),
       seal: (to, dealSignal) => redealer.seal(to, dealSignal),
       // The file that is being restored also serves as the new key's backup.
       backUp: () => Promise.resolve(backup.bytes),
+    });
+    const holders = { nodes: made.parties, total: made.parties.length, open: [] };
+    options.onProgress?.({
+      keyId: key,
+      hash: backupHash(backup.bytes),
+      step: "active",
+      ...holders,
     });
     return { ...base, keyId: made.keyId, threshold: made.threshold, nodes: made.parties };
   } catch (cause) {

@@ -10,7 +10,8 @@ import { wasActivated, type DealingRecord } from "../../keys/dealing.js";
 import { needsGuard } from "../../keys/guard-record.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
-import { restoreAsNew, type RestoreContext } from "./restore-as-new.js";
+import { PublicKeys } from "./public-keys.js";
+import { restoreAsNew, type IndexedContext, type RestoreContext } from "./restore-as-new.js";
 import type { OpenedBackup } from "./exchange.js";
 import { restoreActive } from "./restore-active.js";
 
@@ -20,18 +21,28 @@ export async function restoreKeys(
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RedealResult[]> {
-  const { asNew = false, revived = [], keyIds, onRemark } = options;
-  const isAsNew = asNew || revived.length > 0;
+  const publicKeys = new PublicKeys(context.bus.keys);
+  return await restore({ ...context, publicKeys }, options, signal).finally(publicKeys.close);
+}
+
+async function restore(
+  context: IndexedContext,
+  options: RestoreOptions,
+  signal: AbortSignal,
+): Promise<RedealResult[]> {
+  const { asNew = false, onRemark } = options;
+  const [revived, keyIds] = [new Set(options.revived), options.keyIds && new Set(options.keyIds)];
+  const isAsNew = asNew || revived.size > 0;
   const wanted = (await openAll(context, options)).filter(({ backup: { path }, record }) => {
     const { state = "not recorded" } = record ?? {};
     // A destroyed key is restored only if its file is named explicitly, not because it shares a directory.
     const isWanted =
-      state === "active" ? !isAsNew : revived.includes(path) || (asNew && record === undefined);
+      state === "active" ? !isAsNew : revived.has(path) || (asNew && record === undefined);
     if (!isWanted) onRemark?.(`${path}: skipped, because its key is ${state}`);
     return isWanted;
   });
   const chosen = wanted.filter(({ backup: { path }, record }) => {
-    if (isAsNew || keyIds === undefined || keyIds.includes(record?.keyId ?? "")) return true;
+    if (isAsNew || keyIds === undefined || keyIds.has(record?.keyId ?? "")) return true;
     onRemark?.(`${path}: skipped, because key ${record?.label} needs no restore`);
     return false;
   });
@@ -62,10 +73,8 @@ export async function restoreKeys(
     .map(({ backup }) => backup.file);
   const request = { ...options, reason: withLockNotice(options.reason, locked) };
   if (isAsNew) {
-    const backups = chosen.map(({ backup }) => ({
-      backup,
-      isLocked: locked.includes(backup.file),
-    }));
+    const files = new Set(locked);
+    const backups = chosen.map(({ backup }) => ({ backup, isLocked: files.has(backup.file) }));
     return await restoreAsNew(context, backups, request, signal);
   }
   if (options.locked === true && locked.length < chosen.length) {
@@ -90,18 +99,17 @@ export async function restoreKeys(
 
 /** The backup may be older than the guard, and the key may have had several ids. */
 function wasLocked(
-  { bus: { keys }, cluster, client }: RestoreContext,
+  { publicKeys, cluster, client }: IndexedContext,
   { file }: OpenedBackup,
 ): boolean {
   return (
     file.requires?.includes("guard") === true ||
-    [...keys.all()].some(
+    publicKeys.find(file.publicKey).some(
       (one) =>
         needsGuard(one) &&
         // Another token's client could claim the public key, to have a ZSK restored locked.
         (one.keyId === file.key || cluster.mayUse(client, one.proposal.token)) &&
-        wasActivated(one.dealing.state) &&
-        keys.publicKey(one) === file.publicKey,
+        wasActivated(one.dealing.state),
     )
   );
 }
@@ -116,7 +124,7 @@ interface BackupWithRecord {
  * @throws HsmError if all files are invalid
  */
 async function openAll(
-  context: RestoreContext,
+  context: IndexedContext,
   { backups: paths, onRemark }: RestoreOptions,
 ): Promise<BackupWithRecord[]> {
   const { cluster, client } = context;
@@ -176,13 +184,16 @@ async function openFile(path: string): Promise<OpenedBackup> {
 
 /** @throws HsmError `ERR_CONFLICT` if the file's key is active, and has no such backup */
 function keyOf(
-  { bus: { keys }, cluster, client }: RestoreContext,
+  { bus: { keys }, publicKeys, cluster, client }: IndexedContext,
   { bytes, file }: OpenedBackup,
 ): KeyRecord | undefined {
   const hash = backupHash(bytes);
-  const records = keys
-    .withBackup(hash, file.publicKey)
-    .filter((one) => !isForeignRecord(one, hash, file.key));
+  // Any client can record the hash for a key of its own, so the public key must match too.
+  const records = publicKeys
+    .find(file.publicKey)
+    .filter(({ backups }) => backups.some((one) => one.hash === hash))
+    .filter((one) => !isForeignRecord(one, hash, file.key))
+    .toReversed();
   const mayUse = (token: string): boolean => cluster.mayUse(client, token);
   const found = recordOfBackup(records, { hash, keyId: file.key }, mayUse);
   const known = keys.record(file.key);

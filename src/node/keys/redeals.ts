@@ -68,6 +68,11 @@ interface Release {
   readonly request: Extract<RedealRecord["request"], { sealingKey: string }>;
 }
 
+/** With more open requests, the console skips some of its updates, which each read every verdict. */
+const requestsPerTick = 250;
+/** A flood of requests must not hold up a rejection for longer. */
+const maxSkippedTicks = 3;
+
 export class Redeals {
   readonly #options: RedealsOptions;
   readonly #console: NodeConsole;
@@ -79,6 +84,7 @@ export class Redeals {
   /** This node's sealed share by request hash. It is resent until the new dealing is recorded. */
   readonly #sealed = new Map<string, SignedMessage>();
   #isUpdating = false;
+  #ticksToSkip = 0;
   /** The console shows no request, and holds no verdict. */
   #isConsoleEmpty = false;
   /** By key, or "" for the console. A failure that lasts is logged once. */
@@ -106,6 +112,7 @@ export class Redeals {
    * key's queue. It never rejects.
    */
   async updateConsole(records: () => readonly KeyRecord[]): Promise<void> {
+    if (this.#ticksToSkip-- > 0) return;
     // Verdicts that match no request stay on the console until the next request arrives.
     if (this.#isUpdating || (this.#isConsoleEmpty && this.#offered(records()).length === 0)) return;
     const { node, key } = this.#options;
@@ -124,6 +131,7 @@ export class Redeals {
     });
     // The administrator may have changed a verdict that cannot be read now.
     if (!isDone) this.#shown = new Map();
+    this.#ticksToSkip = Math.min(maxSkippedTicks, Math.floor(this.#shown.size / requestsPerTick));
     this.#isUpdating = false;
   }
 

@@ -1,0 +1,55 @@
+/** @module The progress of a command that changes many keys, and the flag that resumes it. */
+import { Option } from "commander";
+import { Countdown } from "../../util/countdown.js";
+import { lengthOf } from "../ceremony/format.js";
+import { printMessage } from "../context.js";
+import { timeOf } from "../time.js";
+
+/** With more keys, the steps of each would hide the overall progress. */
+const fewKeys = 10;
+const reportMs = 10_000;
+
+export const resumeOption = (): Option =>
+  new Option(
+    "--resume <time>",
+    "skip the keys that an interrupted run has finished; the run prints this time",
+  ).argParser(timeOf);
+
+/** Call this first, because a process that is killed prints nothing more. */
+export function announceResume(keys: number, sinceMs: number = Date.now()): void {
+  const flag = `--resume ${new Date(sinceMs).toISOString()}`;
+  if (keys > fewKeys)
+    printMessage(`${keys} keys: after an interruption, repeat the command with ${flag}`);
+}
+
+export class KeyProgress {
+  keys: number;
+  #done = 0;
+  #countdown: Countdown | undefined;
+  #reportedMs = -Infinity;
+
+  constructor(keys: number = 0) {
+    this.keys = keys;
+  }
+
+  /** Prints a key's step, or for many keys the overall progress. */
+  show(step: string, text: string): void {
+    // Administrators may ask for the hashes of the requests.
+    if (this.keys <= fewKeys || step === "proposed") return printMessage(text);
+    // The wait for people is no measure of the remaining work.
+    if (step !== "approved" && step !== "vouched") this.#countdown ??= new Countdown();
+    const seconds =
+      step === "active" ? this.#countdown?.count(this.keys - ++this.#done) : undefined;
+    // The first few keys finish together, so they do not show the rate.
+    if (
+      seconds === undefined ||
+      this.#done < fewKeys ||
+      performance.now() < this.#reportedMs + reportMs
+    )
+      return;
+    this.#reportedMs = performance.now();
+    printMessage(
+      `${this.#done} of ${this.keys} keys have new shares; about ${lengthOf(seconds)} left`,
+    );
+  }
+}

@@ -1,0 +1,175 @@
+/** @module The mechanisms behind operations on many keys. The tests count work, and do not time it. */
+import { setImmediate as turn } from "node:timers/promises";
+import type { StreamInfo } from "@nats-io/jetstream";
+import { expect } from "chai";
+import { sizeForZones } from "../../src/cli/key-storage.js";
+import { isFinished } from "../../src/cli/key/redeal.js";
+import type { KeyInfo } from "../../src/client/api.js";
+import { inBatches, inLanes } from "../../src/client/changes/bulk.js";
+import { waitForEach } from "../../src/client/changes/waiting.js";
+import { PublicKeys } from "../../src/client/restore/public-keys.js";
+import { keysLastMs } from "../../src/client/status/key-forecast.js";
+import { findingsOfStreams } from "../../src/client/status/streams.js";
+import { HsmError } from "../../src/errors.js";
+import { lastsMs } from "../../src/streams/stream-usage.js";
+import { dayMs } from "../../src/util/durations.js";
+import { failure } from "../support/errors.js";
+
+/** Consecutive ids are in consecutive lanes. */
+const idsOf = (length: number): string[] =>
+  Array.from({ length }, (_, i) => `0${i % 4}${i.toString(16).padStart(30, "0")}`);
+
+describe("an operation on many keys", () => {
+  it("works on four keys at once, never twice on one, and keeps their order", async () => {
+    const ids = [...idsOf(20), ...idsOf(2), ...idsOf(2)];
+    const busy = new Set<string>();
+    let most = 0;
+    const results = await inLanes(ids, String, async (id) => {
+      expect(busy).to.not.include(id);
+      most = Math.max(most, busy.add(id).size);
+      await turn();
+      busy.delete(id);
+      return id;
+    });
+    expect([most, results]).to.deep.equal([4, ids]);
+  });
+
+  it("starts no key after an error, and lets the running ones end first", async () => {
+    const [first, ...others] = idsOf(20);
+    const ended: string[] = [];
+    const work = async (id: string): Promise<void> => {
+      if (id === first) throw new HsmError("ERR_CONFLICT", "the first key fails");
+      await turn();
+      ended.push(id);
+    };
+    await failure(inLanes(idsOf(20), String, work), "ERR_CONFLICT");
+    expect(ended).to.deep.equal(others.slice(0, 3));
+  });
+
+  it("opens 1,000 requests at a time, and no more after a batch has failed as a whole", async () => {
+    const sizes: number[] = [];
+    const run = (batch: readonly string[]): Promise<{ failure?: string }[]> => {
+      sizes.push(batch.length);
+      return Promise.resolve(
+        batch.map((_, i) => (i + 1 < sizes.length * 500 ? { failure: "" } : {})),
+      );
+    };
+    const results = await inBatches(idsOf(20_000), run, (_, why) => ({ failure: why }));
+    expect(sizes).to.deep.equal([1000, 1000, 1000]);
+    expect(results).to.have.length(20_000);
+    expect(results.at(-1)?.failure).to.include("not attempted");
+  });
+
+  it("tests each key about twice while it waits for one event of each", async () => {
+    let [events, tests] = [0, 0];
+    const until = (_: string, test: () => unknown): void => {
+      while (test() === undefined) events++;
+    };
+    const keys = Array.from({ length: 20_000 }, (_, i) => i + 1);
+    const isDone = (key: number): boolean => (tests++, key <= events);
+    await waitForEach({ keys: { until } } as never, keys, isDone, new AbortController().signal, 1);
+    expect([events, tests]).to.deep.equal([20_000, 40_000]);
+  });
+
+  it("finds every backup's key without a scan, also one that is created meanwhile", () => {
+    const ids = idsOf(2000);
+    let reads = 0;
+    let onChange!: (summary: object) => void;
+    const index = new PublicKeys({
+      summaries: () => ids.map((keyId) => ({ keyId })),
+      record: (keyId: string) => (reads++, { keyId }),
+      publicKey: ({ keyId }: { keyId: string }) => keyId.replace("new", ""),
+      onChange: (listener: typeof onChange) => void (onChange = listener),
+    } as never);
+    for (const keyId of ids) expect(index.find(keyId)).to.deep.equal([{ keyId }]);
+    expect(reads).to.equal(4000);
+    onChange({ keyId: `new${ids[0]}` });
+    expect(index.find(ids[0]!)).to.have.length(2);
+  });
+
+  it("resumes a redeal with the keys that were only refreshed meanwhile", () => {
+    const [resume, dealtAt] = [Date.parse("2030-01-01"), "2030-01-02"];
+    const terms = { nodes: ["n1", "n2", "n3"] };
+    const key = { dealtAt, parties: terms.nodes, threshold: 2, policy: {}, exposures: [] };
+    const judge = (changes: object, wish: object = {}, flags: object = {}): boolean =>
+      isFinished(
+        { ...key, ...changes } as unknown as KeyInfo,
+        { ...terms, ...wish },
+        { resume, ...flags },
+      );
+    const custodians = { custodians: ["anna"] };
+    expect([judge({}), judge({ backup: { time: dealtAt } }, {}, custodians)]).to.not.include(false);
+    expect([
+      judge({}, {}, { resume: undefined }),
+      judge({ dealtAt: "2029-12-31" }),
+      judge({ parties: ["n1", "n2", "n4"] }),
+      judge({}, { threshold: 3 }),
+      judge({}, { clients: ["bob"] }),
+      judge({ backup: { time: "2029-12-31" } }, {}, custodians),
+      judge({}, {}, { dealer: true }),
+    ]).to.not.include(true);
+  });
+});
+
+describe("the size of THSM_KEY", () => {
+  const now = Date.parse("2030-06-01");
+
+  /** `bursts`: how many days ago how many entries of 1 kB were stored, oldest first. */
+  async function forecast(capacity: number, ...bursts: [days: number, entries: number][]) {
+    const timeOf = (seq: number): string => {
+      let rest = seq;
+      const [days = 0] = bursts.find(([, entries]) => (rest -= entries) <= 0) ?? [];
+      return new Date(now - days * dayMs).toISOString();
+    };
+    const messages = bursts.reduce((sum, [, entries]) => sum + entries, 0);
+    const state = { messages, last_seq: messages, bytes: 1000 * messages, first_ts: timeOf(1) };
+    let reads = 0;
+    const nextEntry = (_: string, __: string, seq: number) =>
+      Promise.resolve((reads++, { seq, message: { time: timeOf(seq) } }));
+    const info = { config: { max_bytes: 1000 * capacity }, state } as StreamInfo;
+    const view = { stream: "THSM_KEY", isLed: true, isMissing: false };
+    const ms = await keysLastMs({ nextEntry } as never, info, now);
+    const warnings = findingsOfStreams({ views: [{ ...view, lastsMs: ms }], denied: [] }, [], true);
+    return {
+      days: ms && Math.round(ms / dayMs),
+      reads,
+      warnings: warnings.map(({ text }) => text),
+    };
+  }
+
+  it("is forecast from the monthly rollovers, with a warning three months ahead", async () => {
+    const history: [number, number][] = [
+      [70, 400_000],
+      [40, 100_000],
+      [10, 100_000],
+    ];
+    const roomy = await forecast(2_000_000, ...history);
+    expect(roomy).to.deep.include({ days: 12 * 31, warnings: [] });
+    expect(roomy.reads).to.be.at.most(40);
+    const { warnings } = await forecast(888_888, ...history);
+    expect(warnings.join()).to.match(/in about 62 days: run thsm agent set --key-storage/);
+  });
+
+  it("raises no alarm after a bulk load, in a new cluster or in an old one", async () => {
+    expect(await forecast(1_000_000, [2, 600_000])).to.deep.equal({
+      days: undefined,
+      reads: 0,
+      warnings: [],
+    });
+    expect((await forecast(1_000_000, [45, 1000], [2, 600_000])).warnings).to.deep.equal([]);
+    const usage = { bytes: 6, maxBytes: 10, since: new Date(now - 2 * dayMs).toISOString() };
+    expect(lastsMs({ stream: "THSM_KEY", ...usage }, now)).to.equal(undefined);
+  });
+
+  it("lasts the expected zones five years, or states what the storage allows", async () => {
+    const large = sizeForZones({ zones: 10_000 }, 5);
+    expect(large.forecast).to.include("10000 zones with monthly rollovers about 5.0 years");
+    expect(large.natsBytes! - large.keyStorage!).to.equal(2 ** 31);
+    expect(sizeForZones({ storage: 100 * 2 ** 30 }, 5)).to.not.have.property("keyStorage");
+    expect(sizeForZones({ storage: 64 << 20 }, 5).forecast).to.include("about 0.0 years");
+    await failure(
+      () => sizeForZones({ zones: 10_000, storage: 2 ** 31 }, 5),
+      "ERR_INVALID_ARGUMENT",
+    );
+  });
+});
