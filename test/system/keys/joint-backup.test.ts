@@ -15,6 +15,8 @@ import {
 } from "../../../src/client/index.js";
 import { EnvelopeCollector } from "../../../src/client/changes/envelopes.js";
 import { KeyRecords } from "../../../src/client/keys/key-records.js";
+import { PublicKeys } from "../../../src/client/restore/public-keys.js";
+import type { KeyRecord } from "../../../src/keys/key-record.js";
 import type { CustodianKey } from "../../../src/custodians/custodian-key.js";
 import {
   jointBackupBytes,
@@ -353,16 +355,24 @@ describe("backups without a dealer", function () {
 
     it("restores a destroyed key whose file another key's joint dealing has recorded", async () => {
       const [key, other] = [await generate("ed25519"), await generate("ed25519")];
-      const honest = Reflect.get(KeyRecords.prototype, "withBackup");
-      replace.value(
-        KeyRecords.prototype,
-        "withBackup",
-        function (this: KeyRecords, hash, publicKey) {
-          const record = this.record(other.keyId) ?? expect.fail();
-          const backups = record.backups.map((one) => Object.assign({}, one, { hash }));
-          return [{ ...record, backups }, ...honest.call(this, hash, publicKey)];
-        },
-      );
+      const { hash } = key.backup!;
+      const honest = Reflect.get(KeyRecords.prototype, "record");
+      const find = Reflect.get(PublicKeys.prototype, "find");
+      let otherRecord: KeyRecord | undefined;
+      replace.value(KeyRecords.prototype, "record", function (this: KeyRecords, keyId) {
+        otherRecord = honest.call(this, other.keyId);
+        return honest.call(this, keyId);
+      });
+      replace.value(PublicKeys.prototype, "find", function (this: PublicKeys, publicKey) {
+        const found = find.call(this, publicKey);
+        const record = otherRecord ?? expect.fail();
+        const backups = record.backups.map((one) => Object.assign({}, one, { hash }));
+        // An active key with this public key would end the restore for another reason.
+        return [
+          ...found,
+          { ...record, backups, proposal: { ...record.proposal, algorithm: "p256" } },
+        ];
+      });
       await restoreAsNew(key, pathOf(key));
     });
 
