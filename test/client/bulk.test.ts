@@ -7,6 +7,7 @@ import { isFinished } from "../../src/cli/key/redeal.js";
 import type { KeyInfo } from "../../src/client/api.js";
 import { inBatches, inLanes } from "../../src/client/changes/bulk.js";
 import { waitForEach } from "../../src/client/changes/waiting.js";
+import { Replacements } from "../../src/client/redeal/replacements.js";
 import { PublicKeys } from "../../src/client/restore/public-keys.js";
 import { keysLastMs } from "../../src/client/status/key-forecast.js";
 import { findingsOfStreams } from "../../src/client/status/streams.js";
@@ -14,12 +15,15 @@ import { HsmError } from "../../src/errors.js";
 import { lastsMs } from "../../src/streams/stream-usage.js";
 import { dayMs } from "../../src/util/durations.js";
 import { failure } from "../support/errors.js";
+import { replacements } from "../support/replace.js";
 
 /** Consecutive ids are in consecutive lanes. */
 const idsOf = (length: number): string[] =>
   Array.from({ length }, (_, i) => `0${i % 4}${i.toString(16).padStart(30, "0")}`);
 
 describe("an operation on many keys", () => {
+  const replace = replacements();
+
   it("works on four keys at once, never twice on one, and keeps their order", async () => {
     const ids = [...idsOf(20), ...idsOf(2), ...idsOf(2)];
     const busy = new Set<string>();
@@ -85,6 +89,27 @@ describe("an operation on many keys", () => {
     expect(reads).to.equal(4000);
     onChange({ keyId: `new${ids[0]}` });
     expect(index.find(ids[0]!)).to.have.length(2);
+  });
+
+  it("reads each key once after a node's replacement, and then only those that change", () => {
+    let poll!: () => void;
+    let onChange!: (summary: object) => void;
+    let reads = 0;
+    const keys = {
+      summaries: () => idsOf(2000).map((keyId) => ({ keyId, state: "active" })),
+      record: () => (reads++, { state: "active", proposal: {}, dealing: { parties: [] } }),
+      onChange: (listener: typeof onChange) => void (onChange = listener),
+    };
+    const cluster = { nodes: [{ name: "n2", replacedBy: "n4" }], onRoster: () => undefined };
+    const bus = { keys, cluster, identity: { isOpen: true }, health: { isGone: () => true } };
+    const timer = (work: () => void) => ((poll = work), { unref: () => undefined });
+    replace.value(globalThis, "setInterval", timer as never);
+    void new Replacements(bus as never, { name: "alice", clientsOf: () => ["alice"] } as never);
+    replace.restore();
+    const readsOfPoll = (): number => ((reads = 0), poll(), reads);
+    expect(Array.from({ length: 6 }, readsOfPoll)).to.deep.equal([500, 500, 500, 500, 0, 0]);
+    onChange({ keyId: idsOf(1)[0] });
+    expect([readsOfPoll(), readsOfPoll()]).to.deep.equal([1, 0]);
   });
 
   it("resumes a redeal with the keys that were only refreshed meanwhile", () => {

@@ -5,6 +5,7 @@ import { expect } from "chai";
 import type { ClusterStatus, KeyInfo } from "../../../src/client/index.js";
 import { defaultBackup } from "../../../src/client/default-backup.js";
 import { readClientConfig } from "../../../src/client/config.js";
+import { readAgentConfig } from "../../../src/deployment/agent-config.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { readNodeConfig } from "../../../src/node/config.js";
 import { TestCluster } from "../../support/dev-cluster.js";
@@ -54,13 +55,18 @@ describe("thsm cluster create and thsm join", function () {
     expect(await create("plain"))
       .to.match(/p256 +3 of 3 +0 +0 +1\n/)
       .and.include("Keys get no backup");
-    const text = await create("admin", "--bundles", "--custodians", ...files);
+    const text = await create("admin", "--bundles", "--zones", "500", "--custodians", ...files);
     expect(text)
       .to.match(/ed25519 +2 of 3 +1 +1 +1\n +p256 +3 of 3 +0 +1 +1\n/)
-      .and.include("any 3 of anna, bert, carla, dora");
+      .and.include("any 3 of anna, bert, carla, dora")
+      .and.include("THSM_KEY holds 543 MiB, which lasts 500 zones");
 
     const code = /^code: (.*)$/m.exec(text)![1]!;
-    for (const name of ["n1", "ns"]) await machines.join(name, code);
+    for (const name of ["n1", "ns", "s1"]) await machines.join(name, code);
+    expect(await readAgentConfig(machines.at("s1", "agent.toml"))).to.include({
+      storage: (2048 + 543) * 2 ** 20,
+      keyStorage: 543 * 2 ** 20,
+    });
     const node = machines.at("n1", "node.toml");
     expect((await readNodeConfig(node)).requireConstantTime).to.equal(true);
     const client = machines.at("ns", "client.toml");
