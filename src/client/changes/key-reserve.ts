@@ -2,6 +2,7 @@
 import { HsmError } from "../../errors.js";
 import { enlargeKeys, reserveFault } from "../../streams/faults.js";
 import { reportsOf } from "../../streams/heartbeats.js";
+import { ReadDenied } from "../../streams/questions.js";
 import { bytesPerShare, reserve } from "../../streams/settings.js";
 import { statusProbeSubject, streamNames } from "../../streams/subjects.js";
 import type { Bus } from "../bus.js";
@@ -12,22 +13,39 @@ const answerMs = 1000;
 /** The part that even moves leave free, for destructions and rosters. */
 const lastResort = 0.01;
 
-/**
- * Returns the refusal of a change to several keys that would not fit. Only agents permit a client to read the usage.
- * If it is unknown, the change proceeds.
- */
+/** NATS logs each denied request, so a client rarely repeats one. */
+const askAgainMs = 3_600_000;
+const deniedUntilMs = new WeakMap<Bus["reader"], number>();
+
+type Asker = Pick<Bus, "cluster" | "reader">;
+
+/** How THSM_KEY's capacity compares with a change to so many keys. Undefined if unknown: only agents permit the question. */
+async function roomFor(
+  { cluster, reader }: Asker,
+  keys: number,
+  kept: number,
+): Promise<{ fits: boolean; needed: number; least: number } | undefined> {
+  if (cluster.roster === undefined || performance.now() < (deniedUntilMs.get(reader) ?? 0))
+    return undefined;
+  const state = await reader.state(streamNames.keys).catch((error: unknown) => {
+    if (error instanceof ReadDenied) deniedUntilMs.set(reader, performance.now() + askAgainMs);
+  });
+  const { bytes = 0, maxBytes = 0 } = state?.usage ?? {};
+  const needed = keys * cluster.parties.length * bytesPerShare;
+  const least = (bytes + needed) / (1 - kept);
+  return maxBytes > 0 ? { fits: least <= maxBytes, needed, least } : undefined;
+}
+
+/** Returns the refusal of a change to several keys that would not fit. */
 export async function roomRefusal(
-  { cluster, reader }: Pick<Bus, "cluster" | "reader">,
+  bus: Asker,
   keys: number,
   mayUseReserve: boolean = true,
 ): Promise<HsmError | undefined> {
-  if (keys < 2 || cluster.roster === undefined) return undefined;
-  const state = await reader.state(streamNames.keys).catch(() => undefined);
-  const { bytes = 0, maxBytes = 0 } = state?.usage ?? {};
-  const needed = keys * cluster.parties.length * bytesPerShare;
-  const least = (bytes + needed) / (1 - (mayUseReserve ? lastResort : reserve));
-  if (maxBytes <= 0 || least <= maxBytes) return undefined;
-  const text = `${keys} keys need about ${Math.ceil(needed / 2 ** 20)} MiB of THSM_KEY, which must therefore hold at least ${Math.ceil(least / 2 ** 20)}MiB: ${enlargeKeys}`;
+  const room =
+    keys < 2 ? undefined : await roomFor(bus, keys, mayUseReserve ? lastResort : reserve);
+  if (room?.fits !== false) return undefined;
+  const text = `${keys} keys need about ${Math.ceil(room.needed / 2 ** 20)} MiB of THSM_KEY, which must therefore hold at least ${Math.ceil(room.least / 2 ** 20)}MiB: ${enlargeKeys}`;
   return new HsmError("ERR_STREAM_FULL", text);
 }
 
@@ -37,11 +55,15 @@ export async function requireRoom(...change: Parameters<typeof roomRefusal>): Pr
   if (refusal !== undefined) throw refusal;
 }
 
-/** Returns the refusal of a new key or a refresh, if most of the reporting nodes agree on it. @throws HsmError `ERR_ABORTED` */
+/** Returns the refusal of a new key or a refresh, by NATS or else by most of the reporting nodes. @throws HsmError `ERR_ABORTED` */
 export async function reserveRefusal(
-  { connection, health }: Pick<Bus, "connection" | "health">,
+  bus: Asker & Pick<Bus, "connection" | "health">,
   signal: AbortSignal,
 ): Promise<HsmError | undefined> {
+  const { connection, health } = bus;
+  // The nodes report up to five seconds late, in which a small stream can fill.
+  const room = await roomFor(bus, 1, reserve);
+  if (room) return room.fits ? undefined : new HsmError("ERR_STREAM_FULL", reserveFault.text);
   // A node's report precedes its heartbeat, which a client that has just connected has yet to hear.
   const isHeard = (): boolean =>
     2 * health.seen().filter(({ clockMs }) => clockMs !== undefined).length > health.seen().length;

@@ -370,7 +370,11 @@ describe("backups without a dealer", function () {
         // An active key with this public key would end the restore for another reason.
         return [
           ...found,
-          { ...record, backups, proposal: { ...record.proposal, algorithm: "p256" } },
+          {
+            ...record,
+            backups,
+            proposal: Object.assign({}, record.proposal, { algorithm: "p256" }),
+          },
         ];
       });
       await restoreAsNew(key, pathOf(key));

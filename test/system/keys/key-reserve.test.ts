@@ -68,6 +68,8 @@ describe("the reserve of THSM_KEY", function () {
 
   step("refuses new keys and refreshes, and names the remedy", async () => {
     await fill(0.9);
+    // The nodes have yet to notice it.
+    await failure(client.generateKey({ ...keyOptions, label: "early" }), "ERR_STREAM_FULL");
     await until("the nodes report it", async () => {
       const { findings } = await clusterStatus(cluster.env["THSM_CONFIG"] ?? "", { isQuick: true });
       return findings.some(({ code }) => code === "stream-filling");
