@@ -1,4 +1,5 @@
 /** @module Checks for room in THSM_KEY, and keeps new keys and refreshes out of its reserve. */
+import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../../errors.js";
 import { enlargeKeys, reserveFault } from "../../streams/faults.js";
 import { reportsOf } from "../../streams/heartbeats.js";
@@ -62,7 +63,11 @@ export async function reserveRefusal(
 ): Promise<HsmError | undefined> {
   const { connection, health } = bus;
   // The nodes report up to five seconds late, in which a small stream can fill.
-  const room = await roomFor(bus, 1, reserve);
+  // NATS may not answer during an election, which must not hold up the key.
+  const room = await Promise.race([
+    roomFor(bus, 1, reserve),
+    delay(answerMs, undefined, { ref: false }),
+  ]);
   if (room) return room.fits ? undefined : new HsmError("ERR_STREAM_FULL", reserveFault.text);
   // A node's report precedes its heartbeat, which a client that has just connected has yet to hear.
   const isHeard = (): boolean =>
