@@ -68,6 +68,8 @@ describe("the reserve of THSM_KEY", function () {
 
   step("refuses new keys and refreshes, and names the remedy", async () => {
     await fill(0.9);
+    // The nodes have yet to notice it.
+    await failure(client.generateKey({ ...keyOptions, label: "early" }), "ERR_STREAM_FULL");
     await until("the nodes report it", async () => {
       const { findings } = await clusterStatus(cluster.env["THSM_CONFIG"] ?? "", { isQuick: true });
       return findings.some(({ code }) => code === "stream-filling");
@@ -75,7 +77,7 @@ describe("the reserve of THSM_KEY", function () {
     await failure(client.generateKey({ ...keyOptions, label: "second" }), "ERR_STREAM_FULL");
     await failure(client.refreshKeys({ keyIds: [key.keyId] }), "ERR_STREAM_FULL");
     const { text } = await cluster.thsm("key", "generate", "--label", "third");
-    expect(text).to.match(/thsm agent set --storage.*ERR_STREAM_FULL/);
+    expect(text).to.match(/thsm agent set --key-storage.*ERR_STREAM_FULL/);
     expect(await client.generateKey({ ...keyOptions, operationId })).to.include({
       keyId: key.keyId,
     });
