@@ -878,7 +878,7 @@ export interface HsmClient {
    */
   redealKeys(options: RedealOptions): Promise<readonly RedealResult[]>;
   /**
-   * Has the nodes replace their shares, one key at a time. No machine sees a whole key or another
+   * Has the nodes replace their shares, a few keys at a time. No machine sees a whole key or another
    * node's share. The old shares are erased, and cannot be combined with new ones.
    * @throws HsmError `ERR_UNKNOWN_KEY`; `ERR_STREAM_FULL`; `ERR_ABORTED`. Keys that were not yet
    *   refreshed keep their old shares.

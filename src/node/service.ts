@@ -360,6 +360,7 @@ async function makeSigner(
       dataDir,
       destroyDelaySeconds: Math.ceil(config.destroyDelayDays * 86_400),
       dealLifetimeMs: maxRequestLifetimeMs,
+      maxShares: config.maxShares,
       dealt: (subject) => reader.last(streamNames.deals, subject),
       onSuspended: (entry) => keys.unload(entry),
       onDead: async (dead) => {

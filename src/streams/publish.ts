@@ -10,9 +10,11 @@ import { readAck, type RefusedAck } from "./acks.js";
 import { paceOf } from "./budget.js";
 import { isConnected, diagnoseConnection, onPublishDenied } from "./connection.js";
 import { messageHeaders, type SignedMessage } from "./envelope.js";
+import { enlargeKeys } from "./faults.js";
 import { hintFor } from "./hints.js";
 import { linkOf, type LeaderRequests } from "./link.js";
 import type { StreamReader } from "./read.js";
+import { streamNames } from "./subjects.js";
 
 /** The message's position in the stream. */
 export interface Stored {
@@ -329,7 +331,7 @@ export class Publisher {
     } else if (refusal?.refusal === "full" || noSpaceSince !== undefined) {
       const text = /no space left/.test(detail)
         ? `the disk of a NATS server is full${detail}: free some space there, then restart nats-server`
-        : `${stream} is full${detail}: export and rotate it, or raise its limit`;
+        : `${stream} is full${detail}: ${stream === streamNames.keys ? enlargeKeys : "export and rotate it, or raise its limit"}`;
       this.#fail(id, "ERR_STREAM_FULL", text);
     } else {
       const diagnosis = diagnoseConnection(this.#connection);

@@ -126,6 +126,11 @@ describe("the signing pool", function () {
     expect((await outcomes).map(({ status }) => status === "rejected")).to.deep.equal(isFaulty);
     expect(jobs.map((one) => pool.isStopped(one.key))).to.deep.equal(isFaulty);
     await busy;
+    const burst = Array.from({ length: 100 }, (_, i) =>
+      pool.open({ ...jobs[0]!, attempt: { request: `burst ${i}`, parties: [1, 2, 3] } }),
+    );
+    expect(await isAtOnce(Promise.all(burst))).to.equal(false);
+    await Promise.all(burst);
   });
 
   it("keeps the main thread free of what takes long", async () => {

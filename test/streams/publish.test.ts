@@ -23,7 +23,7 @@ describe("publishing into a stream", () => {
   before(async () => {
     // The others are no harder.
     cluster = await startCluster({
-      limits: { ...testLimits, audit: 16 * 1024 },
+      limits: { ...testLimits, audit: 16 * 1024, keys: 16 * 1024 },
       isWriteOnce: true,
       nodes: ["n1", "n2"],
     });
@@ -103,6 +103,18 @@ describe("publishing into a stream", () => {
     await publisher.publish(first);
     const second = signMessage(cluster.key("alice"), first.stream, first.subject, { n: 2 });
     await failure(publisher.publish(second), "ERR_CONFLICT");
+  });
+
+  it("does not advise a rotation if THSM_KEY is full", async () => {
+    const subject = formatSubject({ kind: "key", key: randomId() });
+    const fill = async (): Promise<void> => {
+      for (let i = 0; i < 40; i++) {
+        const filler = { i, text: "x".repeat(1000) };
+        await publisher.publish(signMessage(cluster.key("alice"), "THSM_KEY", subject, filler));
+      }
+    };
+    const error = await failure(fill(), "ERR_STREAM_FULL");
+    expect(error.message).to.match(/^THSM_KEY is full .*: run thsm agent set --key-storage/);
   });
 
   it("says that a stream is full, and how to go on", async () => {

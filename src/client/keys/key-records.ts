@@ -16,7 +16,7 @@ import {
 import { publicKeyDer } from "../../keys/public-key.js";
 import { isBlank, isDealing, nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
-import { dealingWith, recordIn, type BackupRecord, type KeyRecord } from "../../keys/key-record.js";
+import { dealingWith, recordIn, type KeyRecord } from "../../keys/key-record.js";
 import type { KeySummary } from "../../keys/key-summary.js";
 import { exposuresOf } from "../../keys/exposure.js";
 import { guardInForce, needsGuard } from "../../keys/guard-record.js";
@@ -282,21 +282,10 @@ export class KeyRecords {
     }
   }
 
-  /**
-   * The keys for which this backup is recorded, newest first. Any client can record the hash for a key of its
-   * own, so the public key must match too.
-   */
-  withBackup(hash: string, publicKey: string): KeyRecord[] {
-    return this.#backedUp((one) => one.hash === hash)
-      .filter((record) => this.publicKey(record) === publicKey)
-      .toReversed();
-  }
-
   /** Every backup of a token's keys, in order of proposal and time. */
   backups(token: string): RecordedBackup[] {
-    return this.#backedUp(() => true)
-      .filter(({ proposal }) => proposal.token === token)
-      .flatMap((record) => {
+    const records = this.select((key) => key.token === token);
+    return Array.from(records, (record): RecordedBackup[] => {
         const { keyId, label, state: keyState, backups } = record;
         const present = presentBackup(record);
         return backups.map((one) => {
@@ -308,13 +297,7 @@ export class KeyRecords {
           const joint = dealing?.protocol === "joint" ? { envelopes: [...dealing.envelopes] } : {};
           return { ...named, ...joint, state: one === present ? "present" : state };
         });
-      });
-  }
-
-  #backedUp(test: (backup: BackupRecord) => boolean): KeyRecord[] {
-    const found: KeyRecord[] = [];
-    for (const record of this.#lives.all()) if (record.backups.some(test)) found.push(record);
-    return found;
+      }).flat();
   }
 
   #pointOf(record: KeyRecord): Uint8Array | undefined {

@@ -311,8 +311,8 @@ async function collectStatus(
   const observed = await observe(member, greeted, viewpoint);
   const { nodes, blames, lives } = observed;
   const { standing, margins, findings: judged } = judge(member, observed, viewpoint);
-  const streams = observed.streams.views.flatMap(({ info }) =>
-    info ? [{ ...statusOf(info), ...unarchivedOf(info, cluster, observed.receipts) }] : [],
+  const streams = observed.streams.views.flatMap(({ info, lastsMs }) =>
+    info ? [{ ...statusOf(info, lastsMs), ...unarchivedOf(info, cluster, observed.receipts) }] : [],
   );
   const server = connection.info?.version ?? "unknown";
   const found = { nodes, blames, server, ...(role === "client" ? {} : { streams }) };

@@ -41,6 +41,7 @@ export type CustodyOptions = Omit<
   Omit<RedealsOptions, "rosters" | "guardChecks"> & {
     readonly keyLog: Pick<KeyLog, "sync" | "resume">;
     readonly clockToleranceMs: number;
+    readonly maxShares?: number | undefined;
     /** Fetches the newest message on a subject of THSM_DEAL. */
     readonly dealt: (subject: string) => Promise<StoredMessage | undefined>;
   };

@@ -121,7 +121,11 @@ function metricsOf(snapshot: NodeSnapshot): Metric[] {
       samples: labelled("authority", snapshot.pendingGuards),
     },
     ...streamMetrics(
-      [...streams].map(([stream, one]) => ({ stream, ...one, lastsMs: lastsMs(one, Date.now()) })),
+      [...streams].map(([stream, one]) => ({
+        stream,
+        ...one,
+        lastsMs: lastsMs({ stream, ...one }, Date.now()),
+      })),
     ),
   ];
 }

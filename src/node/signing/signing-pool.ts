@@ -104,6 +104,7 @@ export class SigningPool {
    * wrong ECDSA answer can reveal the key, and this machine has proved unreliable.
    */
   readonly #faults = new WeakMap<KeyMaterial, HsmError>();
+  #tinyJobs = 0;
   #signed = 0;
   #portions = 0;
   #handles = 0;
@@ -231,7 +232,7 @@ export class SigningPool {
         continue;
       }
       const from = job.next;
-      const isTiny = job.key.needsRound && job.price <= handoverPrice;
+      const isTiny = job.key.needsRound && job.price <= handoverPrice && this.#admitsTiny();
       const isInline = isTiny || (from === 0 && isCheap(job) && this.#isAtRest(job));
       job.next += isInline ? job.encodedMessages.length : this.#portionOf(job);
       job.inFlight++;
@@ -240,6 +241,11 @@ export class SigningPool {
       if (isInline && !isTiny) void this.#runInline(job);
       else void this.#work(isTiny ? this.#main : thread, job, from, job.next);
     }
+  }
+
+  #admitsTiny(): boolean {
+    if (this.#tinyJobs === 0) setImmediate(() => (this.#tinyJobs = 0));
+    return ++this.#tinyJobs <= tinyJobsPerTurn;
   }
 
   #isAtRest({ key }: QueuedJob): boolean {
