@@ -42,6 +42,8 @@ const maxInlinePrice = 1;
 const maxInlineRoundPrice = 2;
 /** Handing a job over keeps the main thread about as busy as computing a job of this price. */
 const handoverPrice = 0.05;
+/** Further ones in one turn of the event loop go to the threads, so that a burst cannot hold up heartbeats. */
+const tinyJobsPerTurn = 64;
 /** The second step of a round can follow the first at once, so the main thread may postpone this much of its rest. */
 const roundCreditMs = 20;
 
