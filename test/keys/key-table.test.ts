@@ -111,6 +111,6 @@ describe("the table of keys", () => {
       value instanceof Map || value instanceof Set ? [...value] : (value ?? null),
     );
     // If this fails, increase stateVersion, and then record the new digest.
-    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("10 DIGEST");
+    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("10 5ec2494aef157ae9");
   });
 });
