@@ -12,6 +12,7 @@ import type {
 } from "../client/index.js";
 import { isTransient } from "./errors-to-ckr.js";
 import {
+  compact,
   entryIdOf,
   keyEntry,
   objectEntry,
@@ -69,8 +70,6 @@ export class ObjectDirectory {
   #storedAt = -1;
   /** Entries whose objects must be encoded again before the next reply. */
   readonly #changed = new Set<Entry>();
-  /** Entries that the file lacked at the start. */
-  #unsaved: readonly Entry[] = [];
   /** Lists that an application is reading. Without them, it would start again after every change. */
   readonly #reading = new WeakMap<object, readonly (readonly [next: string, list: List])[]>();
   readonly #file: SavedObjects | undefined;
@@ -122,8 +121,10 @@ export class ObjectDirectory {
   /** Brings the file up to date, without session keys. @throws HsmError if the client has not read the keys yet */
   async save(client: HsmClient): Promise<void> {
     await this.#update(client, {});
-    await inTurns(this.#unsaved, (entry) => this.#encode(entry));
-    this.#unsaved = [];
+    await this.#file?.isUsable;
+    const entries = client.tokens.flatMap((token) => this.#index.select(token));
+    const unsaved = entries.filter(({ id }) => this.#file?.entries.has(id) === false);
+    await inTurns(unsaved, (entry) => this.#encode(entry));
     await this.#file?.write();
   }
 
@@ -175,7 +176,7 @@ export class ObjectDirectory {
     { token, known, selector }: Requests["keys"],
   ): Promise<List | undefined> {
     if (this.#catalog !== undefined || !savedPrefix.equals(known.subarray(0, 8))) return undefined;
-    if (this.#file === undefined || !(await this.#file.isUsable)) return undefined;
+    if (this.#file === undefined) return undefined;
     const { client, options } = context;
     const leftMs = this.#startedAt + startMs - performance.now();
     const timeoutMs = Math.min(options.timeoutMs ?? startMs, Math.max(1, leftMs));
@@ -185,6 +186,7 @@ export class ObjectDirectory {
     } catch (error) {
       if (!isTransient(error)) throw error;
     }
+    if (!(await this.#file.isUsable)) return undefined;
     this.#savedIndex ??= new ObjectIndex(this.#file.entries.values());
     const objects = this.#savedIndex.select(token, selector).flatMap((one) => one.objects ?? []);
     return { current: Buffer.concat([savedPrefix, this.#boot]), objects };
@@ -199,21 +201,20 @@ export class ObjectDirectory {
   /** Builds the index, once the client has read the keys. */
   async #follow(client: HsmClient, options: CallOptions): Promise<KeyCatalog> {
     if (this.#catalog !== undefined) return this.#catalog;
-    const [catalog] = await Promise.all([client.keyCatalog(options), this.#file?.isUsable]);
+    const catalog = await client.keyCatalog(options);
     const stored = await storedOf(client, options);
     // Another call may have built it meanwhile.
     if (this.#catalog !== undefined) return this.#catalog;
     const entryOf = (key: KeySummary): Entry | undefined =>
       key.state === "active" && !key.letGo.includes(client.name) ? keyEntry(key) : undefined;
-    const entries = [...catalog.summaries()].flatMap((key) => entryOf(key) ?? []);
-    for (const entry of entries) this.#index.set(entry.id, entry);
-    const saved = this.#file?.entries ?? new Map<string, Entry>();
-    for (const { id, names } of saved.values()) {
-      const isSame = stored.has(id) || isDeepStrictEqual(this.#index.get(id)?.names, names);
-      if (!isSame) this.#file?.set(id, undefined);
-    }
-    const { tokens } = client;
-    this.#unsaved = entries.filter(({ id, token }) => !saved.has(id) && tokens.includes(token));
+    for (const key of catalog.summaries()) this.#index.set(key.keyId, entryOf(key));
+    // Signing must not wait for the disk.
+    void this.#file?.isUsable.then(() => {
+      for (const { id, names } of this.#file?.entries.values() ?? []) {
+        const isSame = stored.has(id) || isDeepStrictEqual(this.#index.get(id)?.names, names);
+        if (!isSame) this.#file?.set(id, undefined);
+      }
+    });
     catalog.onChange((key) => this.#set(key.keyId, entryOf(key), client));
     this.#savedIndex = undefined;
     return (this.#catalog = catalog);
@@ -248,11 +249,8 @@ export class ObjectDirectory {
     if (!this.#changed.delete(entry) && before !== undefined) return;
     const [object, key] = [this.#stored.get(id), this.#catalog?.get(id)];
     const publicHalf = key && key.isPublicRemoved !== true ? [publicObject(key)] : [];
-    entry.objects = key
-      ? [...publicHalf, privateObject(key)]
-      : object
-        ? [storedObject(object)]
-        : [];
+    const stored = object ? [storedObject(object)] : [];
+    entry.objects = compact(key ? [...publicHalf, privateObject(key)] : stored);
     if (before !== undefined && !isDeepStrictEqual(before, entry.objects)) this.#revision++;
     if (owner === undefined && this.#index.get(id) === entry) this.#file?.set(id, { ...entry });
   }

@@ -35,6 +35,11 @@ export function objectEntry(object: TokenObject): Entry {
   return { id: entryIdOf(object), token, names: namesOf(objectId, [toHex(id)], [label]) };
 }
 
+/** Copies that own their memory. A small Buffer otherwise keeps its whole pool or file alive. */
+export function compact(objects: readonly Buffer[]): Buffer[] {
+  return objects.map((object) => Buffer.alloc(object.length, object));
+}
+
 function namesOf(
   keyId: string,
   ids: (string | undefined)[],

@@ -1,5 +1,5 @@
 /**
- * @module Refreshes the shares of keys older than `refreshDays`, a few keys at a time, while an application is
+ * @module Refreshes the shares of keys older than `refreshDays`, one key at a time, while an application is
  * logged in.
  */
 import { setImmediate } from "node:timers/promises";
@@ -12,7 +12,6 @@ import { dayMs } from "../util/durations.js";
 const intervalMs = 60_000;
 /** The first retry delay after a failed refresh. It doubles with each failure, up to a day. */
 const firstRetryMs = 3_600_000;
-const keysPerCall = 16;
 
 export interface RefreshTimerOptions {
   readonly days: number;
@@ -28,8 +27,6 @@ export class RefreshTimer {
   readonly #dueAt = new Map<string, number>();
   /** By key id: the delay after the latest attempt, unless that has succeeded. */
   readonly #failed = new Map<string, number>();
-  /** No key is due before this time. */
-  #earliest = Infinity;
   #catalog: KeyCatalog | undefined;
   readonly #closing = new AbortController();
   readonly #timer: NodeJS.Timeout;
@@ -54,15 +51,13 @@ export class RefreshTimer {
     this.#isBusy = true;
     try {
       const catalog = (this.#catalog ??= this.#follow(await client.keyCatalog()));
-      if (Date.now() < this.#earliest) return;
-      const group: string[] = [];
       for (const [keyId, atMs] of this.#dueAt) {
         if (this.#closing.signal.aborted) return;
-        if (atMs <= Date.now() && (await this.#begin(client, catalog, keyId))) group.push(keyId);
-        if (group.length === keysPerCall) await this.#refresh(client, group.splice(0));
+        if (atMs > Date.now()) continue;
+        await this.#refresh(client, keyId, catalog.get(keyId));
+        // Thousands of keys may be due, and calls must not wait for them.
+        await setImmediate();
       }
-      if (group.length > 0) await this.#refresh(client, group);
-      this.#earliest = [...this.#dueAt.values()].reduce((a, b) => Math.min(a, b), Infinity);
     } catch (error) {
       this.#options.log.warn(
         { event: "cannot-refresh-key-shares-now", reason: describeError(error) },
@@ -81,37 +76,26 @@ export class RefreshTimer {
       // The events of a failed refresh must not shorten the delay.
       const retryAt = this.#failed.has(keyId) ? (this.#dueAt.get(keyId) ?? 0) : 0;
       this.#dueAt.set(keyId, Math.max(oldAt, retryAt));
-      this.#earliest = Math.min(this.#earliest, oldAt);
     };
     for (const summary of catalog.summaries()) note(summary);
     catalog.onChange(note);
     return catalog;
   }
 
-  /** Schedules the next attempt, in case this one fails. Returns false for a key that this daemon does not refresh. */
-  async #begin(client: HsmClient, catalog: KeyCatalog, keyId: string): Promise<boolean> {
-    const waitMs = Math.min(dayMs, 2 * (this.#failed.get(keyId) ?? firstRetryMs / 2));
-    this.#failed.set(keyId, waitMs);
-    this.#dueAt.set(keyId, Date.now() + waitMs);
-    // Thousands of keys may be due, and calls must not wait for them.
-    await setImmediate();
-    const key = catalog.get(keyId);
-    return key !== undefined && client.tokens.includes(key.token) && isRefreshable(key);
-  }
-
-  async #refresh(client: HsmClient, keyIds: readonly string[]): Promise<void> {
+  /** First schedules the next attempt, in case this one fails or this daemon does not refresh the key. */
+  async #refresh(client: HsmClient, key: string, info: KeyInfo | undefined): Promise<void> {
     const { log } = this.#options;
-    const results = await client.refreshKeys({ keyIds, signal: this.#closing.signal });
-    for (const { keyId: key, epoch, failure } of results) {
-      if (failure === undefined) {
-        this.#failed.delete(key);
-        log.info({ event: "key-shares-refreshed", key, epoch }, "key shares refreshed");
-      } else {
-        log.error(
-          { event: "key-shares-not-refreshed", key, reason: failure },
-          "key shares not refreshed",
-        );
-      }
+    const waitMs = Math.min(dayMs, 2 * (this.#failed.get(key) ?? firstRetryMs / 2));
+    this.#failed.set(key, waitMs);
+    this.#dueAt.set(key, Date.now() + waitMs);
+    if (info === undefined || !client.tokens.includes(info.token) || !isRefreshable(info)) return;
+    const [result] = await client.refreshKeys({ keyIds: [key], signal: this.#closing.signal });
+    const { epoch, failure: reason } = result ?? {};
+    if (reason === undefined) {
+      this.#failed.delete(key);
+      log.info({ event: "key-shares-refreshed", key, epoch }, "key shares refreshed");
+    } else {
+      log.error({ event: "key-shares-not-refreshed", key, reason }, "key shares not refreshed");
     }
   }
 }

@@ -18,7 +18,7 @@ import {
 } from "../client/index.js";
 import { describeError } from "../errors.js";
 import type { Logger } from "../log.js";
-import type { Entry } from "./object-index.js";
+import { compact, type Entry } from "./object-index.js";
 import { Writer } from "./rpc/codec.js";
 
 const maxBytes = 512 << 20;
@@ -45,7 +45,7 @@ export class SavedObjects {
   #written = 0;
   /** Identifies the file as this process left it. Any other file is replaced. */
   #stamp: string | undefined;
-  #writing: Promise<void> = Promise.resolve();
+  #writing: Promise<void>;
   #writers = 0;
   #isFailing = false;
 
@@ -54,6 +54,7 @@ export class SavedObjects {
     this.#keyId = keyId;
     this.#log = log;
     this.isUsable = this.#read().catch(() => false);
+    this.#writing = this.isUsable.then(() => {});
   }
 
   /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
@@ -96,7 +97,11 @@ export class SavedObjects {
       const body = bytes.subarray(at + headBytes, at + headBytes + bytes.readUInt32BE(at));
       if (!this.#headOf(body).equals(bytes.subarray(at, at + headBytes))) break;
       const changes: Changes = deserialize(body);
-      for (const [id, entry] of changes) this.#apply(id, entry);
+      for (const [id, entry] of changes) {
+        if (entry?.objects) entry.objects = compact(entry.objects);
+        // Whatever was set during a slow read is newer.
+        if (!this.#pending.has(id)) this.#apply(id, entry);
+      }
       this.#written += changes.size;
       at += headBytes + body.length;
     }

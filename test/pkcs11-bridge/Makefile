@@ -11,11 +11,11 @@ $(foreach name,module-test guest conformance,$(BUILD)/$(name) $(BUILD)/asan/$(na
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) $(filter %.c,$^) -o $@ -ldl -pthread
 
-# The module's own object files in simulated surroundings. Only session.c is compiled again, with a limit that is quick to reach.
+# The module's own object files in simulated surroundings. Only session.c and keys.c are compiled again, with limits that are quick to reach.
 MODULE := ../../src/pkcs11-bridge/module
-REPLACED := $(addprefix $(MODULE)/,config.c socket.c log.c session.c)
+REPLACED := $(addprefix $(MODULE)/,config.c socket.c log.c session.c keys.c)
 OBJECTS := $(patsubst $(MODULE)/%.c,$(BUILD)/obj/%.o,$(filter-out $(REPLACED),$(wildcard $(MODULE)/*.c)))
 
-$(BUILD)/refusal-paths: refusal-paths.c fuzz/in-process.c $(MODULE)/session.c $(OBJECTS) fuzz/in-process.h $(HEADERS)
-	$(CC) $(CFLAGS) -I$(MODULE) -DSESSION_INDEX_BITS=8 $(filter %.c %.o,$^) -o $@ -pthread \
+$(BUILD)/refusal-paths: refusal-paths.c fuzz/in-process.c $(MODULE)/session.c $(MODULE)/keys.c $(OBJECTS) fuzz/in-process.h $(HEADERS)
+	$(CC) $(CFLAGS) -I$(MODULE) -DSESSION_INDEX_BITS=8 -DLIST_MAX=8192 $(filter %.c %.o,$^) -o $@ -pthread \
 	  -Wl,--wrap=clock_gettime,--wrap=poll,--wrap=pthread_cond_timedwait,--wrap=calloc,--wrap=getrandom

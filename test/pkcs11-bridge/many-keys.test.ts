@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { DaemonProbe } from "../../src/cli/doctor/daemon-probe.js";
 import { silentLogger } from "../../src/log.js";
+import { SavedObjects } from "../../src/pkcs11-bridge/saved-objects.js";
 import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import { eventually } from "../support/eventually.js";
 import { FakeClient } from "./fake-client.js";
@@ -21,7 +22,16 @@ describe(`a token with ${keyCount} keys`, function () {
   beforeEach(async () => {
     bench = new Bench(60);
     client = new FakeClient({ tokens: ["dns", "other"], keyCount });
+    await listen();
+  });
+  afterEach(async () => {
+    await server.close();
+    await bench.close();
+  });
+
+  async function listen(savedObjects?: SavedObjects): Promise<void> {
     server = new Pkcs11Server({
+      ...(savedObjects && { savedObjects }),
       socketPath: bench.socket,
       socketMode: 0o600,
       peers: [],
@@ -35,11 +45,9 @@ describe(`a token with ${keyCount} keys`, function () {
       client: () => client,
     });
     await server.listen();
-  });
-  afterEach(async () => {
-    await server.close();
-    await bench.close();
-  });
+  }
+
+  const cacheFile = (): SavedObjects => new SavedObjects(bench.path("cache"), "own", silentLogger);
 
   /** Runs the scenario "searches" of module-test.c. */
   async function withSearches(
@@ -84,6 +92,45 @@ describe(`a token with ${keyCount} keys`, function () {
       await client.destroyKey(keyId);
       expect(await search("key 9")).to.equal("0x0 1, 0x82");
       expect(await search("*")).to.equal(`0x0 ${keyCount - 1}, 0x82`);
+    });
+  });
+
+  it("does not answer from its cache with a key that a later search lacked", async () => {
+    bench.environment["THSM_PKCS11_TIMEOUT"] = "1";
+    const keys = await client.keys("dns");
+    await withSearches(async (search) => {
+      for (const label of ["key 1", "key 5", "key 7"]) await search(label);
+      for (const index of [5, 7]) await client.destroyKey(keys[index]?.keyId ?? "");
+      await client.relabelKey(keys[6]?.keyId ?? "", { label: "key 5" });
+      for (const label of ["key 5", "key 7"]) await search(label);
+      await server.close();
+      expect(await search("key 5")).to.equal("0x0 1, 0x0 key 1");
+      expect(await search("key 7")).to.equal("0x30 0, 0x0 key 1");
+    });
+  });
+
+  it("prefers its cache to an outdated file of a daemon without the cluster", async () => {
+    bench.environment["THSM_PKCS11_TIMEOUT"] = "3";
+    const { keyId = "" } = (await client.keys("dns"))[5] ?? {};
+    const restart = (file?: SavedObjects): Promise<void> => server.close().then(() => listen(file));
+    await restart(cacheFile());
+    await withSearches(async (search) => void (await search("key 5")));
+    await restart();
+    await client.relabelKey(keyId, { label: "new" });
+    await withSearches(async (search) => {
+      await search("new");
+      client.failure = "ERR_BROKER_UNREACHABLE";
+      await restart(cacheFile());
+      expect(await search("new")).to.equal("0x0 1, 0x0 new");
+      expect(await search("key 5")).to.equal("0x30 0, 0x0 new");
+    });
+  });
+
+  it("serves keys while the read of its file stalls", async () => {
+    await server.close();
+    await listen(Object.assign(cacheFile(), { isUsable: new Promise<boolean>(() => {}) }));
+    await withSearches(async (search) => {
+      expect(await search("key 5")).to.equal("0x0 1, 0x0 key 5");
     });
   });
 

@@ -14,7 +14,7 @@ import { eventually } from "../support/eventually.js";
 const daysAgo = (days: number): string => new Date(Date.now() - days * 86_400_000).toISOString();
 
 describe("the timer of refreshes", () => {
-  it("takes keys whose shares are old, a few at a time, while somebody is logged in", async () => {
+  it("takes keys whose shares are old, one at a time, while somebody is logged in", async () => {
     const keys = [
       { keyId: "old", algorithm: "rsa", dealtAt: daysAgo(8) },
       { keyId: "young", algorithm: "rsa", dealtAt: daysAgo(6) },
@@ -53,6 +53,11 @@ describe("the timer of refreshes", () => {
         expect(++running).to.equal(1);
         await new Promise((resolve) => setTimeout(resolve, 5));
         running -= 1;
+        // Meanwhile, another name server refreshes one key, and an operator destroys one.
+        if (keyIds.includes("old")) {
+          report({ ...(keys[7] as KeySummary), dealtAt: daysAgo(0) });
+          report({ ...(keys[8] as KeySummary), state: "destroyed" });
+        }
         return keys
           .filter(({ keyId }) => keyIds.includes(keyId))
           .map((key) => {
@@ -75,15 +80,15 @@ describe("the timer of refreshes", () => {
       isUnlocked = true;
       const manyChecks = (until = checks + 50): Promise<unknown> =>
         eventually("it has checked often", () => checks > until && running === 0);
-      await eventually("it has refreshed", () => asked.length >= 2);
+      await eventually("it has refreshed", () => asked.length >= 21);
       await manyChecks();
-      const old = ["old", "failing", "joint", ...Array.from({ length: 20 }, (_, i) => `${i}`)];
-      expect(asked).to.deep.equal([old.slice(0, 16), old.slice(16)]);
+      const old = ["old", "failing", "joint", ...Array.from({ length: 18 }, (_, i) => `${i + 2}`)];
+      expect(asked).to.deep.equal(old.map((keyId) => [keyId]));
       // Each summary once, and each old token key once.
       expect(looks).to.equal(keys.length + old.length + 2);
       report({ ...(keys[1] as KeySummary), dealtAt: daysAgo(8) });
       await manyChecks();
-      expect(asked.slice(2)).to.deep.equal([["young"]]);
+      expect(asked.slice(old.length)).to.deep.equal([["young"]]);
     } finally {
       timer.close();
     }

@@ -338,6 +338,60 @@ static void walk_races(void)
   REFUSED(sign(&rsa, 1), CKR_USER_NOT_LOGGED_IN);
 }
 
+/* Makes the next reply a list of `count` bare objects, with handles from 2 in steps of 2. */
+static void answer_list(const char revision[16], uint8_t contents, uint16_t count)
+{
+  static uint8_t reply[8192];
+  struct writer to = writer_over(reply, sizeof reply);
+  write_u8(&to, ANSWER_BODY);
+  write_u16(&to, (uint16_t)(23 + 25 * count));
+  write_fixed(&to, revision, 16);
+  write_u8(&to, contents);
+  write_u32(&to, count);
+  write_u16(&to, count);
+  for (uint64_t i = 1; i <= count; i++) {
+    write_u64(&to, 2 * i);
+    write_u16(&to, 1);
+    write_u32(&to, CKA_CLASS);
+    write_u8(&to, 2);
+    write_bytes(&to, (uint8_t[8]){0}, 8);
+  }
+  answer_from(reply, to.size);
+}
+
+static void *use_new_object(void *none)
+{
+  answer_list("a new revision..", 2, 1);
+  EXPECT(p11->C_GetObjectSize(h, 2, &size), CKR_OK);
+  answer_list("an old revision.", 1, 0);
+  return none;
+}
+
+static void walk_lists(void)
+{
+  restart_as_user(FEATURE_INDEX);
+  answer_list("a new revision..", 1, 300);
+  REFUSED(p11->C_FindObjectsInit(h, NULL, 0), CKR_DEVICE_ERROR);
+
+  /* An older list that arrives late does not remove a new object from the cache. */
+  restart_as_user(FEATURE_INDEX);
+  during(OP_KEYS, use_new_object);
+  EXPECT(p11->C_FindObjectsInit(h, NULL, 0), CKR_OK);
+  surroundings.codes[OP_KEYS] = CKR_DEVICE_ERROR;
+  EXPECT(p11->C_GetObjectSize(h, 2, &size), CKR_OK);
+
+  /* After one unanswered check, cached objects are not checked until the daemon has answered. */
+  restart_as_user(FEATURE_INDEX);
+  answer_list("an old revision.", 2, 2);
+  EXPECT(p11->C_GetObjectSize(h, 2, &size), CKR_OK);
+  EXPECT(p11->C_GetObjectSize(h, PUBLIC_HANDLE, &size), CKR_OK);
+  answer_from((const uint8_t[]){ANSWER_SILENCE, 0, 0}, 3);
+  EXPECT(p11->C_GetObjectSize(h, 2, &size), CKR_OK);
+  EXPECT(p11->C_GetObjectSize(h, 4, &size), CKR_OK);
+  EXPECT(p11->C_FindObjectsInit(h, TEMPLATE(BYTES(CKA_ID, 1))), CKR_OK);
+  EXPECT(p11->C_GetObjectSize(h, 4, &size), CKR_OBJECT_HANDLE_INVALID);
+}
+
 static void walk_daemon(void)
 {
   restart(0);
@@ -399,6 +453,7 @@ int main(void)
   walk_objects();
   walk_operations();
   walk_races();
+  walk_lists();
   walk_daemon();
   check_quiet();
   return failures == 0 ? 0 : 1;

@@ -5,14 +5,13 @@
 #include "module.h"
 #include "template.h"
 
-static void collect(struct find *find, const struct token *token, const struct object_list *list,
+static void collect(struct find *find, const struct token *token, const struct object_list *list, uint64_t since,
                     const CK_ATTRIBUTE *template, CK_ULONG count)
 {
   for (size_t i = 0; i < list->count; i++) {
     const struct object *object = &list->items[i];
-    if (object->packed != NULL && token_is_visible(token, object) && object_matches(object, template, count)) {
-      find->handles[find->count++] = object->handle;
-    }
+    if (object->packed == NULL || object->request < since || !token_is_visible(token, object)) continue;
+    if (object_matches(object, template, count)) find->handles[find->count++] = object->handle;
   }
 }
 
@@ -32,15 +31,15 @@ static CK_RV no_search(void)
   return REFUSE(CKR_OPERATION_NOT_INITIALIZED, "the session has no search: start one with C_FindObjectsInit");
 }
 
-static CK_RV start(struct find *find, const struct token *token, const struct object_list *list,
+static CK_RV start(struct find *find, const struct token *token, const struct object_list *list, uint64_t since,
                    const CK_ATTRIBUTE *template, CK_ULONG count)
 {
   if (find->active) return search_active();
   CK_OBJECT_HANDLE *handles = calloc(list->count + token->local.count + 1, sizeof *handles);
   if (handles == NULL) return out_of_memory();
   *find = (struct find){.active = true, .handles = handles, .count = 0, .next = 0};
-  collect(find, token, list, template, count);
-  collect(find, token, &token->local, template, count);
+  collect(find, token, list, since, template, count);
+  collect(find, token, &token->local, 0, template, count);
   return CKR_OK;
 }
 
@@ -51,10 +50,10 @@ static struct selector selector_of(const CK_ATTRIBUTE *template, CK_ULONG count)
   return (struct selector){.by = label != NULL ? BY_LABEL : BY_NOTHING, .name = label};
 }
 
-static bool has_match(const struct object_list *list, const CK_ATTRIBUTE *template, CK_ULONG count)
+static bool has_match(const struct object_list *list, uint64_t since, const CK_ATTRIBUTE *template, CK_ULONG count)
 {
   for (size_t i = 0; i < list->count; i++) {
-    if (object_matches(&list->items[i], template, count)) return true;
+    if (list->items[i].request >= since && object_matches(&list->items[i], template, count)) return true;
   }
   return false;
 }
@@ -74,9 +73,10 @@ static CK_RV search(CK_SESSION_HANDLE handle, const struct target *target, const
   }
   const struct token *token = &module.tokens[target->slot];
   const struct object_list *list = fetched.is_excerpt ? &fetched.list : &token->keys;
+  if (token_is_complete(token)) fetched.since = 0;
   bool is_answered = fetched.is_live || (!fetched.is_excerpt && token_is_complete(token)) ||
-                     (selector.by != BY_NOTHING && has_match(list, template, count));
-  if (is_answered) result = start(&session->find, token, list, template, count);
+                     (selector.by != BY_NOTHING && has_match(list, fetched.since, template, count));
+  if (is_answered) result = start(&session->find, token, list, fetched.since, template, count);
   module_leave();
   list_clear(&fetched.list);
   if (is_answered) return result;

@@ -10,7 +10,7 @@ CK_RV enter_with(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, struct entered 
   entered->target = module_target(slot);
   entered->object = token_find(&module.tokens[slot], key);
   bool is_cached = entered->object != NULL;
-  if (is_cached ? !token_take_doubt(&module.tokens[slot], entered->object) : (key & HANDLE_LOCAL) != 0) return CKR_OK;
+  if (is_cached ? !token_doubts(&module.tokens[slot], entered->object) : (key & HANDLE_LOCAL) != 0) return CKR_OK;
   module_leave();
   result = keys_refresh(&entered->target, key, is_cached ? ACCEPTS_CACHED : ACCEPTS_NOTHING);
   if (result == CKR_OK) result = module_enter_session(handle, &entered->session);

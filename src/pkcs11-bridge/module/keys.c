@@ -12,6 +12,10 @@ enum { REFRESH_MS = 2000 };
 enum { STALLED_MS = 1000, READERS_MAX = 2 };
 /* No object has a longer label or id. */
 enum { SELECTOR_MAX = 2048 };
+/* The size limit of one list, about 400,000 key pairs, so that the peer cannot exhaust the application's memory. */
+#ifndef LIST_MAX
+#define LIST_MAX (1024 * 1024 * 1024)
+#endif
 enum contents { UNCHANGED = 0, WHOLE = 1, EXCERPT = 2 };
 /* Starts the revision of a saved list. As the known revision, it tells the daemon that such a list is acceptable. */
 static const uint8_t saved_prefix[8] = {0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff};
@@ -22,6 +26,8 @@ struct refresh {
   uint8_t known[REVISION_SIZE];    /* of the last whole list; zeros if there is none */
   uint8_t revision[REVISION_SIZE]; /* of the pages received so far */
   struct object_list list;
+  uint64_t number; /* of the request */
+  size_t memory;   /* of `list` */
   uint32_t total;
   uint8_t contents;
   bool is_saved;
@@ -46,6 +52,7 @@ static CK_RV take_page(struct refresh *refresh, struct reader *body)
   /* The pages are of different lists, for example because the daemon has restarted: start again. */
   if (!is_same_list) {
     list_clear(&refresh->list);
+    refresh->memory = 0;
     refresh->total = 1;
     return CKR_OK;
   }
@@ -54,10 +61,15 @@ static CK_RV take_page(struct refresh *refresh, struct reader *body)
     CK_RV result = object_parse(&object, body);
     if (result != CKR_OK) return result;
     memcpy(object.revision, revision, REVISION_SIZE);
+    object.request = refresh->is_saved ? 0 : refresh->number;
+    refresh->memory += sizeof object + object.size;
     if (!list_append(&refresh->list, &object)) {
       object_clear(&object);
       return out_of_memory();
     }
+  }
+  if (refresh->memory > LIST_MAX) {
+    return REFUSE(CKR_DEVICE_ERROR, "the daemon's list of objects exceeds 1 GiB: search by CKA_ID or CKA_LABEL");
   }
   return reader_done(body) ? CKR_OK : rpc_malformed();
 }
@@ -138,34 +150,64 @@ static bool must_fetch(const struct refresh *refresh, uint64_t wanted)
   return false;
 }
 
-/* Needs the lock. */
-static CK_RV store_list(struct refresh *refresh, struct token *token, uint64_t number)
+/* FNV-1a of a selector that has a name. */
+static uint64_t hash_of(const struct selector *selector)
 {
+  const uint8_t *name = selector->name->pValue;
+  uint64_t hash = 0xcbf29ce484222325 + ((uint64_t)selector->by << 32);
+  for (size_t i = 0; i < selector->name->ulValueLen && i < SELECTOR_MAX; i++) hash = (hash ^ name[i]) * 0x100000001b3;
+  return hash;
+}
+
+/* Needs the lock. */
+static CK_RV store_excerpt(const struct refresh *refresh, struct token *token)
+{
+  if (memcmp(token->listed_revision, refresh->revision, REVISION_SIZE) == 0) return CKR_OK;
+  memset(token->listed_revision, 0, REVISION_SIZE);
+  if (refresh->selector.by == BY_HANDLE) list_forget_pair(&token->keys, refresh->selector.handle);
+  if (!list_merge(&token->keys, &refresh->list, 0)) return out_of_memory();
+  if (refresh->selector.by == BY_HANDLE || refresh->is_saved) return CKR_OK;
+  /* Finding the cached objects that have lost this name would take a pass over the whole cache. */
+  struct object *search = list_place(&token->searches, hash_of(&refresh->selector));
+  if (search == NULL) return out_of_memory();
+  if (search->request < refresh->number) search->request = refresh->number;
+  return CKR_OK;
+}
+
+/* Needs the lock. */
+static CK_RV store_list(struct refresh *refresh, struct token *token)
+{
+  uint64_t number = refresh->number;
+  if (!refresh->is_saved) {
+    token->was_live = true;
+    token->is_silent = false;
+  }
   if (number > token->answered) {
     token->answered = number;
     memcpy(token->revision, refresh->revision, REVISION_SIZE);
   }
   /* A newer list has already arrived. */
   if (token->listed >= number) return CKR_OK;
-  if (refresh->contents == EXCERPT) {
-    if (memcmp(token->listed_revision, refresh->revision, REVISION_SIZE) == 0) return CKR_OK;
+  if (refresh->contents == EXCERPT) return store_excerpt(refresh, token);
+  if (refresh->contents == WHOLE) {
+    /* Another thread may be about to use an object that is newer than this list. */
+    bool is_newest = memcmp(token->revision, refresh->revision, REVISION_SIZE) == 0;
+    if (!is_newest && !list_merge(&refresh->list, &token->keys, number)) return out_of_memory();
+    list_clear(&token->searches);
+    list_clear(&token->keys);
+    token->keys = refresh->list;
+    refresh->list = (struct object_list){0};
     memset(token->listed_revision, 0, REVISION_SIZE);
-    if (refresh->selector.by == BY_HANDLE) list_forget_pair(&token->keys, refresh->selector.handle);
-    return list_merge(&token->keys, &refresh->list) ? CKR_OK : out_of_memory();
+    if (is_newest) memcpy(token->listed_revision, refresh->revision, REVISION_SIZE);
   }
   token->listed = number;
-  if (refresh->contents == UNCHANGED) return CKR_OK;
-  list_clear(&token->keys);
-  token->keys = refresh->list;
-  refresh->list = (struct object_list){0};
-  memcpy(token->listed_revision, refresh->revision, REVISION_SIZE);
   return CKR_OK;
 }
 
 /* Needs the lock, and releases it. */
 static CK_RV fetch_and_store(struct refresh *refresh, struct token *token)
 {
-  uint64_t number = ++token->asked;
+  uint64_t number = refresh->number = ++token->asked;
   bool is_reader = refresh->selector.by == BY_NOTHING;
   if (refresh->accepts_saved) memcpy(refresh->known, saved_prefix, sizeof saved_prefix);
   if (is_reader) {
@@ -179,7 +221,8 @@ static CK_RV fetch_and_store(struct refresh *refresh, struct token *token)
 
   CK_RV entered = module_enter_again(refresh->target.generation);
   if (entered != CKR_OK) return entered;
-  if (result == CKR_OK) result = store_list(refresh, token, number);
+  if (result == CKR_OK) result = store_list(refresh, token);
+  if (is_unanswered(result)) token->is_silent = true;
   if (is_reader) token->readers--;
   if (is_reader && is_unanswered(result) && number > token->unanswered) token->unanswered = number;
   module_wake();
@@ -205,11 +248,14 @@ CK_RV keys_fetch(const struct target *target, const struct selector *selector, e
   bool is_current = token->answered >= token->needed;
   refresh.accepts_cached = accepts == ACCEPTS_CACHED && token->answered > 0 && (is_current || selector->by == BY_HANDLE);
   refresh.accepts_saved = accepts != ACCEPTS_NOTHING && is_current && selector->name != NULL && !token_is_complete(token);
+  if (selector->name != NULL) fetched->since = list_request(&token->searches, hash_of(selector));
+  /* The daemon's file may lack what the cluster has sent. If it has sent nothing, a pass over the cache is needless. */
+  bool was_live = token->was_live;
   /* Threads that need the whole list share one request. */
   if (refresh.selector.by != BY_NOTHING || must_fetch(&refresh, wanted)) {
     result = fetch_and_store(&refresh, token);
     fetched->is_live = result == CKR_OK && !refresh.is_saved;
-    fetched->is_excerpt = result == CKR_OK && refresh.contents == EXCERPT;
+    fetched->is_excerpt = result == CKR_OK && refresh.contents == EXCERPT && !(refresh.is_saved && was_live);
     fetched->list = refresh.list;
   } else {
     if (module.generation != target->generation) result = finalized_meanwhile();

@@ -21,6 +21,7 @@ enum accepts {
 struct fetched {
   bool is_live;    /* otherwise, objects may be missing or outdated */
   bool is_excerpt; /* `list` has every selected object; otherwise look in the cache */
+  uint64_t since;  /* the daemon has since answered this search without the cached objects of earlier requests */
   struct object_list list;
 };
 

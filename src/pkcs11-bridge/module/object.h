@@ -35,6 +35,7 @@ struct object {
   CK_OBJECT_HANDLE handle;
   CK_SESSION_HANDLE owner; /* 0 for objects on the token */
   uint8_t revision[REVISION_SIZE]; /* of the token, when the daemon sent the object */
+  uint64_t request; /* the number of the request that the cluster answered with it; 0 for a saved object */
   uint8_t *packed; /* NULL in the place of a forgotten object */
   size_t size;
 };

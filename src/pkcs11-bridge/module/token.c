@@ -61,19 +61,31 @@ const struct object *list_find(const struct object_list *list, CK_OBJECT_HANDLE 
   return object != NULL && object->packed != NULL ? object : NULL;
 }
 
-bool list_merge(struct object_list *list, const struct object_list *from)
+struct object *list_place(struct object_list *list, CK_OBJECT_HANDLE handle)
+{
+  struct object *place = place_of(list, handle);
+  if (place != NULL) return place;
+  size_t rank = rank_of(list, handle), last = list->count;
+  if (!list_append(list, &(struct object){.handle = handle})) return NULL;
+  memmove(list->by_handle + rank + 1, list->by_handle + rank, (last - rank) * sizeof *list->by_handle);
+  list->by_handle[rank] = last;
+  return &list->items[last];
+}
+
+uint64_t list_request(const struct object_list *list, CK_OBJECT_HANDLE handle)
+{
+  const struct object *place = place_of(list, handle);
+  return place != NULL ? place->request : 0;
+}
+
+bool list_merge(struct object_list *list, const struct object_list *from, uint64_t since)
 {
   for (size_t i = 0; i < from->count; i++) {
-    CK_OBJECT_HANDLE handle = from->items[i].handle;
-    struct object copy, *place = place_of(list, handle);
-    if (place == NULL) {
-      size_t rank = rank_of(list, handle), last = list->count;
-      if (!list_append(list, &(struct object){.handle = handle})) return false;
-      memmove(list->by_handle + rank + 1, list->by_handle + rank, (last - rank) * sizeof *list->by_handle);
-      list->by_handle[rank] = last;
-      place = &list->items[last];
-    }
-    if (!object_copy(&copy, &from->items[i])) return false;
+    const struct object *object = &from->items[i];
+    if (object->packed == NULL || object->request < since) continue;
+    if (object->request < list_request(list, object->handle)) continue;
+    struct object copy, *place = list_place(list, object->handle);
+    if (place == NULL || !object_copy(&copy, object)) return false;
     object_clear(place);
     *place = copy;
   }
@@ -103,11 +115,9 @@ bool token_is_complete(const struct token *token)
   return token->listed > 0 && memcmp(token->listed_revision, token->revision, REVISION_SIZE) == 0;
 }
 
-bool token_take_doubt(struct token *token, const struct object *object)
+bool token_doubts(const struct token *token, const struct object *object)
 {
-  if (object->owner != 0 || memcmp(object->revision, token->revision, REVISION_SIZE) == 0) return false;
-  memcpy(token->keys.items[object - token->keys.items].revision, token->revision, REVISION_SIZE);
-  return true;
+  return !token->is_silent && object->owner == 0 && memcmp(object->revision, token->revision, REVISION_SIZE) != 0;
 }
 
 bool token_is_visible(const struct token *token, const struct object *object)
@@ -201,6 +211,7 @@ void token_clear(struct token *token)
 {
   free(token->originals);
   list_clear(&token->keys);
+  list_clear(&token->searches);
   list_clear(&token->local);
   *token = (struct token){0};
 }

@@ -25,6 +25,8 @@ struct token {
   /* Requests for objects are numbered. A reply to a request older than `listed` is not stored. */
   uint64_t asked; /* the newest request */
   uint64_t answered; /* the request that `revision` came from */
+  bool was_live; /* the daemon has answered one from the cluster */
+  bool is_silent; /* one was unanswered, and the daemon has answered none from the cluster since */
   uint64_t listed; /* the newest request that the whole list answered */
   uint64_t unanswered; /* the newest unanswered request for the whole list; threads with a cache need not repeat it */
   uint64_t needed; /* older requests predate this application's latest change */
@@ -33,6 +35,7 @@ struct token {
   uint8_t revision[REVISION_SIZE];
   uint8_t listed_revision[REVISION_SIZE]; /* zeros unless `keys` is exactly one whole list */
   struct object_list keys; /* the last whole list, if any, and the objects that the daemon has sent since */
+  struct object_list searches; /* empty places since that list: a name's hash, and the last live request for it */
   struct object_list local; /* session objects in order of creation, so their handles ascend */
   /* Public keys that were destroyed with their private key. Destroying one again is no error. */
   CK_OBJECT_HANDLE destroyed[DESTROYED_KEPT];
@@ -54,16 +57,20 @@ bool list_append(struct object_list *list, struct object *object);
 /* To be called after the last append, unless the handles came in ascending order. */
 void list_order(struct object_list *list);
 const struct object *list_find(const struct object_list *list, CK_OBJECT_HANDLE handle);
-/* Adds or replaces copies of the objects in `from`. Returns false if memory runs out. */
-bool list_merge(struct object_list *list, const struct object_list *from);
+/* The place for a handle, which is added if necessary. NULL if memory runs out. */
+struct object *list_place(struct object_list *list, CK_OBJECT_HANDLE handle);
+/* The `request` of a place, or 0. */
+uint64_t list_request(const struct object_list *list, CK_OBJECT_HANDLE handle);
+/* Copies the objects from request `since` or later, but never over newer ones. Returns false if memory runs out. */
+bool list_merge(struct object_list *list, const struct object_list *from, uint64_t since);
 /* Removes the object, and the other half of its key pair. */
 void list_forget_pair(struct object_list *list, CK_OBJECT_HANDLE handle);
 void list_clear(struct object_list *list);
 
 /* Whether `keys` has all of the token's objects, as far as the module knows. */
 bool token_is_complete(const struct token *token);
-/* Whether the token has changed since the object was last checked. Counts as a check, so an outage delays one call only. */
-bool token_take_doubt(struct token *token, const struct object *object);
+/* Whether to ask for the object again, because the token has changed. An outage delays one call only. */
+bool token_doubts(const struct token *token, const struct object *object);
 /* Whether the login state lets the application see the object. */
 bool token_is_visible(const struct token *token, const struct object *object);
 /* The object by handle, hidden or not; NULL when there is none. */
