@@ -209,15 +209,19 @@ export class ObjectDirectory {
       key.state === "active" && !key.letGo.includes(client.name) ? keyEntry(key) : undefined;
     for (const key of catalog.summaries()) this.#index.set(key.keyId, entryOf(key));
     // Signing must not wait for the disk.
-    void this.#file?.isUsable.then(() => {
-      for (const { id, names } of this.#file?.entries.values() ?? []) {
-        const isSame = stored.has(id) || isDeepStrictEqual(this.#index.get(id)?.names, names);
-        if (!isSame) this.#file?.set(id, undefined);
-      }
-    });
+    void this.#pruneFile(stored);
     catalog.onChange((key) => this.#set(key.keyId, entryOf(key), client));
     this.#savedIndex = undefined;
     return (this.#catalog = catalog);
+  }
+
+  /** Removes the entries that were destroyed or renamed while the daemon was down. */
+  async #pruneFile(stored: ReadonlyMap<string, TokenObject>): Promise<void> {
+    await this.#file?.isUsable;
+    for (const { id, names } of this.#file?.entries.values() ?? []) {
+      const isSame = stored.has(id) || isDeepStrictEqual(this.#index.get(id)?.names, names);
+      if (!isSame) this.#file?.set(id, undefined);
+    }
   }
 
   /** The client reports no changes of these objects, but a token has at most 1,000. */

@@ -54,7 +54,7 @@ export class SavedObjects {
     this.#keyId = keyId;
     this.#log = log;
     this.isUsable = this.#read().catch(() => false);
-    this.#writing = this.isUsable.then(() => {});
+    this.#writing = this.isUsable.then(() => undefined);
   }
 
   /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
@@ -91,6 +91,7 @@ export class SavedObjects {
   async #read(): Promise<boolean> {
     const stamp = stampOf(await lstat(this.#path));
     const bytes = await readSecretFile(this.#path, maxBytes);
+    this.entries.clear();
     let at = 0;
     // A power cut may have torn the last record. No application was shown its objects.
     while (at + headBytes < bytes.length) {
@@ -99,12 +100,15 @@ export class SavedObjects {
       const changes: Changes = deserialize(body);
       for (const [id, entry] of changes) {
         if (entry?.objects) entry.objects = compact(entry.objects);
-        // Whatever was set during a slow read is newer.
-        if (!this.#pending.has(id)) this.#apply(id, entry);
+        this.#apply(id, entry);
       }
       this.#written += changes.size;
       at += headBytes + body.length;
     }
+    // Whatever was set during the read is newer, but the file may already have it.
+    const newer = this.#pending;
+    this.#pending = new Map();
+    for (const [id, entry] of newer) this.set(id, entry);
     if (at > 0 && at === bytes.length) this.#stamp = stamp;
     return at > 0;
   }

@@ -214,6 +214,20 @@ describe("the saved list of objects", function () {
     expect((await read("--label", "renamed")).code).to.equal(0);
   });
 
+  it("keeps what is set while it is read, and appends only what differs", async () => {
+    const entry = { id: "a", token: "dns", names: ["label a"], objects: [Buffer.of(1)] };
+    const sizeAfter = async (names: string[]): Promise<number> => {
+      const saved = new SavedObjects(file, "own", silentLogger);
+      saved.set("a", { ...entry, names });
+      await saved.write();
+      expect(saved.entries.get("a")?.names).to.deep.equal(names);
+      return statSync(file).size;
+    };
+    const size = await sizeAfter(entry.names);
+    expect(await sizeAfter(entry.names)).to.equal(size);
+    expect(await sizeAfter(["label b"])).to.be.above(size);
+  });
+
   it("has no session keys", async () => {
     await generate(1, { bond: { owner: "other.1", ends: new Date(Date.now() + 3_600_000) } });
     await list();
