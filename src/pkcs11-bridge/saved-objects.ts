@@ -18,7 +18,7 @@ import {
 } from "../client/index.js";
 import { describeError } from "../errors.js";
 import type { Logger } from "../log.js";
-import type { Entry } from "./object-index.js";
+import { compact, type Entry } from "./object-index.js";
 import { Writer } from "./rpc/codec.js";
 
 const maxBytes = 512 << 20;
@@ -45,7 +45,7 @@ export class SavedObjects {
   #written = 0;
   /** Identifies the file as this process left it. Any other file is replaced. */
   #stamp: string | undefined;
-  #writing: Promise<void> = Promise.resolve();
+  #writing: Promise<void>;
   #writers = 0;
   #isFailing = false;
 
@@ -54,6 +54,7 @@ export class SavedObjects {
     this.#keyId = keyId;
     this.#log = log;
     this.isUsable = this.#read().catch(() => false);
+    this.#writing = this.isUsable.then(() => undefined);
   }
 
   /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
@@ -90,16 +91,24 @@ export class SavedObjects {
   async #read(): Promise<boolean> {
     const stamp = stampOf(await lstat(this.#path));
     const bytes = await readSecretFile(this.#path, maxBytes);
+    this.entries.clear();
     let at = 0;
     // A power cut may have torn the last record. No application was shown its objects.
     while (at + headBytes < bytes.length) {
       const body = bytes.subarray(at + headBytes, at + headBytes + bytes.readUInt32BE(at));
       if (!this.#headOf(body).equals(bytes.subarray(at, at + headBytes))) break;
       const changes: Changes = deserialize(body);
-      for (const [id, entry] of changes) this.#apply(id, entry);
+      for (const [id, entry] of changes) {
+        if (entry?.objects) entry.objects = compact(entry.objects);
+        this.#apply(id, entry);
+      }
       this.#written += changes.size;
       at += headBytes + body.length;
     }
+    // Whatever was set during the read is newer, but the file may already have it.
+    const newer = this.#pending;
+    this.#pending = new Map();
+    for (const [id, entry] of newer) this.set(id, entry);
     if (at > 0 && at === bytes.length) this.#stamp = stamp;
     return at > 0;
   }
