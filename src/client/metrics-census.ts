@@ -5,7 +5,10 @@ import { marginsOf, maxWeakestKeys, weakestOf, type MarginView } from "./status/
 
 type Counted = "spareNodes" | "weakestKeys" | "keysOnRetiredNodes" | "destroyedKeys" | "epochs";
 
-export function censusOf(table: KeyTracker["table"], view: MarginView): Pick<SigningFigures, Counted> {
+export function censusOf(
+  table: KeyTracker["table"],
+  view: MarginView,
+): Pick<SigningFigures, Counted> {
   // Keys of one group have the same margin, unless a node's report names them.
   const reports = [...view.reports.values()];
   const sample = new Set(reports.flatMap((one) => [...one.missing, ...one.unrecorded]));

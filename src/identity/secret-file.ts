@@ -4,7 +4,16 @@
  */
 import { randomBytes } from "node:crypto";
 import { constants, realpathSync, statSync, type Stats } from "node:fs";
-import { open, readdir, readFile, rename, stat, unlink, type FileHandle } from "node:fs/promises";
+import {
+  open,
+  readdir,
+  readFile,
+  rename,
+  stat,
+  unlink,
+  writeFile,
+  type FileHandle,
+} from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { codeOf, HsmError, reasonOf } from "../errors.js";
 import { readOpenFile } from "../util/small-file.js";
@@ -126,7 +135,7 @@ function requireOwnersOnly(path: string, stats: Stats): void {
  */
 export async function writeSecretFile(
   path: string,
-  bytes: Uint8Array | string,
+  bytes: Uint8Array | string | Iterable<Uint8Array>,
   like?: string,
 ): Promise<void> {
   await writeFileDurably(path, bytes, 0o600, like);
@@ -138,7 +147,7 @@ export async function writeSecretFile(
  */
 export async function writeFileDurably(
   path: string,
-  bytes: Uint8Array | string,
+  bytes: Uint8Array | string | Iterable<Uint8Array>,
   mode?: number,
   like?: string,
 ): Promise<void> {
@@ -152,7 +161,8 @@ export async function writeFileDurably(
     // The umask may have restricted it. A chmod by path would follow a link that replaces the file.
     // Removable media may refuse modes. The file is then no more open than `mode`.
     if (mode !== undefined) await file.chmod(mode).catch(() => undefined);
-    await file.writeFile(bytes);
+    const isWhole = typeof bytes === "string" || bytes instanceof Uint8Array;
+    await (isWhole ? file.writeFile(bytes) : writeFile(file, bytes));
     await file.sync();
     await rename(temporary, path);
   } catch (error) {

@@ -11,6 +11,8 @@ import { outlineOf, shapeOf, summaryOf, type KeySummary } from "./key-summary.js
 export interface KeyGroup {
   readonly shape: string;
   readonly outline: KeyRecord;
+  /** For compression: the serialised outline, which has the names of all fields. */
+  readonly dictionary: Uint8Array;
   readonly keyIds: Set<string>;
 }
 
@@ -24,6 +26,8 @@ export interface StoredKey {
   /** Its group's outline, with its own id and label. */
   readonly outline: KeyRecord;
 }
+
+const chunkSize = 8192;
 
 class Row implements StoredKey {
   summary: KeySummary;
@@ -48,8 +52,9 @@ class Row implements StoredKey {
   }
 
   pack(): Uint8Array {
-    // zlib returns a part of a much larger buffer.
-    return (this.packed ??= new Uint8Array(deflateRawSync(serialize(this.unpacked), { level: 1 })));
+    const options = { level: 1, chunkSize, dictionary: this.group.dictionary };
+    // zlib returns a part of a larger buffer.
+    return (this.packed ??= new Uint8Array(deflateRawSync(serialize(this.unpacked), options)));
   }
 }
 
@@ -101,10 +106,10 @@ export class KeyTable {
   /** The present records of the keys that pass the test. Each is unpacked only when an iteration reaches it. */
   select(test: (summary: KeySummary) => boolean): Iterable<KeyRecord> {
     const rows = [...this.#rows.values()].filter(({ summary }) => test(summary));
-    const held = rows.map((row) => row.unpacked ?? row.pack());
+    const held = rows.map(({ unpacked, packed, group }) => ({ unpacked, packed, group }));
     return {
       *[Symbol.iterator]() {
-        for (const one of held) yield one instanceof Uint8Array ? unpack(one) : one;
+        for (const one of held) yield one.unpacked ?? unpack(one);
       },
     };
   }
@@ -134,7 +139,7 @@ export class KeyTable {
   #join(record: KeyRecord): KeyGroup {
     const facts = shapeOf(record);
     const shape = JSON.stringify(facts);
-    const group = this.#groups.get(shape) ?? { shape, outline: outlineOf(facts), keyIds: new Set() };
+    const group = this.#groups.get(shape) ?? newGroup(shape, outlineOf(facts));
     this.#groups.set(shape, group);
     group.keyIds.add(record.keyId);
     return group;
@@ -147,7 +152,7 @@ export class KeyTable {
     else this.#pending.delete(row);
   }
 
-  readonly #load = (row: Row): KeyRecord => this.#keepUnpacked(row, unpack(row.pack()));
+  readonly #load = (row: Row): KeyRecord => this.#keepUnpacked(row, unpack(row));
 
   #keepUnpacked(row: Row, record: KeyRecord): KeyRecord {
     row.unpacked = record;
@@ -162,6 +167,10 @@ export class KeyTable {
   }
 }
 
-function unpack(packed: Uint8Array): KeyRecord {
-  return deserialize(inflateRawSync(packed));
+function newGroup(shape: string, outline: KeyRecord): KeyGroup {
+  return { shape, outline, dictionary: serialize(outline), keyIds: new Set() };
+}
+
+function unpack({ packed = new Uint8Array(), group }: Pick<Row, "packed" | "group">): KeyRecord {
+  return deserialize(inflateRawSync(packed, { chunkSize, dictionary: group.dictionary }));
 }

@@ -71,7 +71,9 @@ function withoutDealing(record: KeyRecord, { hash }: DealingRecord): KeyRecord {
  */
 export function shrunkIfErased(record: KeyRecord): KeyRecord {
   if (record.state !== "destroyed" || !dealingsOf(record).every(isErased)) return record;
-  const changes = record.changes.filter(({ kind, end }) => kind === "redeal" || end === destroyedReason);
+  const changes = record.changes.filter(
+    ({ kind, end }) => kind === "redeal" || end === destroyedReason,
+  );
   return mapDealings({ ...record, changes, retentions: [] }, (one) => ({
     ...one,
     ready: new Map(),

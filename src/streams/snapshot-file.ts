@@ -1,14 +1,14 @@
 /** @module The file that holds a snapshot. It is a cache: every failure to read it only costs a full replay. */
-import { hash } from "node:crypto";
+import { createHash, hash } from "node:crypto";
 import { mkdir, rm, stat } from "node:fs/promises";
 import { userInfo } from "node:os";
 import { basename, dirname, isAbsolute, join } from "node:path";
-import { DefaultSerializer, deserialize } from "node:v8";
 import type { Cluster } from "../identity/cluster.js";
 import { eraseDrafts, readSecretFile, writeSecretFile } from "../identity/secret-file.js";
 import { capabilities } from "./capabilities.js";
 import { clusterDigest } from "./cluster-digest.js";
 import { keyEventTypes } from "./keys.js";
+import { decodeSnapshot, encodeSnapshot } from "./snapshot-format.js";
 
 /** Increase this with every change to the saved state, or to the rules that produce it. Snapshots outlast releases. */
 export const stateVersion = 10;
@@ -37,42 +37,48 @@ export class SnapshotFile<Content> {
   async read(): Promise<{ content: Content; bytes: number } | undefined> {
     const bytes = await readSecretFile(this.path, maxBytes).catch(() => undefined);
     if (bytes === undefined) return undefined;
-    const [body, { rosters, roster: newest }] = [bytes.subarray(digestBytes), this.#cluster];
+    const [body, { rosters, roster: newest }] = [bytes.subarray(0, -digestBytes), this.#cluster];
     const bodyHash = hash("sha256", body);
     // A roster that was approved on the stream is among the later events. One that was made by hand changes how earlier ones count.
-    const since = Math.max(0, rosters.findLastIndex(({ change }) => change?.byHand === true));
+    const since = Math.max(
+      0,
+      rosters.findLastIndex(({ change }) => change?.byHand === true),
+    );
     const candidates = newest === undefined ? [undefined] : rosters.slice(since);
     const at = candidates.findIndex((one) =>
-      this.#digestOf(bodyHash, one).equals(bytes.subarray(0, digestBytes)),
+      this.#digestOf(bodyHash, one).equals(bytes.subarray(-digestBytes)),
     );
     if (at < 0) return undefined;
     this.#roster = candidates[at];
     try {
-      return { content: deserialize(body), bytes: body.length };
+      return { content: decodeSnapshot(body), bytes: body.length };
     } catch {
       // Node.js reads what its earlier versions wrote, but not what later ones did.
       return undefined;
     }
   }
 
-  /** Copies the content before it returns, so the caller may go on changing it. */
+  /** The caller may go on changing the content, except for its byte arrays. */
   write(content: Content): { bytes: number; written: Promise<void> } {
-    const serializer = new DefaultSerializer();
-    // Leaves room for the digest, because a second copy of a large state would double the peak of memory.
-    serializer.writeRawBytes(Buffer.alloc(digestBytes));
-    serializer.writeHeader();
-    serializer.writeValue(content);
-    const bytes = serializer.releaseBuffer();
-    this.#roster = this.#cluster.roster;
-    this.#digestOf(hash("sha256", bytes.subarray(digestBytes)), this.#roster).copy(bytes);
-    return { bytes: bytes.length - digestBytes, written: this.#store(bytes) };
+    const [{ bytes, pieces }, { roster }] = [encodeSnapshot(content), this.#cluster];
+    this.#roster = roster;
+    return { bytes, written: this.#store(this.#withDigest(pieces, roster)) };
+  }
+
+  *#withDigest(pieces: Iterable<Buffer>, roster: Cluster["roster"]): Iterable<Buffer> {
+    const bodyHash = createHash("sha256");
+    for (const piece of pieces) {
+      bodyHash.update(piece);
+      yield piece;
+    }
+    yield this.#digestOf(bodyHash.digest("hex"), roster);
   }
 
   async remove(): Promise<void> {
     await rm(this.path, { force: true });
   }
 
-  async #store(bytes: Buffer): Promise<void> {
+  async #store(bytes: Iterable<Buffer>): Promise<void> {
     await mkdir(dirname(this.path), { recursive: true, mode: 0o700 });
     // If another process is writing one of these drafts, that process only loses its snapshot.
     await eraseDrafts(dirname(this.path), basename(this.path));

@@ -163,12 +163,17 @@ export class Snapshots<State = unknown> {
     const [{ reader }, { seq, last, checkedAt }] = [this.#options, snapshot];
     if ((await reader.lastSeq(streamNames.keys, allKeys, seq)) < seq) return false;
     const entry = await reader.at(streamNames.keys, seq);
-    if (entry === undefined || !("message" in entry) || nameOf(entry.message) !== last) return false;
+    if (entry === undefined || !("message" in entry) || nameOf(entry.message) !== last)
+      return false;
     return isRecent(checkedAt) || (await this.#agrees(snapshot, blocksWhenOverdue));
   }
 
   /** Compares the newest block that was never compared, and the next ones in turn. */
-  async #agrees(position: Position, count: number, projection?: Projection<State>): Promise<boolean> {
+  async #agrees(
+    position: Position,
+    count: number,
+    projection?: Projection<State>,
+  ): Promise<boolean> {
     const [{ reader }, { seq, blocks }] = [this.#options, position];
     const newest = blocks.findLastIndex(({ isCompared }) => !isCompared);
     const due = new Set(newest < 0 ? [] : [newest]);

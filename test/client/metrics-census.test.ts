@@ -32,7 +32,11 @@ describe("the client's metrics of 1,000 keys", () => {
     const scrape = (missing: string[] = []) => {
       const lists = { missing, causes: missing.map(() => "missing"), unrecorded: [], faults: [] };
       const report = { cluster: clusterDigest(cluster), lifetimeMs: 120_000, ...lists };
-      return censusOf(table, { cluster, reports: new Map([["n1", report]]), isWorking: () => true });
+      return censusOf(table, {
+        cluster,
+        reports: new Map([["n1", report]]),
+        isWorking: () => true,
+      });
     };
     expect(scrape()).to.deep.include({ spareNodes: 1, epochs: new Map([[0, 1000]]) });
 

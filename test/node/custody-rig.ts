@@ -41,7 +41,13 @@ export interface CustodyRig {
 export async function startCustody(
   dataDir: string,
   messages: readonly StoredMessage[],
-  { laterMs = 0, destroyDelaySeconds = 0, isIntact = true, duringErasure, beforeStart }: RigOptions = {},
+  {
+    laterMs = 0,
+    destroyDelaySeconds = 0,
+    isIntact = true,
+    duringErasure,
+    beforeStart,
+  }: RigOptions = {},
   onPublish: (type: unknown, hear: (message: StoredMessage) => void) => void = () => undefined,
 ): Promise<CustodyRig> {
   const log = silentLogger;

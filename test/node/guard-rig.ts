@@ -132,11 +132,13 @@ export class GuardRig {
     } as SignRequest;
     return nodes.filter((node) => {
       const { custody, directory, store } = this.#rig.running.get(node)!;
-      return directory.entriesOf(statement.keyId).some(
-        (entry) =>
-          store.has(entry.binding) &&
-          unlessRefused(() => (custody.guardChecks.requireApproved(request, entry), true)),
-      );
+      return directory
+        .entriesOf(statement.keyId)
+        .some(
+          (entry) =>
+            store.has(entry.binding) &&
+            unlessRefused(() => (custody.guardChecks.requireApproved(request, entry), true)),
+        );
     });
   }
 

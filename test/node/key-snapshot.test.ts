@@ -70,8 +70,14 @@ describe("a node's snapshot of THSM_KEY", () => {
     const entries = directory.entriesOf(keyId).map(({ hash }) => hash);
     const { ownSettings } = directory;
     const { keys, steps } = directory.snapshot() ?? {};
-    const records = keys?.records.map(([summary, group]) => [summary, group]);
-    const state = structuredClone([{ ...keys, records }, directory.find(keyId)?.record, steps, entries, ownSettings]);
+    const records = keys?.records.map(([summary, group]) => [summary, group.outline]);
+    const state = structuredClone([
+      { ...keys, records },
+      directory.find(keyId)?.record,
+      steps,
+      entries,
+      ownSettings,
+    ]);
     const ends = [directory.last?.hash, directory.lastOwn?.hash];
     return { resumedAt, errors, directory, state: [state, ends] };
   }

@@ -151,7 +151,9 @@ describe("a node with many keys", function () {
         return new KeyLog(dataDir, log).holds(cluster, messages.slice(from, from + 50));
       };
       expect(await holds(lines, 6000)).to.equal(true);
-      expect(await holds([...lines, ...lines.slice(0, 5000), ...lines.slice(0, 5000)], 6000)).to.equal(true);
+      expect(
+        await holds([...lines, ...lines.slice(0, 5000), ...lines.slice(0, 5000)], 6000),
+      ).to.equal(true);
       expect(await holds(lines.with(6020, "damaged\n"), 6000)).to.equal(false);
     });
   });

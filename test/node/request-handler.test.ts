@@ -424,7 +424,7 @@ describe("the request handler", () => {
         return signed;
       };
     };
-    whileThreadsWork(() => (setRecord(directory, { ...entry.record, state: "destroyed" })));
+    whileThreadsWork(() => setRecord(directory, { ...entry.record, state: "destroyed" }));
     expect((await answer(request({ inputs }))).code).to.equal("ERR_KEY_NOT_ACTIVE");
     setRecord(directory, { ...entry.record, state: "active" });
     // Also when the last portion is with a thread already.

@@ -45,7 +45,8 @@ export function fileSystem(diskOf: (machine: string) => Disk): Record<string, un
       return at.read(() => copyOf(at.inode().bytes, encoding));
     },
     // As on ext4, the data reaches the disk before a later rename does.
-    writeFile(full: string, data: string) {
+    writeFile(full: string | { writeFile(data: Buffer): Promise<void> }, data: string & Buffer[]) {
+      if (typeof full !== "string") return full.writeFile(Buffer.concat([...data]));
       const [at, bytes] = [locate(full), Buffer.from(data)];
       return at.write(() => void at.disk.files.set(at.path, { bytes, synced: bytes }));
     },

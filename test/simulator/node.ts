@@ -122,7 +122,8 @@ export class SimulatedNode {
   sharesApproving(request: SignRequest): string[] {
     if (this.#serving === undefined) return [];
     const { directory, store, custody } = this.#serving;
-    return directory.entriesOf(request.key)
+    return directory
+      .entriesOf(request.key)
       .filter(({ binding }) => store.has(binding))
       .filter((entry) =>
         unlessRefused(() => (custody.guardChecks.requireApproved(request, entry), true)),

@@ -67,7 +67,9 @@ export class KeyRecords {
   ) {
     this.#cluster = cluster;
     this.#lives = new KeyTracker(cluster, {
- shrinksErased: true, onPruned: ({ hash }) => this.#sequences.delete(hash) });
+      shrinksErased: true,
+      onPruned: ({ hash }) => this.#sequences.delete(hash),
+    });
     this.#reader = reader;
     this.#log = log;
     this.objects = new TokenObjects(this.#lives);
@@ -154,7 +156,10 @@ export class KeyRecords {
   }
 
   #noteSequence(dealing: string, party: number, seq: number): void {
-    this.#sequences.set(dealing, Object.assign(this.#sequences.get(dealing) ?? [], { [party]: seq }));
+    this.#sequences.set(
+      dealing,
+      Object.assign(this.#sequences.get(dealing) ?? [], { [party]: seq }),
+    );
   }
 
   get rosters(): RosterTracker {
@@ -286,18 +291,18 @@ export class KeyRecords {
   backups(token: string): RecordedBackup[] {
     const records = this.select((key) => key.token === token);
     return Array.from(records, (record): RecordedBackup[] => {
-        const { keyId, label, state: keyState, backups } = record;
-        const present = presentBackup(record);
-        return backups.map((one) => {
-          const { hash, opening, custodians, time } = one;
-          const state = isFinished(record, one) ? "older" : "unfinished";
-          const publicKey = this.publicKey(record) ?? "";
-          const named = { keyId, label, keyState, publicKey, hash, opening, custodians, time };
-          const dealing = dealingWith(record, one.dealing);
-          const joint = dealing?.protocol === "joint" ? { envelopes: [...dealing.envelopes] } : {};
-          return { ...named, ...joint, state: one === present ? "present" : state };
-        });
-      }).flat();
+      const { keyId, label, state: keyState, backups } = record;
+      const present = presentBackup(record);
+      return backups.map((one) => {
+        const { hash, opening, custodians, time } = one;
+        const state = isFinished(record, one) ? "older" : "unfinished";
+        const publicKey = this.publicKey(record) ?? "";
+        const named = { keyId, label, keyState, publicKey, hash, opening, custodians, time };
+        const dealing = dealingWith(record, one.dealing);
+        const joint = dealing?.protocol === "joint" ? { envelopes: [...dealing.envelopes] } : {};
+        return { ...named, ...joint, state: one === present ? "present" : state };
+      });
+    }).flat();
   }
 
   #pointOf(record: KeyRecord): Uint8Array | undefined {

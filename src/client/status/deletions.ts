@@ -33,13 +33,17 @@ export function deletionNotesOf(
       ? `${which} cannot be revived: too few of its holders have a deletion delay`
       : `${which} can be revived for ${duration(seconds)}: enough of its holders keep their shares that long`;
   });
-  const destroyed = records.filter(canBeRevived).toSorted((one, other) => destroyedMs(one) - destroyedMs(other));
+  const destroyed = records
+    .filter(canBeRevived)
+    .toSorted((one, other) => destroyedMs(one) - destroyedMs(other));
   const revivable = destroyed.slice(-maxRevivable).map((record) => {
     const until = resultOf(record).revivableUntil ?? "the nodes' administrators erase its shares";
     return `key ${record.label} is destroyed and can be revived until ${until}: thsm key keep ${record.keyId}`;
   });
   if (destroyed.length > maxRevivable)
-    revivable.push(`${destroyed.length - maxRevivable} keys that were destroyed earlier can be revived too: thsm key list --destroyed`);
+    revivable.push(
+      `${destroyed.length - maxRevivable} keys that were destroyed earlier can be revived too: thsm key list --destroyed`,
+    );
   return [...(delays.some(({ longest }) => longest > 0) ? delayNotes : []), ...revivable];
 }
 

@@ -15,7 +15,10 @@ export async function readKeys(
   stateDirectory: string | undefined,
 ): Promise<KeyTracker> {
   // Skip `ready` events. They matter only to the dealer, and make up two in five of a key's events.
-  const tracker = new KeyTracker(cluster, { needs: (type) => type !== "ready", shrinksErased: true });
+  const tracker = new KeyTracker(cluster, {
+    needs: (type) => type !== "ready",
+    shrinksErased: true,
+  });
   const path = await snapshotPath(`status.${name}`, cluster, stateDirectory);
   const snapshots =
     path === undefined

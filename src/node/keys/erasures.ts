@@ -130,7 +130,8 @@ export class Erasures {
     });
     for (const [{ life, hash }, { cause }] of this.#pending) {
       counts.set(cause, (counts.get(cause) ?? 0) + 1);
-      if (cause === "contradicted") disputed.push({ key: life.summary.keyId, dealing: hash, cause });
+      if (cause === "contradicted")
+        disputed.push({ key: life.summary.keyId, dealing: hash, cause });
     }
     return (this.#tally = { counts, disputed });
   }
@@ -204,7 +205,8 @@ export class Erasures {
   #hasGivenUp(entry: KeyEntry): boolean {
     const { binding, dealing } = entry;
     const { store, active } = this.#options;
-    const isAwaited = dealing.state === "active" && dealing.epoch > 0 && !entry.hasPublished("confirm");
+    const isAwaited =
+      dealing.state === "active" && dealing.epoch > 0 && !entry.hasPublished("confirm");
     return isAwaited && !store.has(binding) && !active.has(dealing.hash);
   }
 
@@ -473,7 +475,8 @@ export class Erasures {
     const found: StoredShare[] = [];
     for (const share of shares.filter((one) => !this.#isInUse(one))) {
       const entry = this.#entryOf(share);
-      if (entry === undefined || !(await this.#options.store.holds(entry.binding))) found.push(share);
+      if (entry === undefined || !(await this.#options.store.holds(entry.binding)))
+        found.push(share);
     }
     return found;
   }

@@ -102,14 +102,16 @@ export class KeyLog {
     await this.sync();
     const lacking = new Map(messages.map((one) => [one.seq, one]));
     const lastSeq = messages.at(-1)?.seq ?? 0;
-    const isComplete = (): boolean => ![...lacking.values()].some((one) => isSignedJson(cluster, one));
+    const isComplete = (): boolean =>
+      ![...lacking.values()].some((one) => isSignedJson(cluster, one));
     try {
       // The search may miss in a file that has several histories.
       for (const start of [await offsetBefore(this.#path, messages[0]?.seq ?? 0), 0]) {
         for await (const message of readKeyLog(this.#path, start)) {
           if (message === undefined) continue;
           const wanted = lacking.get(message.seq);
-          if (wanted !== undefined && nameOf(wanted) === nameOf(message)) lacking.delete(message.seq);
+          if (wanted !== undefined && nameOf(wanted) === nameOf(message))
+            lacking.delete(message.seq);
           if (message.seq >= lastSeq && isComplete()) return true;
         }
       }

@@ -15,8 +15,6 @@ export interface KeyQuotaOptions {
 
 export class KeyQuota {
   readonly #options: KeyQuotaOptions;
-  /** The token of each key at the last count. */
-  #tokens = new Map<string, string | undefined>();
   #byToken = new Map<string | undefined, number>();
   /** It misses the erasures since the last count, and what it has beyond `#counted` counts for every token. */
   #total: number | undefined;
@@ -44,11 +42,10 @@ export class KeyQuota {
 
   #count(): void {
     const { store, directory, now } = this.#options;
-    const [{ keys }, known] = [store, this.#tokens];
-    [this.#tokens, this.#byToken] = [new Map(), new Map()];
+    const { keys } = store;
+    this.#byToken = new Map();
     for (const key of keys) {
-      const token = known.get(key) ?? directory.find(key)?.record.proposal.token;
-      this.#tokens.set(key, token);
+      const token = directory.find(key)?.life.summary.token;
       this.#byToken.set(token, (this.#byToken.get(token) ?? 0) + 1);
     }
     [this.#total, this.#counted, this.#countedMs] = [keys.length, keys.length, now()];

@@ -71,7 +71,7 @@ export class KeyStore {
     // A killed process may have renamed or removed a share without syncing, and this one will report on what it finds.
     await syncDirectory(directory);
     const path = join(dataDir, "secret");
-    if ((await stat(path).then(() => false, isMissing)) && (await sharesIn(directory)).size === 0) {
+    if ((await sharesIn(directory)).size === 0 && (await readIfPresent(path)) === undefined) {
       await writeSecretFile(path, randomBytes(secretLength));
     }
     return await KeyStore.inspect(dataDir);

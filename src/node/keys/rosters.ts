@@ -190,7 +190,8 @@ export class Rosters {
     if (this.#warnings.after !== directory.last)
       this.#warnings = { after: directory.last, byRoster: new Map() };
     const { byRoster } = this.#warnings;
-    const keys = (): KeyRecord[] => directory.table.outlines().filter((one) => one.state === "active");
+    const keys = (): KeyRecord[] =>
+      directory.table.outlines().filter((one) => one.state === "active");
     const warnings = byRoster.get(next.hash) ?? warningsOn(cluster, next, keys());
     byRoster.set(next.hash, warnings);
     return warnings;

@@ -62,7 +62,10 @@ export class ShareWatch {
       if (!store.has(entry.binding) && directory.held.get(entry.binding.key) !== entry)
         this.#damaged.delete(entry);
     // A damaged share is tried more often, because the cause may lie outside the file.
-    let hasNews = await this.#verifyAll([...this.#toRepair(rereadsPerPass), ...this.#toReread(rereads)], true);
+    let hasNews = await this.#verifyAll(
+      [...this.#toRepair(rereadsPerPass), ...this.#toReread(rereads)],
+      true,
+    );
     // An accident seldom affects only the files whose turn it is.
     for (let left = directory.held.size; left > 0; left -= stampsPerPass) {
       hasNews = (await this.#verifyAll(this.#toStamp(stampsPerPass), false)) || hasNews;
