@@ -46,7 +46,7 @@ export function fileSystem(diskOf: (machine: string) => Disk): Record<string, un
     },
     // As on ext4, the data reaches the disk before a later rename does.
     writeFile(full: string | { writeFile(data: Buffer): Promise<void> }, data: string & Buffer[]) {
-      if (typeof full !== "string") return full.writeFile(Buffer.concat([...data]));
+      if (typeof full !== "string") return full.writeFile(Buffer.concat(Array.from<Buffer>(data)));
       const [at, bytes] = [locate(full), Buffer.from(data)];
       return at.write(() => void at.disk.files.set(at.path, { bytes, synced: bytes }));
     },
