@@ -78,7 +78,9 @@ describe("what a node takes from a dealer", () => {
     const directory = { find: () => entry };
     const intake = new ShareIntake({ cluster, store, directory, maxShares: 4, ...times });
     await failure(() => intake.requireAcceptable(entry), "ERR_REFUSED_BY_POLICY");
-    entry.life.record = { ...entry.life.record, state: "active" };
+    Object.defineProperty(entry.life, "record", {
+      value: { ...entry.life.record, state: "active" },
+    });
     intake.requireAcceptable(entry);
   });
 });
