@@ -187,29 +187,35 @@ function mayLead(
   );
 }
 
-function goalOf({ agent, config, roster }: Loaded, peers: readonly AgentBeat[]): StreamGoal {
+export function goalOf({ agent, config, roster }: Loaded, peers: readonly AgentBeat[]): StreamGoal {
   const { hosts, host, storage, keyStorage } = config;
   const others = peers.map((peer) => peer.storage).filter((bytes) => bytes > 0);
+  // Streams never shrink, so one server's mistake must not divide the storage.
+  const isAgreed = others.length === hosts.length - 1 && !dissenterOf(config, peers);
   return {
     agent,
     servers: hosts.length,
     storage,
     keyStorage,
-    commonStorage: others.length === hosts.length - 1 ? Math.min(storage, ...others) : undefined,
+    commonStorage: isAgreed ? Math.min(storage, ...others) : undefined,
     whenFull: agreedMode([modeOf(config), ...peers.map((peer) => peer.whenFull)], hosts.length),
     isRosterAgreed: peers.every((peer) => peer.roster === roster),
     rank: peers.filter(({ index }) => index < hosts.indexOf(host)).length,
   };
 }
 
-function storageWarning(
-  { config: { storage } }: Loaded,
-  peers: readonly AgentBeat[],
-): string | undefined {
+function dissenterOf({ keyStorage = 0 }: AgentConfig, peers: readonly AgentBeat[]) {
+  return peers.find((peer) => peer.storage > 0 && (peer.keyStorage ?? 0) !== keyStorage);
+}
+
+function storageWarning({ config }: Loaded, peers: readonly AgentBeat[]): string | undefined {
+  const [{ storage }, other] = [config, dissenterOf(config, peers)];
+  if (other !== undefined)
+    return `no stream grows, because ${other.server} has another key storage: upgrade all agents, and run thsm agent set --key-storage with the same size on every server`;
   const larger = peers.find((peer) => peer.storage > storage);
   return (
     larger &&
-    `its storage is ${formatBytes(storage)}, but ${larger.server} has ${formatBytes(larger.storage)}: run thsm agent set --storage or --key-storage with the same size on every server`
+    `its storage is ${formatBytes(storage)}, but ${larger.server} has ${formatBytes(larger.storage)}: run thsm agent set --storage with the same size on every server`
   );
 }
 
@@ -235,6 +241,7 @@ function sendHeartbeat(
     index: config.hosts.indexOf(config.host),
     roster: loaded?.roster ?? "",
     storage: loaded?.config.storage ?? 0,
+    keyStorage: loaded?.config.keyStorage ?? 0,
     software: softwareVersion,
     whenFull: modeOf(config),
     suspended: suspended?.own ?? [],

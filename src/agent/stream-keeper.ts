@@ -36,7 +36,7 @@ export interface StreamGoal {
   readonly servers: number;
   readonly storage: number;
   readonly keyStorage?: number | undefined;
-  /** The lowest storage of all servers. Undefined while an agent is silent. */
+  /** The lowest storage of all servers. Undefined while an agent is silent, or has another `keyStorage`. */
   readonly commonStorage: number | undefined;
   /** Undefined while no mode has a majority. The streams then stay as they are. */
   readonly whenFull: WhenFull | undefined;
@@ -240,14 +240,15 @@ export class StreamKeeper {
 export function growthFor(
   storage: number,
   sizeOf: (kind: keyof StreamLimits) => number,
-  keyStorage?: number,
+  keyStorage: number = 0,
 ): [keyof StreamLimits, number][] {
   const wanted = limitsFor(storage, keyStorage);
   const lackOf = (kind: keyof StreamLimits): number =>
     sizeOf(kind) > 0 ? Math.max(0, wanted[kind] - sizeOf(kind)) : 0;
   const sum = (of: typeof sizeOf): number =>
     sizedStreams.reduce((total, kind) => total + of(kind), 0);
-  const scale = Math.min(1, (0.99 * storage - sum(sizeOf) - sizeOf("deals")) / sum(lackOf));
+  const usable = storage - 0.01 * (storage - keyStorage);
+  const scale = Math.min(1, (usable - sum(sizeOf) - sizeOf("deals")) / sum(lackOf));
   return sizedStreams.flatMap((kind): [keyof StreamLimits, number][] => {
     const more = Math.floor((lackOf(kind) * scale) / 1024) * 1024;
     return more > Math.abs(sizeOf(kind)) / 1000 ? [[kind, sizeOf(kind) + more]] : [];

@@ -33,7 +33,7 @@ import {
   noDealerlessOption,
   type KeysFlags,
 } from "./keys-flags.js";
-import { defaultZones, sizeForZones } from "./key-storage.js";
+import { sizeForZones } from "./key-storage.js";
 import {
   destroyDelayOption,
   integerBetween,
@@ -127,7 +127,7 @@ export function addClusterCommands(program: Command): void {
     .addOption(storageOption())
     .option(
       "--zones <count>",
-      `size THSM_KEY for five years of this many zones, which adds to the default --storage (default: ${defaultZones})`,
+      "size THSM_KEY for five years of this many zones, which adds to the default --storage",
       integerBetween(1, 99_999),
     )
     .addOption(whenFullOption("default: evict if an auditor archives"))

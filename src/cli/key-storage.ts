@@ -4,7 +4,8 @@ import { defaultMaxBytes } from "../deployment/nats-config.js";
 import { HsmError } from "../errors.js";
 import { bytesPerShare, limitsFor, reserve } from "../streams/settings.js";
 
-export const defaultZones = 100;
+/** For the forecast only. Release 0.3.0 rejects a bundle with `keyStorage`, so that needs `--zones`. */
+const defaultZones = 100;
 const months = 60;
 const mebibyte = 1 << 20;
 
@@ -16,15 +17,15 @@ export function sizeForZones(
   const count = zones ?? defaultZones;
   // Each zone starts with two keys, and rolls one of them every month.
   const monthly = (count * nodes * bytesPerShare) / (1 - reserve);
-  const needed = Math.ceil((monthly * (2 + months)) / mebibyte) * mebibyte;
+  const bytesNeeded = zones === undefined ? 0 : monthly * (2 + months);
+  const needed = Math.ceil(bytesNeeded / mebibyte) * mebibyte;
   const natsBytes = storage ?? defaultMaxBytes + needed;
-  const fits = storage === undefined || 2 * needed <= storage;
-  if (!fits && zones !== undefined) {
+  if (storage !== undefined && storage < 2 * needed) {
     const text = `${zones} zones need ${needed / mebibyte} MiB for THSM_KEY: specify a --storage of at least twice that`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   const usual = limitsFor(natsBytes).keys;
-  const bytes = fits ? Math.max(needed, usual) : usual;
+  const bytes = Math.max(needed, usual);
   const years = Math.max(0, bytes / monthly - 2) / 12;
   const forecast = `THSM_KEY holds ${Math.floor(bytes / mebibyte)} MiB, which lasts ${count} zones with monthly rollovers about ${years.toFixed(1)} years. To enlarge it, run thsm agent set --key-storage.`;
   return { natsBytes, ...(bytes > usual && { keyStorage: bytes }), forecast };

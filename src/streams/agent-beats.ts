@@ -38,6 +38,8 @@ export class AgentBeat {
   @Matches(/^(\d+ [0-9a-f]{64})?$/) readonly roster!: string;
   /** The storage that the server allows, in bytes. */
   @IsInt() readonly storage!: number;
+  /** The part of it for THSM_KEY. Release 0.3.0 neither sends nor reads it. */
+  @MayBeAbsent() @IsInt() readonly keyStorage?: number;
   /** The agent's version. Release 0.3.0, the first with agents, neither sends nor reads it. */
   @MayBeAbsent() @Matches(softwareForm) readonly software?: string;
   /** The members that this agent has suspended. Release 0.3.0 neither sends nor reads it. */
@@ -57,7 +59,7 @@ export function onAgentBeat(
   listener: (beat: AgentBeat) => void,
 ): Subscription {
   const fields = new Set(Object.keys(new AgentBeat()));
-  const newer = new Set(["software", "suspended", "whenFull"]);
+  const newer = new Set(["software", "suspended", "whenFull", "keyStorage"]);
   const markedAtMs = new Map<number | string, number>();
   return connection.subscribe(agentBeatSubject("*"), {
     callback(error, message) {

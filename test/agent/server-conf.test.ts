@@ -3,6 +3,7 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { goalOf } from "../../src/agent/session.js";
 import { growthFor } from "../../src/agent/stream-keeper.js";
 import { agentConfigOf, readAgentConfig } from "../../src/deployment/agent-config.js";
 import { installAgent, type AgentSettings } from "../../src/deployment/agent-files.js";
@@ -125,6 +126,21 @@ describe("the growth of the streams", () => {
     expect(growthFor(2 ** 31 + 2 ** 30, (one) => sizes[one], 2 ** 30)).to.deep.equal([
       ["keys", 2 ** 30],
     ]);
+  });
+
+  it("gives THSM_KEY all of a key storage that dwarfs the rest", () => {
+    const [sizes, keys] = [limitsFor(2 ** 31), 20 * 2 ** 30];
+    expect(growthFor(2 ** 31 + keys, (one) => sizes[one], keys)).to.deep.equal([["keys", keys]]);
+  });
+
+  it("waits until all agents have the same key storage", () => {
+    const common = (own: number | undefined, ...others: (number | undefined)[]) => {
+      const config = { hosts: ["a", "b", "c"], host: "a", storage: 9, keyStorage: own };
+      const peers = others.map((keyStorage) => ({ storage: 9, keyStorage }));
+      return goalOf({ config } as never, peers as never).commonStorage;
+    };
+    expect([common(4, 4, 4), common(undefined, 0, undefined)]).to.deep.equal([9, 9]);
+    expect([common(undefined, 4, 4), common(4, 4, undefined)]).to.not.include(9);
   });
 
   it("stays within the storage if one stream has more than its part, and then ends", () => {

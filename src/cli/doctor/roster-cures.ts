@@ -11,10 +11,7 @@ const onServers = "thsm doctor    # on each NATS server, whose agent maintains i
 /** The first match of `CODE command` applies. */
 const cures: readonly (readonly [RegExp, string])[] = [
   [/^PERMISSION_LEFT /, "thsm agent set --lock    # on that NATS server"],
-  [
-    /^STREAM_FILLS .*(--keys|server\.conf)/,
-    "thsm agent set --storage SIZE    # on each NATS server",
-  ],
+  [/^STREAM_FILLS .*server\.conf/, "thsm agent set --storage SIZE    # on each NATS server"],
   [
     /^STREAM_FILLS /,
     "thsm audit archive --now    # on each archiving auditor; or on each NATS server: thsm agent set --storage SIZE",
@@ -33,8 +30,8 @@ const cures: readonly (readonly [RegExp, string])[] = [
 ];
 
 export function cureWithRoster(code: DoctorCode, command: string): string {
-  // This check knows about agents.
-  if (code === "SERVER_UNSYNCED") return command;
+  // These checks know about agents.
+  if (code === "SERVER_UNSYNCED" || command.includes("--key-storage")) return command;
   const cure = cures.find(([pattern]) => pattern.test(`${code} ${command}`))?.[1];
   return (cure ?? command)
     .replace(/; then install the files that it names.*/, "")

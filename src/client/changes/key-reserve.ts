@@ -46,7 +46,8 @@ export async function roomRefusal(
   const room =
     keys < 2 ? undefined : await roomFor(bus, keys, mayUseReserve ? lastResort : reserve);
   if (room?.fits !== false) return undefined;
-  const text = `${keys} keys need about ${Math.ceil(room.needed / 2 ** 20)} MiB of THSM_KEY, which must therefore hold at least ${Math.ceil(room.least / 2 ** 20)}MiB: ${enlargeKeys}`;
+  // Agents skip a growth of less than a thousandth, and the stream grows meanwhile.
+  const text = `${keys} keys need about ${Math.ceil(room.needed / 2 ** 20)} MiB of THSM_KEY, which must therefore hold at least ${Math.ceil((1.01 * room.least) / 2 ** 20)}MiB: ${enlargeKeys}`;
   return new HsmError("ERR_STREAM_FULL", text);
 }
 
