@@ -2,6 +2,7 @@
 import { setImmediate as turn } from "node:timers/promises";
 import type { StreamInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
+import { cureWithRoster } from "../../src/cli/doctor/roster-cures.js";
 import { sizeForZones } from "../../src/cli/key-storage.js";
 import { isFinished } from "../../src/cli/key/redeal.js";
 import type { KeyInfo } from "../../src/client/api.js";
@@ -64,6 +65,18 @@ describe("an operation on many keys", () => {
     expect(results.at(-1)?.failure).to.include("not attempted");
   });
 
+  it("reports an error after the first batch as the failure of the rest", async () => {
+    let batches = 0;
+    const run = (batch: readonly string[]): Promise<{ failure?: string }[]> =>
+      batches++ === 0
+        ? Promise.resolve(batch.map(() => ({})))
+        : Promise.reject(new HsmError("ERR_CONFLICT", "no response from n2"));
+    const all = () => inBatches(idsOf(2500), run, (_, why) => ({ failure: why }));
+    const results = await all();
+    expect(results.filter((one) => one.failure?.includes("no response"))).to.have.length(1500);
+    await failure(all(), "ERR_CONFLICT");
+  });
+
   it("tests each key about twice while it waits for one event of each", async () => {
     let [events, tests] = [0, 0];
     const until = (_: string, test: () => unknown): void => {
@@ -91,25 +104,34 @@ describe("an operation on many keys", () => {
     expect(index.find(ids[0]!)).to.have.length(2);
   });
 
-  it("reads each key once after a node's replacement, and then only those that change", () => {
+  it("reads no key that has left a replaced node, and a limited number of the others", () => {
     let poll!: () => void;
-    let onChange!: (summary: object) => void;
-    let reads = 0;
+    const read: string[] = [];
+    const proposal = { algorithm: "ed25519", scheme: "frost" };
+    const dealing = { parties: ["n4"], requires: [], proposal };
+    const outline = { state: "active", wasGuarded: true, statements: [], proposal, dealing };
     const keys = {
-      summaries: () => idsOf(2000).map((keyId) => ({ keyId, state: "active" })),
-      record: () => (reads++, { state: "active", proposal: {}, dealing: { parties: [] } }),
-      onChange: (listener: typeof onChange) => void (onChange = listener),
+      table: { groups: [{ outline, keyIds: new Set(idsOf(1200)) }] },
+      record: (keyId: string) => void read.push(keyId),
     };
-    const cluster = { nodes: [{ name: "n2", replacedBy: "n4" }], onRoster: () => undefined };
-    const bus = { keys, cluster, identity: { isOpen: true }, health: { isGone: () => true } };
+    const cluster = {
+      keys: {},
+      nodes: [{ name: "n2", replacedBy: "n4" }],
+      rosters: [{ change: { replaces: "n2" } }],
+      find: (_: string, name: string) => (name === "n2" ? cluster.nodes[0] : { retired: false }),
+      onRoster: (): void => undefined,
+    };
+    const health = { isGone: () => true, isAlive: () => true };
+    const bus = { keys, cluster, identity: { isOpen: true }, health };
     const timer = (work: () => void) => ((poll = work), { unref: () => undefined });
     replace.value(globalThis, "setInterval", timer as never);
     void new Replacements(bus as never, { name: "alice", clientsOf: () => ["alice"] } as never);
     replace.restore();
-    const readsOfPoll = (): number => ((reads = 0), poll(), reads);
-    expect(Array.from({ length: 6 }, readsOfPoll)).to.deep.equal([500, 500, 500, 500, 0, 0]);
-    onChange({ keyId: idsOf(1)[0] });
-    expect([readsOfPoll(), readsOfPoll()]).to.deep.equal([1, 0]);
+    const readsAfterPoll = (): number => (poll(), read.length);
+    expect(readsAfterPoll()).to.equal(0);
+    dealing.parties = ["n2"];
+    expect(Array.from({ length: 4 }, readsAfterPoll)).to.deep.equal([500, 1000, 1200, 1200]);
+    expect(read).to.deep.equal(idsOf(1200));
   });
 
   it("resumes a redeal with the keys that were only refreshed meanwhile", () => {
@@ -186,11 +208,16 @@ describe("the size of THSM_KEY", () => {
     expect(lastsMs({ stream: "THSM_KEY", ...usage }, now)).to.equal(undefined);
   });
 
+  it("is what doctor advises to raise when the stream is full", () => {
+    const cure = "thsm agent set --key-storage SIZE    # on each NATS server";
+    expect(cureWithRoster("STREAM_FILLS", cure)).to.equal(cure);
+  });
+
   it("lasts the expected zones five years, or states what the storage allows", async () => {
     const large = sizeForZones({ zones: 10_000 }, 5);
     expect(large.forecast).to.include("10000 zones with monthly rollovers about 5.0 years");
     expect(large.natsBytes! - large.keyStorage!).to.equal(2 ** 31);
-    expect(sizeForZones({ storage: 100 * 2 ** 30 }, 5)).to.not.have.property("keyStorage");
+    expect(sizeForZones({}, 5)).to.not.have.property("keyStorage");
     expect(sizeForZones({ storage: 64 << 20 }, 5).forecast).to.include("about 0.0 years");
     await failure(
       () => sizeForZones({ zones: 10_000, storage: 2 ** 31 }, 5),

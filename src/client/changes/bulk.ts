@@ -1,4 +1,5 @@
 /** @module Runs an operation on many keys: a few at once, and in batches that the nodes can keep open. */
+import { describeError } from "../../errors.js";
 
 export const bulkLimits: { lanes: number; keysPerBatch: number } = {
   /** More would slow signing down, because the changes share the nodes' processors and the login's budget with it. */
@@ -30,19 +31,28 @@ export async function inLanes<T, R>(
   return results;
 }
 
-/** Skips the rest after a batch in which every key failed, because failed requests stay in THSM_KEY too. */
+/**
+ * Skips the rest after a batch in which every key failed, because failed requests stay in THSM_KEY too.
+ * An error after the first batch becomes the failure of the rest, so that the caller learns which keys have changed.
+ */
 export async function inBatches<T, R extends { readonly failure?: string }>(
   items: readonly T[],
   run: (batch: readonly T[]) => Promise<R[]>,
   skip: (item: T, failure: string) => R,
+  signal?: AbortSignal,
 ): Promise<R[]> {
   const { keysPerBatch } = bulkLimits;
   const results: R[] = [];
-  while (results.length < items.length) {
-    const batch = await run(items.slice(results.length, results.length + keysPerBatch));
-    results.push(...batch);
-    if (batch.every(({ failure }) => failure !== undefined)) break;
+  let failure = `it was not attempted, because the previous ${keysPerBatch} keys had failed`;
+  try {
+    while (results.length < items.length) {
+      const batch = await run(items.slice(results.length, results.length + keysPerBatch));
+      results.push(...batch);
+      if (batch.every((one) => one.failure !== undefined)) break;
+    }
+  } catch (error) {
+    if (results.length === 0 || signal?.aborted === true) throw error;
+    failure = describeError(error);
   }
-  const failure = `it was not attempted, because the previous ${keysPerBatch} keys had failed`;
   return [...results, ...items.slice(results.length).map((item) => skip(item, failure))];
 }

@@ -54,6 +54,10 @@ async function handle(message: ToDealer): Promise<void> {
       reply({ op: "dealt", record: dealt.record });
       return;
     }
+    case "forget": {
+      dealt = undefined;
+      return;
+    }
     case "seal": {
       if (dealt === undefined) throw new Error("the key has not been dealt yet");
       const plain = dealt.secretOf(message.to.party);

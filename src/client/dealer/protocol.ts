@@ -42,7 +42,9 @@ export type ToDealer =
       readonly backup: Uint8Array;
     }
   /** Reconstructs the key from the accepted shares or parts. The next `deal` deals it. */
-  | { readonly op: "reconstruct"; readonly key: string };
+  | { readonly op: "reconstruct"; readonly key: string }
+  /** Drops the shares of the last `deal`. */
+  | { readonly op: "forget" };
 
 export type FromDealer =
   /** One of the two RSA primes has been found. */

@@ -22,6 +22,11 @@ export class Redealers {
     return this.#started.every(({ isAlive }) => isAlive);
   }
 
+  /** The processes cannot end before a wait, because they hold the one-time keys of other requests. */
+  forget(): void {
+    this.#started.forEach((one) => one.forget());
+  }
+
   end(): void {
     this.#started.forEach((one) => one.end());
   }
@@ -83,6 +88,10 @@ export class Redealer extends DealingProcess {
       message.op === "joined" && message.key === key ? true : undefined,
     );
     return await this.deal(parties, threshold, signal);
+  }
+
+  forget(): void {
+    this.send({ op: "forget" });
   }
 
   async #taken(message: ToDealer, key: string, by: string, signal: AbortSignal): Promise<boolean> {

@@ -46,8 +46,11 @@ export async function redealKeys(
     if (warning && !backup && !presentBackup(record)) options.onWarning?.(warning);
   }
   await requireRoom(bus, requests.length);
+  let last: RedealRun | undefined;
   // Administrators approve only what their consoles show, so each batch has its own fingerprint.
   const runBatch = async (wishes: readonly RedealWish[]): Promise<RedealResult[]> => {
+    // Large RSA keys and backups take more room than the estimate.
+    if (last !== undefined) await requireRoom(bus, wishes.length);
     const [plans, refused]: [RedealPlan[], RedealResult[]] = [[], []];
     for (const wish of wishes) {
       try {
@@ -57,10 +60,12 @@ export async function redealKeys(
         refused.push(resultOf(bus, wish.keyId, reasonOf(error)));
       }
     }
-    const run = new RedealRun(context, options, signal);
+    const run = (last = new RedealRun(context, options, signal));
     return [...(await run.execute(plans, () => new Holders(run, options))), ...refused];
   };
-  const results = await inBatches(requests, runBatch, (one, why) => resultOf(bus, one.keyId, why));
+  const skip = ({ keyId }: RedealWish, why: string): RedealResult =>
+    resultOf(bus, keyId, last?.dealt.has(keyId) === true ? undefined : why);
+  const results = await inBatches(requests, runBatch, skip, signal);
   return await awaitReceipts(bus, results, signal);
 }
 

@@ -1,6 +1,7 @@
 /** @module After the roster has replaced a node, a logged-in daemon reshares that node's keys. The consoles have already approved this. */
 import { describeError, unlessRefused } from "../../errors.js";
 import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
+import type { KeyGroup } from "../../keys/key-table.js";
 import { isExpired } from "../../keys/redeal.js";
 import { successionOf, whyNotAutomatic } from "../../keys/replacement.js";
 import { dayMs } from "../../util/durations.js";
@@ -33,19 +34,22 @@ function later({ waitMs }: Retry = atOnce): Retry {
   return { atMs: performance.now() + waitMs, waitMs: Math.min(dayMs, 2 * waitMs) };
 }
 
+function sizeOf(groups: readonly KeyGroup[]): number {
+  return groups.reduce((sum, { keyIds }) => sum + keyIds.size, 0);
+}
+
 export class Replacements {
   readonly #bus: Bus;
   readonly #client: Pick<HsmClient, "name" | "clientsOf" | "redealKeys">;
   readonly #timer: NodeJS.Timeout;
-  readonly #listeners: readonly (() => void)[];
-  /** The keys that have changed since a poll read them. Undefined until a node is replaced. */
-  #unread: Set<string> | undefined;
-  /** The keys that a replaced node holds. Each poll continues where the last one stopped. */
-  readonly #unmoved = new Map<string, Retry | undefined>();
+  readonly #stopListening: () => void;
+  readonly #retries = new Map<string, Retry>();
   /** Delays all keys after a full call has moved none, because the others would fail for the same reason. */
   #pause = atOnce;
-  /** When another client last moved a key. */
-  #movedMs = -Infinity;
+  /** How many keys could move at the last look. */
+  #movable = 0;
+  /** When that last changed without this client's doing. Its turn counts from then. */
+  #changedMs = 0;
   #countdown: Countdown | undefined;
   #running: AbortController | undefined;
 
@@ -53,20 +57,16 @@ export class Replacements {
     this.#bus = bus;
     this.#client = client;
     this.#timer = setInterval(() => void this.#poll(), pollMs).unref();
-    const restart = (): void => {
-      this.#unmoved.clear();
-      [this.#unread, this.#countdown, this.#pause] = [undefined, undefined, atOnce];
+    this.#stopListening = bus.cluster.onRoster(() => {
+      this.#retries.clear();
+      [this.#movable, this.#countdown, this.#pause] = [0, undefined, atOnce];
       this.#running?.abort();
-    };
-    this.#listeners = [
-      bus.cluster.onRoster(restart),
-      bus.keys.onChange(({ keyId }) => this.#unread?.add(keyId)),
-    ];
+    });
   }
 
   close(): void {
     clearInterval(this.#timer);
-    for (const stop of this.#listeners) stop();
+    this.#stopListening();
   }
 
   /** Never rejects. */
@@ -75,7 +75,7 @@ export class Replacements {
     const replaced = cluster.nodes.flatMap(({ name, replacedBy }) =>
       replacedBy === undefined ? [] : [name],
     );
-    if (this.#running !== undefined || replaced.length === 0 || !this.#readChanges()) return;
+    if (this.#running !== undefined || replaced.length === 0) return;
     if (!identity.isOpen || performance.now() < this.#pause.atMs) return;
     const lost = replaced.filter((node) => health.isGone(node));
     const wishes = this.#dueWishes(lost);
@@ -85,39 +85,50 @@ export class Replacements {
     this.#running = undefined;
   }
 
-  /** Returns whether `#unmoved` is complete. */
-  #readChanges(): boolean {
+  #unmoved(): KeyGroup[] {
     const { cluster, keys } = this.#bus;
-    this.#unread ??= new Set(
-      [...keys.summaries()].filter(({ state }) => state === "active").map(({ keyId }) => keyId),
+    return [...keys.table.groups].filter(
+      ({ outline }) =>
+        outline.state === "active" &&
+        outline.owner === undefined &&
+        this.#turnFor(outline) >= 0 &&
+        successionOf(cluster, outline) !== undefined &&
+        whyNotAutomatic(cluster, outline) === undefined,
     );
-    for (const keyId of [...this.#unread].slice(0, keysPerPoll)) {
-      this.#unread.delete(keyId);
-      const record = keys.record(keyId);
-      const isOurs =
-        record?.state === "active" && record.owner === undefined && this.#turnFor(record) >= 0;
-      if (isOurs && successionOf(cluster, record))
-        this.#unmoved.set(keyId, this.#unmoved.get(keyId));
-      else if (this.#unmoved.delete(keyId) && isOurs) this.#movedMs = performance.now();
-    }
-    return this.#unread.size === 0;
+  }
+
+  #movableGroups(): KeyGroup[] {
+    const { cluster, health } = this.#bus;
+    return this.#unmoved().filter(({ outline }) =>
+      successionOf(cluster, outline)?.nodes.every((node) => health.isAlive(node)),
+    );
   }
 
   #dueWishes(lost: readonly string[]): RedealWish[] {
+    const [groups, now] = [this.#movableGroups(), performance.now()];
+    if (sizeOf(groups) !== this.#movable) [this.#movable, this.#changedMs] = [sizeOf(groups), now];
     const wishes: RedealWish[] = [];
-    for (const [keyId, retry] of [...this.#unmoved].slice(0, keysPerPoll)) {
-      this.#unmoved.delete(keyId);
-      this.#unmoved.set(keyId, retry);
-      const record = this.#bus.keys.record(keyId);
-      const wish = record && this.#requestFor(record, lost);
-      if (wish !== undefined && wishes.push(wish) === keysPerCall) break;
+    let reads = 0;
+    for (const { outline, keyIds } of groups) {
+      if (now < this.#changedMs + this.#turnFor(outline) * turnMs) continue;
+      for (const keyId of keyIds) {
+        const { atMs, waitMs } = this.#retries.get(keyId) ?? atOnce;
+        if (now < atMs) continue;
+        const record = this.#bus.keys.record(keyId);
+        const wish = record && this.#requestFor(record, lost);
+        // Read it again only after all others have had their turn.
+        const againMs = now + (2 * pollMs * this.#movable) / keysPerPoll;
+        if (wish === undefined) this.#retries.set(keyId, { atMs: againMs, waitMs });
+        else wishes.push(wish);
+        if (wishes.length === keysPerCall || ++reads === keysPerPoll) return wishes;
+      }
     }
     return wishes;
   }
 
   async #move(wishes: RedealWish[], lost: readonly string[], signal: AbortSignal): Promise<void> {
     const { keys, log } = this.#bus;
-    const lack = await roomRefusal(this.#bus, this.#unmoved.size);
+    const lack = await roomRefusal(this.#bus, this.#movable);
     if (lack !== undefined) {
       log.warn(
         { event: "no-room-to-move-keys", reason: lack.message },
@@ -132,25 +143,27 @@ export class Replacements {
       .catch((error: unknown) =>
         wishes.map(({ keyId }) => ({ keyId, failure: describeError(error) })),
       );
+    const failed = results.filter(({ failure }) => failure !== undefined).length;
+    let remaining = sizeOf(this.#unmoved()) + results.length - failed;
     for (const { keyId: key, failure } of results) {
       if (failure === undefined) {
-        this.#unmoved.delete(key);
-        const remaining = this.#unmoved.size;
+        this.#retries.delete(key);
+        remaining--;
         log.info(
           { event: "key-moved-to-new-node", key, remaining, seconds: countdown.count(remaining) },
           "reshared a key after the replacement of a node",
         );
       } else if (keys.record(key)?.state === "active") {
-        if (!signal.aborted) this.#unmoved.set(key, later(this.#unmoved.get(key)));
+        if (!signal.aborted) this.#retries.set(key, later(this.#retries.get(key)));
         log.error(
           { event: "key-not-moved-to-new-node", key, reason: failure },
           "cannot reshare a key after the replacement of a node: wait for the retry, or run thsm node replace",
         );
       }
     }
-    const failed = results.filter(({ failure }) => failure !== undefined).length;
+    if (!signal.aborted) this.#movable = sizeOf(this.#movableGroups());
     this.#pause = failed === keysPerCall && !signal.aborted ? later(this.#pause) : atOnce;
-    if (this.#unmoved.size === 0) this.#countdown = undefined;
+    if (remaining === 0) this.#countdown = undefined;
   }
 
   #turnFor({ proposal }: KeyRecord): number {
@@ -158,17 +171,11 @@ export class Replacements {
   }
 
   #requestFor(record: KeyRecord, lost: readonly string[]): RedealWish | undefined {
-    const { cluster, health } = this.#bus;
+    const { cluster } = this.#bus;
     const { keyId, dealing } = record;
     const nodes = successionOf(cluster, record)?.nodes;
-    if (
-      nodes?.every((node) => health.isAlive(node)) !== true ||
-      whyNotAutomatic(cluster, record) !== undefined
-    )
-      return undefined;
-    const [now, delayMs] = [performance.now(), this.#turnFor(record) * turnMs];
-    const next = this.#unmoved.get(keyId) ?? { ...atOnce, atMs: now + delayMs };
-    this.#unmoved.set(keyId, next);
+    // An outline does not show a guard.
+    if (nodes === undefined || whyNotAutomatic(cluster, record) !== undefined) return undefined;
     // A request would cancel the one that an administrator has made with this client's identity.
     const isManual = redealsOf(record).some(
       (one) =>
@@ -177,7 +184,7 @@ export class Replacements {
         one.request.reason !== reason &&
         !isExpired(one, Date.now()),
     );
-    if (isManual || now < Math.max(next.atMs, this.#movedMs + delayMs)) return undefined;
+    if (isManual) return undefined;
     const request = { keyId, nodes, threshold: dealing.threshold };
     // One key that cannot move must not fail the others. thsm status names it.
     return unlessRefused(() => planRedeal(cluster, record, request, { lost })) && request;

@@ -9,7 +9,7 @@ import { maxRedealLifetimeMs } from "../../keys/redeal.js";
 import type { SignedMessage } from "../../streams/envelope.js";
 import type { BackupWish, RedealOptions, RedealProgress, RedealResult } from "../api.js";
 import type { Bus } from "../bus.js";
-import { inBatches, inLanes } from "../changes/bulk.js";
+import { bulkLimits, inLanes } from "../changes/bulk.js";
 import {
   ChangeDriver,
   otherClients,
@@ -48,6 +48,8 @@ export interface KeySource<Plan extends RedealPlan = RedealPlan> {
   /** Called once with all requests, when the first batch is published. */
   ask(requests: readonly SignedRedeal<Plan>[]): Promise<void>;
   collect?(): Promise<void>;
+  /** Whether people have done their part. Only such requests are published after the first batch. */
+  isAnswered?(request: SignedRedeal<Plan>): boolean;
   /** The reason to give if the time is up now. Undefined if the request can be completed. */
   reasonNotReady(redeal: OpenRedeal<Plan>): string | undefined | Promise<string | undefined>;
   /** Called when no request can be completed yet. */
@@ -70,6 +72,8 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
   readonly open: Map<string, OpenRedeal<Plan>> = new Map();
   /** The processes that hold the one-time keys of the requests. Resharings start none. */
   readonly relays: Redealers = new Redealers();
+  /** The keys that have new shares. */
+  readonly dealt: Set<string> = new Set();
   readonly #options: RunOptions;
   #woken = new AbortController();
 
@@ -93,17 +97,13 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
       const lifeMs = Math.min(maxRedealLifetimeMs, timeoutMs + (plans.length - 1) * perKeyMs.life);
       const requests: SignedRedeal<Plan>[] = [];
       for (const plan of plans) requests.push(await this.#sign(plan, lifeMs));
-      const runBatch = async (batch: readonly SignedRedeal<Plan>[]): Promise<RedealResult[]> => {
-        for (const request of batch) await this.#publish(request);
-        await bus.keys.catchUp();
-        if (batch[0] === requests[0]) await source.ask(requests);
-        const failures = await this.#finishAll(source, endsMs);
-        return batch.map(({ record, message }) =>
-          resultOf(bus, record.keyId, failures.get(message.hash)),
-        );
-      };
-      return await inBatches(requests, runBatch, (one, why) =>
-        resultOf(bus, one.record.keyId, why),
+      const expiresMs = endsMs - timeoutMs + lifeMs;
+      const queue = new Set(requests);
+      await this.#publishBatch(requests, queue);
+      await source.ask(requests);
+      const failures = await this.#finishAll(source, queue, endsMs, expiresMs);
+      return requests.map(({ record, message }) =>
+        resultOf(bus, record.keyId, failures.get(message.hash)),
       );
     } catch (cause) {
       // Otherwise nodes would go on releasing their shares for these requests.
@@ -182,6 +182,14 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
     return { ...plan, sealingKey, message: signKeyEvent(bus, keyId, body) };
   }
 
+  async #publishBatch(due: SignedRedeal<Plan>[], queue: Set<SignedRedeal<Plan>>): Promise<void> {
+    for (const request of due.slice(0, bulkLimits.keysPerBatch)) {
+      await this.#publish(request);
+      queue.delete(request);
+    }
+    await this.context.bus.keys.catchUp();
+  }
+
   async #publish(plan: SignedRedeal<Plan>): Promise<void> {
     const [{ keyId }, { hash }] = [plan.record, plan.message];
     this.signal.throwIfAborted();
@@ -200,8 +208,19 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
     report("proposed", [], plan.needed);
   }
 
-  /** Goes through the open requests until none is left. Returns the reasons for failures, by hash. */
-  async #finishAll(source: KeySource<Plan>, endsMs: number): Promise<Map<string, string>> {
+  /**
+   * Goes through the requests until none is left. Returns the reasons for failures, by hash. People have until `endsMs`.
+   * An answered request waits for the nodes until it expires, because otherwise people would have to answer again.
+   */
+  async #finishAll(
+    source: KeySource<Plan>,
+    queue: Set<SignedRedeal<Plan>>,
+    endsMs: number,
+    expiresMs: number,
+  ): Promise<Map<string, string>> {
+    const isAnswered = (one: SignedRedeal<Plan>): boolean => source.isAnswered?.(one) === true;
+    const isLate = (one: SignedRedeal<Plan>): boolean =>
+      performance.now() >= (isAnswered(one) ? expiresMs : endsMs);
     const { bus } = this.context;
     const failures = new Map<string, string>();
     const advance = async (redeal: OpenRedeal<Plan>): Promise<void> => {
@@ -210,21 +229,30 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
       const missing = failure ?? (await source.reasonNotReady(redeal));
       if (missing === undefined) failure = await source.complete(redeal);
       else if (failure === undefined) {
-        if (performance.now() < endsMs) return;
+        if (!isLate(redeal)) return;
         await redeal.driver.cancel((failure = missing));
       }
       this.open.delete(redeal.driver.hash);
       if (failure !== undefined) failures.set(redeal.driver.hash, failure);
+      else this.dealt.add(redeal.driver.keyId);
     };
-    while (this.open.size > 0) {
+    while (this.open.size + queue.size > 0) {
       const [{ revision }, open] = [bus.keys, [...this.open.values()]];
       this.#woken = new AbortController();
       await source.collect?.();
-      for (const redeal of open) await this.#requireNoImpostor(redeal);
       await inLanes(open, ({ driver }) => driver.keyId, advance);
       if (this.open.size < open.length) continue;
+      for (const late of [...queue].filter(isLate)) {
+        queue.delete(late);
+        failures.set(late.message.hash, "the time ran out before its turn");
+      }
+      // An answered request that is still open waits for a node, as the next batch would.
+      const due = open.some(isAnswered) ? [] : [...queue].filter(isAnswered);
+      if (due.length > 0) await this.#publishBatch(due, queue);
+      if (due.length > 0 || open.length + queue.size === 0) continue;
+      this.relays.forget();
       source.onWait?.();
-      const waitMs = Math.min(source.pollMs ?? Infinity, Math.ceil(endsMs - performance.now()));
+      const waitMs = source.pollMs ?? Math.ceil(endsMs - performance.now());
       const limits = [this.#woken.signal, AbortSignal.timeout(timerMs(waitMs))];
       await waitFor(bus, () => bus.keys.revision !== revision, this.signal, ...limits);
       // Otherwise each event would cost a look at every request.

@@ -49,8 +49,12 @@ export async function refreshKeys(
   const { keyIds, mayUseReserve = false } = options;
   const refusal = async (): Promise<HsmError | undefined> =>
     mayUseReserve ? undefined : await reserveRefusal(bus, signal);
-  // One key of many may have been destroyed since the caller listed them.
-  if (keyIds.length === 1) for (const keyId of keyIds) activeRecord(bus, keyId);
+  for (const keyId of keyIds) {
+    const state = bus.keys.table.get(keyId)?.summary.state;
+    // One key of many may have been destroyed since the caller listed them.
+    const isExempt = state === "destroyed" && keyIds.length > 1;
+    if (state !== "active" && !isExempt) activeRecord(bus, keyId);
+  }
   await requireRoom(bus, keyIds.length, mayUseReserve);
   const refused = await refusal();
   if (refused !== undefined) throw refused;

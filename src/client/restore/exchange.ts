@@ -130,6 +130,15 @@ export class Exchange {
     return this.#complete.has(hash);
   }
 
+  /** The request is complete, or may be once its parts are verified and recorded. */
+  isAnswered(hash: string, needed: number): boolean {
+    return (
+      this.isComplete(hash) ||
+      this.#unrecorded.some(({ request, isEnough }) => isEnough && request.message.hash === hash) ||
+      new Set(this.#given.get(hash)?.map(({ key }) => key)).size >= needed
+    );
+  }
+
   answersTo(hash: string): number {
     return this.#answered.get(hash)?.length ?? 0;
   }
@@ -150,6 +159,12 @@ export class Exchange {
 
   /** Removes the request, so that no custodian answers it in vain. */
   async close(): Promise<void> {
+    for (const [hash, { key, backup }] of this.#asked) {
+      if (!this.#given.has(hash) || this.#answered.has(hash)) continue;
+      this.#options.onRemark?.(
+        `custodians have answered for key ${backup.file.label} (${key}), but thsm key list will not show that exposure`,
+      );
+    }
     if (this.#requestFile !== undefined) await rm(this.#requestFile, { force: true });
   }
 

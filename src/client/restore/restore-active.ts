@@ -40,12 +40,12 @@ export async function restoreActive(
       restores: backupHash(backup.bytes),
     });
   });
-  await requireRoom(bus, plans.length);
   const run = new RedealRun<RestorePlan>(context, options, signal);
   if (options.isRehearsal === true) {
     const results = await run.execute(plans, () => new Rehearsal(run, options));
     return results.map((one) => Object.assign(one, { isRehearsed: true } as const));
   }
+  await requireRoom(bus, plans.length);
   const results = await run.execute(plans, () => new Restore(run, options));
   return await awaitReceipts(bus, results, signal);
 }
@@ -80,6 +80,10 @@ class Custodians {
         return true;
       },
     );
+  }
+
+  isAnswered({ message, needed }: SignedRedeal): boolean {
+    return this.exchange.isAnswered(message.hash, needed);
   }
 
   reasonNotReady({ driver, needed }: OpenRedeal): string | undefined {

@@ -85,6 +85,8 @@ describe("operations on all keys", function () {
     const since = new Date().toISOString();
     const results = await client.refreshKeys({ keyIds: keyIds.slice(0, 3) });
     expect(failuresIn(results)).to.deep.equal(["the key is no longer active"]);
+    const unknown = [keyIds[3]!, "0".repeat(32)];
+    await failure(client.refreshKeys({ keyIds: unknown }), "ERR_UNKNOWN_KEY");
     const rest = await cluster.thsmJson<{ keyId: string }[]>(
       "key",
       "refresh",
@@ -137,6 +139,40 @@ describe("operations on all keys", function () {
     expect([results.length, answers.length, mostOpen(steps)]).to.deep.equal([4, 2, 3]);
     const { code, text } = await cluster.thsm("audit", "verify");
     expect(code, text).to.equal(0);
+  });
+
+  step("restore answered keys while others wait, and name the unrecorded exposures", async () => {
+    replace.value(bulkLimits, "keysPerBatch", 1);
+    const [exchange, directory] = [cluster.path("partial"), cluster.path("backups")];
+    const [answers, remarks]: [Promise<void>[], string[]] = [[], []];
+    const stop = new AbortController();
+    let [asked, restored]: [string[], string[]] = [[], []];
+    // Nobody answers for the first key, and only anna for the second.
+    const answer = async (content: Uint8Array, one: CustodianKey, i: number): Promise<void> => {
+      const request = readRequest(content);
+      const restores = request.restores.slice(1 + i);
+      const text = await answerText(one, { ...request, restores }, Date.now());
+      await writeFile(join(exchange, `${one.name}.answer`), text);
+    };
+    const running = client.restoreKeys({
+      backups: (await readdir(directory)).map((name) => join(directory, name)),
+      exchange,
+      reason: "some keys",
+      signal: stop.signal,
+      onRequest: ({ content }) => answers.push(...custodians.map((c, i) => answer(content, c, i))),
+      onRemark: (text) => remarks.push(text),
+      onProgress: ({ step: done, keyId }) => {
+        if (done === "proposed") asked = [...asked, keyId];
+        if (done === "active") restored = [...restored, keyId];
+        if (restored.length === 2) stop.abort();
+      },
+    });
+    await failure(running, "ERR_ABORTED");
+    await Promise.all(answers);
+    expect(restored).to.deep.equal(asked.slice(1));
+    const unpublished = keyIds.slice(1).filter((keyId) => !asked.includes(keyId));
+    const named = remarks.filter((text) => text.includes("exposure"));
+    expect(named.map((text) => /\((\w+)\)/.exec(text)?.[1])).to.deep.equal(unpublished);
   });
 });
 
