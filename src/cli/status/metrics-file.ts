@@ -4,7 +4,6 @@
  *
  * @module
  */
-import { weakestOf } from "../../client/status/margins.js";
 import type { AuditSummary } from "../../audit/index.js";
 import {
   warningCodes,
@@ -46,6 +45,7 @@ export function statusMetrics(
     nodes.map((one) => ({ labels: { node: one.node }, value: value(one) }));
   const byStream = (value: (stream: StreamStatus) => number | undefined): Metric["samples"] =>
     streams.map((one) => ({ labels: { stream: one.stream }, value: value(one) }));
+  const weakest = margins.toSorted((a, b) => a.spare - b.spare);
   return [
     {
       name: "thsm_cluster_signing",
@@ -63,7 +63,7 @@ export function statusMetrics(
       name: "thsm_cluster_key_spare_nodes",
       type: "gauge",
       help: "How many more nodes may fail before the key cannot sign, for the 100 weakest keys. Only nodes with a usable share count.",
-      samples: weakestOf(margins).map(({ keyId: key, label, token, spare: value }) => ({
+      samples: weakest.slice(0, 100).map(({ keyId: key, label, token, spare: value }) => ({
         labels: { key, label, token },
         value,
       })),
