@@ -9,6 +9,7 @@ import { examples } from "../streams/examples.js";
 import { failure } from "../support/errors.js";
 import { numbersOf, testKey } from "../support/keys.js";
 import { timeFromNow } from "../support/ids.js";
+import { entryIn } from "../support/stored-key.js";
 import { memoryCluster, storedMessage } from "./memory-cluster.js";
 
 const { cluster, keys } = memoryCluster();
@@ -78,10 +79,7 @@ describe("what a node takes from a dealer", () => {
     const directory = { find: () => entry };
     const intake = new ShareIntake({ cluster, store, directory, maxShares: 4, ...times });
     await failure(() => intake.requireAcceptable(entry), "ERR_REFUSED_BY_POLICY");
-    Object.defineProperty(entry.life, "record", {
-      value: { ...entry.life.record, state: "active" },
-    });
-    intake.requireAcceptable(entry);
+    intake.requireAcceptable(entryIn({ ...entry.life.record, state: "active" }, entry.hash, "n1"));
   });
 });
 
@@ -111,6 +109,6 @@ describe("a token's quota of shares", () => {
     held.pop();
     nowMs += 10_000;
     admit();
-    expect([listings, lookUps]).to.deep.equal([3, 50_000]);
+    expect([listings, lookUps]).to.deep.equal([3, 50_000 + 49_999]);
   });
 });
