@@ -163,7 +163,7 @@ export class RosterLedger {
         world.violate("membership", `${name} lacks the newest roster`);
     }
     for (const { name, link, keys } of world.clients.values()) {
-      const replay = new KeyTracker(this.clusterAfter(this.newest));
+      const replay = new KeyTracker(this.clusterAfter(this.newest), { shrinksErased: true });
       for (const message of link.read) unlessRefused(() => replay.apply(message));
       if (!isDeepStrictEqual([...replay.all()], [...keys.all()]))
         world.violate("membership", `a replay judges the keys otherwise than ${name} has`);
