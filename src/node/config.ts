@@ -89,6 +89,7 @@ export class NodeFile extends LoginSettings {
   @IsOptional()
   @IsInt()
   @Min(2)
+  @Max(10_000_000)
   readonly maxShares?: number | undefined;
 
   @MetricsAddress()

@@ -13,6 +13,10 @@ import { PublicKeys } from "../../src/client/restore/public-keys.js";
 import { keysLastMs } from "../../src/client/status/key-forecast.js";
 import { findingsOfStreams } from "../../src/client/status/streams.js";
 import { HsmError } from "../../src/errors.js";
+import { proposedNumbers } from "../../src/keys/group-key.js";
+import { newRecord } from "../../src/keys/key-life.js";
+import { silentLogger } from "../../src/log.js";
+import { schemeOfNew } from "../../src/scheme/schemes.js";
 import { lastsMs } from "../../src/streams/stream-usage.js";
 import { dayMs } from "../../src/util/durations.js";
 import { failure } from "../support/errors.js";
@@ -24,6 +28,11 @@ const idsOf = (length: number): string[] =>
 
 describe("an operation on many keys", () => {
   const replace = replacements();
+  let numbers: object;
+  before(async () => {
+    const deal = await schemeOfNew("ed25519")!.prepare!(0, () => undefined);
+    numbers = proposedNumbers(deal(3, 2).record);
+  });
 
   it("works on four keys at once, never twice on one, and keeps their order", async () => {
     const ids = [...idsOf(20), ...idsOf(2), ...idsOf(2)];
@@ -104,34 +113,85 @@ describe("an operation on many keys", () => {
     expect(index.find(ids[0]!)).to.have.length(2);
   });
 
-  it("reads no key that has left a replaced node, and a limited number of the others", () => {
+  /** A daemon whose keys all have the outline's nodes. `recordOf` stands for their records. */
+  function daemonWith(
+    keyIds: Record<string, string[]>,
+    recordOf: (keyId: string, outline: object) => unknown,
+    client = {},
+  ) {
     let poll!: () => void;
-    const read: string[] = [];
-    const proposal = { algorithm: "ed25519", scheme: "frost" };
-    const dealing = { parties: ["n4"], requires: [], proposal };
-    const outline = { state: "active", wasGuarded: true, statements: [], proposal, dealing };
-    const keys = {
-      table: { groups: [{ outline, keyIds: new Set(idsOf(1200)) }] },
-      record: (keyId: string) => void read.push(keyId),
-    };
+    const parties = ["n2", "n1", "n3"];
+    const groups = Object.entries(keyIds).map(([token, ids]) => {
+      const terms = { token, algorithm: "ed25519", scheme: "frost", threshold: 2, ...numbers };
+      const proposed = { ...terms, epoch: 0, parties, type: "proposed" };
+      const record = newRecord(proposed as never, "", true);
+      const sharing = { state: "active", holders: [1, 2, 3], everHolders: [1, 2, 3] };
+      const dealing = { ...record.dealing, ...sharing };
+      return {
+        outline: { ...record, state: "active", changes: [], dealing },
+        keyIds: new Set(ids),
+      };
+    });
+    const record = (keyId: string) =>
+      recordOf(keyId, groups.find((one) => one.keyIds.has(keyId))!.outline);
+    const nodes = [{ name: "n2", replacedBy: "n4", retired: true }];
     const cluster = {
-      keys: {},
-      nodes: [{ name: "n2", replacedBy: "n4" }],
+      keys: { custodians: [] },
+      nodes,
+      parties: ["n1", "n3", "n4"].map((name) => ({ name })),
       rosters: [{ change: { replaces: "n2" } }],
-      find: (_: string, name: string) => (name === "n2" ? cluster.nodes[0] : { retired: false }),
+      find: (_: string, name: string) => (name === "n2" ? nodes[0] : { name, retired: false }),
       onRoster: (): void => undefined,
     };
     const health = { isGone: () => true, isAlive: () => true };
-    const bus = { keys, cluster, identity: { isOpen: true }, health };
+    const bus = {
+      keys: { table: { groups }, record },
+      cluster,
+      identity: { isOpen: true },
+      health,
+      log: silentLogger,
+    };
     const timer = (work: () => void) => ((poll = work), { unref: () => undefined });
     replace.value(globalThis, "setInterval", timer as never);
-    void new Replacements(bus as never, { name: "alice", clientsOf: () => ["alice"] } as never);
+    void new Replacements(
+      bus as never,
+      { name: "alice", clientsOf: () => ["alice"], ...client } as never,
+    );
     replace.restore();
+    return { poll, parties };
+  }
+
+  it("reads no key that has left a replaced node, and a limited number of the others", () => {
+    const read: string[] = [];
+    const { poll, parties } = daemonWith({ zones: idsOf(1200) }, (keyId) => void read.push(keyId));
     const readsAfterPoll = (): number => (poll(), read.length);
+    parties[0] = "n4";
     expect(readsAfterPoll()).to.equal(0);
-    dealing.parties = ["n2"];
+    parties[0] = "n2";
     expect(Array.from({ length: 4 }, readsAfterPoll)).to.deep.equal([500, 1000, 1200, 1200]);
     expect(read).to.deep.equal(idsOf(1200));
+  });
+
+  it("comes to every key, although the first ones keep failing", async () => {
+    const ids = idsOf(140);
+    const calls: string[][] = [];
+    const redealKeys = ({ wishes }: { wishes: { keyId: string }[] }) => {
+      calls.push(wishes.map(({ keyId }) => keyId));
+      return Promise.reject(new HsmError("ERR_CONFLICT", "no response from bob"));
+    };
+    const tokens = { zones: ids.slice(0, 130), other: ids.slice(130) };
+    const { poll } = daemonWith(tokens, (keyId, outline) => ({ ...outline, keyId }), {
+      redealKeys,
+    });
+    let nowMs = performance.now();
+    replace.value(performance, "now", () => nowMs);
+    for (const passedMs of [0, 1000, dayMs, dayMs]) {
+      nowMs += passedMs;
+      poll();
+      await turn();
+    }
+    expect(calls.slice(0, 3)).to.deep.equal([ids.slice(0, 64), tokens.other, ids.slice(64, 128)]);
+    expect(calls[3]).to.include.members(ids.slice(128, 130));
   });
 
   it("resumes a redeal with the keys that were only refreshed meanwhile", () => {

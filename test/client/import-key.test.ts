@@ -22,7 +22,7 @@ describe("client/import/import-key", () => {
       const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 1031 });
       await writeFile(file, privateKey.export({ type: "pkcs8", format: "pem" }));
       const bus = {
-        keys: { all: () => [] },
+        keys: { select: () => [] },
         health: { haveEnough: () => false },
       } as unknown as Bus;
       const maker = new KeyMaker({ config: {}, cluster: fiveNodes } as MakerContext);

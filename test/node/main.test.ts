@@ -83,6 +83,7 @@ describe("thsm-node", function () {
       maxRequestLifetimeMs: 120_000,
       checkpointSeconds: 60,
       destroyDelayDays: 0,
+      maxShares: undefined,
       requireConstantTime: false,
     });
     await writeFile(path, "version = 1");

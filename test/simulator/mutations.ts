@@ -27,8 +27,8 @@ export const mutations: Readonly<Record<string, Mutation>> = {
   "sync in writeFileDurably": one(
     321,
     "identity/secret-file.js",
-    "writeFile(bytes);\n        await file.sync()",
-    "writeFile(bytes)",
+    "bytes));\n        await file.sync()",
+    "bytes))",
   ),
   "keep an unrecorded share that was active": one(
     4208,

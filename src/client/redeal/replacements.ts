@@ -28,6 +28,11 @@ interface Retry {
   readonly waitMs: number;
 }
 
+interface Due {
+  readonly token: string;
+  readonly wishes: RedealWish[];
+}
+
 const atOnce: Retry = { atMs: 0, waitMs: firstRetryMs };
 
 function later({ waitMs }: Retry = atOnce): Retry {
@@ -44,8 +49,8 @@ export class Replacements {
   readonly #timer: NodeJS.Timeout;
   readonly #stopListening: () => void;
   readonly #retries = new Map<string, Retry>();
-  /** Delays all keys after a full call has moved none, because the others would fail for the same reason. */
-  #pause = atOnce;
+  /** Delays a token's keys after a full call has moved none, because the others would fail for the same reason. */
+  readonly #pauses = new Map<string, Retry>();
   /** How many keys could move at the last look. */
   #movable = 0;
   /** When that last changed without this client's doing. Its turn counts from then. */
@@ -59,7 +64,8 @@ export class Replacements {
     this.#timer = setInterval(() => void this.#poll(), pollMs).unref();
     this.#stopListening = bus.cluster.onRoster(() => {
       this.#retries.clear();
-      [this.#movable, this.#countdown, this.#pause] = [0, undefined, atOnce];
+      this.#pauses.clear();
+      [this.#movable, this.#countdown] = [0, undefined];
       this.#running?.abort();
     });
   }
@@ -75,13 +81,12 @@ export class Replacements {
     const replaced = cluster.nodes.flatMap(({ name, replacedBy }) =>
       replacedBy === undefined ? [] : [name],
     );
-    if (this.#running !== undefined || replaced.length === 0) return;
-    if (!identity.isOpen || performance.now() < this.#pause.atMs) return;
+    if (this.#running !== undefined || replaced.length === 0 || !identity.isOpen) return;
     const lost = replaced.filter((node) => health.isGone(node));
-    const wishes = this.#dueWishes(lost);
-    if (wishes.length === 0) return;
+    const due = this.#dueWishes(lost);
+    if (due === undefined) return;
     this.#running = new AbortController();
-    await this.#move(wishes, lost, this.#running.signal);
+    await this.#move(due, lost, this.#running.signal);
     this.#running = undefined;
   }
 
@@ -104,29 +109,38 @@ export class Replacements {
     );
   }
 
-  #dueWishes(lost: readonly string[]): RedealWish[] {
+  /** The keys that have waited longest come first, so that those that keep failing hold up no others. */
+  #dueWishes(lost: readonly string[]): Due | undefined {
     const [groups, now] = [this.#movableGroups(), performance.now()];
     if (sizeOf(groups) !== this.#movable) [this.#movable, this.#changedMs] = [sizeOf(groups), now];
+    const candidates = groups.flatMap(({ outline, keyIds }) => {
+      const { token } = outline.proposal;
+      const startMs = this.#changedMs + this.#turnFor(outline) * turnMs;
+      if (now < Math.max(startMs, this.#pauses.get(token)?.atMs ?? 0)) return [];
+      return Array.from(keyIds, (keyId) => ({
+        keyId,
+        token,
+        ...(this.#retries.get(keyId) ?? atOnce),
+      }));
+    });
+    const queue = candidates.filter(({ atMs }) => atMs <= now).toSorted((a, b) => a.atMs - b.atMs);
+    // One absent client fails a whole call, so a call has the keys of one token.
+    const token = queue[0]?.token ?? "";
     const wishes: RedealWish[] = [];
-    let reads = 0;
-    for (const { outline, keyIds } of groups) {
-      if (now < this.#changedMs + this.#turnFor(outline) * turnMs) continue;
-      for (const keyId of keyIds) {
-        const { atMs, waitMs } = this.#retries.get(keyId) ?? atOnce;
-        if (now < atMs) continue;
-        const record = this.#bus.keys.record(keyId);
-        const wish = record && this.#requestFor(record, lost);
-        // Read it again only after all others have had their turn.
-        const againMs = now + (2 * pollMs * this.#movable) / keysPerPoll;
-        if (wish === undefined) this.#retries.set(keyId, { atMs: againMs, waitMs });
-        else wishes.push(wish);
-        if (wishes.length === keysPerCall || ++reads === keysPerPoll) return wishes;
-      }
+    for (const { keyId, waitMs } of queue
+      .filter((one) => one.token === token)
+      .slice(0, keysPerPoll)) {
+      const record = this.#bus.keys.record(keyId);
+      const wish = record && this.#requestFor(record, lost);
+      // Read it again only after all others have had their turn.
+      const againMs = now + (2 * pollMs * this.#movable) / keysPerPoll;
+      if (wish === undefined) this.#retries.set(keyId, { atMs: againMs, waitMs });
+      else if (wishes.push(wish) === keysPerCall) break;
     }
-    return wishes;
+    return wishes.length === 0 ? undefined : { token, wishes };
   }
 
-  async #move(wishes: RedealWish[], lost: readonly string[], signal: AbortSignal): Promise<void> {
+  async #move({ token, wishes }: Due, lost: readonly string[], signal: AbortSignal): Promise<void> {
     const { keys, log } = this.#bus;
     const lack = await roomRefusal(this.#bus, this.#movable);
     if (lack !== undefined) {
@@ -135,7 +149,7 @@ export class Replacements {
         "the keys of a replaced node will not all fit into THSM_KEY",
       );
       // The keys that fit are safer once they have moved.
-      if (await roomRefusal(this.#bus, wishes.length)) return void (this.#pause = later());
+      if (await roomRefusal(this.#bus, wishes.length)) return void this.#pauses.set(token, later());
     }
     const countdown = (this.#countdown ??= new Countdown());
     const results = await this.#client
@@ -162,7 +176,8 @@ export class Replacements {
       }
     }
     if (!signal.aborted) this.#movable = sizeOf(this.#movableGroups());
-    this.#pause = failed === keysPerCall && !signal.aborted ? later(this.#pause) : atOnce;
+    const isStuck = failed === keysPerCall && !signal.aborted;
+    this.#pauses.set(token, isStuck ? later(this.#pauses.get(token)) : atOnce);
     if (remaining === 0) this.#countdown = undefined;
   }
 

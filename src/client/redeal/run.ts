@@ -223,12 +223,15 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
       performance.now() >= (isAnswered(one) ? expiresMs : endsMs);
     const { bus } = this.context;
     const failures = new Map<string, string>();
+    let failedInARow = 0;
     const advance = async (redeal: OpenRedeal<Plan>): Promise<void> => {
       await this.#requireNoImpostor(redeal);
       let failure = source.outlivesRequest === true ? undefined : this.#endOf(redeal);
       const missing = failure ?? (await source.reasonNotReady(redeal));
-      if (missing === undefined) failure = await source.complete(redeal);
-      else if (failure === undefined) {
+      if (missing === undefined) {
+        failure = await source.complete(redeal);
+        failedInARow = failure === undefined ? 0 : failedInARow + 1;
+      } else if (failure === undefined) {
         if (!isLate(redeal)) return;
         await redeal.driver.cancel((failure = missing));
       }
@@ -239,15 +242,21 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
     while (this.open.size + queue.size > 0) {
       const [{ revision }, open] = [bus.keys, [...this.open.values()]];
       this.#woken = new AbortController();
+      // No key is dealt while another process is known to act in this client's name.
+      for (const redeal of open) await this.#requireNoImpostor(redeal);
       await source.collect?.();
       await inLanes(open, ({ driver }) => driver.keyId, advance);
       if (this.open.size < open.length) continue;
-      for (const late of [...queue].filter(isLate)) {
-        queue.delete(late);
-        failures.set(late.message.hash, "the time ran out before its turn");
+      // Failed dealings stay in THSM_KEY, and would take the room that a second attempt needs.
+      const isHopeless = failedInARow >= bulkLimits.keysPerBatch;
+      for (const skipped of [...queue].filter((one) => isHopeless || isLate(one))) {
+        queue.delete(skipped);
+        const why = isHopeless ? "too many keys had failed" : "the time ran out";
+        failures.set(skipped.message.hash, `${why} before its turn`);
       }
       // An answered request that is still open waits for a node, as the next batch would.
-      const due = open.some(isAnswered) ? [] : [...queue].filter(isAnswered);
+      const isFull = open.some(isAnswered) || open.length >= 2 * bulkLimits.keysPerBatch;
+      const due = isFull ? [] : [...queue].filter(isAnswered);
       if (due.length > 0) await this.#publishBatch(due, queue);
       if (due.length > 0 || open.length + queue.size === 0) continue;
       this.relays.forget();

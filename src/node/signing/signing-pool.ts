@@ -234,7 +234,8 @@ export class SigningPool {
         continue;
       }
       const from = job.next;
-      const isTiny = job.key.needsRound && job.price <= handoverPrice && this.#admitsTiny();
+      const isTiny =
+        from === 0 && job.key.needsRound && job.price <= handoverPrice && this.#admitsTiny();
       const isInline = isTiny || (from === 0 && isCheap(job) && this.#isAtRest(job));
       job.next += isInline ? job.encodedMessages.length : this.#portionOf(job);
       job.inFlight++;

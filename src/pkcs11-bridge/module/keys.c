@@ -164,7 +164,7 @@ static CK_RV store_excerpt(const struct refresh *refresh, struct token *token)
 {
   if (memcmp(token->listed_revision, refresh->revision, REVISION_SIZE) == 0) return CKR_OK;
   memset(token->listed_revision, 0, REVISION_SIZE);
-  if (refresh->selector.by == BY_HANDLE) list_forget_pair(&token->keys, refresh->selector.handle);
+  if (refresh->selector.by == BY_HANDLE) list_forget_pair(&token->keys, refresh->selector.handle, refresh->number);
   if (!list_merge(&token->keys, &refresh->list, 0)) return out_of_memory();
   if (refresh->selector.by == BY_HANDLE || refresh->is_saved) return CKR_OK;
   /* Finding the cached objects that have lost this name would take a pass over the whole cache. */

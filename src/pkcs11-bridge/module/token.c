@@ -92,11 +92,11 @@ bool list_merge(struct object_list *list, const struct object_list *from, uint64
   return true;
 }
 
-void list_forget_pair(struct object_list *list, CK_OBJECT_HANDLE handle)
+void list_forget_pair(struct object_list *list, CK_OBJECT_HANDLE handle, uint64_t request)
 {
   for (CK_OBJECT_HANDLE half = 0; half <= HANDLE_PRIVATE; half++) {
     struct object *place = place_of(list, (handle & ~HANDLE_PRIVATE) | half);
-    if (place == NULL) continue;
+    if (place == NULL || place->request > request) continue;
     free(place->packed);
     *place = (struct object){.handle = place->handle};
   }

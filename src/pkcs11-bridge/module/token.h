@@ -63,8 +63,8 @@ struct object *list_place(struct object_list *list, CK_OBJECT_HANDLE handle);
 uint64_t list_request(const struct object_list *list, CK_OBJECT_HANDLE handle);
 /* Copies the objects from request `since` or later, but never over newer ones. Returns false if memory runs out. */
 bool list_merge(struct object_list *list, const struct object_list *from, uint64_t since);
-/* Removes the object, and the other half of its key pair. */
-void list_forget_pair(struct object_list *list, CK_OBJECT_HANDLE handle);
+/* Removes the object, and the other half of its key pair, unless a later request has brought them. */
+void list_forget_pair(struct object_list *list, CK_OBJECT_HANDLE handle, uint64_t request);
 void list_clear(struct object_list *list);
 
 /* Whether `keys` has all of the token's objects, as far as the module knows. */
