@@ -202,8 +202,8 @@ export class SimulatedNode {
     const ignored = new IgnoredMessages(log);
     const directory = new KeyDirectory({
       verify: claimedSender,
-      // Every access then unpacks the record, so nothing can rely on its identity.
-      capacity: this.#world.snapshotInterval === undefined ? undefined : 0,
+      // Every access then unpacks the record, so nothing can rely on its identity. That is slow, so only one node does it.
+      capacity: this.#world.snapshotInterval !== undefined && node === "n1" ? 0 : undefined,
       cluster,
       node,
       ignored,

@@ -81,7 +81,7 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     let log = "";
     daemon.stderr.on("data", (data: Buffer) => (log += data.toString()));
     await rig.hosts.until("the daemon", () => log.includes('"connected"'));
-    // One signing of the zone takes less than half of a stream.
+    // One signing of the zone takes about half of a stream.
     const zone = smallZone(Math.ceil(kibibytes / 32));
     knot = await Knot.create(host, { ...zone, token: "zones", key: rig.signingKey });
     knot.start();
@@ -204,10 +204,9 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     await once(timer, "exit");
     expect(openIn((await archive(true)).audit?.findings)).to.deep.equal([]);
     expect(await missingFromArchive()).to.deep.equal(gap.gap?.ranges);
-    // Only the receipts tell an auditor without the archive about the gap.
-    expect(
-      openIn((await rig.audit({ archive: false })).findings).map(({ code }) => code),
-    ).to.deep.equal(["AUDIT_EVICTED"]);
+    // Only the receipts tell an auditor without the archive about the gap. Their ranges may equal the acknowledged ones.
+    const unarchived = await rig.audit({ archive: false, isUnacknowledged: true });
+    expect(openIn(unarchived.findings).map(({ code }) => code)).to.deep.equal(["AUDIT_EVICTED"]);
     if (!isMigrated) expect([...rig.hosts.logs.values()].join()).to.contain("stream-trimmed");
   });
 

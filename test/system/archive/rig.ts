@@ -33,7 +33,10 @@ export interface Rig extends Pick<TestCluster, "dir" | "cluster" | "key" | "stop
   readonly nodes: Map<string, NodeProcess>;
   startNode(name: string): Promise<NodeProcess>;
   sign(count: number): Promise<void>;
-  audit(source?: Partial<HistoryOptions>, options?: VerifyOptions): Promise<AuditReport>;
+  audit(
+    source?: Partial<HistoryOptions> & { isUnacknowledged?: true },
+    options?: VerifyOptions,
+  ): Promise<AuditReport>;
 }
 
 export interface RigOptions extends Pick<AgentClusterOptions, "whenFull" | "binary" | "pin"> {
@@ -130,7 +133,11 @@ async function startMembers(hosts: AgentCluster): Promise<Rig> {
       const history = await openHistory({ configFile: auditorFile, ...source });
       try {
         const findings: Finding[] = [];
-        for (const run = verifyHistory(history.source, history.cluster, options); ;) {
+        const read = {
+          ...history.source,
+          ...(source.isUnacknowledged && { acknowledgements: [] }),
+        };
+        for (const run = verifyHistory(read, history.cluster, options); ;) {
           const { done, value } = await run.next();
           if (done === true) return auditReport(value, findings);
           if (value.severity === "finding") findings.push(value);
