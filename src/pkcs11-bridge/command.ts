@@ -81,7 +81,8 @@ async function check({ config, json }: Options): Promise<void> {
   if (!results.every(({ isGood }) => isGood)) process.exitCode = 2;
 }
 
-limitHeapGrowth();
+// The index of 20,000 keys is large. A lower value saves more memory, but makes searches cost half as much again.
+limitHeapGrowth(35);
 const program = new Command("thsm-pkcs11d")
   .description("the daemon that connects the PKCS#11 module on this host to the cluster")
   .option("--config <file>", "path of the configuration file", "/etc/thsm/pkcs11d.toml")

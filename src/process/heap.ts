@@ -14,8 +14,8 @@ export function resetSemiSpaceFlag(): void {
 }
 
 /** By default V8 lets the heap grow to four times its live data before it collects. */
-export function limitHeapGrowth(): void {
-  setFlagsFromString("--heap-growing-percent=50");
+export function limitHeapGrowth(percent: number = 50): void {
+  setFlagsFromString(`--heap-growing-percent=${percent}`);
 }
 
 /**
