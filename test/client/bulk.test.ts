@@ -30,7 +30,7 @@ describe("an operation on many keys", () => {
   const replace = replacements();
   let numbers: object;
   before(async () => {
-    const deal = await schemeOfNew("ed25519")!.prepare!(0, () => undefined);
+    const deal = await schemeOfNew("ed25519")!.prepare(0, () => undefined);
     numbers = proposedNumbers(deal(3, 2).record);
   });
 
