@@ -201,12 +201,7 @@ export class Client implements HsmClient {
   async keyCatalog(options: CallOptions = {}): Promise<KeyCatalog> {
     const { keys } = await this.#ready(options);
     return {
-      get(keyId) {
-        const record = keys.record(keyId);
-        const key = record?.state === "active" ? keys.info(record) : undefined;
-        // A key of a later release has neither.
-        return record?.proposal.algorithm === "rsa" || key?.point !== undefined ? key : undefined;
-      },
+      get: (keyId) => keys.activeInfo(keys.record(keyId)),
       summaries: () => keys.summaries(),
       onChange: (listener) => keys.onChange(listener),
     };

@@ -1,10 +1,10 @@
 /** @module What a member knows of every key without unpacking its record. Pure. */
 import { Proposal } from "../streams/key-event.js";
 import { presentBackup } from "./backups.js";
-import { isBlank, isConfirmable, newDealing, type DealingRecord } from "./dealing.js";
+import { isBlank, isConfirmable, newDealing, wasActivated, type DealingRecord } from "./dealing.js";
 import { needsGuard } from "./guard-record.js";
 import { newRecord } from "./key-life.js";
-import { dealingsOf, jointsOf, type KeyRecord } from "./key-record.js";
+import { dealingWith, jointsOf, type KeyRecord } from "./key-record.js";
 
 type Attributes = "label" | "id" | "publicNames" | "isPublicRemoved" | "owner" | "ends";
 
@@ -69,15 +69,16 @@ function hasNoExtras(record: KeyRecord): boolean {
   const { state, proposal, statements, vetoes, destructions, retentions } = record;
   if (needsGuard(record) || statements.length + vetoes.length > 0) return false;
   if (state !== "active") return true;
-  const wasActivated = (hash: string | undefined): boolean =>
-    dealingsOf(record).some((one) => one.hash === hash && one.state !== "abandoned");
   return (
     !record.isUndestroyable &&
     destructions.length + retentions.length === 0 &&
     // The size of a reshared RSA key's shares limits further resharings.
     (proposal.algorithm !== "rsa" || proposal.public === undefined) &&
     // Custodians may have envelopes from an attempt that failed.
-    jointsOf(record).every((one) => one.custodians === undefined || wasActivated(one.dealing))
+    jointsOf(record).every(
+      (one) =>
+        one.custodians === undefined || wasActivated(dealingWith(record, one.dealing)?.state),
+    )
   );
 }
 

@@ -157,14 +157,17 @@ export class KeyTable {
   #keepUnpacked(row: Row, record: KeyRecord): KeyRecord {
     row.unpacked = record;
     this.#recent.add(row);
-    for (const oldest of this.#recent.size > this.#capacity ? this.#recent : []) {
-      oldest.pack();
-      oldest.unpacked = undefined;
-      this.#recent.delete(oldest);
-      break;
-    }
+    if (this.#recent.size <= this.#capacity) return record;
+    const [oldest = row] = this.#recent;
+    oldest.pack();
+    oldest.unpacked = undefined;
+    this.#recent.delete(oldest);
     return record;
   }
+}
+
+export function keyCountOf(groups: readonly KeyGroup[]): number {
+  return groups.reduce((sum, { keyIds }) => sum + keyIds.size, 0);
 }
 
 function newGroup(shape: string, outline: KeyRecord): KeyGroup {

@@ -36,7 +36,7 @@ import { Custody } from "./keys/custody.js";
 import { Denials } from "./monitoring/denials.js";
 import { snapshotOf, type NodeSnapshot } from "./monitoring/snapshot.js";
 import { checkMs, Health } from "./monitoring/health.js";
-import { HistoryGuard, rememberedRequests } from "./storage/history-guard.js";
+import { HistoryGuard, rememberedRequests, seenName } from "./storage/history-guard.js";
 import { IgnoredMessages } from "./monitoring/ignored.js";
 import { Journal } from "./storage/journal.js";
 import { pruneJournal } from "./storage/journal-pruning.js";
@@ -135,7 +135,7 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
   await eraseDrafts(dataDir);
   const keyLog = new KeyLog(dataDir, log);
   // A node without a past has nothing to compare the stream with, and must not keep all of it in memory.
-  const isNew = [keyLogName, "seen"].every((name) => !existsSync(join(dataDir, name)));
+  const isNew = [keyLogName, seenName].every((name) => !existsSync(join(dataDir, name)));
   keyLog.isHistoryIntact = () => isNew;
   undo.push(() => keyLog.close());
   const rates = await RateLimits.open(dataDir, now);

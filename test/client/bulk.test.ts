@@ -175,8 +175,8 @@ describe("an operation on many keys", () => {
   it("comes to every key, although the first ones keep failing", async () => {
     const ids = idsOf(140);
     const calls: string[][] = [];
-    const redealKeys = ({ wishes }: { wishes: { keyId: string }[] }) => {
-      calls.push(wishes.map(({ keyId }) => keyId));
+    const redealKeys = ({ wishes: requests }: { wishes: { keyId: string }[] }) => {
+      calls.push(requests.map(({ keyId }) => keyId));
       return Promise.reject(new HsmError("ERR_CONFLICT", "no response from bob"));
     };
     const tokens = { zones: ids.slice(0, 130), other: ids.slice(130) };
@@ -198,10 +198,10 @@ describe("an operation on many keys", () => {
     const [resume, dealtAt] = [Date.parse("2030-01-01"), "2030-01-02"];
     const terms = { nodes: ["n1", "n2", "n3"] };
     const key = { dealtAt, parties: terms.nodes, threshold: 2, policy: {}, exposures: [] };
-    const judge = (changes: object, wish: object = {}, flags: object = {}): boolean =>
+    const judge = (changes: object, request: object = {}, flags: object = {}): boolean =>
       isFinished(
         { ...key, ...changes } as unknown as KeyInfo,
-        { ...terms, ...wish },
+        { ...terms, ...request },
         { resume, ...flags },
       );
     const custodians = { custodians: ["anna"] };

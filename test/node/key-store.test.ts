@@ -85,28 +85,28 @@ describe("key shares at rest", () => {
   });
 
   it("of two dealings of a key lie side by side", async () => {
-    const anew = { ...binding, epoch: 1, party: 2, proposal: "cd".repeat(32) };
+    const redealt = { ...binding, epoch: 1, party: 2, proposal: "cd".repeat(32) };
     await store.save(binding, share);
-    await store.save(anew, share.toReversed());
+    await store.save(redealt, share.toReversed());
     const again = await KeyStore.open(dataDir);
     expect(again.keys).to.deep.equal([binding.key, binding.key]);
     await again.erase(binding);
-    expect([again.has(binding), again.has(anew)]).to.deep.equal([false, true]);
-    expect(Buffer.from(await again.load(anew)).equals(share.toReversed())).to.equal(true);
+    expect([again.has(binding), again.has(redealt)]).to.deep.equal([false, true]);
+    expect(Buffer.from(await again.load(redealt)).equals(share.toReversed())).to.equal(true);
   });
 
   it("are known by key until the last one of a key is erased", async () => {
-    const anew = { ...binding, epoch: 1, proposal: "cd".repeat(32) };
-    for (const one of [binding, binding, anew, other]) await store.save(one, share);
+    const redealt = { ...binding, epoch: 1, proposal: "cd".repeat(32) };
+    for (const one of [binding, binding, redealt, other]) await store.save(one, share);
     for (const one of [store, await KeyStore.open(dataDir)]) {
       const hashes = one.sharesOf(binding.key).map(({ proposal }) => proposal);
-      expect(hashes).to.have.members([undefined, anew.proposal]);
+      expect(hashes).to.have.members([undefined, redealt.proposal]);
       expect(one.keys).to.have.members([binding.key, binding.key, other.key]);
     }
     await store.erase(binding);
-    expect([store.has(binding), store.has(anew)]).to.deep.equal([false, true]);
+    expect([store.has(binding), store.has(redealt)]).to.deep.equal([false, true]);
     expect(store.hasShareOf(binding.key)).to.equal(true);
-    await store.erase(anew);
+    await store.erase(redealt);
     expect(store.hasShareOf(binding.key)).to.equal(false);
     expect(store.shares).to.deep.equal([{ key: other.key, proposal: undefined }]);
   });

@@ -5,10 +5,11 @@ import { writeFileSync } from "node:fs";
 import { DaemonProbe } from "../../src/cli/doctor/daemon-probe.js";
 import { silentLogger } from "../../src/log.js";
 import { SavedObjects } from "../../src/pkcs11-bridge/saved-objects.js";
-import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
+import type { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import { eventually } from "../support/eventually.js";
 import { FakeClient } from "./fake-client.js";
 import { Bench, buildModule, finished } from "./harness.js";
+import { listenOn } from "./listen.js";
 
 const keyCount = 300;
 
@@ -30,21 +31,11 @@ describe(`a token with ${keyCount} keys`, function () {
   });
 
   async function listen(savedObjects?: SavedObjects): Promise<void> {
-    server = new Pkcs11Server({
+    server = await listenOn(bench, {
       ...(savedObjects && { savedObjects }),
-      socketPath: bench.socket,
-      socketMode: 0o600,
-      peers: [],
-      maxConnections: 16,
-      maxConnectionsPerApplication: 16,
-      maxConnectionsPerUser: 16,
-      maxCallsPerApplication: 16,
-      maxCallsPerUser: 16,
       drainMs: 0,
-      log: silentLogger,
       client: () => client,
     });
-    await server.listen();
   }
 
   const cacheFile = (): SavedObjects => new SavedObjects(bench.path("cache"), "own", silentLogger);

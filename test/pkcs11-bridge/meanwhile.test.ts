@@ -2,11 +2,11 @@
 import { expect } from "chai";
 import { once } from "node:events";
 import { HsmError } from "../../src/errors.js";
-import { silentLogger } from "../../src/log.js";
-import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
+import type { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import { eventually } from "../support/eventually.js";
 import { FakeClient } from "./fake-client.js";
 import { Bench, buildModule, finished } from "./harness.js";
+import { listenOn } from "./listen.js";
 
 describe("a program with the module", function () {
   this.timeout(180_000);
@@ -15,20 +15,7 @@ describe("a program with the module", function () {
   let server: Pkcs11Server;
 
   async function startServer(): Promise<void> {
-    server = new Pkcs11Server({
-      socketPath: bench.socket,
-      socketMode: 0o600,
-      peers: [],
-      maxConnections: 16,
-      maxConnectionsPerApplication: 16,
-      maxConnectionsPerUser: 16,
-      maxCallsPerApplication: 16,
-      maxCallsPerUser: 16,
-      drainMs: 300,
-      log: silentLogger,
-      client: () => client,
-    });
-    await server.listen();
+    server = await listenOn(bench, { drainMs: 300, client: () => client });
   }
 
   before(buildModule);

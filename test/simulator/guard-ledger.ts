@@ -135,7 +135,7 @@ export class GuardLedger {
 
   #checkRejected(): void {
     const world = this.#world;
-    const records = [...world.clients.values()].flatMap(({ keys }) => [...keys.all()]);
+    const records = [...world.clients.values()].flatMap(({ keys }) => [...keys.select(() => true)]);
     for (const { id, state } of records.flatMap(({ statements }) => statements)) {
       if (state !== "rejected") continue;
       const { rejectedBy } = this.statements.get(id)!;

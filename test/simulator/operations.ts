@@ -148,7 +148,9 @@ export const operations: Actions = {
   "wait for a deadline": {
     weight: 1,
     async run(world) {
-      const records = [...world.clients.values()].flatMap(({ keys }) => [...keys.all()]);
+      const records = [...world.clients.values()].flatMap(({ keys }) => [
+        ...keys.select(() => true),
+      ]);
       const isDue = ({ state, ends }: KeyRecord): boolean =>
         state === "active"
           ? ends !== undefined

@@ -76,7 +76,7 @@ export class Protections {
   check(): void {
     const { clients, honest, ledger } = this.#world;
     for (const client of clients.values()) {
-      for (const record of client.keys.all())
+      for (const record of client.keys.select(() => true))
         if (record.state === "active") this.#checkShown(client, record);
     }
     for (const { name } of honest)

@@ -165,7 +165,7 @@ export class RosterLedger {
     for (const { name, link, keys } of world.clients.values()) {
       const replay = new KeyTracker(this.clusterAfter(this.newest), { shrinksErased: true });
       for (const message of link.read) unlessRefused(() => replay.apply(message));
-      if (!isDeepStrictEqual([...replay.all()], [...keys.all()]))
+      if (!isDeepStrictEqual([...replay.all()], [...keys.select(() => true)]))
         world.violate("membership", `a replay judges the keys otherwise than ${name} has`);
     }
   }

@@ -265,10 +265,10 @@ async function redeal(
       const { keyId, epoch, threshold, parties: nodes } = key;
       deferred.push({ keyId, epoch, threshold, nodes, pending: [], unconfirmed: [], failure });
     }
-    const wishes = requests.filter(({ keyId }) => deferred.every((one) => one.keyId !== keyId));
-    progress.keys = wishes.length;
+    const due = requests.filter(({ keyId }) => deferred.every((one) => one.keyId !== keyId));
+    progress.keys = due.length;
     const results = await client.redealKeys({
-      wishes,
+      wishes: due,
       reason,
       without,
       lost,

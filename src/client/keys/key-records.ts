@@ -4,6 +4,7 @@ import type { NatsConnection } from "nats";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { fromHex, toBase64url } from "../../util/encoding.js";
+import { defined } from "../../util/lists.js";
 import {
   cachedKeyOf,
   isImportedProposal,
@@ -196,11 +197,6 @@ export class KeyRecords {
     return this.table.onChange(listener);
   }
 
-  /** @see KeyTracker.all */
-  all(): Iterable<KeyRecord> {
-    return this.#lives.all();
-  }
-
   get table(): KeyTracker["table"] {
     return this.#lives.table;
   }
@@ -269,13 +265,15 @@ export class KeyRecords {
 
   /** A token's active keys, in order of proposal, without those of an unsupported algorithm. */
   active(token: string): KeyInfo[] {
-    const infos: KeyInfo[] = [];
-    for (const record of this.select((one) => one.state === "active" && one.token === token)) {
-      if (record.proposal.algorithm === "rsa" || this.#pointOf(record) !== undefined) {
-        infos.push(this.info(record));
-      }
-    }
-    return infos;
+    const records = this.select((one) => one.state === "active" && one.token === token);
+    return defined(Array.from(records, (record) => this.activeInfo(record)));
+  }
+
+  /** Undefined unless the key is active, and of a supported algorithm. */
+  activeInfo(record: KeyRecord | undefined): KeyInfo | undefined {
+    if (record?.state !== "active") return undefined;
+    const isSupported = record.proposal.algorithm === "rsa" || this.#pointOf(record) !== undefined;
+    return isSupported ? this.info(record) : undefined;
   }
 
   /** The DER-encoded SubjectPublicKeyInfo in base64url. Undefined for an unsupported type of key. */

@@ -29,17 +29,17 @@ export async function redealKeys(
   const { wishes: requests, lost = [], backup, usesDealer = false } = options;
   if (backup !== undefined) await requireBackup(backup);
   const custodians = backup && custodianSetOf(backup);
-  const planOf = (wish: RedealWish): RedealPlan => {
+  const planOf = (request: RedealWish): RedealPlan => {
     const terms = { lost, custodians, usesDealer };
-    const plan = planRedeal(cluster, activeRecord(bus, wish.keyId), wish, terms);
+    const plan = planRedeal(cluster, activeRecord(bus, request.keyId), request, terms);
     const violation = guardViolationOf(cluster, plan);
     if (violation === undefined) return plan;
     throw new HsmError("ERR_REFUSED_BY_POLICY", `key ${plan.record.label}: ${violation}`);
   };
-  for (const wish of requests) {
+  for (const request of requests) {
     // One key of many may have been destroyed since the caller listed them.
-    if (requests.length > 1 && bus.keys.record(wish.keyId)?.state === "destroyed") continue;
-    const { record, threshold, nodes } = planOf(wish);
+    if (requests.length > 1 && bus.keys.record(request.keyId)?.state === "destroyed") continue;
+    const { record, threshold, nodes } = planOf(request);
     const { algorithm, scheme } = record.proposal;
     const key = { label: record.label, algorithm, scheme, threshold };
     const warning = lossWarning(cluster, key, nodes.length);
@@ -48,16 +48,16 @@ export async function redealKeys(
   await requireRoom(bus, requests.length);
   let last: RedealRun | undefined;
   // Administrators approve only what their consoles show, so each batch has its own fingerprint.
-  const runBatch = async (wishes: readonly RedealWish[]): Promise<RedealResult[]> => {
+  const runBatch = async (batch: readonly RedealWish[]): Promise<RedealResult[]> => {
     // Large RSA keys and backups take more room than the estimate.
-    if (last !== undefined) await requireRoom(bus, wishes.length);
+    if (last !== undefined) await requireRoom(bus, batch.length);
     const [plans, refused]: [RedealPlan[], RedealResult[]] = [[], []];
-    for (const wish of wishes) {
+    for (const request of batch) {
       try {
-        plans.push(planOf(wish));
+        plans.push(planOf(request));
       } catch (error) {
         // The key has changed since the check above.
-        refused.push(resultOf(bus, wish.keyId, reasonOf(error)));
+        refused.push(resultOf(bus, request.keyId, reasonOf(error)));
       }
     }
     const run = (last = new RedealRun(context, options, signal));

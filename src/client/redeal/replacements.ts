@@ -1,7 +1,7 @@
 /** @module After the roster has replaced a node, a logged-in daemon reshares that node's keys. The consoles have already approved this. */
 import { describeError, unlessRefused } from "../../errors.js";
 import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
-import type { KeyGroup } from "../../keys/key-table.js";
+import { keyCountOf, type KeyGroup } from "../../keys/key-table.js";
 import { isExpired } from "../../keys/redeal.js";
 import { successionOf, whyNotAutomatic } from "../../keys/replacement.js";
 import { dayMs } from "../../util/durations.js";
@@ -30,17 +30,13 @@ interface Retry {
 
 interface Due {
   readonly token: string;
-  readonly wishes: RedealWish[];
+  readonly requests: RedealWish[];
 }
 
 const atOnce: Retry = { atMs: 0, waitMs: firstRetryMs };
 
 function later({ waitMs }: Retry = atOnce): Retry {
   return { atMs: performance.now() + waitMs, waitMs: Math.min(dayMs, 2 * waitMs) };
-}
-
-function sizeOf(groups: readonly KeyGroup[]): number {
-  return groups.reduce((sum, { keyIds }) => sum + keyIds.size, 0);
 }
 
 export class Replacements {
@@ -83,7 +79,7 @@ export class Replacements {
     );
     if (this.#running !== undefined || replaced.length === 0 || !identity.isOpen) return;
     const lost = replaced.filter((node) => health.isGone(node));
-    const due = this.#dueWishes(lost);
+    const due = this.#dueRequests(lost);
     if (due === undefined) return;
     this.#running = new AbortController();
     await this.#move(due, lost, this.#running.signal);
@@ -110,9 +106,10 @@ export class Replacements {
   }
 
   /** The keys that have waited longest come first, so that those that keep failing hold up no others. */
-  #dueWishes(lost: readonly string[]): Due | undefined {
+  #dueRequests(lost: readonly string[]): Due | undefined {
     const [groups, now] = [this.#movableGroups(), performance.now()];
-    if (sizeOf(groups) !== this.#movable) [this.#movable, this.#changedMs] = [sizeOf(groups), now];
+    if (keyCountOf(groups) !== this.#movable)
+      [this.#movable, this.#changedMs] = [keyCountOf(groups), now];
     const candidates = groups.flatMap(({ outline, keyIds }) => {
       const { token } = outline.proposal;
       const startMs = this.#changedMs + this.#turnFor(outline) * turnMs;
@@ -126,21 +123,25 @@ export class Replacements {
     const queue = candidates.filter(({ atMs }) => atMs <= now).toSorted((a, b) => a.atMs - b.atMs);
     // One absent client fails a whole call, so a call has the keys of one token.
     const token = queue[0]?.token ?? "";
-    const wishes: RedealWish[] = [];
+    const requests: RedealWish[] = [];
     for (const { keyId, waitMs } of queue
       .filter((one) => one.token === token)
       .slice(0, keysPerPoll)) {
       const record = this.#bus.keys.record(keyId);
-      const wish = record && this.#requestFor(record, lost);
+      const request = record && this.#requestFor(record, lost);
       // Read it again only after all others have had their turn.
       const againMs = now + (2 * pollMs * this.#movable) / keysPerPoll;
-      if (wish === undefined) this.#retries.set(keyId, { atMs: againMs, waitMs });
-      else if (wishes.push(wish) === keysPerCall) break;
+      if (request === undefined) this.#retries.set(keyId, { atMs: againMs, waitMs });
+      else if (requests.push(request) === keysPerCall) break;
     }
-    return wishes.length === 0 ? undefined : { token, wishes };
+    return requests.length === 0 ? undefined : { token, requests };
   }
 
-  async #move({ token, wishes }: Due, lost: readonly string[], signal: AbortSignal): Promise<void> {
+  async #move(
+    { token, requests }: Due,
+    lost: readonly string[],
+    signal: AbortSignal,
+  ): Promise<void> {
     const { keys, log } = this.#bus;
     const lack = await roomRefusal(this.#bus, this.#movable);
     if (lack !== undefined) {
@@ -149,16 +150,17 @@ export class Replacements {
         "the keys of a replaced node will not all fit into THSM_KEY",
       );
       // The keys that fit are safer once they have moved.
-      if (await roomRefusal(this.#bus, wishes.length)) return void this.#pauses.set(token, later());
+      if (await roomRefusal(this.#bus, requests.length))
+        return void this.#pauses.set(token, later());
     }
     const countdown = (this.#countdown ??= new Countdown());
     const results = await this.#client
-      .redealKeys({ wishes, lost, reason, timeoutMs: requestMs, signal })
+      .redealKeys({ wishes: requests, lost, reason, timeoutMs: requestMs, signal })
       .catch((error: unknown) =>
-        wishes.map(({ keyId }) => ({ keyId, failure: describeError(error) })),
+        requests.map(({ keyId }) => ({ keyId, failure: describeError(error) })),
       );
     const failed = results.filter(({ failure }) => failure !== undefined).length;
-    let remaining = sizeOf(this.#unmoved()) + results.length - failed;
+    let remaining = keyCountOf(this.#unmoved()) + results.length - failed;
     for (const { keyId: key, failure } of results) {
       if (failure === undefined) {
         this.#retries.delete(key);
@@ -175,7 +177,7 @@ export class Replacements {
         );
       }
     }
-    if (!signal.aborted) this.#movable = sizeOf(this.#movableGroups());
+    if (!signal.aborted) this.#movable = keyCountOf(this.#movableGroups());
     const isStuck = failed === keysPerCall && !signal.aborted;
     this.#pauses.set(token, isStuck ? later(this.#pauses.get(token)) : atOnce);
     if (remaining === 0) this.#countdown = undefined;

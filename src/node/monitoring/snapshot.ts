@@ -3,6 +3,7 @@
  */
 import type { NatsConnection } from "nats";
 import type { HsmErrorCode } from "../../errors.js";
+import { keyCountOf } from "../../keys/key-table.js";
 import type { Histogram } from "../../metrics/measures.js";
 import { softwareVersion } from "../../package.js";
 import { isConnected } from "../../streams/connection.js";
@@ -88,7 +89,7 @@ export function snapshotOf(parts: NodeParts): NodeSnapshot {
     halted: guard.breach?.message,
     queued: pool.waiting,
     signed: pool.signed,
-    activeKeys: active.reduce((sum, { keyIds }) => sum + keyIds.size, 0),
+    activeKeys: keyCountOf(active),
     epochs: epochsOf(active),
     keptShares: parts.custody.keptCounts,
     pendingGuards: parts.custody.pendingGuards,

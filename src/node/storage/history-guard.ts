@@ -52,8 +52,11 @@ export interface HistoryGuardOptions {
   readonly recheckMs?: number;
 }
 
+/** In a node's data directory. */
+export const seenName = "seen";
+
 function fileIn(dataDir: string): string {
-  return join(dataDir, "seen");
+  return join(dataDir, seenName);
 }
 
 /** Makes the node accept whatever the streams hold at its next start. */

@@ -65,8 +65,8 @@ describe("operations on all keys", function () {
     const revision = client.keysRevision;
     const { message } = await failure(client.refreshKeys({ keyIds: many }), "ERR_STREAM_FULL");
     expect(message).to.match(/at least 35\dMiB: run thsm agent set --key-storage/);
-    const wishes = many.slice(0, 4000).map((keyId) => ({ keyId, nodes }));
-    await failure(client.redealKeys({ wishes, reason: "too many" }), "ERR_STREAM_FULL");
+    const requests = many.slice(0, 4000).map((keyId) => ({ keyId, nodes }));
+    await failure(client.redealKeys({ wishes: requests, reason: "too many" }), "ERR_STREAM_FULL");
     expect((await client.keys("dns")).map(({ epoch }) => epoch)).to.deep.equal([0, 0, 0, 0, 0]);
     expect(client.keysRevision - revision).to.be.below(100);
 
