@@ -204,6 +204,8 @@ describe("an Ed25519 key", function () {
       // One that knows nothing yet of how n2 answers.
       await client.close();
       client = await SchemeClient.open(harness, frost);
+      // A client that starts with n1 and n3, and finds them fast, would not try n2 for seconds.
+      client.bus.health.overdue("n3", 60_000);
       liar.lies = lies;
       liar.answered = 0;
       const message = randomBytes(50);
