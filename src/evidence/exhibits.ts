@@ -15,12 +15,13 @@ import { isStep, type KeyEvent } from "../streams/keys.js";
 import {
   readAuditEvent,
   readKeyEvent,
-  readRequest,
-  readShare,
+  readRequests,
+  readShares,
   verifySender,
 } from "../streams/open.js";
-import { SignRequest } from "../streams/requests.js";
-import { ShareMessage } from "../streams/shares.js";
+import type { NonEmpty } from "../streams/parts.js";
+import type { SignRequest } from "../streams/requests.js";
+import type { ShareMessage } from "../streams/shares.js";
 import { streamNames } from "../streams/subjects.js";
 
 export interface ExaminedMessage {
@@ -51,7 +52,7 @@ export class Exhibits {
   readonly examined: ExaminedMessage[] = [];
   readonly #lives: KeyTracker;
   readonly #requests = new Map<string, SignRequest>();
-  readonly #shares: { hash: string; body: ShareMessage }[] = [];
+  readonly #shares: { hash: string; parts: NonEmpty<ShareMessage> }[] = [];
 
   /** @throws HsmError for a message with a wrong sender, or one that is out of order */
   constructor(cluster: Cluster, node: string, messages: readonly SignedMessage[]) {
@@ -68,8 +69,9 @@ export class Exhibits {
     if ("prev" in body && "node" in body && body.node === node)
       this.links.push({ hash, n: body.n, prev: body.prev });
     if (stream === streamNames.keys) this.#takeKey(message, index);
-    if (body instanceof SignRequest) this.#requests.set(hash, body);
-    if (body instanceof ShareMessage) this.#shares.push({ hash, body });
+    if (stream === streamNames.requests)
+      for (const part of readRequests(message)) this.#requests.set(part.message.hash, part.body);
+    if (stream === streamNames.shares) this.#shares.push({ hash, parts: readShares(message) });
   }
 
   /**
@@ -101,7 +103,9 @@ export class Exhibits {
 
   /** Every share answer, with the request that it is bound to. @throws HsmError */
   answers({ keyId, dealing }: KeyRecord): BoundAnswer[] {
-    return this.#shares.flatMap(({ hash, body }) => {
+    return this.#shares.flatMap(({ hash, parts }) => {
+      // The parts for other keys prove nothing without those keys' records.
+      const body = parts.find(({ key }) => key === keyId) ?? parts[0];
       if (body.shares === undefined) return [];
       const request = this.#requests.get(body.request);
       const fits =
@@ -124,10 +128,11 @@ export class Exhibits {
 
 type Body = SignRequest | ShareMessage | KeyEvent | AuditEvent;
 
+/** Of a message with parts, only the fields that they have in common may be used. */
 function read(message: SignedMessage): Body {
   const { stream } = message;
-  if (stream === streamNames.requests) return readRequest(message);
-  if (stream === streamNames.shares) return readShare(message);
+  if (stream === streamNames.requests) return readRequests(message)[0].body;
+  if (stream === streamNames.shares) return readShares(message)[0];
   if (stream === streamNames.keys) return readKeyEvent(message) ?? unknownEvent();
   if (stream === streamNames.audit) return readAuditEvent(message) ?? unknownEvent();
   throw invalidEvidence("one message does not belong to a stream of the audit log");

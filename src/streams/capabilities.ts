@@ -22,6 +22,8 @@ export const capabilities = [
   "guard",
   /** Marks a locked key that was restored as a new key, so that its guard does not say that it was born locked. */
   "restored",
+  /** It answers a request that has parts for several keys. */
+  "multi-key",
 ] as const;
 
 export type NodeCapability = (typeof capabilities)[number];

@@ -28,6 +28,8 @@ export interface SignedMessage {
   readonly signature: string;
   /** The message's identifier: SHA-256 of the signed bytes and the signature, lower-case hex. */
   readonly hash: string;
+  /** For a part of a request (`parts.ts`): the hash of the message, in place of which `hash` identifies the part. */
+  readonly whole?: string;
 }
 
 /** A message in a stream. `seq` and `time` come from the server and are not signed. */

@@ -7,7 +7,7 @@ import { parseJson, validated } from "../validation/validate.js";
 import { auditEvents, isCheckpoint, type AuditEvent } from "./audit-events.js";
 import { Heartbeat, NodeReport, CapabilityAnnouncement } from "./beats.js";
 import { verifyMessage, type SignedMessage } from "./envelope.js";
-import { maxInputBytes } from "./fields.js";
+import { maxInputBytes, maxInputs } from "./fields.js";
 import {
   isKeyEventType,
   keyEventClass,
@@ -17,6 +17,7 @@ import {
 } from "./keys.js";
 import { isPreimageList } from "./limits.js";
 import { objectEvents, type TokenObjectEvent } from "./objects.js";
+import { hasParts, mapParts, partOf, splitParts, type NonEmpty } from "./parts.js";
 import { SignRequest } from "./requests.js";
 import { ShareMessage } from "./shares.js";
 import { parseSubject, type RequestAddress } from "./subjects.js";
@@ -31,10 +32,32 @@ const maxFirstInputBytes = 512;
  * messages without paying for a signature check. The caller must then call `verifySender`.
  * @throws HsmError `ERR_INVALID_MESSAGE`
  */
-export function readRequest(
-  message: SignedMessage,
+export function readRequests<Message extends SignedMessage>(
+  message: Message,
   plain: unknown = parseJson(message.payload),
-): SignRequest {
+): NonEmpty<{ readonly message: Message; readonly body: SignRequest }> {
+  if (!hasParts(plain)) return [{ message, body: requestIn(message, plain) }];
+  const parts = mapParts(splitParts("request", plain), (part, index) => ({
+    message: partOf(message, index),
+    body: requestIn(message, part),
+  }));
+  const inputs = parts.flatMap(({ body }) => body.inputs);
+  const { kind, attempt } = parts[0].body;
+  if (inputs.length > maxInputs || inputs.join("").length > 2 * maxInputBytes)
+    throw new HsmError(code, `expected at most ${maxInputs} inputs and ${maxInputBytes} bytes`);
+  if (kind !== "sign" || attempt !== 1)
+    throw new HsmError(code, "only the first attempt of a signing may have parts");
+  return parts;
+}
+
+/** Reads a request for one key, or one part of a request. @see readRequests */
+export function readRequest(message: SignedMessage): SignRequest {
+  const own = readRequests(message).find((part) => part.message.hash === message.hash);
+  if (own === undefined) throw new HsmError(code, "expected a request for one key");
+  return own.body;
+}
+
+function requestIn(message: SignedMessage, plain: unknown): SignRequest {
   const body = validated(SignRequest, knownFieldsOf(SignRequest, plain), code);
   const subject = subjectOf(message, "request");
   const { client, session } = subject;
@@ -56,9 +79,18 @@ export function readRequest(
   return body;
 }
 
-/** @see readRequest */
-export function readShare(message: SignedMessage): ShareMessage {
-  const body = validated(ShareMessage, parseJson(message.payload), code);
+/** A node's answer for each key of a request that it has answered. @see readRequests */
+export function readShares(message: SignedMessage): NonEmpty<ShareMessage> {
+  const parts = splitParts("answer", parseJson(message.payload));
+  return mapParts(parts, (part) => readShare(message, part));
+}
+
+/** Reads the answer to a request for one key. @see readRequests */
+export function readShare(
+  message: SignedMessage,
+  plain: unknown = parseJson(message.payload),
+): ShareMessage {
+  const body = validated(ShareMessage, plain, code);
   const subject = subjectOf(message, "share");
   const { node, client, session } = subject;
   requireAgreement(message, { node, client, session, ...ridOf(subject) }, body);
@@ -71,7 +103,7 @@ export function readShare(message: SignedMessage): ShareMessage {
   return body;
 }
 
-/** @see readRequest. Undefined for an event type of a later version: readers skip those. */
+/** @see readRequests. Undefined for an event type of a later version: readers skip those. */
 export function readKeyEvent(
   message: SignedMessage,
   plain: unknown = parseJson(message.payload),
@@ -148,7 +180,7 @@ export function readAuditEvent(message: SignedMessage): AuditEvent | undefined {
   return body;
 }
 
-/** @see readRequest */
+/** @see readRequests */
 export function readHeartbeat(
   message: SignedMessage,
 ): Heartbeat | CapabilityAnnouncement | NodeReport {

@@ -62,6 +62,13 @@ describe("a proof", () => {
     }
   });
 
+  it("finds a request by its id although its subject names a slot", async () => {
+    const slotted = honestHistory();
+    const { body, seq } = slotted.request(slotted.openSession(), {}, 7);
+    const [kept, stored] = [witnessed(slotted, seq), memoryHistory(slotted.streams)];
+    expect(await proveInclusion(stored, slotted.cluster, kept, body.rid)).to.include({ seq });
+  });
+
   it("that a checkpoint continues another one holds, and never the other way round", async () => {
     for (let size = 1; size <= all; size++) {
       const older = witnessed(history, size);

@@ -16,7 +16,7 @@ describe("what of a history is recent", () => {
       for (const stream of streams) {
         for await (const entry of memoryHistory(history.streams).entries(stream)) {
           const { admitted } = open(history.cluster, stream, entry);
-          if (admitted !== undefined) recent.see(stream, admitted);
+          if (admitted !== undefined) recent.see(stream, admitted[0]);
         }
       }
       expect(keptStreams.map((stream) => recent.settled(stream))).to.deep.equal(before);

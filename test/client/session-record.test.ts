@@ -35,7 +35,7 @@ describe("a session's record", () => {
     it(`is in order after an outage, whatever was stored of it: ${round}`, async () => {
       const history = new HistoryBuilder();
       history.makeKey(history.openSession());
-      const { key } = history;
+      const [key, otherKey] = [history.key, "f".repeat(32)];
       // Separate sequences, so that the fates do not depend on the order in which timers fire.
       const [nextFate, next] = [sequence(round + 1), sequence(round + 101)];
       /** Each request's first publication ends by chance; all that comes later is stored. */
@@ -75,19 +75,25 @@ describe("a session's record", () => {
       const bus = { outbox, identity, log, health } as unknown as Bus;
       const record = new SessionRecord(bus, "knot", history.id(), "zones", "test");
       for (let i = 0; i < requestsPerRound; i++) {
-        const { body } = history.request({ client: "", id: "", token: "", requests: 0 }, {});
-        history.streams.THSM_REQ.pop();
-        const { version: _, client: _c, session: _s, seq: _n, ...fields } = body;
-        const asked = record.request(fields, Date.now() + 60_000);
-        const failed = {
-          type: "failure",
-          rid: body.rid,
-          key,
-          code: "ERR_DEADLINE",
-          reason: "late",
-        };
-        asked.stored.catch(() => undefined);
-        void asked.isTaken.then((isTaken) => isTaken && record.appendInBackground(failed));
+        // On slots, every other request has parts.
+        const all = [key, otherKey].slice(0, round % 2 === 0 ? 1 + (i % 2) : 1).map((one) => {
+          const { body } = history.request({ client: "", id: "", token: "", requests: 0 }, {});
+          history.streams.THSM_REQ.pop();
+          const { version: _, client: _c, session: _s, seq: _n, ...fields } = body;
+          return Object.assign(fields, { key: one });
+        });
+        for (const [index, asked] of record.requestAll(all, Date.now() + 60_000).entries()) {
+          const { rid, key: failedKey } = all[index]!;
+          const failed = {
+            type: "failure",
+            rid,
+            key: failedKey,
+            code: "ERR_DEADLINE",
+            reason: "late",
+          };
+          asked.stored.catch(() => undefined);
+          void asked.isTaken.then((isTaken) => isTaken && record.appendInBackground(failed));
+        }
         await new Promise((resolve) => setTimeout(resolve, next(4)));
       }
       await record.close(30_000);
@@ -98,7 +104,9 @@ describe("a session's record", () => {
       const { findings, summary } = await audited(history);
       expect(summary.requests).to.be.above(requestsPerRound / 2);
       const others = findings.filter(
-        ({ code }) => !["AUDIT_SESSION_OPEN", "AUDIT_CHAIN_ORDER"].includes(code),
+        ({ code, text }) =>
+          !["AUDIT_SESSION_OPEN", "AUDIT_CHAIN_ORDER"].includes(code) &&
+          !text.endsWith(`${otherKey}, which was never proposed`),
       );
       expect(others.map(({ text }) => text)).to.deep.equal([]);
     });

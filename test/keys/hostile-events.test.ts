@@ -86,7 +86,7 @@ function agreedKey(messages: readonly StoredMessage[]): KeyRecord | undefined {
       if (!(error instanceof HsmError)) throw error;
     }
     node.apply(message);
-    const { admitted } = open(cluster, "THSM_KEY", { seq: message.seq, message });
+    const [admitted] = open(cluster, "THSM_KEY", { seq: message.seq, message }).admitted ?? [];
     if (admitted?.kind === "key") audit.add(admitted);
   }
   const source = { name: "n1", messages: oneHistory(cluster, [...log, ...log]) };

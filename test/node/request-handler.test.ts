@@ -20,7 +20,9 @@ import { SigningKeys } from "../../src/node/signing/signing-keys.js";
 import { SigningPool } from "../../src/node/signing/signing-pool.js";
 import { serializeKeyShare } from "../../src/scheme/index.js";
 import type { SignedMessage, StoredMessage } from "../../src/streams/envelope.js";
-import { readRequest, readShare } from "../../src/streams/open.js";
+import { readRequest, readRequests, readShare, readShares } from "../../src/streams/open.js";
+import { joinParts } from "../../src/streams/parts.js";
+import { randomId } from "../support/ids.js";
 import type { PublishLimits, Stored } from "../../src/streams/publish.js";
 import type { ShareMessage } from "../../src/streams/shares.js";
 import { streamNames } from "../../src/streams/subjects.js";
@@ -257,6 +259,28 @@ describe("the request handler", () => {
     const location = await given?.entry;
     if (location === undefined || !("path" in location)) throw new Error("no place");
     expect((await readEntry(location)).message.subject).to.contain(rid);
+  });
+
+  it("answers the known keys of a request with parts, and gives no part a second answer", async () => {
+    const known = readRequest(request());
+    const unknown = Object.assign({}, known, { rid: randomId(), key: "f".repeat(32) });
+    const stored = (...bodies: [object, ...object[]]): StoredMessage => {
+      const subject = `thsm.v1.req.alice.${known.session}.0`;
+      const body = joinParts("request", bodies);
+      return storedMessage(keys.alice, streamNames.requests, subject, body, at(0));
+    };
+    const message = stored(unknown, known);
+    await deliver(message, message);
+    const [, part] = readRequests(message);
+    expect(readShares(published[0]!).map((one) => [one.kind, one.request])).to.deep.equal([
+      ["shares", part?.message.hash],
+    ]);
+    // As after a restart.
+    answers.forgetExpired(Infinity);
+    await answers.restore(journal, noon, 150_000);
+    await deliver(message, stored(known));
+    expect([published.length, journal.last?.n]).to.deep.equal([3, 1]);
+    expect(ignored.take()).to.have.members(["ERR_UNKNOWN_KEY 1", "ERR_CONFLICT 1"]);
   });
 
   it("forgets an answer when its request has expired for certain", async () => {

@@ -12,12 +12,12 @@ import {
 } from "../../checkpoint/merkle.js";
 import { formatNote, parseNote, type Note } from "../../checkpoint/note.js";
 import { RequestTree } from "../../checkpoint/request-tree.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, reasonOf, unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { carry, IsCarriedList, unpack, type CarriedMessage } from "../../streams/carried.js";
 import { verifyMessage, type SignedMessage } from "../../streams/envelope.js";
 import { IsList } from "../../streams/fields.js";
-import { readRequest } from "../../streams/open.js";
+import { readRequests } from "../../streams/open.js";
 import { parseJson, validated } from "../../validation/validate.js";
 import { checkpointIn, signedBy } from "../../checkpoint/checkpoint-note.js";
 import { readSmallFile } from "../../util/small-file.js";
@@ -182,8 +182,7 @@ function checkInclusion(
   if (!isIncluded({ index: seq - 1, size, leaf }, bytes(proof), root)) {
     throw mismatch(`the request is not entry ${seq} of the requests that the checkpoint covers`);
   }
-  const { rid } = readRequest(message);
-  const text = `request ${rid} of ${name} is entry ${seq} of the ${size} requests that the checkpoint covers`;
+  const text = `request ${ridsIn(message).join(", ")} of ${name} is entry ${seq} of the ${size} requests that the checkpoint covers`;
   return { text, notes: [note] };
 }
 
@@ -217,7 +216,7 @@ async function readLeaves(
     const message = "message" in entry ? entry.message : undefined;
     leaves.entry(entry.seq, message?.hash);
     if (which === undefined || message === undefined) continue;
-    if (which === String(entry.seq) || message.subject.endsWith(`.${which}`)) {
+    if (which === String(entry.seq) || hasId(message, which)) {
       found.push({ seq: entry.seq, message });
     }
   }
@@ -233,6 +232,16 @@ async function readLeaves(
     throw mismatch(`entry ${gapEnd} of THSM_REQ is missing: add it with --archive or --with`);
   const at = (index: number): Uint8Array => leaves.at(index);
   return { leaves: Object.assign(at, { base }), covered: base.size, found };
+}
+
+function ridsIn(message: SignedMessage): string[] {
+  return readRequests(message).map(({ body }) => body.rid);
+}
+
+/** A byte search is cheaper than parsing every request. */
+function hasId(message: SignedMessage, rid: string): boolean {
+  if (!Buffer.from(message.payload).includes(rid)) return false;
+  return unlessRefused(() => ridsIn(message))?.includes(rid) === true;
 }
 
 function beforeGap(covered: number): HsmError {

@@ -18,9 +18,10 @@ import {
   readAuditEvent,
   readKeyEvent,
   readObjectEvent,
-  readRequest,
-  readShare,
+  readRequests,
+  readShares,
 } from "../../streams/open.js";
+import { mapParts, type NonEmpty } from "../../streams/parts.js";
 import type { Entry } from "../../streams/read.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { ShareMessage } from "../../streams/shares.js";
@@ -71,7 +72,8 @@ export interface Opened {
   readonly entry: Entry;
   /** The claimed signer and signature. Undefined if the entry is malformed or its signer is unknown. */
   readonly claim: SignatureClaim | undefined;
-  readonly admitted: Admitted | undefined;
+  /** One for each key of a request or an answer, and otherwise one. */
+  readonly admitted: NonEmpty<Admitted> | undefined;
   /** Why the entry is rejected even if its signature is valid. */
   readonly rejection: HsmError | undefined;
 }
@@ -82,9 +84,10 @@ export function open(cluster: Cluster, stream: KeptStream, entry: Entry): Opened
     if ("junk" in entry) throw entry.junk;
     claim = signatureClaim(cluster, entry.message);
     const admitted = read(stream, entry.message, claim.member);
-    requireSender(claim.member, admitted);
+    const [first] = admitted;
+    requireSender(claim.member, first);
     // The next entry may come from a new member. A roster's approvals prove it, so this message's signer does not matter.
-    if (admitted.kind === "cluster") adoptIfNext(cluster, admitted.body);
+    if (first.kind === "cluster") adoptIfNext(cluster, first.body);
     return { stream, entry, claim, admitted, rejection: undefined };
   } catch (error) {
     if (!(error instanceof HsmError)) throw error;
@@ -97,7 +100,7 @@ export function admit(
   { stream, entry, claim, admitted, rejection }: Opened,
   isSigned: boolean,
   report: Reporter,
-): Admitted | undefined {
+): NonEmpty<Admitted> | undefined {
   const isForged = claim !== undefined && !isSigned && "message" in entry;
   const wrong = isForged ? notSigned(entry.message, claim.member) : rejection;
   if (wrong !== undefined) {
@@ -111,8 +114,8 @@ export function admit(
     });
     return undefined;
   }
-  if (admitted?.kind === "unknown") {
-    const { subject, time } = admitted.message;
+  if (admitted?.[0].kind === "unknown") {
+    const { subject, time } = admitted[0].message;
     report({
       code: "AUDIT_UNKNOWN_EVENT",
       stream,
@@ -123,35 +126,42 @@ export function admit(
   return admitted;
 }
 
-function read(stream: KeptStream, message: StoredMessage, sender: Member): Admitted {
+function read(stream: KeptStream, message: StoredMessage, sender: Member): NonEmpty<Admitted> {
   switch (stream) {
     case "THSM_REQ":
-      return { kind: "request", message, body: readRequest(message), link: undefined };
-    case "THSM_SHARE": {
-      const body = readShare(message);
-      return { kind: "share", message, body, link: linkOf(body) };
-    }
-    case "THSM_KEY": {
-      if (isClusterEvent(message)) {
-        const event = readClusterEvent(message);
-        if (event === undefined) return unknown(message, sender);
-        return { kind: "cluster", message, body: event, link: undefined };
-      }
-      if (parseSubject(message.subject).kind === "object") {
-        const object = readObjectEvent(message);
-        if (object === undefined) return unknown(message, sender);
-        return { kind: "object", message, body: object, link: undefined };
-      }
-      const body = readKeyEvent(message);
-      if (body === undefined) return unknown(message, sender);
-      return { kind: "key", message, body, link: "node" in body ? linkOf(body) : undefined };
-    }
+      return mapParts(readRequests(message), (part) => ({
+        kind: "request",
+        ...part,
+        link: undefined,
+      }));
+    case "THSM_SHARE":
+      return mapParts(readShares(message), (body) => ({
+        kind: "share",
+        message,
+        body,
+        link: linkOf(body),
+      }));
+    case "THSM_KEY":
+      return [readKeyEntry(message) ?? unknown(message, sender)];
     case "THSM_AUDIT": {
       const body = readAuditEvent(message);
-      if (body === undefined) return unknown(message, sender);
-      return { kind: "audit", message, body, link: "n" in body ? linkOf(body) : undefined };
+      if (body === undefined) return [unknown(message, sender)];
+      return [{ kind: "audit", message, body, link: "n" in body ? linkOf(body) : undefined }];
     }
   }
+}
+
+function readKeyEntry(message: StoredMessage): Admitted | undefined {
+  if (isClusterEvent(message)) {
+    const event = readClusterEvent(message);
+    return event && { kind: "cluster", message, body: event, link: undefined };
+  }
+  if (parseSubject(message.subject).kind === "object") {
+    const object = readObjectEvent(message);
+    return object && { kind: "object", message, body: object, link: undefined };
+  }
+  const body = readKeyEvent(message);
+  return body && { kind: "key", message, body, link: "node" in body ? linkOf(body) : undefined };
 }
 
 type Chained = { readonly n: number; readonly prev: string } & (

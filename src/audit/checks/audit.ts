@@ -37,6 +37,7 @@ import { byStream } from "../history/sources.js";
 import { AuditOutput, type Beginning } from "./audit-output.js";
 import { isSigned, jobOf, reportSigning } from "./signing-findings.js";
 import { keptStreams, type KeptStream } from "../../streams/subjects.js";
+import { defined } from "../../util/lists.js";
 import { checkRosterEvent } from "./roster-history.js";
 
 const defaultHeldInputs = 4000;
@@ -153,13 +154,15 @@ export class Audit {
       }
       this.#checkpoints.entry(entry.seq, "message" in entry ? entry.message.hash : undefined);
     }
-    const admitted = admit(opened, hasTrueClaim, this.#report);
-    if (admitted === undefined) return;
-    this.#output.see(stream, admitted);
-    const { link, message } = admitted;
+    const parts = admit(opened, hasTrueClaim, this.#report);
+    if (parts === undefined) return;
+    const [first] = parts;
+    this.#output.see(stream, first);
+    const { link, message } = first;
+    const requests = parts.filter((part) => part.kind === "request");
     const isRepeat =
       link === undefined
-        ? admitted.kind === "request" && this.#signings.takeCopy(admitted)
+        ? requests.length > 0 && this.#signings.takeCopy(message.seq, requests)
         : this.#chains.add(
             link,
             message,
@@ -169,6 +172,13 @@ export class Audit {
       this.#repeats++;
       return;
     }
+    const terms = requests.map(({ body }) => this.#keys.get(body.key, body.epoch)?.record.proposal);
+    if (first.kind === "request") this.#sessions.request(first, defined(terms));
+    for (const part of parts) this.#take(stream, part);
+  }
+
+  #take(stream: KeptStream, admitted: Admitted): void {
+    const { message } = admitted;
     if (this.#options.events !== true) {
       this.#apply(admitted);
       return;
@@ -338,13 +348,10 @@ export class Audit {
 
   #apply(admitted: Admitted): void {
     switch (admitted.kind) {
-      case "request": {
+      case "request":
         this.#requests++;
-        const { key, epoch } = admitted.body;
-        this.#sessions.request(admitted, this.#keys.get(key, epoch)?.record.proposal);
         this.#signings.request(admitted);
         return;
-      }
       case "share":
         this.#signings.share(admitted);
         return;

@@ -3,7 +3,7 @@ import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Misbehaviour, NodeCleared } from "../../streams/audit-events.js";
 import type { SignedMessage } from "../../streams/envelope.js";
-import { readShare, verifySender } from "../../streams/open.js";
+import { readShares, verifySender } from "../../streams/open.js";
 import { streamNames } from "../../streams/subjects.js";
 import type { Read } from "./admit.js";
 import { weigh } from "../../evidence/evidence.js";
@@ -99,10 +99,11 @@ export class Blames {
     for (const message of messages) {
       if (message.stream !== streamNames.shares) continue;
       try {
-        const body = readShare(message);
-        verifySender(this.#cluster, message, body, "node");
-        if (body.node === node && body.shares !== undefined) {
-          this.#answers.add(`${node} ${body.request}`);
+        const parts = readShares(message);
+        verifySender(this.#cluster, message, parts[0], "node");
+        for (const body of parts) {
+          if (body.node === node && body.shares !== undefined)
+            this.#answers.add(`${node} ${body.request}`);
         }
       } catch (error) {
         if (!(error instanceof HsmError)) throw error;

@@ -78,14 +78,15 @@ export class Sessions {
     return [...this.#sessions.values()].some((session) => session.id === id);
   }
 
-  /** `terms` describes the request's key, if that exists. */
-  request({ message, body }: Read<SignRequest>, terms: KeyTerms | undefined): void {
+  /** Takes a stored request once, however many parts it has. `keys` are those of its keys that exist. */
+  request({ message, body }: Read<SignRequest>, keys: readonly KeyTerms[]): void {
     const session = this.#of({ message, body });
-    const token = terms?.token;
-    session.threshold = Math.max(session.threshold, terms?.threshold ?? 0);
     session.lastMs = Math.max(session.lastMs, Date.parse(body.expires));
     if (session.firstAt === 0) session.firstAt = message.seq;
-    if (token !== undefined && !session.tokens.has(token)) session.tokens.set(token, message.seq);
+    for (const { token, threshold } of keys) {
+      session.threshold = Math.max(session.threshold, threshold);
+      if (!session.tokens.has(token)) session.tokens.set(token, message.seq);
+    }
     const { seq } = body;
     if (seq < 1 || seq <= session.upTo || session.ahead.has(seq)) {
       const what = `has a second request numbered ${seq}`;

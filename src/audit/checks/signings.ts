@@ -44,8 +44,8 @@ export class Signings {
   /** The attempts in memory, by `nameOf`. A request that reuses an id is stored by `duplicateNameOf`. */
   readonly #attempts = new Map<string, AuditedAttempt>();
   readonly #settled = new Settled();
-  /** Entries that repeat an earlier request → the tags of their hashes. */
-  readonly #copies = new Map<number, number>();
+  /** Entries that repeat an earlier request → the tags of their parts' hashes. */
+  readonly #copies = new Map<number, readonly number[]>();
   /** The last request that was read. */
   #readTo = 0;
   /** Answers that refer to entries which have not been read yet. */
@@ -66,19 +66,25 @@ export class Signings {
    * Takes the next entry of THSM_REQ, and returns whether it is a copy of an earlier one. A copy only allows
    * answers to refer to this entry.
    */
-  takeCopy({ message: { hash, seq }, body }: Read<SignRequest>): boolean {
-    const { client, of } = body;
-    const known = this.#attemptOf(body, hash);
-    const isCopy =
-      known === undefined
-        ? this.#settled.isOf(body, hash) ||
-          (of !== undefined && this.#waiting.has(nameOf({ client, rid: of }), hash))
-        : known.hash === hash;
+  takeCopy(seq: number, parts: readonly Read<SignRequest>[]): boolean {
+    const isCopy = parts.some((part) => this.#isKnown(part));
     this.#readTo = Math.max(seq, this.#readTo);
-    if (isCopy) this.#copies.set(seq, markOf(hash));
+    if (isCopy)
+      this.#copies.set(
+        seq,
+        parts.map(({ message }) => markOf(message.hash)),
+      );
     for (const one of this.#waiting.take(positionName(seq)))
       if (one.kind === "share") this.share(one);
     return isCopy;
+  }
+
+  #isKnown({ message: { hash }, body }: Read<SignRequest>): boolean {
+    const { client, of } = body;
+    const known = this.#attemptOf(body, hash);
+    if (known !== undefined) return known.hash === hash;
+    const isWaiting = of !== undefined && this.#waiting.has(nameOf({ client, rid: of }), hash);
+    return isWaiting || this.#settled.isOf(body, hash);
   }
 
   request(read: Read<SignRequest>): void {
@@ -177,7 +183,7 @@ export class Signings {
 
   /** Whether the entry that an answer refers to is a copy of its request. */
   #isCopy({ reqSeq, request }: ShareMessage): boolean {
-    return this.#copies.get(reqSeq) === markOf(request);
+    return this.#copies.get(reqSeq)?.includes(markOf(request)) === true;
   }
 
   /** Checks that the entry which the answer refers to is the request or a copy of it. */

@@ -1,10 +1,10 @@
 /**
- * @module Locates the signings that match a query. This first pass verifies nothing; it selects what the
- * second pass verifies.
+ * @module Locates the signings that match a query. This first pass verifies nothing and skips malformed
+ * messages. It selects what the second pass verifies.
  */
-import { HsmError } from "../../errors.js";
+import { unlessRefused } from "../../errors.js";
 import type { SigningResult } from "../../streams/audit-events.js";
-import { readAuditEvent, readRequest } from "../../streams/open.js";
+import { readAuditEvent, readRequests } from "../../streams/open.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { Question } from "./question.js";
 import type { HistorySource } from "../history/sources.js";
@@ -83,7 +83,7 @@ async function* resultsWith(
     // Most entries do not match, and a byte search is cheaper than parsing.
     const bytes = Buffer.from(entry.message.payload);
     if (!signatures.some((signature) => bytes.includes(signature))) continue;
-    const body = readable(() => readAuditEvent(entry.message));
+    const body = unlessRefused(() => readAuditEvent(entry.message));
     if (body?.type === "result") yield body;
   }
 }
@@ -91,18 +91,7 @@ async function* resultsWith(
 async function* requestsOf(source: HistorySource): AsyncGenerator<SignRequest> {
   for await (const entry of source.entries("THSM_REQ")) {
     if (!("message" in entry)) continue;
-    const body = readable(() => readRequest(entry.message));
-    if (body !== undefined) yield body;
-  }
-}
-
-/** Skips malformed messages. The verification reports them. */
-function readable<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch (error) {
-    if (error instanceof HsmError) return undefined;
-    throw error;
+    for (const { body } of unlessRefused(() => readRequests(entry.message)) ?? []) yield body;
   }
 }
 

@@ -5,7 +5,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import { verifyMessage } from "../../streams/envelope.js";
 import { listSegments, parseLine } from "../../streams/journal-segments.js";
 import { linesOf } from "../../streams/lines.js";
-import { readShare } from "../../streams/open.js";
+import { readShares } from "../../streams/open.js";
 import { isInScope, type AuditScope } from "../checks/scope.js";
 import { unreadable } from "../history/ndjson.js";
 
@@ -60,12 +60,13 @@ export async function summariseJournal(
       end = { n, hash: message.hash };
       summary.first ??= time;
       summary.last = time;
-      const answer = message.stream === "THSM_SHARE" ? readShare(message) : undefined;
-      if (answer?.kind !== "shares" || !isInScope(scope, answer)) continue;
-      const { client, key, shares = [] } = answer;
-      const { first = time, inputs = 0 } = uses.get(`${client} ${key}`) ?? {};
-      const use = { client, key, first, last: time, inputs: inputs + shares.length };
-      uses.set(`${client} ${key}`, use);
+      for (const answer of message.stream === "THSM_SHARE" ? readShares(message) : []) {
+        if (answer.kind !== "shares" || !isInScope(scope, answer)) continue;
+        const { client, key, shares = [] } = answer;
+        const { first = time, inputs = 0 } = uses.get(`${client} ${key}`) ?? {};
+        const use = { client, key, first, last: time, inputs: inputs + shares.length };
+        uses.set(`${client} ${key}`, use);
+      }
     } catch (error) {
       fault(reasonOf(error));
     }

@@ -64,6 +64,7 @@ export class Statistics {
   tests = 0;
   /** Requests for share proofs. */
   explanations = 0;
+  #counted: Uint8Array | undefined;
 
   /** `nodes` are the cluster's nodes, which are listed even if they published nothing. */
   constructor(nodes: readonly string[], scope: AuditScope = {}) {
@@ -115,7 +116,9 @@ export class Statistics {
     const { stream, message, body } = event;
     const { seq, payload, time } = message;
     const hour = this.#hour(Date.parse(time));
-    if (hour !== undefined) hour.bytes[stream] += payload.length;
+    // The parts of a message follow each other, and share its bytes.
+    if (hour !== undefined && payload !== this.#counted) hour.bytes[stream] += payload.length;
+    this.#counted = payload;
     if (body === undefined || isClusterBody(body) || "inputs" in body || "object" in body) return;
     // Sessions and keys ignore the scope, because earlier ones may sign within it.
     if ("type" in body && body.type === "session-opened") this.#opened(body);

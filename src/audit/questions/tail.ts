@@ -118,7 +118,7 @@ class Tail {
       }
     }
     const lines: TailLine[] = [];
-    for (const entry of entries) lines.push(await this.#line(entry));
+    for (const entry of entries) lines.push(...(await this.#lines(entry)));
     // Advance only after the last step that can fail, so that each line is yielded exactly once.
     Object.assign(this.#yieldedUpTo, ends);
     yield* lines;
@@ -135,9 +135,9 @@ class Tail {
       yield junkLine({ code: "AUDIT_ROLLED_BACK", stream, seq, text }, new Date().toISOString());
     }
     for await (const one of this.#between({ ...this.#yieldedUpTo }, ends)) {
-      const line = await this.#line(one);
+      const lines = await this.#lines(one);
       this.#yieldedUpTo[one.stream] = one.entry.seq;
-      yield line;
+      yield* lines;
     }
     Object.assign(this.#yieldedUpTo, ends);
   }
@@ -159,27 +159,29 @@ class Tail {
     return merge({ entries }, effectsFirst.toReversed());
   }
 
-  async #line({ stream, entry }: StreamEntry): Promise<TailLine> {
+  /** A request for several keys, and an answer to it, have a line for each key. */
+  async #lines({ stream, entry }: StreamEntry): Promise<TailLine[]> {
     let junk: FindingFacts | undefined;
-    const admitted = this.#verified(stream, entry, (facts) => (junk = facts));
-    if (admitted !== undefined) {
-      const topic = topicOf(admitted);
-      return tailLine(stream, admitted, topic, await this.#names(topic, dealingIn(admitted)));
+    const lines: TailLine[] = [];
+    for (const part of this.#verified(stream, entry, (facts) => (junk = facts))) {
+      const topic = topicOf(part);
+      lines.push(tailLine(stream, part, topic, await this.#names(topic, dealingIn(part))));
     }
+    if (lines.length > 0) return lines;
     const time = "message" in entry ? entry.message.time : new Date().toISOString();
     const facts = junk ?? { code: "AUDIT_BAD_MESSAGE", seq: [entry.seq], text: "unreadable" };
-    return junkLine({ ...facts, stream }, time);
+    return [junkLine({ ...facts, stream }, time)];
   }
 
   #verified(
     stream: KeptStream,
     entry: Entry,
     report: (facts: FindingFacts) => void = () => undefined,
-  ): Admitted | undefined {
+  ): readonly Admitted[] {
     const opened = open(this.#cluster, stream, entry);
     const { claim } = opened;
     const isSigned = claim?.member.identity.verify(claim.signed, claim.signature) === true;
-    return admit(opened, isSigned, report);
+    return admit(opened, isSigned, report) ?? [];
   }
 
   async #names(
@@ -210,7 +212,7 @@ class Tail {
       const entry = await this.#reader.nextEntry("THSM_KEY", subject, reading.nextSeq);
       if (entry === undefined) break;
       reading.nextSeq = entry.seq + 1;
-      const admitted = this.#verified("THSM_KEY", entry);
+      const [admitted] = this.#verified("THSM_KEY", entry);
       if (admitted?.kind !== "key") continue;
       const { body, message } = admitted;
       tracker.judge(body, message.hash);
@@ -230,7 +232,7 @@ class Tail {
     for (let tries = 0; tries < maxJunk; tries++) {
       const entry = await this.#reader.nextEntry("THSM_AUDIT", subject, from);
       if (entry === undefined) break;
-      const admitted = this.#verified("THSM_AUDIT", entry);
+      const [admitted] = this.#verified("THSM_AUDIT", entry);
       if (admitted?.kind === "audit" && admitted.body.type === "session-opened") {
         return remember(this.#applications, id, admitted.body.application);
       }

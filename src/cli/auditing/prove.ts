@@ -44,7 +44,8 @@ export function addProofCommands(program: Command, audit: Command): void {
       "after",
       `
 The proof contains the checkpoint, the signed request and a Merkle path. It
-reveals no other request. Verify it with thsm audit check-proof.
+reveals no other entry of THSM_REQ, but a request for several keys is one entry.
+Verify it with thsm audit check-proof.
 
 Example:
   thsm audit prove inclusion 4711 --checkpoint today.checkpoint --out 4711.proof

@@ -7,7 +7,7 @@ import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
 import type { SignedMessage } from "../../streams/envelope.js";
-import { readShare, verifySender } from "../../streams/open.js";
+import { readShares, verifySender } from "../../streams/open.js";
 import type { StreamReader } from "../../streams/read.js";
 import { streamNames } from "../../streams/subjects.js";
 import type { Answer } from "../signing/collector.js";
@@ -71,6 +71,8 @@ export class StoredCheck {
   readonly #log: Logger;
   readonly #now: () => number;
   readonly #due = new Set<PendingCheck>();
+  /** One message may have the shares for several keys. */
+  readonly #watched = new WeakSet<SignedMessage>();
   readonly #timer: NodeJS.Timeout;
   #checking: Promise<void> | undefined;
   /** The number of shares used in this second and in the previous one. */
@@ -107,6 +109,8 @@ export class StoredCheck {
     slot?: Slot,
     subjects: readonly string[] = [],
   ): void {
+    if (this.#watched.has(message)) return;
+    this.#watched.add(message);
     const { node, rid, key, party, n, time } = body;
     const { subject } = message;
     const times = { signedMs: Date.parse(time), seenMs: this.#now() };
@@ -226,7 +230,7 @@ export class StoredCheck {
   /** Whether the node signed this message before the share. Then the share has not been stored after it. */
   #isEarlierAnswer(message: SignedMessage, { n }: WatchedShare): boolean {
     try {
-      const body = readShare(message);
+      const [body] = readShares(message);
       verifySender(this.#cluster, message, body, "node");
       return body.n < n;
     } catch (error) {

@@ -9,7 +9,7 @@ import { ProcessFile } from "../../identity/process-file.js";
 import type { Logger } from "../../log.js";
 import type { AuditEvent } from "../../streams/audit-events.js";
 import type { SignedMessage } from "../../streams/envelope.js";
-import { readAuditEvent, readRequest, verifySender } from "../../streams/open.js";
+import { readAuditEvent, readRequests, verifySender } from "../../streams/open.js";
 import type { StreamReader } from "../../streams/read.js";
 import { formatSubject, parseSubject, streamNames } from "../../streams/subjects.js";
 import type { IdentityLock } from "../identity-lock.js";
@@ -159,7 +159,7 @@ export class OrphanedFiles {
         "head" in line ? line.head.event : "message" in line ? line.message : undefined;
       if (message !== undefined) {
         const body =
-          message.stream === streamNames.requests ? readRequest(message) : readAuditEvent(message);
+          message.stream === streamNames.requests ? readRequests(message) : readAuditEvent(message);
         verifySender(cluster, message, { client }, "client");
         if (body === undefined) return [];
       }
@@ -181,7 +181,7 @@ export class OrphanedFiles {
     const subject = parseSubject(message.subject);
     if (subject.kind === "request") {
       const session = sessionOf(sessions, subject.session, message);
-      session.requests = Math.max(session.requests, readRequest(message).seq);
+      session.requests = Math.max(session.requests, readRequests(message)[0].body.seq);
       return session;
     }
     const body = readAuditEvent(message);
@@ -236,7 +236,7 @@ export class OrphanedFiles {
     const last = await reader.lastEntry(streamNames.requests, asked);
     if (last === undefined || !("message" in last)) return 0;
     verifySender(cluster, last.message, { client }, "client");
-    return readRequest(last.message).seq;
+    return readRequests(last.message)[0].body.seq;
   }
 
   /** Retries while NATS is unreachable. Nothing could be published in that time anyway. */

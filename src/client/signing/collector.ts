@@ -7,12 +7,12 @@ import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
 import { assembleMessage, signatureOf, type SignedMessage } from "../../streams/envelope.js";
-import { readShare, verifySender } from "../../streams/open.js";
+import { readShares, verifySender } from "../../streams/open.js";
 import type { StreamReader } from "../../streams/read.js";
 import type { ShareMessage } from "../../streams/shares.js";
 import { answeredSubject, answerSubject, sharesTo, streamNames } from "../../streams/subjects.js";
 
-/** An authentic answer, and the message it came in. */
+/** An authentic answer for one key, and the message it came in. */
 export interface Answer {
   readonly body: ShareMessage;
   readonly hash: string;
@@ -142,17 +142,19 @@ export class Collector {
   #accept(message: SignedMessage, asked: string): void {
     const expected = this.#expected.get(asked);
     if (expected === undefined) return;
-    let body;
+    let bodies;
     try {
-      body = readShare(message);
-      verifySender(this.#cluster, message, body, "node");
+      bodies = readShares(message);
+      verifySender(this.#cluster, message, bodies[0], "node");
     } catch (error) {
       this.#refuse(error, message.subject);
       return;
     }
-    const answer = { body, hash: message.hash, message };
-    this.onAnswer(answer);
-    for (const [waiter, rid] of expected) if (body.rid === rid) waiter(answer);
+    for (const body of bodies) {
+      const answer = { body, hash: message.hash, message };
+      this.onAnswer(answer);
+      for (const [waiter, rid] of expected) if (body.rid === rid) waiter(answer);
+    }
   }
 
   #refuse(error: unknown, subject: string): void {

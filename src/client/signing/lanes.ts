@@ -19,9 +19,10 @@ import { maxClockOffsetMs } from "../clocks.js";
 import { cutReason } from "../../streams/fields.js";
 import { Backlog } from "./backlog.js";
 import { Batcher, type Item } from "./batcher.js";
+import { Gatherer } from "./gatherer.js";
 import { track, type PublishedRequest, type SessionRecord } from "./session-record.js";
 import { SigningRun } from "./signing-run.js";
-import type { Outcome, RunContext, Work } from "./work.js";
+import type { Outcome, RequestFields, RunContext, Work } from "./work.js";
 
 /** Keeps a request within the message size limit of every stream, and its evidence small enough to publish. */
 const batchBytes = 12 * 1024;
@@ -38,6 +39,8 @@ export interface LanesContext {
   readonly bus: Bus;
   readonly window: number;
   readonly batch: number;
+  /** Default 1. */
+  readonly keysPerRequest?: number;
   /** Called for each request of an application. */
   readonly onSigning?: () => void;
 }
@@ -47,6 +50,7 @@ export class Lanes {
   readonly #session: string;
   readonly #auditTrail: SessionRecord;
   readonly #batchers = new Map<string, Batcher>();
+  readonly #gatherer: Gatherer;
   readonly #deferred: (() => void)[] = [];
   readonly #runs = new Set<Promise<unknown>>();
   readonly #ending = new AbortController();
@@ -55,6 +59,7 @@ export class Lanes {
     this.#context = context;
     this.#session = session;
     this.#auditTrail = record;
+    this.#gatherer = new Gatherer(record, context.bus.health, context.keysPerRequest ?? 1);
     // Every run in progress listens to this signal.
     setMaxListeners(0, this.#ending.signal);
   }
@@ -66,6 +71,7 @@ export class Lanes {
 
   /** Waits up to the timeout for calls and runs to finish, and then cancels them. */
   async close(timeoutMs: number): Promise<void> {
+    this.#gatherer.close();
     const served = [...this.#batchers.values()].map((one) => one.close(timeoutMs));
     await Promise.all([...served, atMost(timeoutMs, this.#runs)]);
     this.#ending.abort();
@@ -157,9 +163,7 @@ export class Lanes {
     items: readonly Pick<Item, "data" | "encoded" | "salt" | "preimage">[],
     deadlineMs: number,
   ): Promise<Outcome> {
-    const { bus } = this.#context;
-    const { signal } = this.#ending;
-    if (signal.aborted) throw new HsmError("ERR_ABORTED", "the session was closed");
+    if (this.#ending.signal.aborted) throw new HsmError("ERR_ABORTED", "the session was closed");
     const salts = defined(items.map(({ salt }) => salt));
     const work: Work = {
       kind,
@@ -173,15 +177,25 @@ export class Lanes {
       encoded: items.map(({ encoded }) => encoded),
       deadlineMs,
     };
+    // A guard makes each node read THSM_KEY first, which would delay the other keys.
+    if (kind !== "sign" || needsGuard(record)) return await this.#run(work);
+    return await this.#gatherer.during(work, (gatherer) => this.#run(work, gatherer));
+  }
+
+  async #run(work: Work, gatherer?: Gatherer): Promise<Outcome> {
+    const { bus } = this.#context;
+    const { signal } = this.#ending;
+    const { record, deadlineMs } = work;
     /** All requests of this run, including those for share proofs, and their IDs. */
     const asked: PublishedRequest[] = [];
     const rids: string[] = [];
-    const publish: RunContext["publish"] = (fields, untilMs) => {
-      const published = this.#auditTrail.request(fields, untilMs);
+    const note = ({ rid }: RequestFields, published: PublishedRequest): PublishedRequest => {
       asked.push(published);
-      rids.push(fields.rid);
+      rids.push(rid);
       return published;
     };
+    const publish: RunContext["publish"] = (fields, untilMs) =>
+      note(fields, this.#auditTrail.request(fields, untilMs));
     const run = new SigningRun(work, {
       cluster: bus.cluster,
       session: this.#session,
@@ -191,6 +205,10 @@ export class Lanes {
       log: bus.log,
       signal,
       publish,
+      together: gatherer && {
+        rank: (nodes) => gatherer.rank(nodes),
+        publish: async (fields) => note(fields, await gatherer.publish(work, fields)),
+      },
     });
     const head = { key: record.keyId, epoch: record.dealing.epoch };
     const running = run.run();

@@ -4,6 +4,7 @@
 import { describeError, HsmError } from "../../errors.js";
 import { signMessage, type SignedMessage } from "../../streams/envelope.js";
 import { formatVersion } from "../../streams/fields.js";
+import { joinParts, mapParts, partOf, type NonEmpty } from "../../streams/parts.js";
 import { formatSubject, streamNames } from "../../streams/subjects.js";
 import type { Bus } from "../bus.js";
 import type { PendingResult } from "../outbox/lines.js";
@@ -28,7 +29,7 @@ export interface PublishedRequest {
 interface Unstored {
   readonly seq: number;
   readonly message: SignedMessage;
-  readonly fields: RequestFields;
+  readonly parts: NonEmpty<RequestFields>;
 }
 
 interface Publication extends Pick<PublishedRequest, "stored" | "isTaken"> {
@@ -87,13 +88,43 @@ export class SessionRecord {
 
   /** Publishes a request with the next number. @throws HsmError `ERR_NOT_LOGGED_IN` */
   request(fields: RequestFields, deadlineMs: number): PublishedRequest {
-    const [bus, client, session] = [this.#bus, this.#client, this.#session];
-    const { kind, rid, ...rest } = fields;
-    const slot = bus.health.haveAll("seats") ? this.#slots.take() : undefined;
-    const spot = slot === undefined ? { rid } : { seat: slot.number };
+    const slot = this.#bus.health.haveAll("seats") ? this.#slots.take() : undefined;
+    return this.#request([fields], slot, deadlineMs);
+  }
+
+  /**
+   * Publishes first attempts for different keys and the same parties as one request, and returns its parts. It expires
+   * with the last of them. @throws as `request`
+   */
+  requestAll(all: readonly RequestFields[], deadlineMs: number): PublishedRequest[] {
+    const [first, ...rest] = all;
+    // A subject without a slot names one request id.
+    const slot = rest.length > 0 ? this.#slots.take() : undefined;
+    if (first === undefined || slot === undefined)
+      return all.map((fields) => this.request(fields, deadlineMs));
+    const expires = all
+      .map((fields) => String(fields["expires"]))
+      .toSorted()
+      .at(-1);
+    const whole = this.#request([{ ...first, expires }, ...rest], slot, deadlineMs);
+    let holders = all.length;
+    // A node answers all parts at once, so the last part knows which nodes may still answer.
+    const leave: PublishedRequest["leave"] = (silence) => {
+      if (--holders === 0) whole.leave(silence);
+    };
+    return all.map((_, index) => ({ ...whole, message: partOf(whole.message, index), leave }));
+  }
+
+  #request(
+    parts: NonEmpty<RequestFields>,
+    slot: Slot | undefined,
+    deadlineMs: number,
+  ): PublishedRequest {
+    const [client, session] = [this.#client, this.#session];
+    const spot = slot === undefined ? { rid: parts[0].rid } : { seat: slot.number };
     const subject = formatSubject({ kind: "request", client, session, ...spot });
     const seq = this.#free.at(-1)?.seq ?? this.#requests + 1;
-    const message = signMessage(bus.identity.require(), streamNames.requests, subject, {
+    const bodies = mapParts(parts, ({ kind, rid, ...rest }) => ({
       version: formatVersion,
       // The order of the fields puts those first that a human reader looks for.
       kind,
@@ -102,10 +133,12 @@ export class SessionRecord {
       seq,
       rid,
       ...rest,
-    });
+    }));
+    const body = parts.length === 1 ? bodies[0] : joinParts("request", bodies);
+    const message = signMessage(this.#bus.identity.require(), streamNames.requests, subject, body);
     // Use up the number only after signing has succeeded.
     if (this.#free.pop() === undefined) this.#requests = seq;
-    const publication = this.#publish({ seq, message, fields }, deadlineMs);
+    const publication = this.#publish({ seq, message, parts }, deadlineMs);
     const { stored, isTaken } = publication;
     const limits = { deadlineMs, late: () => unacknowledged(streamNames.requests) };
     const leave = (silence: () => Promise<void>): void => {
@@ -115,7 +148,7 @@ export class SessionRecord {
   }
 
   #publish(request: Unstored, deadlineMs: number): Publication {
-    const { seq, message, fields } = request;
+    const { seq, message, parts } = request;
     const { outbox } = this.#bus;
     let isTaken = false;
     let delivered: Promise<unknown> = Promise.resolve();
@@ -124,23 +157,24 @@ export class SessionRecord {
       delivered = delivery;
       this.#head.requests = Math.max(seq, this.#head.requests);
     };
-    if (fields.of !== undefined && this.#referenced.has(fields.of))
-      this.#referenced.set(fields.of, true);
-    this.#referenced.set(fields.rid, false);
+    for (const { of, rid } of parts) {
+      if (of !== undefined && this.#referenced.has(of)) this.#referenced.set(of, true);
+      this.#referenced.set(rid, false);
+    }
     const limits = { timeoutMs: Math.max(1, deadlineMs - Date.now()), signal: this.#ending.signal };
     const stored = outbox.ask(message, limits, taken);
     const decided = stored.then(
       () => true,
       () => {
         // A later request refers to this one, so it must be stored after all.
-        if (this.#referenced.get(fields.rid) === true && !isTaken) {
+        if (!isTaken && parts.some(({ rid }) => this.#referenced.get(rid) === true)) {
           taken(outbox.enqueue(message));
         }
         if (!isTaken) this.#free.push(request);
         return isTaken;
       },
     );
-    void decided.then(() => this.#referenced.delete(fields.rid));
+    void decided.then(() => parts.map(({ rid }) => this.#referenced.delete(rid)));
     track(this.#undecided, decided);
     return { stored, isTaken: decided, delivered: () => delivered };
   }
@@ -215,11 +249,13 @@ export class SessionRecord {
    */
   #fillGaps(): void {
     const free = this.#free.splice(0).toSorted((a, b) => b.seq - a.seq);
-    for (const { seq, message, fields } of free) {
+    for (const { seq, message, parts } of free) {
       if (seq === this.#requests) this.#requests -= 1;
       else {
         void this.#bus.outbox.enqueue(message);
-        if (fields.kind === "sign" && fields.attempt === 1) {
+        for (const fields of parts.filter(
+          ({ kind, attempt }) => kind === "sign" && attempt === 1,
+        )) {
           const reason = "the stream initially refused the request";
           this.appendInBackground({
             type: "failure",

@@ -11,7 +11,7 @@ import { requestedDealing } from "../../keys/dealing.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { defined, flattened } from "../../util/lists.js";
-import { maxAdaptiveTimeoutMs } from "../../util/adaptive-timeout.js";
+import { maxAdaptiveTimeoutMs, waitLimitMs } from "../../util/adaptive-timeout.js";
 import {
   QuorumTracker,
   type Accusation,
@@ -27,6 +27,7 @@ import { ascending } from "../../util/threshold.js";
 import type { Answer } from "./collector.js";
 import { disputeCharge, disputesOfRefusal } from "./attempt-disputes.js";
 import type { Dispute } from "./disputes.js";
+import type { NodeHealth } from "./node-health.js";
 import { quorumError, shortfallError, type Refusal, type Shortfall } from "./shortfall.js";
 import {
   refusalGraceMs,
@@ -34,7 +35,7 @@ import {
   type AttemptStrategy,
   type SentAttempt,
 } from "./attempt-strategies.js";
-import type { Outcome, RunContext, Work } from "./work.js";
+import type { Outcome, RequestFields, RunContext, SentRequest, Work } from "./work.js";
 import { prepareInBackground } from "./background.js";
 
 const tickMs = 50;
@@ -45,6 +46,12 @@ const roundFailed = "ERR_ROUND_FAILED";
 const acknowledgementMs = 1000;
 /** By default, nodes refuse a request that expires more than 120 s ahead. */
 const lifetimeMs = 120_000 - maxClockOffsetMs;
+
+interface PlannedAttempt {
+  readonly fields: RequestFields;
+  readonly parties: readonly number[];
+  readonly expiresMs: number;
+}
 
 export class SigningRun {
   readonly #work: Work;
@@ -113,7 +120,7 @@ export class SigningRun {
    * no quorum is left; `ERR_STREAM_FULL`, `ERR_BROKER_UNREACHABLE` of the publication
    */
   async run(): Promise<Outcome> {
-    const { signal, health } = this.#context;
+    const { signal, health, together } = this.#context;
     let quorum: readonly number[] | undefined;
     const abort = (): void => this.#fail(new HsmError("ERR_ABORTED", "the session was closed"));
     signal.addEventListener("abort", abort);
@@ -123,7 +130,8 @@ export class SigningRun {
       // Nodes may have restarted with an earlier release while the input waited for its turn.
       if (this.#need !== undefined && this.#askableParties().length < threshold) {
         this.#fail(unmetNeed(this.#need, threshold));
-      } else this.#ask(threshold);
+      } else if (together === undefined) this.#ask(threshold);
+      else await this.#askTogether(threshold, together);
       this.#timer = setInterval(() => this.#tick(), tickMs);
       const combined = await this.#done;
       // Return signatures only after their requests are stored.
@@ -185,13 +193,32 @@ export class SigningRun {
 
   /** Asks `count` more parties. With nobody left to ask, the run waits for those already asked. */
   #ask(count: number): void {
-    const { health, collector, publish, log } = this.#context;
-    const { record, kind, inputs, deadlineMs } = this.#work;
+    const { health, publish } = this.#context;
+    const planned = this.#plan(count, (nodes) => health.rank(nodes));
+    try {
+      if (planned !== undefined)
+        this.#expect(planned, publish(planned.fields, this.#work.deadlineMs));
+    } catch (error) {
+      // The identity may have been locked meanwhile. We may be called by a timer: do not throw.
+      this.#failBy(error);
+    }
+  }
+
+  async #askTogether(count: number, together: NonNullable<RunContext["together"]>): Promise<void> {
+    // The session may close meanwhile. `run` throws that error afterwards.
+    this.#done.catch(() => undefined);
+    const planned = this.#plan(count, together.rank);
+    if (planned !== undefined) this.#expect(planned, await together.publish(planned.fields));
+  }
+
+  #plan(count: number, rank: NodeHealth["rank"]): PlannedAttempt | undefined {
+    const { log } = this.#context;
+    const { record, kind, deadlineMs } = this.#work;
     const open = this.#askableParties();
-    if (count === 0 || open.length === 0) return;
-    const ranked = health.rank(open.map((party) => this.#nodeOf(party)));
+    if (count === 0 || open.length === 0) return undefined;
+    const ranked = rank(open.map((party) => this.#nodeOf(party)));
     const chosen = this.#strategy.choose(ranked, count);
-    if (chosen.length === 0) return;
+    if (chosen.length === 0) return undefined;
     const parties = ascending(chosen.map((node) => record.dealing.parties.indexOf(node) + 1));
     const rid = toBase64url(randomBytes(16));
     for (const node of chosen.filter((one) => this.#isCulprit(one))) {
@@ -210,15 +237,15 @@ export class SigningRun {
       attempt: this.#attempts.length + 1,
       of: this.#attempts[0]?.rid,
     };
-    let published;
-    try {
-      published = publish(fields, deadlineMs);
-    } catch (error) {
-      // The identity may have been locked meanwhile. We may be called by a timer: do not throw.
-      this.#failBy(error);
-      return;
-    }
-    const { message, stored } = published;
+    return { fields, parties, expiresMs };
+  }
+
+  #expect(
+    { fields: { rid }, parties, expiresMs }: PlannedAttempt,
+    { message, stored }: SentRequest,
+  ): void {
+    const { health, collector } = this.#context;
+    const { inputs, deadlineMs } = this.#work;
     collector.expect(message, rid, this.#take);
     this.#storeAcks.push(stored);
     const atMs = Date.now();
@@ -425,7 +452,7 @@ export class SigningRun {
     const { keptShares } = this.#strategy;
     return holdersOf(this.#work.record).filter(
       (party) =>
-        (!this.#waitingFor.has(party) || this.#waitsInVain(party)) &&
+        (!this.#waitingFor.has(party) || this.#waitsInVain(party) || this.#isHeldUp(party)) &&
         !this.#hasRefused(party) &&
         !wrong.includes(party) &&
         !this.#wouldIgnore(party) &&
@@ -439,6 +466,14 @@ export class SigningRun {
     const { parties = [] } = this.#waitingFor.get(party) ?? {};
     const alive = parties.filter((one) => this.#context.health.isAlive(this.#nodeOf(one)));
     return needsRound && alive.includes(party) && alive.length < threshold;
+  }
+
+  /** Whether a live party's answer to a request for several keys is overdue. Another key may be the cause, so it is asked again. */
+  #isHeldUp(party: number): boolean {
+    const { message, atMs = 0 } = this.#waitingFor.get(party) ?? {};
+    const waitMs = waitLimitMs(this.#work.deadlineMs - atMs) + refusalGraceMs;
+    const isOverdue = message?.whole !== undefined && Date.now() - atMs > waitMs;
+    return isOverdue && this.#context.health.isAlive(this.#nodeOf(party));
   }
 
   /** An earlier release takes the request for malformed. Its node would be blamed for the silence if it were asked. */

@@ -45,10 +45,19 @@ export interface RunContext {
   readonly signal: AbortSignal;
   readonly book: BlameBook;
   /** Publishes a request with the session's next number, or throws. `stored` resolves once it is stored. */
-  readonly publish: (
-    fields: RequestFields,
-    deadlineMs: number,
-  ) => { message: SignedMessage; stored: Promise<unknown> };
+  readonly publish: (fields: RequestFields, deadlineMs: number) => SentRequest;
+  /** Set if the first request waits to be published together with those of other runs. */
+  readonly together?:
+    | {
+        readonly rank: NodeHealth["rank"];
+        readonly publish: (fields: RequestFields) => Promise<SentRequest>;
+      }
+    | undefined;
+}
+
+export interface SentRequest {
+  readonly message: SignedMessage;
+  readonly stored: Promise<unknown>;
 }
 
 export interface Outcome extends Combined {

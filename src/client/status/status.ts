@@ -17,7 +17,7 @@ import { Receipts } from "../../streams/receipts.js";
 import { clusterDigest } from "../../streams/cluster-digest.js";
 import { reportsOf } from "../../streams/heartbeats.js";
 import type { NodeReport } from "../../streams/beats.js";
-import { readShare } from "../../streams/open.js";
+import { readShares } from "../../streams/open.js";
 import { answeredSubject, streamNames } from "../../streams/subjects.js";
 import { Ledger, ledgerSubjects, readLedger } from "../../evidence/ledger.js";
 import { openMember, readMember, type OpenMember } from "../../members/member.js";
@@ -485,7 +485,7 @@ async function latencyOf(
     const asked = answeredSubject(answer.subject);
     const request = await reader.last(streamNames.requests, asked);
     // A later request may have reused the slot.
-    if (request === undefined || request.hash !== readShare(answer).request) return undefined;
+    if (request === undefined || request.seq !== readShares(answer)[0].reqSeq) return undefined;
     return Date.parse(answer.time) - Date.parse(request.time);
   } catch (error) {
     if (error instanceof HsmError && error.code !== "ERR_BROKER_UNREACHABLE") return undefined;

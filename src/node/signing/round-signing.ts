@@ -16,7 +16,7 @@ export interface SignedWithRound extends Omit<Signed, "openings"> {
  * case.
  */
 export async function signWithRound(
-  { pool, rounds }: { readonly pool: SigningPool; readonly rounds: Rounds },
+  { pool, rounds }: { readonly pool: SigningPool; readonly rounds: Pick<Rounds, "exchange"> },
   job: Omit<ShareJob, "rounds">,
   call: Omit<RoundCall, "words">,
 ): Promise<SignedWithRound> {

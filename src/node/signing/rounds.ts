@@ -57,6 +57,9 @@ export interface RoundCall {
   readonly leftMs: number;
 }
 
+/** Each party's message, in party order. Undefined if the party was late and is not needed. */
+export type RoundMessages = readonly (SignedRoundMessage | undefined)[];
+
 /** The state of one request's round. Times are from the monotonic clock. */
 interface RoundState {
   readonly words: Map<string, SignedRoundMessage>;
@@ -93,17 +96,10 @@ export class Rounds {
   }
 
   /**
-   * Sends this node's round message, and resolves with all parties' messages in party order. An element is
-   * undefined if that party was late and is not needed.
+   * Sends this node's round message, and waits for those of the other parties.
    * @throws RoundError that names the parties that timed out, or if this process has already opened the round
    */
-  async exchange({
-    request,
-    nodes,
-    words,
-    enough,
-    leftMs,
-  }: RoundCall): Promise<(SignedRoundMessage | undefined)[]> {
+  async exchange({ request, nodes, words, enough, leftMs }: RoundCall): Promise<RoundMessages> {
     const { node, boot, key } = this.#options;
     const round = this.#roundOf(request);
     if (round.openedMs !== undefined) {

@@ -1,0 +1,99 @@
+/** @module Which runs share a request. */
+import { expect } from "chai";
+import { Gatherer } from "../../src/client/signing/gatherer.js";
+import type { PublishedRequest } from "../../src/client/signing/session-record.js";
+import type { RequestFields, Work } from "../../src/client/signing/work.js";
+
+interface Call {
+  readonly key: string;
+  readonly inputs?: number;
+  readonly bytes?: number;
+  readonly nodes?: readonly string[];
+}
+
+describe("the gatherer of requests", () => {
+  let requests: string[];
+  let capabilities: string[];
+  let failure: Error | undefined;
+  beforeEach(() => {
+    [requests, capabilities, failure] = [[], ["seats", "multi-key"], undefined];
+  });
+
+  function gathererOf(maxKeys: number): Gatherer {
+    const requestAll = (all: readonly RequestFields[]): PublishedRequest[] => {
+      if (failure !== undefined) throw failure;
+      if (all.length > 0) requests.push(all.map(({ rid }) => rid).join(""));
+      return all.map(() => ({}) as PublishedRequest);
+    };
+    let turn = 0;
+    const rank = (nodes: readonly string[]): string[] =>
+      turn++ % 2 === 0 ? [...nodes] : nodes.toReversed();
+    const haveAll = (capability: string): boolean => capabilities.includes(capability);
+    return new Gatherer({ requestAll }, { rank, haveAll }, maxKeys);
+  }
+
+  /** Starts all calls in one turn. */
+  function start(gatherer: Gatherer, calls: readonly (Call | string)[]): Promise<unknown>[] {
+    return calls.map((call) => {
+      const given: Call = typeof call === "string" ? { key: call } : call;
+      const { key, inputs = 1, bytes = 32, nodes = ["n1", "n2", "n3"] } = given;
+      const record = { keyId: key, dealing: { parties: nodes } };
+      const data = Array.from({ length: inputs }, () => new Uint8Array(bytes));
+      const work = { record, inputs: data, deadlineMs: 0 } as unknown as Work;
+      return gatherer.during(work, async (together) => {
+        if (together === undefined) return await Promise.resolve(requests.push(key));
+        const parties = together
+          .rank(nodes)
+          .slice(0, 2)
+          .map((node) => nodes.indexOf(node));
+        return await together.publish(work, { kind: "sign", rid: key, attempt: 1, parties });
+      });
+    });
+  }
+  async function requestsFor(calls: readonly (Call | string)[], maxKeys = 16): Promise<string> {
+    await Promise.all(start(gathererOf(maxKeys), calls));
+    return requests.splice(0).toSorted().join(" ");
+  }
+
+  it("lets two keys go alone, and gives the others one request to the same nodes", async () => {
+    expect(await requestsFor("abcdefg".split(""))).to.equal("a b cdefg");
+    expect(await requestsFor("abcdefg".split(""), 3)).to.equal("a b cde fg");
+  });
+
+  it("gathers nothing for one key, without the setting, or while a node lacks the capability", async () => {
+    expect(await requestsFor("aaaa".split(""))).to.equal("a a a a");
+    expect(await requestsFor("abcd".split(""), 1)).to.equal("a b c d");
+    capabilities = ["seats"];
+    expect(await requestsFor("abcd".split(""))).to.equal("a b c d");
+  });
+
+  it("keeps apart what one request cannot have", async () => {
+    expect(await requestsFor("abcdce".split(""))).to.equal("a b cd ce");
+    const moved = { key: "d", nodes: ["n1", "n2", "n4"] };
+    expect(await requestsFor(["a", "b", "c", moved, "e"])).to.equal("a b ce d");
+    const [large, long] = [
+      { key: "d", inputs: 9 },
+      { key: "e", bytes: 4000 },
+    ];
+    expect(await requestsFor(["a", "b", "c", large, long, "f"])).to.equal("a b cf d e");
+    const half = ["c", "d", "e"].map((key) => ({ key, inputs: 8 }));
+    expect(await requestsFor(["a", "b", ...half])).to.equal("a b cd e");
+  });
+
+  it("sends what waits when the session closes, and gathers nothing afterwards", async () => {
+    const gatherer = gathererOf(16);
+    const calls = start(gatherer, "abcd".split(""));
+    gatherer.close();
+    calls.push(...start(gatherer, ["e", "f"]));
+    expect(requests).to.deep.equal(["a", "b", "cd", "e", "f"]);
+    await Promise.all(calls);
+  });
+
+  it("fails each waiting run if the request cannot be signed", async () => {
+    failure = new Error("locked");
+    const outcomes = await Promise.allSettled(start(gathererOf(16), "abcd".split("")));
+    expect(outcomes.slice(2)).to.deep.equal(
+      [1, 2].map(() => ({ status: "rejected", reason: failure })),
+    );
+  });
+});

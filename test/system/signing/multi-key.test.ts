@@ -1,0 +1,215 @@
+/** @module Concurrent calls for different keys, which share requests, through real nodes. */
+import { randomBytes } from "node:crypto";
+import { join } from "node:path";
+import { expect } from "chai";
+import { summariseJournal } from "../../../src/audit/questions/journals.js";
+import type { HsmClient, KeyInfo, SigningSession } from "../../../src/client/index.js";
+import { Collector, type Answer } from "../../../src/client/signing/collector.js";
+import { HsmError } from "../../../src/errors.js";
+import { readIdentityFile } from "../../../src/identity/identity-file.js";
+import { signMessage, type StoredMessage } from "../../../src/streams/envelope.js";
+import { readRequests, readShares } from "../../../src/streams/open.js";
+import { toBase64url } from "../../../src/util/encoding.js";
+import { audited } from "../../audit/audited.js";
+import type { Streams } from "../../audit/history.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { auditOf, bodyOf, readHistory, withHistory } from "../../support/history.js";
+import { replacements } from "../../support/replace.js";
+import { procedure } from "../../support/steps.js";
+import { until } from "../../support/until.js";
+
+const inputs = {
+  p256: { encoding: "ecdsa" },
+  ed25519: { encoding: "eddsa" },
+  rsa: { encoding: "pkcs1v15", hash: "sha256" },
+} as const;
+
+describe("requests for several keys", function () {
+  this.timeout(180_000);
+  const step = procedure();
+  const replace = replacements();
+  let cluster: TestCluster;
+  let client: HsmClient;
+  let session: SigningSession;
+  /** All need the three nodes, so their calls can share a request. */
+  let keys: KeyInfo[];
+  let signed = 0;
+
+  const generate = (algorithm: keyof typeof inputs, more: object = {}): Promise<KeyInfo> =>
+    client.generateKey({ token: "dns", label: algorithm, algorithm, ...more });
+
+  /** Each key's outcome. The library returns only signatures that it has verified. */
+  const signAll = (some: readonly KeyInfo[] = keys, timeoutMs = 25_000): Promise<string[]> =>
+    Promise.all(
+      some.map(async ({ keyId, algorithm }) => {
+        const how = inputs[algorithm as keyof typeof inputs];
+        try {
+          await session.sign({ keyId, ...how, data: randomBytes(32) }, { timeoutMs });
+        } catch (error) {
+          return error instanceof HsmError ? error.code : String(error);
+        }
+        signed++;
+        return "signed";
+      }),
+    );
+  const allSigned = (): string[] => keys.map(() => "signed");
+
+  const withParts = async (stream: string): Promise<StoredMessage[]> =>
+    (await readHistory(cluster)).filter((one) => one.stream === stream && "parts" in bodyOf(one));
+
+  /** Changes what this process hears in answer to parts. */
+  function intercept(change: (answer: Answer) => Answer | undefined): void {
+    const original: Collector["expect"] = Reflect.get(Collector.prototype, "expect");
+    replace.value(Collector.prototype, "expect", function (this: Collector, request, rid, waiter) {
+      const changed = (answer: Answer): void => {
+        const heard = answer.body.request === request.hash ? change(answer) : answer;
+        if (heard !== undefined) waiter(heard);
+      };
+      original.call(this, request, rid, request.whole === undefined ? waiter : changed);
+    });
+  }
+
+  before(async () => {
+    cluster = await TestCluster.start({ parties: 3, threshold: 3, daemon: false });
+    client = await cluster.client();
+    keys = [];
+    for (const algorithm of ["p256", "p256", "p256", "ed25519", "p256", "p256"] as const)
+      keys.push(await generate(algorithm));
+    keys.push(await generate("rsa", { modulusBits: 1024 }));
+    session = await client.openSession("dns", "many keys");
+  });
+  after(async () => {
+    await client.close();
+    await cluster.close();
+  });
+
+  step("have parts of every scheme, and one answer from each node", async () => {
+    await until("the client knows that all nodes take parts", async () => {
+      expect(await signAll()).to.deep.equal(allSigned());
+      return (await withParts("THSM_REQ")).length > 0;
+    });
+    const [request] = await withParts("THSM_REQ");
+    const parts = readRequests(request!);
+    expect(new Set(parts.map(({ body }) => body.algorithm)).size).to.equal(3);
+    await until("three answers", async () => (await withParts("THSM_SHARE")).length === 3);
+    for (const answer of await withParts("THSM_SHARE")) {
+      expect(readShares(answer).map((one) => one.request)).to.deep.equal(
+        parts.map(({ message }) => message.hash),
+      );
+    }
+  });
+
+  step("fail only the call whose key the nodes refuse", async () => {
+    const rate = { signatures: 1, perSeconds: 86_400 };
+    const limited = await generate("p256", { policy: { rate } });
+    await signAll([limited]);
+    await until("an answer has shares beside the refusal", async () => {
+      expect(await signAll([...keys, limited])).to.deep.equal([...allSigned(), "ERR_RATE_LIMITED"]);
+      return (await withParts("THSM_SHARE"))
+        .map(readShares)
+        .some(
+          (parts) =>
+            parts.every(({ key, kind }) => (kind === "refusal") === (key === limited.keyId)) &&
+            parts.some(({ code }) => code === "ERR_RATE_LIMITED"),
+        );
+    });
+  });
+
+  step("are repeated for each key alone if their answer is overdue", async () => {
+    let dropped = 0;
+    intercept((answer) => (answer.body.node === "n2" && ++dropped ? undefined : answer));
+    await until("an answer is lost", async () => {
+      expect(await signAll(keys, 12_000)).to.deep.equal(allSigned());
+      return dropped > 0;
+    });
+  });
+
+  step("leave a clean audit log, also if a node dies meanwhile", async () => {
+    const interrupted = signAll();
+    await cluster.kill("n3");
+    await cluster.startNode("n3");
+    await interrupted;
+    await until("all keys sign again", async () =>
+      (await signAll()).every((one) => one === "signed"),
+    );
+    await session.close();
+    const { codes, summary } = await auditOf(cluster);
+    expect(codes).to.deep.equal([]);
+    expect(summary.signaturesRecombined).to.equal(summary.signaturesValid).and.be.above(signed);
+  });
+
+  step("show each part to the auditor's questions", async () => {
+    const [request] = await withParts("THSM_REQ");
+    const { rid, key } = readRequests(request!).at(-1)!.body;
+    const explained = await cluster.thsm("audit", "explain", rid);
+    expect(explained.code, explained.text).to.equal(0);
+    expect(explained.text).to.include(key).and.include("answered with shares");
+    await withHistory(cluster, async ({ cluster: members }) => {
+      const journal = join(cluster.dir, "nodes/n1/data/journal");
+      const { uses, faults } = await summariseJournal(journal, members, {});
+      const answers = (await readHistory(cluster)).filter(({ subject }) =>
+        subject.startsWith("thsm.v1.share.n1."),
+      );
+      const shares = answers.flatMap((one) => readShares(one)).flatMap((one) => one.shares ?? []);
+      expect(faults).to.deep.equal([]);
+      expect(uses.reduce((sum, use) => sum + use.inputs, 0)).to.equal(shares.length);
+    });
+  });
+
+  step("count once when they are stored twice, and are missed when they are removed", async () => {
+    const history = await readHistory(cluster);
+    const [request] = await withParts("THSM_REQ");
+    const codesWith = async (change: (requests: StoredMessage[]) => StoredMessage[]) => {
+      const streams = Object.fromEntries(
+        ["THSM_KEY", "THSM_REQ", "THSM_SHARE", "THSM_AUDIT"].map((stream) => {
+          const messages = history.filter((one) => one.stream === stream);
+          return [stream, stream === "THSM_REQ" ? change(messages) : messages];
+        }),
+      ) as unknown as Streams;
+      return await withHistory(cluster, ({ cluster: members }) =>
+        audited({ streams, cluster: members }),
+      );
+    };
+    const twice = await codesWith((all) => [...all, { ...request!, seq: all.length + 1 }]);
+    expect([twice.codes, twice.summary.repeats]).to.deep.equal([[], 1]);
+    const without = await codesWith((all) => all.filter(({ seq }) => seq !== request!.seq));
+    const orphans = without.findings.filter(({ code }) => code === "AUDIT_RESULT_WITHOUT_REQUEST");
+    expect(orphans.map(({ rid }) => rid)).to.have.members(
+      readRequests(request!).map(({ body }) => body.rid),
+    );
+  });
+
+  step("prove a wrong share in one part, and sign with the other keys", async () => {
+    const { keyId } = keys.find(({ algorithm }) => algorithm === "ed25519")!;
+    const file = await readIdentityFile(join(cluster.dir, "nodes/n2/identity.json"));
+    intercept((answer) => {
+      const { node, key, shares: [share = ""] = [] } = answer.body;
+      if (node !== "n2" || key !== keyId) return answer;
+      const wrong = toBase64url(
+        Buffer.from(share, "base64url").map((b, i) => b ^ Number(i === 40)),
+      );
+      const payload = JSON.parse(
+        Buffer.from(answer.message.payload).toString().replace(share, wrong),
+      );
+      const { stream, subject } = answer.message;
+      const message = signMessage(file.openUnprotected(), stream, subject, payload);
+      const body = readShares(message).find((part) => part.key === keyId)!;
+      return { body, message, hash: message.hash };
+    });
+    session = await client.openSession("dns", "many keys");
+    let outcomes: string[] = [];
+    await until("the key's call is part of a request", async () => {
+      outcomes = await signAll();
+      return outcomes.some((one) => one !== "signed");
+    });
+    expect(keys.filter((_, at) => outcomes[at] !== "signed").map((one) => one.keyId)).to.deep.equal(
+      [keyId],
+    );
+    await until("the auditor accepts the evidence", async () =>
+      (await auditOf(cluster)).findings.some(
+        ({ code, node, text }) =>
+          code === "AUDIT_NODE_CULPRIT" && node === "n2" && text.includes("(wrong-share: "),
+      ),
+    );
+  });
+});
