@@ -532,14 +532,13 @@ export class Client implements HsmClient {
   }
 
   #session(bus: Bus, token: string, application: string): Session {
-    const { window, batch, keysPerRequest, timeoutMs } = this.#config;
+    const { window, batch, timeoutMs } = this.#config;
     const session = new Session(
       {
         bus,
         client: this.name,
         window,
         batch,
-        keysPerRequest,
         timeoutMs,
         onSigning: () => this.#dealers.signing(),
         onClosed: () => this.#sessions.delete(session),

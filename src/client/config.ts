@@ -7,7 +7,6 @@ import { memberName } from "../identity/names.js";
 import { IsPath, readConfig } from "../identity/settings-file.js";
 import { logLevels, type LogLevel } from "../log.js";
 import { AcceptedKeyLoss } from "../members/member.js";
-import { maxParts } from "../streams/parts.js";
 import { Setting } from "../validation/setting.js";
 import { maxParties } from "../util/threshold.js";
 import {
@@ -138,14 +137,6 @@ export class ClientConfig extends LoginSettings {
   @Min(1)
   @Max(64)
   readonly batch: number = 16;
-
-  @Setting(
-    "maximum number of keys whose concurrent calls share a request; raise it only if no auditor or operator runs release 0.3.0 or earlier; `thsm join` sets 16 in a new cluster",
-  )
-  @IsInt()
-  @Min(1)
-  @Max(maxParts)
-  readonly keysPerRequest: number = 1;
 
   @Setting("has no effect; use logLevel in pkcs11d.toml, or thsm --debug")
   @IsIn(logLevels)

@@ -166,7 +166,10 @@ export class ObjectDirectory {
     await inTurns(entries, (entry) => this.#encode(entry));
     // An application can use only keys that it was sent. So its keys are on disk, whenever the power fails.
     if (this.#file?.isBehind === true)
-      await Promise.race([this.#file.write(), delay(briefMs, undefined, { ref: false })]);
+      await Promise.race([
+        this.#file.write(),
+        delay(this.#file.maxWaitMs, undefined, { ref: false }),
+      ]);
     return { current, objects: entries.flatMap(({ objects = [] }) => objects) };
   }
 

@@ -32,6 +32,8 @@ const slackEntries = 1000;
 type Changes = Map<string, Entry | undefined>;
 
 export class SavedObjects {
+  /** How long a reply waits for a write. */
+  readonly maxWaitMs: number = 1000;
   /** What the file has, or will have after the next write. */
   readonly entries: Map<string, Entry> = new Map();
   /** Resolves when `entries` has been read. False if the file is missing or damaged, is another client's, or another user can write it. */

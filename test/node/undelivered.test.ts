@@ -74,7 +74,8 @@ describe("requests that no consumer delivers", function () {
     // The consumer then stops at its limit of 1024 unacknowledged entries.
     withheld = [];
     node.child.kill("SIGSTOP");
-    for (let i = 0; i < 3000; i++) bob.publish(subject, "junk");
+    // More than 2048 must remain beyond those, or the node no longer counts as behind.
+    for (let i = 0; i < 4000; i++) bob.publish(subject, "junk");
     await bob.request(subject, "junk", { timeout: 30_000 });
     node.child.kill("SIGCONT");
     const { request, message } = await alice.ask(key.id);

@@ -49,7 +49,10 @@ describe("the saved list of objects", function () {
       drainMs: 0,
       log: silentLogger,
       client: () => client,
-      savedObjects: new SavedObjects(file, identity, silentLogger),
+      // The tests expect the file to be written before the reply, also on a slow disk.
+      savedObjects: Object.assign(new SavedObjects(file, identity, silentLogger), {
+        maxWaitMs: 60_000,
+      }),
     });
     await server.listen();
     return server;

@@ -4,13 +4,12 @@
  */
 import { parseJson } from "../../validation/validate.js";
 import { parseSubject, streamNames } from "../../streams/subjects.js";
-import { splitParts } from "../../streams/parts.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { Journal } from "../storage/journal.js";
 import type { JournalEntry, JournalLocation } from "../../streams/journal-segments.js";
 
 export interface RememberedAnswer {
-  /** Hash of the request, or of its part. */
+  /** Hash of the request message. */
   readonly request: string;
   /**
    * The pending journal entry, which is undefined if the request was ignored. Once the answer is published,
@@ -50,12 +49,11 @@ export class Answers {
       onGap: () => (this.hasGaps = true),
     });
     for await (const { message, time, place } of entries) {
-      if (parseSubject(message.subject).kind !== "share") continue;
-      const until = Date.parse(time) + lifetimeMs;
-      for (const body of splitParts("answer", parseJson(message.payload))) {
-        if (!namesRequest(body) || this.#answers.has(requestName(body))) continue;
-        this.set(requestName(body), { request: body.request, entry: place, until });
-      }
+      const body = parseJson(message.payload);
+      if (parseSubject(message.subject).kind !== "share" || !namesRequest(body)) continue;
+      const name = requestName(body);
+      if (this.#answers.has(name)) continue;
+      this.set(name, { request: body.request, entry: place, until: Date.parse(time) + lifetimeMs });
     }
   }
 

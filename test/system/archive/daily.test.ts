@@ -90,10 +90,11 @@ describe("the daily audit of an archive", function () {
     await succeed("mkfifo", [pipe]);
     const running = runArchive({ configFile: rig.auditorFile, isForced: true, checkMs: 100 });
     const writer = await open(pipe, "w");
+    const before = (await rig.reader.state("THSM_REQ"))!.last;
     await rig.sign(70);
     await eventually("a receipt for the new requests", async () => {
       const { event } = (await new Receipts(rig.cluster, rig.reader).update()).of("aud")!;
-      return rangeOf(event, "THSM_REQ").last > 70;
+      return rangeOf(event, "THSM_REQ").last > before;
     }).finally(() => void writer.close());
     await rm(pipe);
     expect((await running).audit).to.include({ clean: true });

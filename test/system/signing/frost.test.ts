@@ -20,6 +20,7 @@ import {
   type NodeProcess,
 } from "../../node/harness.js";
 import { eventually } from "../../support/eventually.js";
+import { until } from "../../support/until.js";
 import { FrostLiar, type Lies } from "../../keys/frost-liar.js";
 import { signedData } from "../../keys/record-sets.js";
 import { SchemeClient } from "../../keys/scheme-client.js";
@@ -198,8 +199,8 @@ describe("an Ed25519 key", function () {
     });
     after(() => running?.stop());
 
-    /** Signs until n2 has answered once. A request that it misses leaves no evidence. */
-    async function signWithLiar(lies: Lies): Promise<void> {
+    /** Signs until n2 has answered, or is proven guilty. A round that ends before its message leaves no evidence. */
+    async function signWithLiar(lies: Lies, isProvable: boolean): Promise<void> {
       const liar = await theLiar();
       // One that knows nothing yet of how n2 answers.
       await client.close();
@@ -209,12 +210,13 @@ describe("an Ed25519 key", function () {
       liar.lies = lies;
       liar.answered = 0;
       const message = randomBytes(50);
-      for (let tries = 0; tries < 40 && liar.answered === 0; tries++) {
+      await until("n2's lie has shown", async () => {
         const signatures = await client.sign(record, how, [message]);
         expect(areRight(client, record, [message], signatures)).to.equal(true);
         await liar.idle();
-      }
-      expect(liar.answered).to.be.above(0);
+        return isProvable ? client.bus.book.isCulprit("n2") : liar.answered > 0;
+      });
+      await client.bus.book.idle();
     }
     const other = (words: readonly Uint8Array[]): Uint8Array[] =>
       words.map((word) => Buffer.concat([word.subarray(32), word.subarray(0, 32)]));
@@ -243,11 +245,7 @@ describe("an Ed25519 key", function () {
       step(
         `${what}: the signature is right${guilt === undefined ? "" : ", and it is proven guilty"}`,
         async () => {
-          await signWithLiar(lies);
-          await eventually("the verdict", async () => {
-            await client.bus.book.idle();
-            return guilt === undefined || client.bus.book.isCulprit("n2");
-          });
+          await signWithLiar(lies, guilt !== undefined);
           const { findings } = await auditedSource(
             liveHistory(await harness.connect("aud")),
             harness.cluster,

@@ -25,8 +25,11 @@ export async function streamsThat(
   has: (config: StreamConfig) => unknown,
 ): Promise<string[]> {
   const { streams } = await jetstreamManager(connection, { checkAPI: false, timeout: 20_000 });
-  const configs = (await streams.list().next()).map(({ config }) => config);
-  expect(configs).to.have.lengthOf(5);
+  // The list lacks a stream while that elects its leader.
+  const configs = await eventually("all five streams", async () => {
+    const all = await streams.list().next();
+    return all.length === 5 ? all.map(({ config }) => config) : undefined;
+  });
   return configs.filter(has).map(({ name }) => name);
 }
 
