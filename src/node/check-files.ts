@@ -1,7 +1,7 @@
 /** @module Checks a node's data directory without NATS. It changes nothing, so the node may be running. */
 import { access, constants, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError, reasonOf } from "../errors.js";
+import { HsmError, reasonOf, unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { isMissing } from "../identity/secret-file.js";
 import type { KeyRecord } from "../keys/key-record.js";
@@ -41,7 +41,9 @@ export async function checkShares(
   const records = await loggedKeys(dataDir, cluster);
   const unusable: UnusableShare[] = [];
   let verified = 0;
-  for (const { keyId, label, state, dealing } of records.values()) {
+  let logged = 0;
+  for (const { keyId, label, state, dealing } of records) {
+    logged++;
     const party = dealing.parties.indexOf(node) + 1;
     if (state !== "active" || !dealing.holders.includes(party)) continue;
     const binding = { key: keyId, epoch: dealing.epoch, party, proposal: dealing.hash };
@@ -54,7 +56,7 @@ export async function checkShares(
     }
   }
   // Without a key log, any of the files may be in use.
-  for (const share of records.size === 0 ? store.shares : []) {
+  for (const share of logged === 0 ? store.shares : []) {
     await store.requireWellFormed(share).catch((error: unknown) => {
       unusable.push({
         keyId: share.key,
@@ -95,31 +97,38 @@ export async function checkStateFiles(dataDir: string): Promise<void> {
 /**
  * The key records according to the newest history in the node's key log, which holds only verified messages.
  */
-async function loggedKeys(dataDir: string, cluster: Cluster): Promise<Map<string, KeyRecord>> {
-  const history: StoredMessage[] = [];
+async function loggedKeys(dataDir: string, cluster: Cluster): Promise<Iterable<KeyRecord>> {
+  // The log may be larger than the memory, so a first pass finds the lines that no later line replaces.
+  const history: { line: number; seq: number }[] = [];
+  await forEachLogged(dataDir, ({ seq }, line) => {
+    while ((history.at(-1)?.seq ?? -1) >= seq) history.pop();
+    history.push({ line, seq });
+  });
+  const lives = new KeyTracker(cluster, {
+    verify: claimedSender,
+    needs: (type) => type !== "ready",
+  });
+  let next = 0;
+  await forEachLogged(dataDir, (message, line) => {
+    if (history[next]?.line !== line) return;
+    next++;
+    // An event that breaks the rules changes no key.
+    unlessRefused(() => lives.apply(message));
+  });
+  return lives.table.select(() => true);
+}
+
+async function forEachLogged(
+  dataDir: string,
+  take: (message: StoredMessage, line: number) => void,
+): Promise<void> {
   const path = join(dataDir, keyLogName);
+  let line = 0;
   try {
-    for await (const message of readKeyLog(path)) {
-      if (message === undefined) continue;
-      while ((history.at(-1)?.seq ?? 0) >= message.seq && history.length > 0) history.pop();
-      history.push(message);
-    }
+    for await (const message of readKeyLog(path)) if (message !== undefined) take(message, line++);
   } catch (cause) {
     // Releases up to 0.2.0 keep no key log.
     if (!isMissing(cause))
       throw new HsmError("ERR_JOURNAL", `cannot read ${path}: ${reasonOf(cause)}`, { cause });
   }
-  const lives = new KeyTracker(cluster, {
-    verify: claimedSender,
-    needs: (type) => type !== "ready",
-  });
-  for (const message of history) {
-    try {
-      lives.apply(message);
-    } catch (error) {
-      // An event that breaks the rules changes no key.
-      if (!(error instanceof HsmError)) throw error;
-    }
-  }
-  return new Map([...lives.all()].map((record) => [record.keyId, record]));
 }
