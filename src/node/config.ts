@@ -74,6 +74,12 @@ export class NodeFile extends LoginSettings {
   readonly requireConstantTime: boolean = false;
 
   @Setting(
+    "answer requests for several keys, which clients send if all nodes do; auditors of release 0.3.0 report them as malformed; `thsm join` sets this if the cluster was created with eviction",
+  )
+  @IsBoolean()
+  readonly multiKeyRequests: boolean = false;
+
+  @Setting(
     "delete journal files after this many days, if every archive has them; the auditors need `confirmJournals`",
     "keep all",
   )

@@ -383,6 +383,7 @@ async function makeSigner(
     checkpoints,
     requestsBefore,
     maxRequestLifetimeMs,
+    takesParts: config.multiKeyRequests,
   });
   return { boot, pool, keys, rounds, custody, handler };
 }

@@ -22,7 +22,7 @@ export const capabilities = [
   "guard",
   /** Marks a locked key that was restored as a new key, so that its guard does not say that it was born locked. */
   "restored",
-  /** It answers a request that has parts for several keys. */
+  /** It answers a request that has parts for several keys. Announced only with the setting `multiKeyRequests`. */
   "multi-key",
 ] as const;
 

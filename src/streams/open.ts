@@ -17,7 +17,7 @@ import {
 } from "./keys.js";
 import { isPreimageList } from "./limits.js";
 import { objectEvents, type TokenObjectEvent } from "./objects.js";
-import { hasParts, mapParts, partOf, splitParts, type NonEmpty } from "./parts.js";
+import { hasParts, mapParts, partOf, splitParts, withPartHash, type NonEmpty } from "./parts.js";
 import { SignRequest } from "./requests.js";
 import { ShareMessage } from "./shares.js";
 import { parseSubject, type RequestAddress } from "./subjects.js";
@@ -80,9 +80,12 @@ function requestIn(message: SignedMessage, plain: unknown): SignRequest {
 }
 
 /** A node's answer for each key of a request that it has answered. @see readRequests */
-export function readShares(message: SignedMessage): NonEmpty<ShareMessage> {
-  const parts = splitParts("answer", parseJson(message.payload));
-  return mapParts(parts, (part) => readShare(message, part));
+export function readShares(
+  message: SignedMessage,
+  plain: unknown = parseJson(message.payload),
+): NonEmpty<ShareMessage> {
+  if (!hasParts(plain)) return [readShare(message, plain)];
+  return mapParts(splitParts("answer", plain), (part) => readShare(message, withPartHash(part)));
 }
 
 /** Reads the answer to a request for one key. @see readRequests */

@@ -13,7 +13,7 @@ export const maxParts = 16;
 
 const commonFields = {
   request: ["kind", "client", "session", "seq", "parties", "expires", "attempt"],
-  answer: ["node", "client", "session", "reqSeq", "time", "n", "prev"],
+  answer: ["node", "client", "session", "request", "reqSeq", "time", "n", "prev"],
 } as const;
 type PartsOf = keyof typeof commonFields;
 
@@ -64,8 +64,19 @@ export function splitParts(of: PartsOf, plain: unknown): NonEmpty<unknown> {
  */
 export function partOf<Message extends SignedMessage>(message: Message, index: number): Message {
   const whole = message.whole ?? message.hash;
-  const hash = digestOf("sha256", `thsm/v1 part\0${whole}\0${index}`);
-  return Object.assign({}, message, { whole, hash });
+  return Object.assign({}, message, { whole, hash: partHash(whole, index) });
+}
+
+/** Makes a part of an answer name the request's part, as an ordinary answer names its request. @throws as `splitParts` */
+export function withPartHash(plain: unknown): object {
+  const { part, request, ...rest } = Object(plain);
+  if (!Number.isInteger(part) || typeof request !== "string")
+    throw invalid("expected the hash of a request, and the index of each part");
+  return Object.assign(rest, { request: partHash(request, part) });
+}
+
+function partHash(whole: string, index: number): string {
+  return digestOf("sha256", `thsm/v1 part\0${whole}\0${index}`);
 }
 
 export function mapParts<T, U>(

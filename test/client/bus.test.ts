@@ -10,6 +10,7 @@ import { silentLogger } from "../../src/log.js";
 import { connectNats, isConnected } from "../../src/streams/connection.js";
 import { consume, type Delivery } from "../../src/streams/consume.js";
 import { signMessage, type SignedMessage } from "../../src/streams/envelope.js";
+import { joinParts } from "../../src/streams/parts.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
 import { nodeConsumer } from "../../src/streams/settings.js";
@@ -59,8 +60,11 @@ describe("parts of the client on a bus", () => {
     await publisher.publish(answer("n1", { node: "n2" }));
     await publisher.publish({ ...answer("n1"), signature: answer("n1", { n: 3 }).signature });
     n1.publish(subject, "junk");
+    // An ordinary request has no answer with parts.
+    const inParts = joinParts("answer", [{ ...body, part: 0, n: 5 }]);
+    await publisher.publish(signMessage(cluster.key("n1"), streamNames.shares, subject, inParts));
     await publisher.publish(answer("n1", { n: 2 }));
-    await eventually("the answer", () => got.length === 2 || undefined);
+    await eventually("the answer", () => got.some((one) => one.body.n === 2));
     expect(Object.fromEntries(collector.refused)).to.deep.equal({
       ERR_UNKNOWN_SENDER: 1,
       ERR_INVALID_MESSAGE: 1,

@@ -9,6 +9,8 @@ interface Call {
   readonly inputs?: number;
   readonly bytes?: number;
   readonly nodes?: readonly string[];
+  readonly scheme?: string;
+  readonly timeoutMs?: number;
 }
 
 describe("the gatherer of requests", () => {
@@ -19,7 +21,7 @@ describe("the gatherer of requests", () => {
     [requests, capabilities, failure] = [[], ["seats", "multi-key"], undefined];
   });
 
-  function gathererOf(maxKeys: number): Gatherer {
+  function gathererOf(): Gatherer {
     const requestAll = (all: readonly RequestFields[]): PublishedRequest[] => {
       if (failure !== undefined) throw failure;
       if (all.length > 0) requests.push(all.map(({ rid }) => rid).join(""));
@@ -29,7 +31,7 @@ describe("the gatherer of requests", () => {
     const rank = (nodes: readonly string[]): string[] =>
       turn++ % 2 === 0 ? [...nodes] : nodes.toReversed();
     const haveAll = (capability: string): boolean => capabilities.includes(capability);
-    return new Gatherer({ requestAll }, { rank, haveAll }, maxKeys);
+    return new Gatherer({ requestAll }, { rank, haveAll });
   }
 
   /** Starts all calls in one turn. */
@@ -37,9 +39,10 @@ describe("the gatherer of requests", () => {
     return calls.map((call) => {
       const given: Call = typeof call === "string" ? { key: call } : call;
       const { key, inputs = 1, bytes = 32, nodes = ["n1", "n2", "n3"] } = given;
-      const record = { keyId: key, dealing: { parties: nodes } };
+      const { scheme = "prss", timeoutMs = 25_000 } = given;
+      const record = { keyId: key, proposal: { scheme }, dealing: { parties: nodes } };
       const data = Array.from({ length: inputs }, () => new Uint8Array(bytes));
-      const work = { record, inputs: data, deadlineMs: 0 } as unknown as Work;
+      const work = { record, inputs: data, deadlineMs: Date.now() + timeoutMs } as unknown as Work;
       return gatherer.during(work, async (together) => {
         if (together === undefined) return await Promise.resolve(requests.push(key));
         const parties = together
@@ -50,27 +53,26 @@ describe("the gatherer of requests", () => {
       });
     });
   }
-  async function requestsFor(calls: readonly (Call | string)[], maxKeys = 16): Promise<string> {
-    await Promise.all(start(gathererOf(maxKeys), calls));
+  async function requestsFor(calls: readonly (Call | string)[]): Promise<string> {
+    await Promise.all(start(gathererOf(), calls));
     return requests.splice(0).toSorted().join(" ");
   }
 
   it("lets two keys go alone, and gives the others one request to the same nodes", async () => {
     expect(await requestsFor("abcdefg".split(""))).to.equal("a b cdefg");
-    expect(await requestsFor("abcdefg".split(""), 3)).to.equal("a b cde fg");
+    expect(await requestsFor("abcdefghijklmnopqrst".split(""))).to.equal("a b cdefghijklmnopqr st");
   });
 
-  it("gathers nothing for one key, without the setting, or while a node lacks the capability", async () => {
+  it("gathers nothing for one key, or while a node lacks the capability", async () => {
     expect(await requestsFor("aaaa".split(""))).to.equal("a a a a");
-    expect(await requestsFor("abcd".split(""), 1)).to.equal("a b c d");
     capabilities = ["seats"];
     expect(await requestsFor("abcd".split(""))).to.equal("a b c d");
   });
 
   it("keeps apart what one request cannot have", async () => {
     expect(await requestsFor("abcdce".split(""))).to.equal("a b cd ce");
-    const moved = { key: "d", nodes: ["n1", "n2", "n4"] };
-    expect(await requestsFor(["a", "b", "c", moved, "e"])).to.equal("a b ce d");
+    for (const odd of [{ nodes: ["n1", "n2", "n4"] }, { scheme: "shoup" }, { timeoutMs: 1000 }])
+      expect(await requestsFor(["a", "b", "c", { key: "d", ...odd }, "e"])).to.equal("a b ce d");
     const [large, long] = [
       { key: "d", inputs: 9 },
       { key: "e", bytes: 4000 },
@@ -81,7 +83,7 @@ describe("the gatherer of requests", () => {
   });
 
   it("sends what waits when the session closes, and gathers nothing afterwards", async () => {
-    const gatherer = gathererOf(16);
+    const gatherer = gathererOf();
     const calls = start(gatherer, "abcd".split(""));
     gatherer.close();
     calls.push(...start(gatherer, ["e", "f"]));
@@ -91,7 +93,7 @@ describe("the gatherer of requests", () => {
 
   it("fails each waiting run if the request cannot be signed", async () => {
     failure = new Error("locked");
-    const outcomes = await Promise.allSettled(start(gathererOf(16), "abcd".split("")));
+    const outcomes = await Promise.allSettled(start(gathererOf(), "abcd".split("")));
     expect(outcomes.slice(2)).to.deep.equal(
       [1, 2].map(() => ({ status: "rejected", reason: failure })),
     );

@@ -70,7 +70,7 @@ describe("the request handler", () => {
   let now: number;
   let onPublish: () => void;
 
-  async function begin(encodings: readonly string[]): Promise<void> {
+  async function begin(encodings: readonly string[], takesParts = true): Promise<void> {
     now = noon;
     dataDir = mkdtempSync(join(tmpdir(), "thsm-handler-"));
     published = [];
@@ -183,6 +183,7 @@ describe("the request handler", () => {
       maxRequestLifetimeMs: 120_000,
       clockToleranceMs: 30_000,
       requestsBefore: 3,
+      takesParts,
       catchUp: () => Promise.resolve(),
       now: () => now,
     });
@@ -261,7 +262,7 @@ describe("the request handler", () => {
     expect((await readEntry(location)).message.subject).to.contain(rid);
   });
 
-  it("answers the known keys of a request with parts, and gives no part a second answer", async () => {
+  it("answers the known keys of a request with parts, once, and only with the setting", async () => {
     const known = readRequest(request());
     const unknown = Object.assign({}, known, { rid: randomId(), key: "f".repeat(32) });
     const stored = (...bodies: [object, ...object[]]): StoredMessage => {
@@ -278,9 +279,14 @@ describe("the request handler", () => {
     // As after a restart.
     answers.forgetExpired(Infinity);
     await answers.restore(journal, noon, 150_000);
-    await deliver(message, stored(known));
-    expect([published.length, journal.last?.n]).to.deep.equal([3, 1]);
-    expect(ignored.take()).to.have.members(["ERR_UNKNOWN_KEY 1", "ERR_CONFLICT 1"]);
+    await deliver(message);
+    expect([published.length, journal.last?.n, answers.size]).to.deep.equal([3, 1, 1]);
+    expect(ignored.take()).to.deep.equal(["ERR_UNKNOWN_KEY 1"]);
+
+    await end();
+    await begin(["pkcs1v15"], false);
+    expect(await deliver(stored(known))).to.deep.equal(["ack"]);
+    expect([published, ignored.take()]).to.deep.equal([[], ["ERR_INVALID_MESSAGE 1"]]);
   });
 
   it("forgets an answer when its request has expired for certain", async () => {

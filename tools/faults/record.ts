@@ -98,6 +98,8 @@ async function* messages(cluster: FaultCluster, stream: StreamName): AsyncGenera
   const file = createReadStream(join(cluster.exportDir, `${stream}.ndjson`));
   for await (const line of createInterface({ input: file })) {
     const { payload } = JSON.parse(line) as { payload?: string };
-    if (payload !== undefined) yield JSON.parse(payload) as Body;
+    if (payload === undefined) continue;
+    const { parts = [{}], ...common } = JSON.parse(payload) as Body & { parts?: Body[] };
+    for (const part of parts) yield { ...common, ...part };
   }
 }

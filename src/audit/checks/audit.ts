@@ -218,6 +218,7 @@ export class Audit {
     if (closing === undefined || attempts[0]?.body.kind === "test") return false;
     const usesSlot = attempts.some(({ seat, body }) => seat !== body.rid);
     if (usesSlot && this.#positions?.knowsSeats !== true) return false;
+    if (attempts[0]?.whole !== undefined && this.#positions?.knowsParts !== true) return false;
     const entries = {
       THSM_REQ: attempts.map(({ seq }) => seq),
       THSM_SHARE: answers.map(({ seq }) => seq),
@@ -305,6 +306,7 @@ export class Audit {
       time: new Date().toISOString(),
       recombined: this.#options.recombine ?? true,
       knowsSeats: true,
+      knowsParts: true,
       ...read,
       again: this.#again,
     };

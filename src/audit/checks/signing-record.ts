@@ -11,6 +11,8 @@ export interface AuditedAttempt extends MessageReference {
   /** Its key in the map of attempts. */
   readonly name: string;
   readonly body: SignRequest;
+  /** As in `SignedMessage`. */
+  readonly whole?: string | undefined;
   /** By the server's clock. */
   readonly stored: string;
   readonly signing: Signing;

@@ -311,10 +311,10 @@ export class Signings {
   }
 
   #join({ message, body }: Read<SignRequest>, signing: Signing, name = nameOf(body)): void {
-    const { seq, hash } = message;
+    const { seq, hash, whole, time: stored } = message;
     const seat = slotOf(message);
     const answered = new Map<string, number>();
-    const attempt = { name, seq, hash, body, stored: message.time, seat, signing, answered };
+    const attempt = { name, seq, hash, whole, body, stored, seat, signing, answered };
     signing.attempts.push(attempt);
     this.#attempts.set(name, attempt);
     for (const one of this.#waiting.take(name)) {

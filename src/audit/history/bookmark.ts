@@ -27,6 +27,7 @@ const domain = "thsm/v1 bookmark\0";
 const maxAgain = 100_000;
 /** These fields are stored inside `streams`, where earlier versions ignore unknown names. */
 const slotsField = "seats";
+const partsField = "parts";
 const firstsField = "firsts";
 
 class BookmarkFile {
@@ -92,6 +93,7 @@ export async function readBookmark(
     time,
     recombined,
     knowsSeats,
+    knowsParts: partsField in file.streams,
     streams: byStream(position),
     again: byStream(again),
   };
@@ -111,6 +113,7 @@ export async function writeBookmark(
   const streams = {
     ...mark.streams,
     ...(mark.knowsSeats ? { [slotsField]: {} } : {}),
+    ...(mark.knowsParts === true && { [partsField]: {} }),
     [firstsField]: mark.firsts,
   };
   if (Object.values(again).some((seqs) => seqs.length > maxAgain)) {

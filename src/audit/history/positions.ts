@@ -22,6 +22,8 @@ export interface Mark {
   readonly recombined: boolean;
   /** Whether that audit could read requests in subject slots. If not, it has not verified them. */
   readonly knowsSeats: boolean;
+  /** The audit could read requests for several keys. Release 0.3.0 rejects them, and verifies none of their shares. */
+  readonly knowsParts?: boolean;
   readonly streams: Readonly<Record<KeptStream, Position>>;
   /** The entry at which each digest starts. Absent in a mark of release 0.2.0 or earlier, and then taken as 1. */
   readonly firsts?: Readonly<Record<KeptStream, number>>;
@@ -99,6 +101,10 @@ export class Positions {
   }
 
   /** Whether the previous audit could read requests in subject slots. */
+  get knowsParts(): boolean {
+    return this.#before?.knowsParts === true;
+  }
+
   get knowsSeats(): boolean {
     return this.#before?.knowsSeats === true;
   }

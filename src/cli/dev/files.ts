@@ -3,7 +3,6 @@ import { existsSync } from "node:fs";
 import { appendFile } from "node:fs/promises";
 import { join } from "node:path";
 import { installAgent } from "../../deployment/agent-files.js";
-import { maxParts } from "../../streams/parts.js";
 import { moduleConfig, settingsMode, writeConfigs } from "../../deployment/cluster-files.js";
 import { folder, ofRole, type FolderOf } from "../../deployment/cluster-plan.js";
 import { serversOf, writeNatsContexts } from "../../deployment/nats-files.js";
@@ -109,7 +108,7 @@ export async function installEverywhere({
       await writeNatsContexts(plan, parts, [part]);
       await writeConfigs(plan, [part]);
       if (part.role === "auditor") await appendFile(config, 'archive = "archive"\n');
-      if (part.role === "client") await appendFile(config, `keysPerRequest = ${maxParts}\n`);
+      if (part.role === "node") await appendFile(config, "multiKeyRequests = true\n");
       if (part.role === "client" && plan.keys?.custodians !== undefined)
         await appendFile(config, "automaticBackups = true\n");
     }

@@ -4,7 +4,6 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { followRosters } from "../../client/index.js";
-import { maxParts } from "../../streams/parts.js";
 import { agentFiles, readAgentConfig } from "../../deployment/agent-config.js";
 import { installAgent } from "../../deployment/agent-files.js";
 import { bundleName, formatBundle, serversIn, type Bundle } from "../../deployment/bundle.js";
@@ -128,9 +127,9 @@ async function writeSettings(
   // These two are not in the bundle or the roster, where release 0.3.0 would reject them.
   if (role === "client" && isFresh) await setValue(config, "automaticBackups", true);
   if (role === "node" && isFresh) await setValue(config, "requireConstantTime", true);
-  // An existing cluster may have an auditor of release 0.3.0, which would report such requests as malformed.
-  if (role === "client" && isFresh && file.isNew)
-    await setValue(config, "keysPerRequest", maxParts);
+  // Release 0.3.0 reports such requests as malformed. It neither creates nor can audit a cluster that evicts.
+  if (role === "node" && isFresh && file.nats.whenFull === "evict")
+    await setValue(config, "multiKeyRequests", true);
   if (role === "node" && !("requireConstantTime" in parseToml(await readText(config)))) {
     printMessage(
       `note: new nodes refuse ECDSA without constant-time arithmetic. For the same here, set requireConstantTime = true in ${config}`,

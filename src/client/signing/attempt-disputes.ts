@@ -54,7 +54,7 @@ export function disputeCharge(
     text: isAlone
       ? `node ${node} has refused or disrupted requests for at least a minute while other nodes signed them`
       : `node ${node} repeatedly fails to sign together with ${others.join(", ")}; any of them, or the link between them, may be at fault`,
-    evidence: [message.hash],
+    evidence: [message.whole ?? message.hash],
     messages: [message],
     rid,
     key: keyId,

@@ -8,9 +8,11 @@ import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
 import { assembleMessage, signatureOf, type SignedMessage } from "../../streams/envelope.js";
 import { readShares, verifySender } from "../../streams/open.js";
+import { hasParts } from "../../streams/parts.js";
 import type { StreamReader } from "../../streams/read.js";
 import type { ShareMessage } from "../../streams/shares.js";
 import { answeredSubject, answerSubject, sharesTo, streamNames } from "../../streams/subjects.js";
+import { parseJson } from "../../validation/validate.js";
 
 /** An authentic answer for one key, and the message it came in. */
 export interface Answer {
@@ -20,6 +22,11 @@ export interface Answer {
 }
 
 type Waiter = (answer: Answer) => void;
+
+interface Expected {
+  readonly rid: string;
+  readonly isPart: boolean;
+}
 
 export class Collector {
   readonly #cluster: Cluster;
@@ -31,7 +38,7 @@ export class Collector {
    * Request subject → waiter → request id. The id is needed because a slot's previous request may be answered
    * late.
    */
-  readonly #expected = new Map<string, Map<Waiter, string>>();
+  readonly #expected = new Map<string, Map<Waiter, Expected>>();
   /** Request subject → the nodes that may still send a late answer, and the callback for when all have. */
   readonly #awaitedNodes = new Map<
     string,
@@ -72,9 +79,9 @@ export class Collector {
   }
 
   /** From now on answers to the request with this id go to `waiter`, until `forget`. */
-  expect({ subject }: SignedMessage, rid: string, waiter: Waiter): void {
-    const waiters = this.#expected.get(subject) ?? new Map<Waiter, string>();
-    this.#expected.set(subject, waiters.set(waiter, rid));
+  expect({ subject, whole }: SignedMessage, rid: string, waiter: Waiter): void {
+    const waiters = this.#expected.get(subject) ?? new Map<Waiter, Expected>();
+    this.#expected.set(subject, waiters.set(waiter, { rid, isPart: whole !== undefined }));
   }
 
   forget({ subject }: SignedMessage, waiter: Waiter): void {
@@ -144,7 +151,10 @@ export class Collector {
     if (expected === undefined) return;
     let bodies;
     try {
-      bodies = readShares(message);
+      const plain = parseJson(message.payload);
+      // Earlier releases cannot read parts, so a node could put a wrong share in one and escape the proof.
+      if (![...expected.values()].some(({ isPart }) => isPart === hasParts(plain))) return;
+      bodies = readShares(message, plain);
       verifySender(this.#cluster, message, bodies[0], "node");
     } catch (error) {
       this.#refuse(error, message.subject);
@@ -153,7 +163,7 @@ export class Collector {
     for (const body of bodies) {
       const answer = { body, hash: message.hash, message };
       this.onAnswer(answer);
-      for (const [waiter, rid] of expected) if (body.rid === rid) waiter(answer);
+      for (const [waiter, { rid }] of expected) if (body.rid === rid) waiter(answer);
     }
   }
 

@@ -27,10 +27,9 @@ interface WaitingRun {
 export class Gatherer {
   readonly #record: Pick<SessionRecord, "requestAll">;
   readonly #health: Pick<NodeHealth, "rank" | "haveAll">;
-  readonly #maxKeys: number;
   /** The number of runs in progress, by key. */
   readonly #running = new Map<string, number>();
-  /** By the nodes that they ask. */
+  /** By `groupOf`. */
   readonly #waiting = new Map<string, WaitingRun[]>();
   readonly #rankings = new Map<string, string[]>();
   #meanMs = 0;
@@ -40,11 +39,9 @@ export class Gatherer {
   constructor(
     record: Pick<SessionRecord, "requestAll">,
     health: Pick<NodeHealth, "rank" | "haveAll">,
-    maxKeys: number,
   ) {
     this.#record = record;
     this.#health = health;
-    this.#maxKeys = Math.min(maxKeys, maxParts);
   }
 
   /** Counts a run as in progress. `run` gets this gatherer if its first request should wait for others. */
@@ -78,17 +75,17 @@ export class Gatherer {
 
   /** Resolves when the request is on its way. @throws as `SessionRecord.request` */
   publish(work: Work, fields: RequestFields): Promise<PublishedRequest> {
-    const nodes = `${work.record.dealing.parties.join()} ${String(fields["parties"])}`;
-    const earlier = (this.#waiting.get(nodes) ?? []).map((one) => one.work);
+    const group = groupOf(work, fields);
+    const earlier = (this.#waiting.get(group) ?? []).map((one) => one.work);
     const isRepeated = earlier.some(({ record }) => record.keyId === work.record.keyId);
-    if (isRepeated || !fit([...earlier, work])) this.#send(nodes);
+    if (isRepeated || !fit([...earlier, work])) this.#send(group);
     return new Promise((resolve, reject) => {
-      const runs = [...(this.#waiting.get(nodes) ?? []), { work, fields, resolve, reject }];
-      this.#waiting.set(nodes, runs);
+      const runs = [...(this.#waiting.get(group) ?? []), { work, fields, resolve, reject }];
+      this.#waiting.set(group, runs);
       this.#timer ??= setTimeout(this.#sendAll, Math.min(maxWaitMs, waitFactor * this.#meanMs));
-      if (runs.length >= this.#maxKeys) this.#send(nodes);
+      if (runs.length >= maxParts) this.#send(group);
       // The other lanes of this turn add their runs first.
-      else queueMicrotask(() => this.#sendIfWanted(nodes));
+      else queueMicrotask(() => this.#sendIfWanted(group));
     });
   }
 
@@ -99,20 +96,20 @@ export class Gatherer {
   }
 
   get #wanted(): number {
-    return Math.min(this.#maxKeys, Math.ceil(this.#running.size / requestsInFlight));
+    return Math.min(maxParts, Math.ceil(this.#running.size / requestsInFlight));
   }
 
-  #sendIfWanted(nodes: string): void {
-    if ((this.#waiting.get(nodes)?.length ?? 0) >= this.#wanted) this.#send(nodes);
+  #sendIfWanted(group: string): void {
+    if ((this.#waiting.get(group)?.length ?? 0) >= this.#wanted) this.#send(group);
   }
 
   readonly #sendAll = (): void => {
-    for (const nodes of this.#waiting.keys()) this.#send(nodes);
+    for (const group of this.#waiting.keys()) this.#send(group);
   };
 
-  #send(nodes: string): void {
-    const runs = this.#waiting.get(nodes) ?? [];
-    this.#waiting.delete(nodes);
+  #send(group: string): void {
+    const runs = this.#waiting.get(group) ?? [];
+    this.#waiting.delete(group);
     if (this.#waiting.size === 0) {
       clearTimeout(this.#timer);
       this.#timer = undefined;
@@ -126,6 +123,15 @@ export class Gatherer {
       for (const { reject } of runs) reject(error);
     }
   }
+}
+
+/**
+ * A node answers all parts at once. So they have one scheme, which keeps a stalled round from delaying RSA, and timeouts
+ * within a factor of two, because the longest decides how long a round waits.
+ */
+function groupOf({ record, deadlineMs }: Work, fields: RequestFields): string {
+  const timeout = Math.floor(Math.log2(deadlineMs - Date.now()));
+  return [record.proposal.scheme, timeout, record.dealing.parties, fields["parties"]].join(" ");
 }
 
 function fit(works: readonly Work[]): boolean {

@@ -39,8 +39,6 @@ export interface LanesContext {
   readonly bus: Bus;
   readonly window: number;
   readonly batch: number;
-  /** Default 1. */
-  readonly keysPerRequest?: number;
   /** Called for each request of an application. */
   readonly onSigning?: () => void;
 }
@@ -59,7 +57,7 @@ export class Lanes {
     this.#context = context;
     this.#session = session;
     this.#auditTrail = record;
-    this.#gatherer = new Gatherer(record, context.bus.health, context.keysPerRequest ?? 1);
+    this.#gatherer = new Gatherer(record, context.bus.health);
     // Every run in progress listens to this signal.
     setMaxListeners(0, this.#ending.signal);
   }

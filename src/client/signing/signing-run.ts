@@ -612,7 +612,7 @@ export class SigningRun {
       verdict: "suspect",
       code: "silent",
       text: `node ${node} sends heartbeats, but several requests to it in a row timed out`,
-      evidence: [asked.message.hash],
+      evidence: [asked.message.whole ?? asked.message.hash],
       messages: [asked.message],
       rid: asked.rid,
       key: this.#work.record.keyId,

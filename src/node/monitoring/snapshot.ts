@@ -73,7 +73,7 @@ export interface NodeParts {
   readonly pool: Pick<SigningPool, "waiting" | "signed" | "signing">;
   readonly journal: Pick<Journal, "end">;
   readonly outbox: Pick<NodeOutbox, "published" | "isStuck" | "writing" | "publishing">;
-  readonly handler: Pick<RequestHandler, "answers">;
+  readonly handler: Pick<RequestHandler, "answers" | "takesParts">;
   readonly health: Health;
   readonly ignored: Pick<IgnoredMessages, "total">;
 }
@@ -81,10 +81,11 @@ export interface NodeParts {
 export function snapshotOf(parts: NodeParts): NodeSnapshot {
   const { node, connection, directory, guard, pool, journal, outbox, handler, ignored } = parts;
   const { active } = directory;
+  const withheld = [guard.isWriteOnce && "seats", !handler.takesParts && "multi-key"];
   return {
     node,
     software: softwareVersion,
-    skills: capabilities.filter((one) => one !== "seats" || !guard.isWriteOnce),
+    skills: capabilities.filter((one) => !withheld.includes(one)),
     isConnected: isConnected(connection),
     halted: guard.breach?.message,
     queued: pool.waiting,

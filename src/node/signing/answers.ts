@@ -4,6 +4,7 @@
  */
 import { parseJson } from "../../validation/validate.js";
 import { parseSubject, streamNames } from "../../streams/subjects.js";
+import { hasParts } from "../../streams/parts.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { Journal } from "../storage/journal.js";
 import type { JournalEntry, JournalLocation } from "../../streams/journal-segments.js";
@@ -30,7 +31,7 @@ export function requestName({ client, session, rid }: Named): string {
   return `${client}.${session}.${rid}`;
 }
 
-/** Keyed by `requestName`. */
+/** Keyed by `requestName`, or for a request with parts by its hash. */
 export class Answers {
   /** Whether the journal may lack answers of earlier runs. */
   hasGaps: boolean = false;
@@ -51,7 +52,7 @@ export class Answers {
     for await (const { message, time, place } of entries) {
       const body = parseJson(message.payload);
       if (parseSubject(message.subject).kind !== "share" || !namesRequest(body)) continue;
-      const name = requestName(body);
+      const name = hasParts(body) ? body.request : requestName(body);
       if (this.#answers.has(name)) continue;
       this.set(name, { request: body.request, entry: place, until: Date.parse(time) + lifetimeMs });
     }
@@ -93,7 +94,7 @@ function namesRequest(body: unknown): body is Named & { request: string } {
   return (
     typeof body === "object" &&
     body !== null &&
-    ["request", "client", "session", "rid"].every(
+    ["request", "client", "session", ...(hasParts(body) ? [] : ["rid"])].every(
       (field) => typeof Reflect.get(body, field) === "string",
     )
   );

@@ -45,7 +45,7 @@ export type Content = Pick<
 >;
 
 export class Decision {
-  readonly message: StoredMessage;
+  readonly #message: StoredMessage;
   readonly request: SignRequest;
   readonly key: KeyEntry;
   readonly #options: DecisionOptions;
@@ -60,7 +60,7 @@ export class Decision {
     place?: RoundPlace,
   ) {
     this.#options = options;
-    this.message = message;
+    this.#message = message;
     this.request = body;
     this.key = key;
     this.#place = place;
@@ -91,7 +91,7 @@ export class Decision {
   }
 
   readonly #check = (): void => {
-    const { message, request, key } = this;
+    const [message, { request, key }] = [this.#message, this];
     const { cluster, store, guard, guardChecks, checkpoints, now } = this.#options;
     const { maxRequestLifetimeMs, clockToleranceMs } = this.#options;
     const storedAt = Date.parse(message.time);
@@ -107,7 +107,7 @@ export class Decision {
   };
 
   async #shares(isNew: boolean): Promise<Content> {
-    const { message, request, key } = this;
+    const [message, { request, key }] = [this.#message, this];
     const { rates, guard } = this.#options;
     await guard.settled();
     this.#check();
@@ -160,7 +160,12 @@ export class Decision {
     const asked = parties.toSorted((one, other) => one - other);
     const nodes = new Map(asked.map((party) => [party, dealt[party - 1] ?? ""]));
     const enough = anyQuorum ? threshold : nodes.size;
-    const call = { request: this.message.hash, nodes, enough, leftMs: Date.parse(expires) - now() };
+    const call = {
+      request: this.#message.hash,
+      nodes,
+      enough,
+      leftMs: Date.parse(expires) - now(),
+    };
     return await signWithRound({ pool, rounds: place ?? rounds }, job, call);
   }
 

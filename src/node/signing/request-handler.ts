@@ -8,7 +8,7 @@ import type { Delivery } from "../../streams/consume.js";
 import type { StoredMessage } from "../../streams/envelope.js";
 import { formatVersion } from "../../streams/fields.js";
 import { readRequests, verifySender } from "../../streams/open.js";
-import { joinParts, mapParts, splitParts, type NonEmpty } from "../../streams/parts.js";
+import { hasParts, joinParts, mapParts, splitParts, type NonEmpty } from "../../streams/parts.js";
 import type { SignRequest } from "../../streams/requests.js";
 import type { ShareMessage } from "../../streams/shares.js";
 import { answerSubject, streamNames } from "../../streams/subjects.js";
@@ -47,6 +47,8 @@ export interface RequestHandlerOptions extends DecisionOptions {
   readonly requestsBefore: number;
   /** Reads THSM_KEY to its end. */
   readonly catchUp: () => Promise<void>;
+  /** Off while an auditor may be unable to read a request with parts, because a client could sign unseen with one. */
+  readonly takesParts: boolean;
 }
 
 /** A request's parts. An ordinary request has one. */
@@ -63,6 +65,10 @@ export class RequestHandler {
 
   constructor(options: RequestHandlerOptions) {
     this.#options = options;
+  }
+
+  get takesParts(): boolean {
+    return this.#options.takesParts;
   }
 
   /** Starts to handle a request. Requests are handled concurrently. */
@@ -91,6 +97,11 @@ export class RequestHandler {
     let parts: Parts;
     try {
       const plain = parseJson(message.payload);
+      if (hasParts(plain) && !this.takesParts)
+        throw new HsmError(
+          "ERR_INVALID_MESSAGE",
+          "the request has parts, but multiKeyRequests is off",
+        );
       if (splitParts("request", plain).every(this.#isForOtherParties)) {
         delivery.ack();
         return;
@@ -101,51 +112,54 @@ export class RequestHandler {
       delivery.ack();
       return;
     }
-    for (const part of parts) {
-      const before = answers.get(requestName(part.body));
-      if (before !== undefined) return await this.#repeat(before, part.message, delivery);
+    const [first] = parts;
+    const name = first.message.whole ?? requestName(first.body);
+    const before = answers.get(name);
+    if (before !== undefined) {
+      await this.#repeat(before, delivery);
+      return;
     }
-    const owner = this.#ownerOf(parts[0].body);
+    const owner = this.#ownerOf(first.body);
     const isWithinQuota = this.#open.take(owner, 1);
     // A request over its token's quota is not redelivered after a crash. Its client then asks another node.
     if (!isWithinQuota) delivery.ack();
     try {
-      await this.#answerOnce(delivery, parts);
+      await this.#answerOnce(delivery, name, parts);
     } finally {
       if (isWithinQuota) this.#open.give(owner, 1);
     }
     if (isWithinQuota) delivery.ack();
   }
 
-  async #answerOnce(delivery: Delivery, parts: Parts): Promise<void> {
+  async #answerOnce(delivery: Delivery, name: string, parts: Parts): Promise<void> {
     const { answers } = this.#options;
     const answer = this.#answer(delivery, parts);
     const pendingEntry = answer.then((one) => one?.entry);
     // Avoids an unhandled rejection. The failure is thrown below, and to any redelivery that awaits the entry.
     pendingEntry.catch(() => undefined);
     const { until, expiresTooFarAhead } = this.#retentionOf(parts[0].body);
-    const remember = (entry: RememberedAnswer["entry"] | undefined): void => {
-      for (const { message, body } of parts) {
-        const [name, request] = [requestName(body), message.hash];
-        if (entry === undefined) answers.delete(name);
-        else if (expiresTooFarAhead) answers.setFar(name, { request, until, entry });
-        else answers.set(name, { request, until, entry });
-      }
+    const remember = (what: RememberedAnswer["entry"]): void => {
+      const one = { request: delivery.message.hash, until, entry: what };
+      if (expiresTooFarAhead) answers.setFar(name, one);
+      else answers.set(name, one);
     };
     remember(pendingEntry);
     try {
       const given = await answer;
       await given?.stored;
-      remember(given?.entry.place);
+      if (given === undefined) answers.delete(name);
+      else remember(given.entry.place);
     } catch (error) {
-      remember(undefined);
+      answers.delete(name);
       throw error;
     }
   }
 
-  /** The owner for quotas, which is the key's token. */
+  /** The owner for quotas, which is the key's token. A client cannot use up the quota of a token that it may not use. */
   #ownerOf({ key, client }: SignRequest): string {
-    return this.#options.directory.find(key)?.record.proposal.token ?? `client ${client}`;
+    const { directory, cluster } = this.#options;
+    const token = directory.find(key)?.record.proposal.token;
+    return token !== undefined && cluster.mayUse(client, token) ? token : `client ${client}`;
   }
 
   readonly #isSigned = (message: StoredMessage): boolean =>
@@ -165,12 +179,9 @@ export class RequestHandler {
   };
 
   /** A redelivered request gets the same bytes again, never a second answer. */
-  async #repeat(
-    given: RememberedAnswer,
-    message: StoredMessage,
-    delivery: Delivery,
-  ): Promise<void> {
+  async #repeat(given: RememberedAnswer, delivery: Delivery): Promise<void> {
     const { ignored, outbox } = this.#options;
+    const { message } = delivery;
     if (given.request !== message.hash) {
       ignored.count(
         "ERR_CONFLICT",
@@ -234,8 +245,14 @@ export class RequestHandler {
     for (const { key } of decisions) key.noteRequest();
     await Promise.all(decisions.map((decision) => decision.compute(isNew)));
     await guard.settled();
-    const bodies = mapParts([one, ...others], (decision) => this.#bodyOf(decision));
-    const [{ time }] = bodies;
+    const time = new Date(this.#options.now()).toISOString();
+    const bodies = mapParts([one, ...others], (decision) => ({
+      ...this.#bodyOf(decision),
+      ...(round && { part: parts.findIndex(({ body }) => body === decision.request) }),
+      request: message.hash,
+      reqSeq: message.seq,
+      time,
+    }));
     const body = round === undefined ? bodies[0] : { ...joinParts("answer", bodies), time };
     return await outbox.append(streamNames.shares, answerSubject(message.subject, node), body);
   }
@@ -258,9 +275,8 @@ export class RequestHandler {
     return request.parties.includes(key.party) ? key : undefined;
   }
 
-  #bodyOf(decision: Decision): Omit<ShareMessage, "n" | "prev"> {
+  #bodyOf(decision: Decision): Omit<ShareMessage, "request" | "reqSeq" | "time" | "n" | "prev"> {
     const { client, session, rid, key, epoch } = decision.request;
-    const time = new Date(this.#options.now()).toISOString();
     const content = decision.conclude();
     this.answers.add(content.code ?? content.kind);
     return {
@@ -273,9 +289,6 @@ export class RequestHandler {
       key,
       epoch,
       ...content,
-      request: decision.message.hash,
-      reqSeq: decision.message.seq,
-      time,
     };
   }
 

@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { expect } from "chai";
+import type { Mark } from "../../../src/audit/history/positions.js";
 import { summariseJournal } from "../../../src/audit/questions/journals.js";
 import type { HsmClient, KeyInfo, SigningSession } from "../../../src/client/index.js";
 import { Collector, type Answer } from "../../../src/client/signing/collector.js";
@@ -73,9 +74,9 @@ describe("requests for several keys", function () {
     cluster = await TestCluster.start({ parties: 3, threshold: 3, daemon: false });
     client = await cluster.client();
     keys = [];
-    for (const algorithm of ["p256", "p256", "p256", "ed25519", "p256", "p256"] as const)
-      keys.push(await generate(algorithm));
-    keys.push(await generate("rsa", { modulusBits: 1024 }));
+    const algorithms = ["p256", "p256", "p256", "ed25519", "ed25519", "p256"] as const;
+    for (const algorithm of algorithms) keys.push(await generate(algorithm));
+    for (const modulusBits of [1024, 1024]) keys.push(await generate("rsa", { modulusBits }));
     session = await client.openSession("dns", "many keys");
   });
   after(async () => {
@@ -83,18 +84,21 @@ describe("requests for several keys", function () {
     await cluster.close();
   });
 
-  step("have parts of every scheme, and one answer from each node", async () => {
+  step("exist for every scheme, and have one answer from each node", async () => {
     await until("the client knows that all nodes take parts", async () => {
       expect(await signAll()).to.deep.equal(allSigned());
-      return (await withParts("THSM_REQ")).length > 0;
+      const requests = (await withParts("THSM_REQ")).map((one) => readRequests(one));
+      return new Set(requests.map(([{ body }]) => body.scheme)).size === 3;
     });
-    const [request] = await withParts("THSM_REQ");
-    const parts = readRequests(request!);
-    expect(new Set(parts.map(({ body }) => body.algorithm)).size).to.equal(3);
-    await until("three answers", async () => (await withParts("THSM_SHARE")).length === 3);
+    const requests = await withParts("THSM_REQ");
+    await until(
+      "all answers",
+      async () => (await withParts("THSM_SHARE")).length === 3 * requests.length,
+    );
     for (const answer of await withParts("THSM_SHARE")) {
+      const request = requests.find(({ hash }) => hash === bodyOf(answer)["request"]);
       expect(readShares(answer).map((one) => one.request)).to.deep.equal(
-        parts.map(({ message }) => message.hash),
+        readRequests(request!).map(({ message }) => message.hash),
       );
     }
   });
@@ -106,7 +110,7 @@ describe("requests for several keys", function () {
     await until("an answer has shares beside the refusal", async () => {
       expect(await signAll([...keys, limited])).to.deep.equal([...allSigned(), "ERR_RATE_LIMITED"]);
       return (await withParts("THSM_SHARE"))
-        .map(readShares)
+        .map((one) => readShares(one))
         .some(
           (parts) =>
             parts.every(({ key, kind }) => (kind === "refusal") === (key === limited.keyId)) &&
@@ -177,6 +181,16 @@ describe("requests for several keys", function () {
     expect(orphans.map(({ rid }) => rid)).to.have.members(
       readRequests(request!).map(({ body }) => body.rid),
     );
+  });
+
+  step("are verified again after the bookmark of a release that could not read them", async () => {
+    let bookmark: Mark | undefined;
+    await auditOf(cluster, { onMark: (mark) => (bookmark = mark) });
+    const [known, unknown] = [
+      await auditOf(cluster, { bookmark: bookmark! }),
+      await auditOf(cluster, { bookmark: { ...bookmark!, knowsParts: false } }),
+    ];
+    expect(unknown.summary.verifiedBefore).to.be.below(known.summary.verifiedBefore);
   });
 
   step("prove a wrong share in one part, and sign with the other keys", async () => {
