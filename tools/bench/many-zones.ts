@@ -26,10 +26,12 @@ export class ManyZones {
   readonly #cluster: TestCluster;
   readonly #token: Token;
   readonly #dir: string;
+  readonly #workers: number | undefined;
   #child: ChildProcess | undefined;
 
-  /** The cluster holds the folder `name`, and ends knotd at the latest. */
-  constructor(cluster: TestCluster, name: string, token: Token, count: number) {
+  /** The cluster holds the folder `name`, and ends knotd at the latest. By default, Knot has a worker for each core. */
+  constructor(cluster: TestCluster, name: string, token: Token, count: number, workers?: number) {
+    this.#workers = workers;
     this.#cluster = cluster;
     this.#token = token;
     this.#dir = cluster.path(name);
@@ -160,7 +162,7 @@ export class ManyZones {
     const dir = this.#dir;
     return `server:
     rundir: "${dir}"
-log:
+${this.#workers === undefined ? "" : `    background-workers: ${this.#workers}\n`}log:
   - target: "${dir}/knotd.log"
     any: info
 database:

@@ -26,7 +26,7 @@ const parts = ["softhsm", "rollover"];
 const usage = `npm run bench -- zones [--zones 500] [--only ${parts.join()}]
 
   --zones N    each has a KSK and a ZSK of its own
-  --only LIST  what follows the signing: the comparison with SoftHSM2, and the rollover with the replacement of a node
+  --only LIST  what follows the signing: the rollover with the replacement of a node, and the comparison with SoftHSM2
 
 It runs the knotd in PATH. On Debian 12, it first builds Debian 13's.
 ${softHsmHelp}`;
@@ -36,6 +36,8 @@ const longestMs = 24 * 3_600_000;
 const keyBytesPerZone = 250_000;
 /** Two signings and the steps of a rollover, with room to spare. */
 const signaturesPerZone = 100;
+/** Concurrent generations fail at random in SoftHSM2 (its issue 573), and a second worker does not make it sign faster. */
+const softHsmWorkers = 1;
 const [lost, successor, approvers] = ["n2", "n6", ["n1", "n3", "n5"]];
 
 interface Step {
@@ -62,11 +64,8 @@ async function measure(zones: number, only: readonly string[]): Promise<void> {
   try {
     const knot = new ManyZones(cluster, "knot", cluster, zones);
     const [created, signed] = await createAndSign(knot, cluster);
-    const others = only.includes("softhsm") ? await measureSoftHsm(cluster, zones) : [];
     console.log(`Knot ${await Knot.version()}, 3 of 5 nodes\n`);
-    print([created, signed, ...others.flat()]);
-    const [few, many] = others.map(([, again]) => again);
-    if (few !== undefined && many !== undefined) console.log(`${verdict(signed, few, many)}\n`);
+    print([created, signed]);
     if (only.includes("rollover")) {
       const name = "Roll the ZSK, and replace a node";
       print([await timed(name, knot, cluster, () => rollAndReplace(knot, cluster))]);
@@ -77,7 +76,13 @@ async function measure(zones: number, only: readonly string[]): Promise<void> {
     note("auditing");
     const text = await thsm(cluster, "audit", "verify");
     if (!/^0 findings/m.test(text)) throw new Error(text);
-    console.log("No call failed, every zone is valid, and the audit is clean.");
+    console.log("No call failed, every zone is valid, and the audit is clean.\n");
+    if (!only.includes("softhsm")) return;
+    await cluster.down();
+    const others = await measureSoftHsm(cluster, zones);
+    print(others.flat());
+    const [few, many] = others.map(([, again]) => again);
+    if (few !== undefined && many !== undefined) console.log(verdict(signed, few, many));
   } finally {
     await cluster.close();
   }
@@ -99,7 +104,7 @@ async function measureSoftHsm(cluster: TestCluster, zones: number): Promise<[Ste
   const steps: [Step, Step][] = [];
   for (const count of [Math.ceil(zones / 4), zones]) {
     const token = await createSoftHsm(cluster.path(`softhsm-${count}`));
-    const knot = new ManyZones(cluster, `knot-${count}`, token, count);
+    const knot = new ManyZones(cluster, `knot-${count}`, token, count, softHsmWorkers);
     steps.push(await createAndSign(knot));
     await knot.stop();
   }
