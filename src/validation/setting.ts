@@ -36,10 +36,10 @@ export function settingsOf(type: new () => object): readonly SettingText[] {
     const first = (check: string): unknown => own.find((one) => one.name === check)?.constraints[0];
     const { sentence, byDefault } = descriptionOf(type.prototype, name);
     const choices = first("isIn");
-    const minimum = first("min");
+    const [minimum, maximum = "any number"] = [first("min"), first("max")];
     const range = Array.isArray(choices)
       ? choices.join(", ")
-      : `${String(minimum)} to ${String(first("max"))}`;
+      : `${String(minimum)} to ${String(maximum)}`;
     const isOptional = own.some(({ type: kind }) => kind === "conditionalValidation");
     const isGiven = value !== undefined && value !== "" && name !== "version";
     return {

@@ -207,8 +207,13 @@ describe("an audit of a request that is stored again", () => {
 });
 
 describe("an audit of two requests under one id", () => {
-  for (const heldInputs of [0, 4000]) {
-    it(`tells of the client, and not of nodes that answer one each: ${heldInputs} inputs held`, async () => {
+  for (const [heldInputs, delayMs] of [
+    [0, 0],
+    [4000, 0],
+    [0, 1000],
+    [4000, 1000],
+  ] as const) {
+    it(`tells of the client, and not of nodes that answer one each: ${heldInputs} inputs held, request dated ${delayMs} ms later`, async () => {
       const history = honestHistory();
       const session = history.openSession();
       const one = history.signed(session);
@@ -216,6 +221,9 @@ describe("an audit of two requests under one id", () => {
       session.requests--;
       const other = history.request(session, { rid, seq: 2, parties: [2, 3] });
       for (const party of [2, 3]) history.answer(party, other);
+      // The clocks of the streams' leaders differ, so the audit may read the answers first.
+      const stored = history.streams.THSM_REQ.at(-1)!;
+      Object.assign(stored, { time: new Date(Date.parse(stored.time) + delayMs).toISOString() });
       const { codes, summary } = await audited(history, { heldInputs });
       expect(codes).to.deep.equal(["AUDIT_REQUEST_DUPLICATE"]);
       const before = await audited(honestHistory());

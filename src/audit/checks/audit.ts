@@ -168,13 +168,15 @@ export class Audit {
             message,
             stream !== "THSM_KEY" && entry.seq > this.#trimming.archived(stream),
           ) === "repeat";
-    if (isRepeat) {
-      this.#repeats++;
-      return;
+    if (isRepeat) this.#repeats++;
+    else {
+      const terms = requests.map(
+        ({ body }) => this.#keys.get(body.key, body.epoch)?.record.proposal,
+      );
+      if (first.kind === "request") this.#sessions.request(first, defined(terms));
+      for (const part of parts) this.#take(stream, part);
     }
-    const terms = requests.map(({ body }) => this.#keys.get(body.key, body.epoch)?.record.proposal);
-    if (first.kind === "request") this.#sessions.request(first, defined(terms));
-    for (const part of parts) this.#take(stream, part);
+    if (first.kind === "request") this.#signings.reached(message.seq);
   }
 
   #take(stream: KeptStream, admitted: Admitted): void {

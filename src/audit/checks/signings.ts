@@ -74,9 +74,13 @@ export class Signings {
         seq,
         parts.map(({ message }) => markOf(message.hash)),
       );
+    return isCopy;
+  }
+
+  /** Call this after the requests of an entry were taken. It takes the answers that have waited for that entry. */
+  reached(seq: number): void {
     for (const one of this.#waiting.take(positionName(seq)))
       if (one.kind === "share") this.share(one);
-    return isCopy;
   }
 
   #isKnown({ message: { hash }, body }: Read<SignRequest>): boolean {
@@ -120,8 +124,11 @@ export class Signings {
     const attempt = this.#attemptOf(body, body.request);
     const isExpired = body.kind === "refusal" && body.code === "ERR_EXPIRED";
     const isKnown = attempt !== undefined || this.#settled.has(body);
-    const isOther = attempt !== undefined && attempt.hash !== body.request;
-    if (isOther && body.reqSeq > this.#readTo) {
+    const isOther = (): boolean =>
+      attempt === undefined
+        ? !this.#settled.isOf(body, body.request)
+        : attempt.hash !== body.request;
+    if (isKnown && body.reqSeq > this.#readTo && isOther()) {
       this.#wait(positionName(body.reqSeq), { kind: "share", ...read });
       return;
     }

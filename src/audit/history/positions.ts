@@ -100,11 +100,11 @@ export class Positions {
     );
   }
 
-  /** Whether the previous audit could read requests in subject slots. */
   get knowsParts(): boolean {
     return this.#before?.knowsParts === true;
   }
 
+  /** Whether the previous audit could read requests in subject slots. */
   get knowsSeats(): boolean {
     return this.#before?.knowsSeats === true;
   }

@@ -100,7 +100,8 @@ async function writeSettings(
   const { state = layouts[role].state } = options;
   const config = join(dir, `${role}.toml`);
   const threshold = local.keys === undefined ? settings.threshold : undefined;
-  if (!existsSync(config)) {
+  const isMissing = !existsSync(config);
+  if (isMissing) {
     const plan: ClusterPlan = {
       ...productionPaths,
       dir,
@@ -128,7 +129,7 @@ async function writeSettings(
   if (role === "client" && isFresh) await setValue(config, "automaticBackups", true);
   if (role === "node" && isFresh) await setValue(config, "requireConstantTime", true);
   // Release 0.3.0 reports such requests as malformed. It neither creates nor can audit a cluster that evicts.
-  if (role === "node" && isFresh && file.nats.whenFull === "evict")
+  if (role === "node" && (isFresh || isMissing) && file.nats.whenFull === "evict")
     await setValue(config, "multiKeyRequests", true);
   if (role === "node" && !("requireConstantTime" in parseToml(await readText(config)))) {
     printMessage(

@@ -152,8 +152,8 @@ export class Collector {
     let bodies;
     try {
       const plain = parseJson(message.payload);
-      // Earlier releases cannot read parts, so a node could put a wrong share in one and escape the proof.
-      if (![...expected.values()].some(({ isPart }) => isPart === hasParts(plain))) return;
+      // Earlier releases cannot read parts, so they would reject a report about this message.
+      if (hasParts(plain) && ![...expected.values()].some(({ isPart }) => isPart)) return;
       bodies = readShares(message, plain);
       verifySender(this.#cluster, message, bodies[0], "node");
     } catch (error) {

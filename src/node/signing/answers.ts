@@ -26,7 +26,7 @@ type Named = Pick<SignRequest, "client" | "session" | "rid">;
 /** Limits the remembered refusals of requests that expire too far ahead, because any client can send many. */
 const maxFar = 10_000;
 
-/** Request ids are scoped to a client's session. If a client reuses one, only the first request is answered. */
+/** Request ids are scoped to a client's session. If a client reuses one in ordinary requests, only the first is answered. */
 export function requestName({ client, session, rid }: Named): string {
   return `${client}.${session}.${rid}`;
 }
