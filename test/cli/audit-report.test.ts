@@ -104,12 +104,45 @@ describe("thsm audit report", () => {
     const approvedBy = history.nodes.slice(0, 2);
     const [redeal] = report.operations;
     expect(redeal).to.deep.include({ kind: "redeal", client: "knot", seq: first + 1, approvedBy });
-    expect(renderPage(report)).to.include("<strong>redeal</strong>").and.not.include("<script");
+    expect(renderPage(report))
+      .to.include('<strong class="keep">redeal</strong>')
+      .and.not.include("<script");
 
     const other = new HistoryBuilder();
     other.makeKey(other.openSession());
     other.clientKeyEvent("destroyed", {});
-    expect(await pageOf(other)).to.include("<strong>destruction</strong>");
+    expect(await pageOf(other)).to.include('<strong class="keep">destruction</strong>');
+  }).timeout(60_000);
+
+  it("puts restores, exposures and destructions first, however many rollovers there were", async () => {
+    expect(clean).not.to.include("Restores, exposures");
+    const history = new HistoryBuilder();
+    const session = history.openSession();
+    history.makeKey(session);
+    history.redeal(session, 2);
+    const report = await collectReport(memoryHistory(history.streams), history.cluster);
+    const redeal = report.operations[0]!;
+    const { hadDealer: _, ...reshare } = redeal;
+    const operations = [
+      { ...reshare, kind: "restore" } as const,
+      redeal,
+      reshare,
+      ...Array.from({ length: 50 }, () => ({ ...reshare, kind: "destruction" }) as const),
+    ];
+    const [top = ""] = renderPage({ ...report, operations }).split('<dl class="tiles"');
+    expect(top).to.include("1 restore, 1 other exposure, 50 destructions.");
+    expect(top.match(/(?<=<strong class="keep">)\w+/g)?.join(" ")).to.equal(
+      "restore redeal destruction destruction destruction",
+    );
+  }).timeout(60_000);
+
+  it("claims no entries from after it was made", async () => {
+    const history = new HistoryBuilder();
+    history.makeKey(history.openSession());
+    const report = await collectReport(memoryHistory(history.streams), history.cluster);
+    const madeAt = new Date("2026-03-01T12:20:00Z");
+    expect(renderPage({ ...report, madeAt })).to.include("to 2026-03-01 12:20.");
+    expect(renderPage(report)).to.include("to 2026-03-01 13:00.");
   }).timeout(60_000);
 
   it("shows a culprit whose proof comes after the last listed finding", async () => {

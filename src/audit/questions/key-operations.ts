@@ -32,11 +32,15 @@ export interface KeyOperation {
   readonly seq: number;
   /** The nodes that approved a redeal, or the custodians who approved a restore. */
   readonly approvedBy: readonly string[];
+  /** Set for a redeal in which nodes gave their shares to the client. */
+  readonly hadDealer?: true;
   readonly text: string;
 }
 
 type Origin = Pick<KeyOperation, "client" | "time" | "seq">;
-type Described = Pick<KeyOperation, "kind" | "text"> & { readonly approvedBy?: readonly string[] };
+type Described = Pick<KeyOperation, "kind" | "hadDealer" | "text"> & {
+  readonly approvedBy?: readonly string[];
+};
 
 const origins: ReadonlySet<KeyEvent["type"]> = new Set<KeyEvent["type"]>([
   "proposed",
@@ -170,6 +174,7 @@ function describeRedeal(record: KeyRecord, redeal: RedealRecord): Described {
   return {
     kind: backup === undefined ? "redeal" : "restore",
     approvedBy: backup === undefined ? [...approved] : names,
+    ...(backup === undefined && sources.length > 0 && { hadDealer: true }),
     text: sentences.join(" "),
   };
 }

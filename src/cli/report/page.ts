@@ -12,16 +12,17 @@ import { counted, minute } from "./format.js";
 import { untrusted, Html, markup } from "./markup.js";
 import { findingsSection, verdict } from "./findings.js";
 import { keysSection, latencySection, nodesSection, tiles, usersSection } from "./activity.js";
-import { operationsSection } from "./operations.js";
+import { gravestSection, operationsSection } from "./operations.js";
 import { streamsSection, failuresSection, verifiedSection } from "./record.js";
 import type { Report } from "./report.js";
 import { style } from "./style.js";
 
-/** The period from the first hour with an entry to the end of the last one. */
-function period({ statistics }: Report): string {
+/** The period from the first hour with an entry to the end of the last one, unless that hour has not ended yet. */
+function period({ statistics, madeAt }: Report): string {
   const hours = statistics.hours.values().map(({ startMs }) => startMs);
   if (hours.length === 0) return "";
-  const [from, to] = [Math.min(...hours), Math.max(...hours) + hourMs];
+  const [from, last] = [Math.min(...hours), Math.max(...hours)];
+  const to = Math.max(last, Math.min(last + hourMs, madeAt.getTime()));
   return `, which has entries from ${minute(from)} to ${minute(to)}`;
 }
 
@@ -50,6 +51,7 @@ export function renderPage(report: Report): string {
 </header>
 <main>
 ${verdict(report)}
+${gravestSection(report)}
 ${tiles(report)}
 ${findingsSection(report)}
 ${operationsSection(report)}
