@@ -1,6 +1,7 @@
 /** @module The one resharing that needs no approval of its own: a key follows the replacements of nodes in the roster. */
 import type { Cluster } from "../identity/cluster.js";
 import type { Roster } from "../identity/roster.js";
+import { neverHolders } from "./dealing.js";
 import type { KeyRecord, RedealRequest } from "./key-record.js";
 import { guardInForce } from "./guard-record.js";
 import { repairedHolders } from "./redeal.js";
@@ -12,7 +13,10 @@ export interface Succession {
   readonly rosters: readonly Roster[];
 }
 
-/** Undefined if no party was replaced, or if a party is retired without a successor. */
+/**
+ * Undefined if no party was replaced, or if a party is retired without a successor. A key also counts if it was generated
+ * without the newest successor, which must read all of THSM_KEY before it first serves.
+ */
 export function successionOf(cluster: Cluster, { dealing }: KeyRecord): Succession | undefined {
   const rosters: Roster[] = [];
   const successorOf = (node: string): string => {
@@ -23,6 +27,10 @@ export function successionOf(cluster: Cluster, { dealing }: KeyRecord): Successi
     return successorOf(next);
   };
   const nodes = dealing.parties.map(successorOf);
+  const successorIn = ({ change }: Roster): string | undefined =>
+    cluster.find("node", change?.replaces ?? "")?.replacedBy;
+  const newest = rosters.length === 0 ? cluster.rosters.findLast(successorIn) : undefined;
+  if (newest && neverHolders(dealing).includes(successorIn(newest) ?? "")) rosters.push(newest);
   const isServing = nodes.every((node) => cluster.find("node", node)?.retired === false);
   return rosters.length > 0 && isServing && new Set(nodes).size === nodes.length
     ? { nodes, rosters }

@@ -298,6 +298,38 @@ describe("the approval of a replacement", () => {
     history.change({ retire: ["n5"] });
     expect(successionOf(cluster, record)).to.equal(undefined);
   });
+
+  it("covers the share of a key that was generated without the newest successor, and no other", () => {
+    const history = new History().generate();
+    const { cluster, record } = history;
+    const parties = nodes.with(1, "n6");
+    const without = (...numbers: number[]): KeyRecord => {
+      const holders = [1, 2, 3, 4, 5].filter((party) => !numbers.includes(party));
+      return { ...record, dealing: { ...record.dealing, parties, holders, everHolders: holders } };
+    };
+    history.change(adding("node", "n6", { replaces: "n2" }));
+    const { roster } = cluster;
+    history.change(clients("alice", "bob"));
+    expect(successionOf(cluster, without(2))).to.deep.equal({ nodes: parties, rosters: [roster] });
+    for (const key of [without(), without(3)])
+      expect(successionOf(cluster, key)).to.equal(undefined);
+
+    const request = { type: "reshare-proposed", proposal: record.hash, threshold: 3, parties };
+    const covers = (key: KeyRecord, absent: string[], approved = [roster!.hash]): boolean =>
+      isApprovedReplacement(
+        cluster,
+        key,
+        { ...request, absent } as RedealRequest,
+        new Set(approved),
+      );
+    expect(covers(without(2), ["n6"])).to.equal(true);
+    expect(covers(without(2), ["n6"], [])).to.equal(false);
+    expect(covers(without(2), ["n6", "n1"])).to.equal(false);
+    // The successor had a share and lost it, so this is a repair.
+    const lost = without(2);
+    const repaired = { ...lost, dealing: { ...lost.dealing, everHolders: [1, 2, 3, 4, 5] } };
+    expect(covers(repaired, ["n6"])).to.equal(false);
+  });
 });
 
 describe("a node's review of a proposal", () => {

@@ -160,7 +160,9 @@ async function requireMoved(cluster: TestCluster, count: number): Promise<void> 
       if (keys.length === count && lacking === 0) return;
       const text = `the token has ${keys.length} keys for ${count}, and ${lacking} lack a share`;
       if (text !== before) [before, changedMs] = [text, performance.now()];
-      if (performance.now() - changedMs > 300_000) throw new Error(text);
+      const lacks = new Set(keys.flatMap((key) => key.lacking));
+      if (performance.now() - changedMs > 300_000)
+        throw new Error(`${text} on ${[...lacks].join(", ")}`);
     }
   } finally {
     await client.close();

@@ -219,3 +219,35 @@ needs(slow).describe("the replacement of a node that holds many keys", function 
     expect(code, text).to.equal(0);
   });
 });
+
+needs(slow).describe("a key that was generated while a node's successor did not run", function () {
+  this.timeout(600_000);
+  let cluster: TestCluster;
+  before(async () => void (cluster = await TestCluster.start()));
+  after(() => cluster.close());
+
+  it("gets the successor's share without another approval", async () => {
+    await cluster.pkcs11Tool("--list-objects");
+    await destroyNode(cluster, "n2");
+    const out = join(cluster.dir, "nodes", "n6");
+    const { publicPart } = await createIdentity({ role: "node", name: "n6", out });
+    const change = ["--dir", cluster.dir, "--wait=0", "--replace=n2", "--lost", publicPart];
+    await cluster.thsmJson("cluster", "change", ...change);
+    await admit(cluster, "n6", ["n1", "n3", "n5"]);
+    await cluster.kill("n6");
+    const client = await cluster.client();
+    try {
+      const key = await client.generateKey({ token: "dns", label: "zsk", algorithm: "p256" });
+      expect(key.lacking).to.deep.equal(["n6"]);
+      await cluster.startNode("n6");
+      await until(
+        "n6 has a share",
+        async () => (await client.keys("dns"))[0]?.lacking.length === 0,
+      );
+    } finally {
+      await client.close();
+    }
+    const { code, text } = await cluster.thsm("audit", "verify");
+    expect(code, text).to.equal(0);
+  });
+});
