@@ -1,9 +1,10 @@
 /** @module The one resharing that needs no approval of its own: a key follows the replacements of nodes in the roster. */
 import type { Cluster } from "../identity/cluster.js";
 import type { Roster } from "../identity/roster.js";
+import { dayMs } from "../util/durations.js";
 import { neverHolders } from "./dealing.js";
 import type { KeyRecord, RedealRequest } from "./key-record.js";
-import { guardInForce } from "./guard-record.js";
+import { guardInForce, needsGuard } from "./guard-record.js";
 import { repairedHolders } from "./redeal.js";
 import { isAtRiskInResharing, usesResharing } from "./resharing.js";
 
@@ -14,10 +15,37 @@ export interface Succession {
 }
 
 /**
- * Undefined if no party was replaced, or if a party is retired without a successor. A key also counts if it was generated
- * without the newest successor, which must read all of THSM_KEY before it first serves.
+ * A successor must read all of THSM_KEY before it serves, so keys that are generated meanwhile lack its share. For a day,
+ * the replacement covers those keys too. The day counts only in a process that saw the roster take effect, so that no
+ * clock, file or replay can extend it.
  */
-export function successionOf(cluster: Cluster, { dealing }: KeyRecord): Succession | undefined {
+export class RecentReplacement {
+  readonly close: () => void;
+  #newest: { readonly roster: Roster; readonly untilMs: number } | undefined;
+
+  constructor(cluster: Pick<Cluster, "onRoster">) {
+    this.close = cluster.onRoster((roster) => {
+      if (roster.change?.replaces !== undefined)
+        this.#newest = { roster, untilMs: performance.now() + dayMs };
+    });
+  }
+
+  get roster(): Roster | undefined {
+    const { roster, untilMs = 0 } = this.#newest ?? {};
+    return performance.now() < untilMs ? roster : undefined;
+  }
+}
+
+/**
+ * Undefined if no party was replaced, or if a party is retired without a successor. With `recent`, a key without a guard
+ * also counts if that roster's successor is a party that never had a share.
+ */
+export function successionOf(
+  cluster: Cluster,
+  record: KeyRecord,
+  recent?: Roster,
+): Succession | undefined {
+  const { dealing } = record;
   const rosters: Roster[] = [];
   const successorOf = (node: string): string => {
     const next = cluster.find("node", node)?.replacedBy;
@@ -27,10 +55,10 @@ export function successionOf(cluster: Cluster, { dealing }: KeyRecord): Successi
     return successorOf(next);
   };
   const nodes = dealing.parties.map(successorOf);
-  const successorIn = ({ change }: Roster): string | undefined =>
-    cluster.find("node", change?.replaces ?? "")?.replacedBy;
-  const newest = rosters.length === 0 ? cluster.rosters.findLast(successorIn) : undefined;
-  if (newest && neverHolders(dealing).includes(successorIn(newest) ?? "")) rosters.push(newest);
+  if (recent !== undefined && rosters.length === 0 && !needsGuard(record)) {
+    const { replacedBy = "" } = cluster.find("node", recent.change?.replaces ?? "") ?? {};
+    if (neverHolders(dealing).includes(replacedBy)) rosters.push(recent);
+  }
   const isServing = nodes.every((node) => cluster.find("node", node)?.retired === false);
   return rosters.length > 0 && isServing && new Set(nodes).size === nodes.length
     ? { nodes, rosters }
@@ -43,9 +71,10 @@ export function isApprovedReplacement(
   record: KeyRecord,
   request: RedealRequest,
   approved: ReadonlySet<string>,
+  recent?: Roster,
 ): boolean {
   if (request.type !== "reshare-proposed") return false;
-  const succession = successionOf(cluster, record);
+  const succession = successionOf(cluster, record, recent);
   return (
     succession !== undefined &&
     succession.rosters.every(({ hash }) => approved.has(hash)) &&

@@ -6,7 +6,11 @@ import { proposalFor, proposalHash } from "../../src/identity/roster-change.js";
 import type { KeyRecord, RedealRequest } from "../../src/keys/key-record.js";
 import { KeyTracker, type TrackerState } from "../../src/keys/key-tracker.js";
 import { planRecovery } from "../../src/keys/recovery.js";
-import { isApprovedReplacement, successionOf } from "../../src/keys/replacement.js";
+import {
+  isApprovedReplacement,
+  RecentReplacement,
+  successionOf,
+} from "../../src/keys/replacement.js";
 import { refusalOf, warningsOn } from "../../src/node/keys/roster-review.js";
 import { chainStart, signMessage, type StoredMessage } from "../../src/streams/envelope.js";
 import { keySubject } from "../../src/streams/subjects.js";
@@ -21,6 +25,7 @@ import {
   stepOf,
   type Change,
 } from "../support/rosters.js";
+import { replacements } from "../support/replace.js";
 
 const key = "a".repeat(32);
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
@@ -259,6 +264,8 @@ describe("key events under rosters", () => {
 });
 
 describe("the approval of a replacement", () => {
+  const replace = replacements();
+
   it("covers only the resharing that applies the replacements which this console has approved", () => {
     const history = new History().generate();
     const { cluster, record } = history;
@@ -299,7 +306,7 @@ describe("the approval of a replacement", () => {
     expect(successionOf(cluster, record)).to.equal(undefined);
   });
 
-  it("covers the share of a key that was generated without the newest successor, and no other", () => {
+  it("covers the share of a key that was generated without the successor, for a day", () => {
     const history = new History().generate();
     const { cluster, record } = history;
     const parties = nodes.with(1, "n6");
@@ -307,12 +314,14 @@ describe("the approval of a replacement", () => {
       const holders = [1, 2, 3, 4, 5].filter((party) => !numbers.includes(party));
       return { ...record, dealing: { ...record.dealing, parties, holders, everHolders: holders } };
     };
+    const recent = new RecentReplacement(cluster);
     history.change(adding("node", "n6", { replaces: "n2" }));
     const { roster } = cluster;
     history.change(clients("alice", "bob"));
-    expect(successionOf(cluster, without(2))).to.deep.equal({ nodes: parties, rosters: [roster] });
-    for (const key of [without(), without(3)])
-      expect(successionOf(cluster, key)).to.equal(undefined);
+    expect(successionOf(cluster, without(2), recent.roster)?.nodes).to.deep.equal(parties);
+    for (const key of [without(), without(3), { ...without(2), wasGuarded: true }])
+      expect(successionOf(cluster, key, recent.roster)).to.equal(undefined);
+    expect(new RecentReplacement(cluster).roster, "after a restart").to.equal(undefined);
 
     const request = { type: "reshare-proposed", proposal: record.hash, threshold: 3, parties };
     const covers = (key: KeyRecord, absent: string[], approved = [roster!.hash]): boolean =>
@@ -321,6 +330,7 @@ describe("the approval of a replacement", () => {
         key,
         { ...request, absent } as RedealRequest,
         new Set(approved),
+        recent.roster,
       );
     expect(covers(without(2), ["n6"])).to.equal(true);
     expect(covers(without(2), ["n6"], [])).to.equal(false);
@@ -329,6 +339,9 @@ describe("the approval of a replacement", () => {
     const lost = without(2);
     const repaired = { ...lost, dealing: { ...lost.dealing, everHolders: [1, 2, 3, 4, 5] } };
     expect(covers(repaired, ["n6"])).to.equal(false);
+    const tomorrowMs = performance.now() + 86_400_000;
+    replace.value(performance, "now", () => tomorrowMs);
+    expect(covers(without(2), ["n6"])).to.equal(false);
   });
 });
 

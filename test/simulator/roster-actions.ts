@@ -2,6 +2,7 @@
 import { approvalOf } from "../../src/identity/roster.js";
 import { proposalFor, type RosterChange } from "../../src/identity/roster-change.js";
 import { custodianSetFields } from "../../src/keys/backups.js";
+import { neverHolders } from "../../src/keys/dealing.js";
 import { guardInForce } from "../../src/keys/guard-record.js";
 import { successionOf } from "../../src/keys/replacement.js";
 import { signClusterEvent, type ClusterEventFields } from "../../src/streams/cluster-events.js";
@@ -51,7 +52,8 @@ export const rosterActions: Actions = {
     weight: 4,
     async run(world, dice) {
       const { client, record, name } = pickKey(world, dice, "active") ?? {};
-      const parties = client && record && successionOf(client.bus.cluster, record)?.nodes;
+      const recent = client?.bus.cluster.rosters.findLast(({ change }) => change?.replaces);
+      const parties = client && record && successionOf(client.bus.cluster, record, recent)?.nodes;
       if (client === undefined || record === undefined || parties === undefined) return undefined;
       if (guardInForce(record) !== undefined) world.reach("replacement without the approvers");
       const late = dice.oneIn(2) ? world.nodeNames : [];
@@ -65,6 +67,7 @@ export const rosterActions: Actions = {
           threshold: base.threshold,
           base,
           lost,
+          ...(parties.join() === base.parties.join() && { absent: neverHolders(base) }),
           approvers: [],
         });
         world.reach("key followed a replacement");

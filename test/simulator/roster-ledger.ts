@@ -119,18 +119,25 @@ export class RosterLedger {
 
   /** Whether the request only applies replacements that the node's administrator has approved. */
   covers(node: string, request: Body | undefined): boolean {
-    const base = this.#world.ledger.dealings.get(request?.proposal ?? "")?.body;
+    const dealing = this.#world.ledger.dealings.get(request?.proposal ?? "");
+    const base = dealing?.body;
     if (
       request === undefined ||
       base?.threshold !== request.threshold ||
-      request.custodianKeys !== undefined ||
-      "absent" in request
+      request.custodianKeys !== undefined
     )
       return false;
+    const absent = "absent" in request ? String(request.absent) : undefined;
     let { parties } = base;
     return (this.#stored.get(node) ?? []).some(({ proposal }) => {
       const { change, approvers } = this.#facts.get(proposalHash(proposal))!;
-      if (!approvers.has(node) || !parties.includes(change.replaces ?? "")) return false;
+      if (!approvers.has(node) || change.replaces === undefined) return false;
+      // A dealer sends every party a share, but its acceptance may be missing.
+      const successor = change.add![0]!.name;
+      const mayHaveMissed = base.type === "proposed" || !dealing!.receivers.includes(successor);
+      const isCompleted = parties.includes(successor) && mayHaveMissed;
+      if (isCompleted ? (absent ?? successor) !== successor : absent !== undefined) return false;
+      if (!isCompleted && !parties.includes(change.replaces)) return false;
       parties = parties.map((one) => (one === change.replaces ? change.add![0]!.name : one));
       return parties.toSorted().join() === request.parties.toSorted().join();
     });

@@ -3,7 +3,7 @@ import { describeError, unlessRefused } from "../../errors.js";
 import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
 import { keyCountOf, type KeyGroup } from "../../keys/key-table.js";
 import { isExpired } from "../../keys/redeal.js";
-import { successionOf, whyNotAutomatic } from "../../keys/replacement.js";
+import { RecentReplacement, successionOf, whyNotAutomatic } from "../../keys/replacement.js";
 import { dayMs } from "../../util/durations.js";
 import { Countdown } from "../../util/countdown.js";
 import type { HsmClient, RedealWish } from "../api.js";
@@ -44,6 +44,7 @@ export class Replacements {
   readonly #client: Pick<HsmClient, "name" | "clientsOf" | "redealKeys">;
   readonly #timer: NodeJS.Timeout;
   readonly #stopListening: () => void;
+  readonly #recent: RecentReplacement;
   readonly #retries = new Map<string, Retry>();
   /** Delays a token's keys after a full call has moved none, because the others would fail for the same reason. */
   readonly #pauses = new Map<string, Retry>();
@@ -57,6 +58,7 @@ export class Replacements {
   constructor(bus: Bus, client: Pick<HsmClient, "name" | "clientsOf" | "redealKeys">) {
     this.#bus = bus;
     this.#client = client;
+    this.#recent = new RecentReplacement(bus.cluster);
     this.#timer = setInterval(() => void this.#poll(), pollMs).unref();
     this.#stopListening = bus.cluster.onRoster(() => {
       this.#retries.clear();
@@ -69,6 +71,7 @@ export class Replacements {
   close(): void {
     clearInterval(this.#timer);
     this.#stopListening();
+    this.#recent.close();
   }
 
   /** Never rejects. */
@@ -93,7 +96,7 @@ export class Replacements {
         outline.state === "active" &&
         outline.owner === undefined &&
         this.#turnFor(outline) >= 0 &&
-        successionOf(cluster, outline) !== undefined &&
+        successionOf(cluster, outline, this.#recent.roster) !== undefined &&
         whyNotAutomatic(cluster, outline) === undefined,
     );
   }
@@ -101,7 +104,9 @@ export class Replacements {
   #movableGroups(): KeyGroup[] {
     const { cluster, health } = this.#bus;
     return this.#unmoved().filter(({ outline }) =>
-      successionOf(cluster, outline)?.nodes.every((node) => health.isAlive(node)),
+      successionOf(cluster, outline, this.#recent.roster)?.nodes.every((node) =>
+        health.isAlive(node),
+      ),
     );
   }
 
@@ -190,7 +195,7 @@ export class Replacements {
   #requestFor(record: KeyRecord, lost: readonly string[]): RedealWish | undefined {
     const { cluster } = this.#bus;
     const { keyId, dealing } = record;
-    const nodes = successionOf(cluster, record)?.nodes;
+    const nodes = successionOf(cluster, record, this.#recent.roster)?.nodes;
     // An outline does not show a guard.
     if (nodes === undefined || whyNotAutomatic(cluster, record) !== undefined) return undefined;
     // A request would cancel the one that an administrator has made with this client's identity.

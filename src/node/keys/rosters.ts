@@ -10,7 +10,7 @@ import { approvalOf, approversOf, type Roster, type RosterStep } from "../../ide
 import { RosterConsole, type ShownProposal } from "../../identity/roster-console.js";
 import { describeChange, rosterFingerprint } from "../../identity/roster-text.js";
 import type { KeyRecord, RedealRequest } from "../../keys/key-record.js";
-import { isApprovedReplacement, successionOf } from "../../keys/replacement.js";
+import { isApprovedReplacement, RecentReplacement, successionOf } from "../../keys/replacement.js";
 import type { OpenProposal } from "../../keys/roster-tracker.js";
 import type { Logger } from "../../log.js";
 import { signClusterEvent, type ClusterEventFields } from "../../streams/cluster-events.js";
@@ -36,6 +36,7 @@ const longestRetryTicks = 64;
 export class Rosters {
   readonly #options: RostersOptions;
   readonly #console: RosterConsole;
+  readonly #recent: RecentReplacement;
   #approved: ReadonlySet<string> = new Set();
   /** For how many ticks each event has been due. */
   #due = new Map<string, number>();
@@ -48,11 +49,13 @@ export class Rosters {
   constructor(options: RostersOptions) {
     this.#options = options;
     this.#console = new RosterConsole(options.dataDir);
+    this.#recent = new RecentReplacement(options.cluster);
   }
 
   /** Whether the administrator has approved this request by approving the replacement of a node. */
   covers(record: KeyRecord, request: RedealRequest): boolean {
-    return isApprovedReplacement(this.#options.cluster, record, request, this.#approved);
+    const { cluster } = this.#options;
+    return isApprovedReplacement(cluster, record, request, this.#approved, this.#recent.roster);
   }
 
   /** Call this every second. It never rejects. */
