@@ -23,9 +23,10 @@ export class RecentReplacement {
   readonly close: () => void;
   #newest: { readonly roster: Roster; readonly untilMs: number } | undefined;
 
-  constructor(cluster: Pick<Cluster, "onRoster">) {
+  /** `isNew` is false while NATS may be delivering a roster that this member has known before. */
+  constructor(cluster: Pick<Cluster, "onRoster">, isNew: () => boolean = () => true) {
     this.close = cluster.onRoster((roster) => {
-      if (roster.change?.replaces !== undefined)
+      if (roster.change?.replaces !== undefined && isNew())
         this.#newest = { roster, untilMs: performance.now() + dayMs };
     });
   }

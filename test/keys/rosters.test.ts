@@ -315,6 +315,7 @@ describe("the approval of a replacement", () => {
       return { ...record, dealing: { ...record.dealing, parties, holders, everHolders: holders } };
     };
     const recent = new RecentReplacement(cluster);
+    const rolledBack = new RecentReplacement(cluster, () => false);
     history.change(adding("node", "n6", { replaces: "n2" }));
     const { roster } = cluster;
     history.change(clients("alice", "bob"));
@@ -322,6 +323,7 @@ describe("the approval of a replacement", () => {
     for (const key of [without(), without(3), { ...without(2), wasGuarded: true }])
       expect(successionOf(cluster, key, recent.roster)).to.equal(undefined);
     expect(new RecentReplacement(cluster).roster, "after a restart").to.equal(undefined);
+    expect(rolledBack.roster).to.equal(undefined);
 
     const request = { type: "reshare-proposed", proposal: record.hash, threshold: 3, parties };
     const covers = (key: KeyRecord, absent: string[], approved = [roster!.hash]): boolean =>

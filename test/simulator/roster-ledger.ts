@@ -127,16 +127,22 @@ export class RosterLedger {
       request.custodianKeys !== undefined
     )
       return false;
-    const absent = "absent" in request ? String(request.absent) : undefined;
+    const activations = [...this.#world.ledger.events.values()].filter(
+      ({ type, proposal }) => type === "activated" && proposal === request.proposal,
+    );
+    const hasMissed = (one: string): boolean =>
+      !dealing!.receivers.includes(one) ||
+      activations.some(
+        (event) => !Reflect.get(event, "accepted")?.includes(base.parties.indexOf(one) + 1),
+      );
+    const absent: string[] | undefined = Reflect.get(request, "absent");
     let { parties } = base;
     return (this.#stored.get(node) ?? []).some(({ proposal }) => {
       const { change, approvers } = this.#facts.get(proposalHash(proposal))!;
       if (!approvers.has(node) || change.replaces === undefined) return false;
-      // A dealer sends every party a share, but its acceptance may be missing.
       const successor = change.add![0]!.name;
-      const mayHaveMissed = base.type === "proposed" || !dealing!.receivers.includes(successor);
-      const isCompleted = parties.includes(successor) && mayHaveMissed;
-      if (isCompleted ? (absent ?? successor) !== successor : absent !== undefined) return false;
+      const isCompleted = base.parties.includes(successor) && hasMissed(successor);
+      if (absent !== undefined && !(isCompleted && absent.every(hasMissed))) return false;
       if (!isCompleted && !parties.includes(change.replaces)) return false;
       parties = parties.map((one) => (one === change.replaces ? change.add![0]!.name : one));
       return parties.toSorted().join() === request.parties.toSorted().join();

@@ -49,7 +49,7 @@ export class Rosters {
   constructor(options: RostersOptions) {
     this.#options = options;
     this.#console = new RosterConsole(options.dataDir);
-    this.#recent = new RecentReplacement(options.cluster);
+    this.#recent = new RecentReplacement(options.cluster, () => options.guard.isIntact);
   }
 
   /** Whether the administrator has approved this request by approving the replacement of a node. */
@@ -164,7 +164,9 @@ export class Rosters {
     const { cluster, directory, node } = this.#options;
     // A replacement stays on the console until the keys have moved, because a resharing may need more approvals than it had.
     const unfinished = new Set(
-      directory.active.flatMap(({ outline }) => successionOf(cluster, outline)?.rosters ?? []),
+      directory.active.flatMap(
+        ({ outline }) => successionOf(cluster, outline, this.#recent.roster)?.rosters ?? [],
+      ),
     );
     const late = cluster.rosters.flatMap((before, index) => {
       const next = cluster.rosters[index + 1];
