@@ -320,16 +320,16 @@ describe("the approval of a replacement", () => {
     const { roster } = cluster;
     history.change(clients("alice", "bob"));
     expect(successionOf(cluster, without(2), recent.roster)?.nodes).to.deep.equal(parties);
-    for (const key of [without(), without(3), { ...without(2), wasGuarded: true }])
-      expect(successionOf(cluster, key, recent.roster)).to.equal(undefined);
+    for (const one of [without(), without(3), { ...without(2), wasGuarded: true }])
+      expect(successionOf(cluster, one, recent.roster)).to.equal(undefined);
     expect(new RecentReplacement(cluster).roster, "after a restart").to.equal(undefined);
     expect(rolledBack.roster).to.equal(undefined);
 
     const request = { type: "reshare-proposed", proposal: record.hash, threshold: 3, parties };
-    const covers = (key: KeyRecord, absent: string[], approved = [roster!.hash]): boolean =>
+    const covers = (one: KeyRecord, absent: string[], approved = [roster!.hash]): boolean =>
       isApprovedReplacement(
         cluster,
-        key,
+        one,
         { ...request, absent } as RedealRequest,
         new Set(approved),
         recent.roster,
