@@ -3,7 +3,12 @@ import { describeError, unlessRefused } from "../../errors.js";
 import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
 import { keyCountOf, type KeyGroup } from "../../keys/key-table.js";
 import { isExpired } from "../../keys/redeal.js";
-import { RecentReplacement, successionOf, whyNotAutomatic } from "../../keys/replacement.js";
+import {
+  RecentReplacement,
+  successionOf,
+  whyNotAutomatic,
+  type Succession,
+} from "../../keys/replacement.js";
 import { dayMs } from "../../util/durations.js";
 import { Countdown } from "../../util/countdown.js";
 import type { HsmClient, RedealWish } from "../api.js";
@@ -96,25 +101,27 @@ export class Replacements {
         outline.state === "active" &&
         outline.owner === undefined &&
         this.#turnFor(outline) >= 0 &&
-        successionOf(cluster, outline, this.#recent.roster) !== undefined &&
+        this.#successionOf(outline) !== undefined &&
         whyNotAutomatic(cluster, outline) === undefined,
     );
   }
 
   #movableGroups(): KeyGroup[] {
-    const { cluster, health } = this.#bus;
+    const { health } = this.#bus;
     return this.#unmoved().filter(({ outline }) =>
-      successionOf(cluster, outline, this.#recent.roster)?.nodes.every((node) =>
-        health.isAlive(node),
-      ),
+      this.#successionOf(outline)?.nodes.every((node) => health.isAlive(node)),
     );
+  }
+
+  #successionOf(record: KeyRecord): Succession | undefined {
+    return successionOf(this.#bus.cluster, record, this.#recent.roster);
   }
 
   /** The keys that have waited longest come first, so that those that keep failing hold up no others. */
   #dueRequests(lost: readonly string[]): Due | undefined {
     const [groups, now] = [this.#movableGroups(), performance.now()];
-    if (keyCountOf(groups) !== this.#movable)
-      [this.#movable, this.#changedMs] = [keyCountOf(groups), now];
+    const movable = keyCountOf(groups);
+    if (movable !== this.#movable) [this.#movable, this.#changedMs] = [movable, now];
     const candidates = groups.flatMap(({ outline, keyIds }) => {
       const { token } = outline.proposal;
       const startMs = this.#changedMs + this.#turnFor(outline) * turnMs;
@@ -195,7 +202,7 @@ export class Replacements {
   #requestFor(record: KeyRecord, lost: readonly string[]): RedealWish | undefined {
     const { cluster } = this.#bus;
     const { keyId, dealing } = record;
-    const nodes = successionOf(cluster, record, this.#recent.roster)?.nodes;
+    const nodes = this.#successionOf(record)?.nodes;
     // An outline does not show a guard.
     if (nodes === undefined || whyNotAutomatic(cluster, record) !== undefined) return undefined;
     // A request would cancel the one that an administrator has made with this client's identity.
