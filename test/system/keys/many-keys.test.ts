@@ -16,6 +16,20 @@ import { replacements } from "../../support/replace.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 
+async function replaceLostNode(
+  cluster: TestCluster,
+  lost: string,
+  name: string,
+  approvers: string[],
+): Promise<void> {
+  await destroyNode(cluster, lost);
+  const out = join(cluster.dir, "nodes", name);
+  const { publicPart } = await createIdentity({ role: "node", name, out });
+  const change = ["--dir", cluster.dir, "--wait=0", `--replace=${lost}`, "--lost", publicPart];
+  await cluster.thsmJson("cluster", "change", ...change);
+  await admit(cluster, name, approvers);
+}
+
 const nodes = ["n1", "n2", "n3"];
 
 async function generate(client: HsmClient, length: number): Promise<string[]> {
@@ -198,12 +212,7 @@ needs(slow).describe("the replacement of a node that holds many keys", function 
     expect(refreshed.text).to.match(/--resume 2.*\n10 of 80 keys have new shares; about .* left/);
 
     await cluster.pkcs11Tool("--list-objects");
-    await destroyNode(cluster, "n2");
-    const out = join(cluster.dir, "nodes", "n4");
-    const { publicPart } = await createIdentity({ role: "node", name: "n4", out });
-    const change = ["--dir", cluster.dir, "--wait=0", "--replace=n2", "--lost", publicPart];
-    await cluster.thsmJson("cluster", "change", ...change);
-    await admit(cluster, "n4", ["n1", "n3"]);
+    await replaceLostNode(cluster, "n2", "n4", ["n1", "n3"]);
     const unmoved = async (): Promise<number> =>
       (await client.keys("dns")).filter(({ parties }) => parties.includes("n2")).length;
     for (const keyId of keyIds.filter((_, i) => i % 8 === 7)) {
@@ -228,12 +237,7 @@ needs(slow).describe("a key that was generated while a node's successor did not 
 
   it("gets the successor's share without another approval", async () => {
     await cluster.pkcs11Tool("--list-objects");
-    await destroyNode(cluster, "n2");
-    const out = join(cluster.dir, "nodes", "n6");
-    const { publicPart } = await createIdentity({ role: "node", name: "n6", out });
-    const change = ["--dir", cluster.dir, "--wait=0", "--replace=n2", "--lost", publicPart];
-    await cluster.thsmJson("cluster", "change", ...change);
-    await admit(cluster, "n6", ["n1", "n3", "n5"]);
+    await replaceLostNode(cluster, "n2", "n6", ["n1", "n3", "n5"]);
     await cluster.kill("n6");
     const client = await cluster.client();
     try {

@@ -199,22 +199,22 @@ describe("an Ed25519 key", function () {
     });
     after(() => running?.stop());
 
-    /** Signs until n2 has answered, or is proven guilty. A round that ends before its message leaves no evidence. */
+    /** Signs until n2 has answered, or the client has proof that it misbehaved. A round that ends before its message leaves no evidence. */
     async function signWithLiar(lies: Lies, isProvable: boolean): Promise<void> {
-      const liar = await theLiar();
+      const n2 = await theLiar();
       // One that knows nothing yet of how n2 answers.
       await client.close();
       client = await SchemeClient.open(harness, frost);
       // A client that starts with n1 and n3, and finds them fast, would not try n2 for seconds.
       client.bus.health.overdue("n3", 60_000);
-      liar.lies = lies;
-      liar.answered = 0;
+      n2.lies = lies;
+      n2.answered = 0;
       const message = randomBytes(50);
-      await until("n2's lie has shown", async () => {
+      await until("n2's misbehaviour is noticed", async () => {
         const signatures = await client.sign(record, how, [message]);
         expect(areRight(client, record, [message], signatures)).to.equal(true);
-        await liar.idle();
-        return isProvable ? client.bus.book.isCulprit("n2") : liar.answered > 0;
+        await n2.idle();
+        return isProvable ? client.bus.book.isCulprit("n2") : n2.answered > 0;
       });
       await client.bus.book.idle();
     }
