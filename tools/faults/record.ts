@@ -6,7 +6,6 @@ import type { KeyObject } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { splitParts } from "../../src/streams/parts.js";
 import { streamNames, type StreamName } from "../../src/streams/subjects.js";
 import { isRight, type Call } from "./calls.js";
 import type { FaultCluster } from "./cluster.js";
@@ -100,7 +99,7 @@ async function* messages(cluster: FaultCluster, stream: StreamName): AsyncGenera
   for await (const line of createInterface({ input: file })) {
     const { payload } = JSON.parse(line) as { payload?: string };
     if (payload === undefined) continue;
-    const of = stream === streamNames.requests ? "request" : "answer";
-    yield* splitParts(of, JSON.parse(payload)) as readonly Body[];
+    const { parts = [{}], ...common } = JSON.parse(payload) as Body & { parts?: Body[] };
+    for (const part of parts) yield { ...common, ...part };
   }
 }
