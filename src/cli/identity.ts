@@ -24,7 +24,7 @@ import {
   partLine,
   type PublicPart,
 } from "../deployment/public-part.js";
-import { layouts, type HostRole } from "./join/host.js";
+import { layouts, type HostRole } from "../deployment/layouts.js";
 
 interface CreateFlags {
   readonly role: HostRole;

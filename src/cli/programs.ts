@@ -1,25 +1,13 @@
 /**
- * Locates external programs, and builds the command line for our own.
+ * Locates nats-server, and builds the command line for our own programs.
  *
  * @module
  */
-import { accessSync, constants, readFileSync } from "node:fs";
-import { delimiter, join } from "node:path";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { packagedServer } from "../deployment/agent-config.js";
 import { HsmError } from "../errors.js";
-import { packageFolder } from "../package.js";
-
-const tools = join(packageFolder, ".tools/bin");
-
-/**
- * Searches .tools/bin (filled by bin/setup), the PATH, and the sbin directories, where Debian installs servers
- * outside the PATH of ordinary users.
- */
-export function findProgram(name: string): string | undefined {
-  return [tools, ...(process.env["PATH"] ?? "").split(delimiter), "/usr/local/sbin", "/usr/sbin"]
-    .map((folder) => join(folder, name))
-    .find(isExecutable);
-}
+import { findProgram, isExecutable, tools } from "../process/find-program.js";
 
 /**
  * Returns the server that `THSM_NATS_SERVER` names, or else the pinned one from bin/setup or our package, or else any.
@@ -37,15 +25,6 @@ export function findNatsServer(): string {
     );
   }
   return found;
-}
-
-function isExecutable(file: string): boolean {
-  try {
-    accessSync(file, constants.X_OK);
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 /**

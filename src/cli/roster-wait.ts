@@ -1,9 +1,10 @@
 /** @module `thsm cluster change` waits for the approvals, then for the nodes, and then for the keys of a replaced node. */
 import { setTimeout as delay } from "node:timers/promises";
-import { clusterStatus, RosterWatch, type Operator, type RosterProgress } from "../client/index.js";
+import { RosterWatch, type Operator, type RosterProgress } from "../client/index.js";
 import { HsmError } from "../errors.js";
 import type { Roster } from "../identity/roster.js";
 import { printMessage } from "./context.js";
+import { clusterStatus } from "../diagnosis/index.js";
 
 const pollMs = 500;
 /** A running node reports a roster within seconds. A new one must first finish `thsm join`. */

@@ -5,8 +5,8 @@
 import { HsmError } from "../errors.js";
 import { NodeDataConfig } from "../identity/console.js";
 import { readConfig } from "../identity/settings-file.js";
-import { asOwner } from "./doctor/owner.js";
-import { anybody, asAuthor, authorsOf, namesOf } from "./doctor/trust.js";
+import { asOwner } from "../process/users.js";
+import { anybody, asAuthor, authorsOf, namesOf } from "../process/trust.js";
 
 /**
  * Root runs the action as the user who can modify or replace any of these paths. Other users keep their rights.

@@ -22,27 +22,13 @@ export { signedByCluster } from "./cluster-checkpoint.js";
 export { clearNode, type Cleared } from "./clear-node.js";
 export { withOperator, type Operator } from "../members/operator.js";
 export { followRosters } from "../members/member.js";
-export { RosterWatch, type RosterProgress } from "./status/roster-progress.js";
-export { spareWarning, toleranceOf } from "./status/key-loss.js";
-export { needsRestoreWithout } from "./status/margins.js";
+export { RosterWatch, type RosterProgress } from "./keys/roster-progress.js";
+export { spareWarning, toleranceOf } from "./keys/key-loss.js";
+export { needsRestoreWithout } from "./keys/margins.js";
 export { automaticThreshold, defaultBackup } from "./default-backup.js";
 export { custodianSetOf } from "./changes/backup.js";
-export { observeAgents } from "./status/agents.js";
-export { clusterStatus, UnseenStatusError, type StatusOptions } from "./status/status.js";
-export type {
-  BlameStatus,
-  ClusterStatus,
-  NodeStatus,
-  OlderShares,
-  StreamStatus,
-} from "./status/types.js";
-export type { KeyMargin, LackCause } from "./status/margins.js";
-export { warningCodes, type StatusFinding, type WarningCode } from "./status/findings.js";
-export type { ZoneApproval } from "./status/approvals.js";
-export type { GuardedKeyStatus } from "./status/guards.js";
-export type { KeyGuard } from "./status/backups.js";
+export type { KeyMargin, LackCause } from "./keys/margins.js";
 export type { SigningFigures } from "./metrics-types.js";
-export type { NodeReserve, Reserve, ServerReserve, Standing } from "./status/health.js";
 export { readClientConfig, type ClientConfig } from "./config.js";
 export {
   eraseDrafts,

@@ -1,7 +1,7 @@
 /** @module The client's figures on keys. A scrape of the metrics reads the groups of keys, and a sample of each. */
 import type { KeyTracker } from "../keys/key-tracker.js";
 import type { SigningFigures } from "./metrics-types.js";
-import { marginsOf, maxWeakestKeys, weakestOf, type MarginView } from "./status/margins.js";
+import { marginsOf, maxWeakestKeys, weakestOf, type MarginView } from "./keys/margins.js";
 
 type Counted = "spareNodes" | "weakestKeys" | "keysOnRetiredNodes" | "destroyedKeys" | "epochs";
 

@@ -2,7 +2,7 @@
 import type { HsmErrorCode } from "../errors.js";
 import type { Histogram } from "../metrics/measures.js";
 import type { NodeSeen } from "./signing/node-health.js";
-import type { KeyMargin } from "./status/margins.js";
+import type { KeyMargin } from "./keys/margins.js";
 
 /** A snapshot of a client's metrics. */
 export interface ClientFigures {

@@ -8,8 +8,7 @@ import type { Bus } from "./bus.js";
 import { ClientConfig } from "./config.js";
 import { censusOf } from "./metrics-census.js";
 import type { SigningFigures } from "./metrics-types.js";
-import { isOutOfOrder, marginsOf } from "./status/margins.js";
-import { isUsable } from "./status/health.js";
+import { isOutOfOrder, marginsOf, isUsable } from "./keys/margins.js";
 
 export function signingMetrics(bus: Bus): SigningFigures {
   const { cluster, connection, calls, health, book, keys, collector, outbox } = bus;

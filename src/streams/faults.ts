@@ -113,3 +113,48 @@ export function streamFaultsOf(
 function labelsOf(conditions: Readonly<Record<string, boolean>>): string[] {
   return Object.keys(conditions).filter((label) => conditions[label]);
 }
+
+/**
+ * The faults of streams and servers. What the asker cannot see itself counts if most of the reporting nodes agree, so
+ * that a single node cannot change the verdict.
+ */
+export function clusterFaultsOf(
+  infos: readonly StreamInfo[],
+  reports: readonly { readonly faults: readonly string[] }[],
+  hasAgents: boolean = false,
+): Fault[] {
+  const relayed = reports.map(({ faults }) => faults.map(parseFault).filter(isClusterFault));
+  const agreed = [...new Set(relayed.flat().map(nameOf))].flatMap((name) => {
+    const same = relayed.flatMap((own) => own.find((one) => nameOf(one) === name) ?? []);
+    // During an upgrade, a single node may be the only one that reports.
+    return same.length >= 2 && 2 * same.length > reports.length ? mostCommon(same) : [];
+  });
+  const seen = infos.flatMap((info) => streamFaultsOf(info, hasAgents));
+  // A stream that nodes publish to can refuse them before its figures show it, for example at the account's limit.
+  const published: string[] = [streamNames.shares, streamNames.audit];
+  const isNew = (fault: Fault): boolean =>
+    infos.length === 0 ||
+    (published.includes(streamOf(fault)) && !seen.some((one) => nameOf(one) === nameOf(fault)));
+  return [...seen, ...agreed.filter(isNew)];
+}
+
+/** The fault whose text most nodes sent. If all texts differ, one node could have written the advice in any of them. */
+function mostCommon(faults: readonly Fault[]): Fault[] {
+  const votes = ({ text }: Fault): number => faults.filter((one) => one.text === text).length;
+  return faults
+    .toSorted((one, other) => votes(other) - votes(one))
+    .slice(0, 1)
+    .map((one) =>
+      votes(one) > 1 ? one : { ...one, text: `${one.text} (as one of the nodes describes it)` },
+    );
+}
+
+/** Identifies a fault independently of the node that reports it. */
+function nameOf({ code, stops, text }: Fault): string {
+  return [code, stops, code === "server-away" ? text : streamOf({ text })].join(" ");
+}
+
+/** For a `stream-` code. */
+export function streamOf({ text }: Pick<Fault, "text">): string {
+  return text.split(" ", 1)[0] ?? "";
+}

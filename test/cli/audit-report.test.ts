@@ -6,13 +6,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { collectReport, type CollectOptions } from "../../src/cli/report/collect.js";
-import { findProgram } from "../../src/cli/programs.js";
 import { renderPage } from "../../src/cli/report/page.js";
 import { memoryHistory } from "../audit/audited.js";
 import { HistoryBuilder } from "../audit/history.js";
 import { run } from "../support/run.js";
 import { busyHistory, hostile } from "./report-history.js";
 import { needs, need } from "../support/needs.js";
+import { findProgram } from "../../src/process/find-program.js";
 
 async function pageOf(history: HistoryBuilder, options: CollectOptions = {}): Promise<string> {
   const report = await collectReport(memoryHistory(history.streams), history.cluster, options);

@@ -3,13 +3,13 @@ import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { iptablesRules, nftRules, type Flow } from "../../src/cli/doctor/firewall.js";
-import { privateKeysOf, stuckZones } from "../../src/cli/doctor/knot-zones.js";
-import { checkStore } from "../../src/cli/doctor/nats-store.js";
-import { explainPath, hostsEntries, type PathFacts } from "../../src/cli/doctor/network.js";
-import { currentUser } from "../../src/cli/doctor/owner.js";
-import { DoctorRun } from "../../src/cli/doctor/doctor-run.js";
-import { findLostStore, reportMissing, storeHint } from "../../src/cli/doctor/streams.js";
+import { iptablesRules, nftRules, type Flow } from "../../src/diagnosis/host/firewall.js";
+import { privateKeysOf, stuckZones } from "../../src/diagnosis/host/knot-zones.js";
+import { checkStore } from "../../src/diagnosis/host/nats-store.js";
+import { explainPath, hostsEntries, type PathFacts } from "../../src/diagnosis/host/network.js";
+import { currentUser } from "../../src/process/users.js";
+import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
+import { findLostStore, reportMissing, storeHint } from "../../src/diagnosis/host/streams.js";
 import { keptStreams } from "../../src/streams/subjects.js";
 
 describe("the doctor's reading of a firewall", () => {

@@ -1,13 +1,13 @@
 /** @module The doctor's checks of server.conf and of the link to NATS, and whether its commands are complete. */
 import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
-import { chain, copy, edit, shellQuote } from "../../src/cli/doctor/fix-commands.js";
-import { DoctorRun } from "../../src/cli/doctor/doctor-run.js";
-import { linkFault } from "../../src/cli/doctor/link.js";
-import { socketFix } from "../../src/cli/doctor/login.js";
-import { ServerConfig, settingFaults } from "../../src/cli/doctor/nats-settings.js";
-import { currentUser } from "../../src/cli/doctor/owner.js";
-import { editAndRestart } from "../../src/cli/doctor/servers.js";
+import { chain, copy, edit, shellQuote } from "../../src/diagnosis/host/fix-commands.js";
+import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
+import { linkFault } from "../../src/diagnosis/host/link.js";
+import { socketFix } from "../../src/diagnosis/host/login.js";
+import { ServerConfig, settingFaults } from "../../src/diagnosis/host/nats-settings.js";
+import { currentUser } from "../../src/process/users.js";
+import { editAndRestart } from "../../src/diagnosis/host/servers.js";
 import { renderNatsConfig, type NatsUser } from "../../src/deployment/nats-config.js";
 
 const user = (name: string): NatsUser => ({ name, nkey: createUser().getPublicKey() });

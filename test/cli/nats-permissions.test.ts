@@ -10,7 +10,6 @@ import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
 import { connect, nkeyAuthenticator, type NatsConnection } from "nats";
 import { renderNatsConfig } from "../../src/deployment/nats-config.js";
-import { findProgram } from "../../src/cli/programs.js";
 import { rawHeaders } from "../streams/raw-headers.js";
 import { natsServers } from "../support/nats-servers.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";
@@ -18,6 +17,7 @@ import { eventually } from "../support/eventually.js";
 import { exampleInput, keyPairs, members, type Member } from "./example-cluster.js";
 import { hears, hearsNot, may, mayNot } from "./permission-table.js";
 import { needs, installed } from "../support/needs.js";
+import { findProgram } from "../../src/process/find-program.js";
 
 const kept = { storage: "file", discard: "new", allow_direct: true, max_bytes: 1 << 26 } as const;
 const streams: (Partial<StreamConfig> & { name: string })[] = [

@@ -1,8 +1,8 @@
 /** @module The layout of `thsm status`, on a terminal and for scripts. */
 import { expect } from "chai";
 import { formatStatus } from "../../src/cli/status/text.js";
-import type { ClusterStatus } from "../../src/client/index.js";
-import { healthOf } from "../../src/client/status/health.js";
+import { healthOf } from "../../src/diagnosis/cluster/health.js";
+import type { ClusterStatus } from "../../src/diagnosis/index.js";
 
 const alive = { alive: true, boot: "abcdefgh", software: "0.2.0", activeKeys: 2, lag: 0 };
 const nodes = [

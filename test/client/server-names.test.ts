@@ -1,7 +1,7 @@
 import type { ClusterInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
-import { nameReplicas } from "../../src/client/status/server-names.js";
-import { findingsOfStreams } from "../../src/client/status/streams.js";
+import { nameReplicas } from "../../src/diagnosis/cluster/server-names.js";
+import { findingsOfStreams } from "../../src/diagnosis/cluster/streams.js";
 
 const unknown = "Server name unknown at this time (peerID: cnrtt3eg)";
 

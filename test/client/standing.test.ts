@@ -1,6 +1,6 @@
 import { expect } from "chai";
-import { healthOf, type Facts, type StreamCopies } from "../../src/client/status/health.js";
-import { copiesOf } from "../../src/client/status/streams.js";
+import { healthOf, type Facts, type StreamCopies } from "../../src/diagnosis/cluster/health.js";
+import { copiesOf } from "../../src/diagnosis/cluster/streams.js";
 
 const node = (name: string, changes: object = {}): Facts["nodes"][number] =>
   Object.assign({ node: name, alive: true, refuses: false }, changes);

@@ -1,8 +1,8 @@
 /** @module What `thsm status` derives from rosters and receipts. */
 import type { StreamInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
-import { unarchivedOf } from "../../src/client/status/archives.js";
-import { findingsOf } from "../../src/client/status/warnings.js";
+import { unarchivedOf } from "../../src/diagnosis/cluster/archives.js";
+import { findingsOf } from "../../src/diagnosis/cluster/warnings.js";
 import type { StoredReceipt } from "../../src/streams/receipts.js";
 import { entryOf, rosterCluster } from "../support/rosters.js";
 

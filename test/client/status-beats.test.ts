@@ -1,7 +1,7 @@
 /** @module For how long `thsm status` listens, and what it makes of beats that come again. */
 import { expect } from "chai";
 import type { Msg, NatsConnection, Subscription } from "nats";
-import { listen, statusFromHeartbeats } from "../../src/client/status/heartbeats.js";
+import { listen, statusFromHeartbeats } from "../../src/diagnosis/cluster/heartbeats.js";
 import { messageHeaders, signMessage } from "../../src/streams/envelope.js";
 import { formatSubject, statusProbeSubject } from "../../src/streams/subjects.js";
 import { HistoryBuilder } from "../audit/history.js";

@@ -1,8 +1,12 @@
 /** @module What `thsm status` reports on locked and guarded keys. */
 import { expect } from "chai";
 import { parseStatement, statementId } from "../../src/ceremony/statement-text.js";
-import { approvalsOf } from "../../src/client/status/approvals.js";
-import { findingsOfGuards, guardedKeysOf, withMoveAdvice } from "../../src/client/status/guards.js";
+import { approvalsOf } from "../../src/diagnosis/cluster/approvals.js";
+import {
+  findingsOfGuards,
+  guardedKeysOf,
+  withMoveAdvice,
+} from "../../src/diagnosis/cluster/guards.js";
 import { day, GuardedHistory } from "../audit/guarded-history.js";
 
 describe("thsm status on guarded keys", () => {

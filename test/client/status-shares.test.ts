@@ -1,14 +1,13 @@
 import { expect } from "chai";
-import { isOutOfOrder, type MarginView } from "../../src/client/status/margins.js";
-import { healthOf } from "../../src/client/status/health.js";
-import { deletionNotesOf } from "../../src/client/status/deletions.js";
-import { exclusionOf, findingsOfMembers } from "../../src/client/status/members.js";
-import { sharesOf, unfinishedWork } from "../../src/client/status/shares.js";
-import { clusterFaultsOf } from "../../src/client/status/streams.js";
-import { findingsOf } from "../../src/client/status/warnings.js";
+import { isOutOfOrder, type MarginView } from "../../src/client/keys/margins.js";
+import { healthOf } from "../../src/diagnosis/cluster/health.js";
+import { deletionNotesOf } from "../../src/diagnosis/cluster/deletions.js";
+import { exclusionOf, findingsOfMembers } from "../../src/diagnosis/cluster/members.js";
+import { sharesOf, unfinishedWork } from "../../src/diagnosis/cluster/shares.js";
+import { findingsOf } from "../../src/diagnosis/cluster/warnings.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
-import { findingsOfJointKeys } from "../../src/client/status/joint-keys.js";
+import { findingsOfJointKeys } from "../../src/diagnosis/cluster/joint-keys.js";
 import { resharedBytes, resharingsLeft, resharingStep } from "../../src/scheme/rsa/reshared.js";
 import { toBase64url } from "../../src/util/encoding.js";
 import { numbersOf, testKey } from "../support/keys.js";
@@ -17,6 +16,7 @@ import { clusterDigest, grantOf } from "../../src/streams/cluster-digest.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
 import { cluster, clusterWith, say, withoutEve } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
+import { clusterFaultsOf } from "../../src/streams/faults.js";
 
 const keyId = String(examples["proposed"]?.body["key"]);
 const proposed = say("alice", {

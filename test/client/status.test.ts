@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { Heartbeat } from "../../src/streams/beats.js";
-import { sharesPerSecond } from "../../src/client/status/heartbeats.js";
-import { findingsOf, notesOf } from "../../src/client/status/warnings.js";
+import { sharesPerSecond } from "../../src/diagnosis/cluster/heartbeats.js";
+import { findingsOf, notesOf } from "../../src/diagnosis/cluster/warnings.js";
 
 describe("the warnings of thsm status", () => {
   const node = { node: "n1", alive: true };

@@ -4,7 +4,7 @@ import { expect } from "chai";
 import { adviceFor, type Advice } from "../../src/audit/checks/advice.js";
 import { severities, type Severity } from "../../src/audit/checks/findings.js";
 import { zoneAdvice } from "../../src/audit/questions/zone-advice.js";
-import { doctorCodes } from "../../src/cli/doctor/codes.js";
+import { doctorCodes } from "../../src/diagnosis/doctor-codes.js";
 import { errorAdvice } from "../../src/error-advice.js";
 import { HsmError, type HsmErrorCode } from "../../src/errors.js";
 import { ckr } from "../../src/pkcs11-bridge/ckr.js";

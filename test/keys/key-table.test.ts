@@ -1,12 +1,12 @@
 import { hash } from "node:crypto";
 import { expect } from "chai";
 import { resultOf } from "../../src/client/keys/destroy.js";
-import { approvalsOf } from "../../src/client/status/approvals.js";
-import { custodyOf } from "../../src/client/status/backups.js";
-import { deletionNotesOf } from "../../src/client/status/deletions.js";
-import { findingsOfGuards } from "../../src/client/status/guards.js";
-import { withNewestProofs } from "../../src/client/status/joint-keys.js";
-import { sharesOf } from "../../src/client/status/shares.js";
+import { approvalsOf } from "../../src/diagnosis/cluster/approvals.js";
+import { custodyOf } from "../../src/diagnosis/cluster/backups.js";
+import { deletionNotesOf } from "../../src/diagnosis/cluster/deletions.js";
+import { findingsOfGuards } from "../../src/diagnosis/cluster/guards.js";
+import { withNewestProofs } from "../../src/diagnosis/cluster/joint-keys.js";
+import { sharesOf } from "../../src/diagnosis/cluster/shares.js";
 import { unlessRefused } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { exposuresOf } from "../../src/keys/exposure.js";

@@ -1,11 +1,12 @@
 /** @module Every metric that our programs have, with an example of each label. */
 import { auditMetrics, statusMetrics } from "../../src/cli/status/metrics-file.js";
-import type { KeyMargin, StreamStatus } from "../../src/client/index.js";
-import { healthOf } from "../../src/client/status/health.js";
+import type { KeyMargin } from "../../src/client/index.js";
+import { healthOf } from "../../src/diagnosis/cluster/health.js";
 import { Histogram } from "../../src/metrics/measures.js";
 import { nodeMetrics } from "../../src/node/monitoring/metrics.js";
 import type { Metric } from "../../src/metrics/open-metrics.js";
 import { daemonMetrics } from "../../src/pkcs11-bridge/metrics.js";
+import type { StreamStatus } from "../../src/diagnosis/index.js";
 
 const histogram = new Histogram();
 const ends = { own: 0, ca: 0 };

@@ -11,7 +11,7 @@ import { JointRig, keyId, nodes } from "./joint-rig.js";
 import { memoryCluster } from "./memory-cluster.js";
 import { progressOf } from "../../src/client/guard/progress.js";
 import { draftMove } from "../../src/client/guard/draft.js";
-import { findingsOfGuards } from "../../src/client/status/guards.js";
+import { findingsOfGuards } from "../../src/diagnosis/cluster/guards.js";
 import { deliverVeto, requireNotEnded } from "../../src/client/guard/deliver.js";
 
 const [a1, a2, a3] = approvers;

@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setImmediate as turn } from "node:timers/promises";
-import { storeHint } from "../../src/cli/doctor/streams.js";
+import { storeHint } from "../../src/diagnosis/host/streams.js";
 import { silentLogger } from "../../src/log.js";
 import { acceptHistory, HistoryGuard } from "../../src/node/storage/history-guard.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { parseStatement } from "../../src/ceremony/statement-text.js";
 import type { GuardStatement } from "../../src/ceremony/statement.js";
-import { spareWarning } from "../../src/client/status/key-loss.js";
+import { spareWarning } from "../../src/client/keys/key-loss.js";
 import type { RedealWish } from "../../src/client/api.js";
 import { draftMove } from "../../src/client/guard/draft.js";
 import { progressOf } from "../../src/client/guard/progress.js";

@@ -2,10 +2,11 @@
 import { randomBytes } from "node:crypto";
 import { appendFile } from "node:fs/promises";
 import { expect } from "chai";
-import { clusterStatus, connect } from "../../src/client/index.js";
+import { connect } from "../../src/client/index.js";
 import { keyAlgorithms } from "../../src/scheme/types.js";
 import { startCluster } from "../support/cluster.js";
 import { spawnNode, spawnNodeBy, spawnNodeWith } from "./harness.js";
+import { clusterStatus } from "../../src/diagnosis/index.js";
 
 /** Root ignores the limit unless it drops the capability. */
 const unprivileged =

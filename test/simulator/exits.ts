@@ -6,7 +6,7 @@ import { parseStatement } from "../../src/ceremony/statement-text.js";
 import { draftMove } from "../../src/client/guard/draft.js";
 import { progressOf } from "../../src/client/guard/progress.js";
 import { planRedeal } from "../../src/client/redeal/plan.js";
-import { findingsOfGuards } from "../../src/client/status/guards.js";
+import { findingsOfGuards } from "../../src/diagnosis/cluster/guards.js";
 import { HsmError } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { holderNames } from "../../src/keys/dealing.js";

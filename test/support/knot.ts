@@ -11,11 +11,11 @@ import {
   writeFileSync,
 } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { findProgram } from "../../src/cli/programs.js";
 import type { KeyInfo } from "../../src/client/index.js";
 import { run, succeed, type Outcome } from "./run.js";
 import type { TestCluster } from "./dev-cluster.js";
 import { until } from "./until.js";
+import { findProgram } from "../../src/process/find-program.js";
 
 export const zone = "threshold.example";
 const endMs = 20_000;

@@ -4,9 +4,9 @@
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { findProgram } from "../../src/cli/programs.js";
 import { packageFolder } from "../../src/package.js";
 import { isSlow } from "./slow.js";
+import { findProgram } from "../../src/process/find-program.js";
 
 /** What is missing, or false if nothing is. */
 export type Need = string | false;

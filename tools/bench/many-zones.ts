@@ -4,11 +4,11 @@ import { once } from "node:events";
 import { closeSync, openSync } from "node:fs";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { findProgram } from "../../src/cli/programs.js";
 import type { TestCluster } from "../../test/support/dev-cluster.js";
 import { succeed } from "../../test/support/run.js";
 import { note } from "./command-line.js";
 import type { Token } from "./sign-load.js";
+import { findProgram } from "../../src/process/find-program.js";
 
 /** The longest time in which no further zone completes a step. A rollover begins with a new key for every zone. */
 const stallMs = 1_800_000;

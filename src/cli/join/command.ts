@@ -12,15 +12,16 @@ import { writeFileDurably } from "../../identity/secret-file.js";
 import { fileProblem, readText } from "../../identity/settings-file.js";
 import { oneLine } from "../../util/one-line.js";
 import { print, printMessage, prompted, type GlobalOptions } from "../context.js";
-import { examine } from "../doctor/examine.js";
+import { examine } from "../../diagnosis/host/examine.js";
 import { bareFingerprint, integerBetween } from "../parse.js";
-import { findHosts, layouts, type Host } from "./host.js";
+import { findHosts, type Host } from "./host.js";
 import { install, type InstallOptions } from "./install.js";
 import { prepareTakeover } from "./packaged-server.js";
 import { review, type Review, type ReviewOptions } from "./review.js";
 import { requireServices, startServices } from "./services.js";
-import { asOwner, userWith } from "../doctor/owner.js";
-import { formatDoctorFinding } from "../doctor/command.js";
+import { asOwner, userWith } from "../../process/users.js";
+import { formatDoctorFinding } from "../doctor.js";
+import { layouts } from "../../deployment/layouts.js";
 
 interface JoinFlags extends InstallOptions, ReviewOptions {
   readonly dir?: string;

@@ -5,50 +5,13 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { serversIn, type Bundle } from "../../deployment/bundle.js";
 import { memberSlot, serverSlots } from "../../deployment/cluster-certificates.js";
-import { readPart, type PartRole, type PublicPart } from "../../deployment/public-part.js";
+import { readPart, type PublicPart } from "../../deployment/public-part.js";
 import { HsmError } from "../../errors.js";
 import { readCluster, roles } from "../../identity/cluster.js";
 import { reissueOf } from "../../identity/reissue.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
 import { readSmallFile } from "../../util/small-file.js";
-
-export type HostRole = Exclude<PartRole, "provisioner">;
-
-export interface Layout {
-  readonly dir: string;
-  readonly state: string;
-  /** Undefined if the files stay with the user who created them. */
-  readonly user?: string;
-  readonly units: readonly string[];
-}
-
-export const layouts: Readonly<Record<HostRole, Layout>> = {
-  server: {
-    dir: "/etc/nats",
-    state: "/var/lib/nats",
-    user: "nats",
-    units: ["thsm-nats.service", "thsm-agent.service"],
-  },
-  node: {
-    dir: "/etc/thsm",
-    state: "/var/lib/thsm",
-    user: "thsm-node",
-    units: ["thsm-node@node.service"],
-  },
-  client: {
-    dir: "/etc/thsm",
-    state: "/var/lib/thsm-pkcs11d",
-    user: "thsm",
-    units: ["thsm-pkcs11d.socket", "thsm-pkcs11d.service"],
-  },
-  auditor: {
-    dir: "/etc/thsm-auditor",
-    state: "/var/lib/thsm-archive",
-    user: "thsm-auditor",
-    units: ["thsm-archive.timer"],
-  },
-  operator: { dir: "/etc/thsm", state: "", units: [] },
-};
+import { layouts, type HostRole } from "../../deployment/layouts.js";
 
 export interface Host extends Omit<PublicPart, "version" | "role"> {
   readonly dir: string;

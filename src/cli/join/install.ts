@@ -18,8 +18,9 @@ import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
 import { printMessage } from "../context.js";
 import { newestOf } from "../roster-proposal.js";
-import { layouts, type Host } from "./host.js";
+import type { Host } from "./host.js";
 import type { Review } from "./review.js";
+import { layouts } from "../../deployment/layouts.js";
 
 export interface InstallOptions {
   readonly state?: string | undefined;

@@ -7,7 +7,7 @@ import { HsmError } from "../../errors.js";
 import { greetings, type Greeting } from "../../streams/greetings.js";
 import { canSync, interimServer, needsInterimServer } from "../../streams/server-versions.js";
 import { oneLine } from "../../util/one-line.js";
-import { runProgram } from "../doctor/programs.js";
+import { runProgram } from "../../diagnosis/host/programs.js";
 import type { Host } from "./host.js";
 
 const greetMs = 3000;

@@ -4,7 +4,8 @@ import { existsSync } from "node:fs";
 import { promisify } from "node:util";
 import { HsmError, reasonOf } from "../../errors.js";
 import { printMessage } from "../context.js";
-import { layouts, type Host } from "./host.js";
+import type { Host } from "./host.js";
+import { layouts } from "../../deployment/layouts.js";
 
 const commandMs = 120_000;
 /** The users of the DNS servers that Debian packages. */

@@ -4,12 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import {
-  clusterStatus,
-  needsRestoreWithout,
-  oneLine,
-  type RestoreOptions,
-} from "../../client/index.js";
+import { needsRestoreWithout, oneLine, type RestoreOptions } from "../../client/index.js";
 import { readRequest } from "../../custodians/restore-request.js";
 import { HsmError } from "../../errors.js";
 import { backupFiles } from "./backup-flags.js";
@@ -18,6 +13,7 @@ import { parseList, parseNames, parseZone } from "../parse.js";
 import type { KeyProgress } from "./many-keys.js";
 import { showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
 import { describeRequest } from "../restore-request.js";
+import { clusterStatus } from "../../diagnosis/index.js";
 
 /** The default wait in minutes. Requests and answers may travel by courier. */
 const threeDays = 3 * 24 * 60;

@@ -5,7 +5,6 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
-import { clusterStatus, UnseenStatusError } from "../../client/index.js";
 import { describeError, HsmError } from "../../errors.js";
 import {
   configFile,
@@ -19,6 +18,7 @@ import { statusMetrics, writeMetrics } from "./metrics-file.js";
 import { localFindings, withLocalFaults } from "./local.js";
 import { formatStatus } from "./text.js";
 import { actAs, userFor } from "./user.js";
+import { clusterStatus, UnseenStatusError } from "../../diagnosis/index.js";
 
 interface StatusFlags {
   readonly as?: string;

@@ -3,9 +3,9 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { agentFiles } from "../../deployment/agent-config.js";
 import { print, type GlobalOptions } from "../context.js";
-import { formatDoctorFinding } from "../doctor/command.js";
-import { examine } from "../doctor/examine.js";
-import { layouts } from "../join/host.js";
+import { formatDoctorFinding } from "../doctor.js";
+import { examine } from "../../diagnosis/host/examine.js";
+import { layouts } from "../../deployment/layouts.js";
 
 /** The configuration of an installed member that may see the whole cluster. */
 export function installedViewer(): string | undefined {

@@ -1,10 +1,10 @@
 /** @module What `thsm status` finds in Knot's configuration and, as root, in its login and its zones. */
 import { stat } from "node:fs/promises";
-import type { StatusFinding } from "../../client/index.js";
-import { isOurModule, knotOf } from "../doctor/applications.js";
-import { DoctorRun, type DoctorFinding } from "../doctor/doctor-run.js";
-import { examineKnot } from "../doctor/examine.js";
+import { isOurModule, knotOf } from "../../diagnosis/host/applications.js";
+import { DoctorRun, type DoctorFinding } from "../../diagnosis/host/doctor-run.js";
+import { examineKnot } from "../../diagnosis/host/examine.js";
 import { codeOf } from "../../errors.js";
+import type { StatusFinding } from "../../diagnosis/index.js";
 
 /** `tokens`: those that the module offers. Root checks the login and the zones too, with the client in `clientFile`. */
 export async function knotFindings(

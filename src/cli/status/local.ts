@@ -13,16 +13,14 @@ import {
   readClientConfig,
   readConfig,
   type ClientConfig,
-  type Standing,
-  type StatusFinding,
 } from "../../client/index.js";
 import { codeOf, reasonOf } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { readText } from "../../identity/settings-file.js";
 import { loadAddon } from "../../native/kernel.js";
 import { IsOptional, IsString } from "../../validation/validators.js";
-import { knotConfig } from "../doctor/applications.js";
-import { DaemonProbe } from "../doctor/daemon-probe.js";
+import { knotConfig } from "../../diagnosis/host/applications.js";
+import { DaemonProbe } from "../../diagnosis/host/daemon-probe.js";
 import {
   asOwner,
   currentUser,
@@ -30,9 +28,10 @@ import {
   membersOf,
   userNamed,
   type Owner,
-} from "../doctor/owner.js";
-import { processesOf } from "../doctor/processes.js";
+} from "../../process/users.js";
+import { processesOf } from "../../diagnosis/host/processes.js";
 import { knotFindings } from "./knot.js";
+import type { Standing, StatusFinding } from "../../diagnosis/index.js";
 
 class DaemonFile {
   @IsString() readonly socket!: string;

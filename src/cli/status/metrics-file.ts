@@ -5,16 +5,16 @@
  * @module
  */
 import type { AuditSummary } from "../../audit/index.js";
+import { describeError, HsmError } from "../../errors.js";
+import { writeFileDurably } from "../../identity/secret-file.js";
+import { metricsText, type Metric, type Sample } from "../../metrics/open-metrics.js";
+import { streamMetrics } from "../../streams/stream-usage.js";
 import {
   warningCodes,
   type ClusterStatus,
   type NodeStatus,
   type StreamStatus,
-} from "../../client/index.js";
-import { describeError, HsmError } from "../../errors.js";
-import { writeFileDurably } from "../../identity/secret-file.js";
-import { metricsText, type Metric, type Sample } from "../../metrics/open-metrics.js";
-import { streamMetrics } from "../../streams/stream-usage.js";
+} from "../../diagnosis/index.js";
 
 /**
  * Replaces the file atomically.

@@ -1,14 +1,9 @@
 /** @module The output of `thsm status`: nodes and streams are tables on a terminal, and one labelled line each for scripts. */
-import {
-  oneLine,
-  type ClusterStatus,
-  type KeyMargin,
-  type NodeStatus,
-  type StreamStatus,
-} from "../../client/index.js";
+import { oneLine, type KeyMargin } from "../../client/index.js";
 import { groupKeys, keysText, listText } from "../../util/key-groups.js";
 import { alignColumns } from "../columns.js";
 import { dayMs } from "../../util/durations.js";
+import type { ClusterStatus, NodeStatus, StreamStatus } from "../../diagnosis/index.js";
 
 export function formatStatus(status: ClusterStatus, isTerminal: boolean): string {
   const { standing, nodes, blames, keys, backups, server, seenBy, role, time } = status;

@@ -2,10 +2,10 @@
 import { resolve } from "node:path";
 import { readConfig } from "../../client/index.js";
 import { HsmError, reasonOf } from "../../errors.js";
-import { shellQuote } from "../doctor/fix-commands.js";
-import { MemberFile } from "../doctor/member.js";
-import { asOwner, currentUser, type Owner } from "../doctor/owner.js";
-import { anybody, asAuthor, authorsOf, namesOf, ownerOf } from "../doctor/trust.js";
+import { shellQuote } from "../../diagnosis/host/fix-commands.js";
+import { MemberFile } from "../../diagnosis/host/member.js";
+import { asOwner, currentUser, type Owner } from "../../process/users.js";
+import { anybody, asAuthor, authorsOf, namesOf, ownerOf } from "../../process/trust.js";
 
 /**
  * Root acts as the user who can modify the configuration, or else as the owner of the login key.

@@ -1,13 +1,12 @@
 /** @module Checks for room in THSM_KEY, and keeps new keys and refreshes out of its reserve. */
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../../errors.js";
-import { enlargeKeys, reserveFault } from "../../streams/faults.js";
+import { enlargeKeys, reserveFault, clusterFaultsOf } from "../../streams/faults.js";
 import { reportsOf } from "../../streams/heartbeats.js";
 import { ReadDenied } from "../../streams/questions.js";
 import { bytesPerShare, reserve } from "../../streams/settings.js";
 import { statusProbeSubject, streamNames } from "../../streams/subjects.js";
 import type { Bus } from "../bus.js";
-import { clusterFaultsOf } from "../status/streams.js";
 import { awaitHeartbeats } from "./waiting.js";
 
 const answerMs = 1000;

@@ -15,7 +15,7 @@ import type { Session } from "../session.js";
 import { requireCapability, type Need } from "../capabilities.js";
 import { reserveRefusal } from "../changes/key-reserve.js";
 import { Dealer } from "../dealer/dealer.js";
-import { isLossAccepted, lossWarning } from "../status/key-loss.js";
+import { isLossAccepted, lossWarning } from "../keys/key-loss.js";
 import { publishDecision } from "../keys/decisions.js";
 import {
   defaultMinimum,

@@ -10,7 +10,7 @@ import { inBatches } from "../changes/bulk.js";
 import { activeRecord, type ChangeContext } from "../changes/driver.js";
 import { requireRoom } from "../changes/key-reserve.js";
 import { awaitReceipts } from "../changes/receipts.js";
-import { lossWarning } from "../status/key-loss.js";
+import { lossWarning } from "../keys/key-loss.js";
 import { guardViolationOf, planRedeal, type RedealPlan } from "./plan.js";
 import { ReleasedShares } from "./released-shares.js";
 import { approvingHolders, reshare } from "./reshare.js";

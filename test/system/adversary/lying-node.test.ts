@@ -4,7 +4,6 @@ import { createHash } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import {
   clearNode,
-  clusterStatus,
   type HsmClient,
   type KeyInfo,
   type SigningSession,
@@ -26,6 +25,7 @@ import { compare, type Pace } from "./ratio.js";
 import { isSlow } from "../../support/slow.js";
 import { smallZone } from "../../support/small-zone.js";
 import { needs, slow } from "../../support/needs.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 const inFlight = 16;
 const delegations = 40;

@@ -1,12 +1,12 @@
 /** Renewals, crashes and supervision, with nodes that sign. */
 import { X509Certificate } from "node:crypto";
 import { readFile, rm, writeFile } from "node:fs/promises";
-import { processesOf } from "../../../src/cli/doctor/processes.js";
+import { processesOf } from "../../../src/diagnosis/host/processes.js";
 import { openMember } from "../../../src/members/member.js";
 import { expect } from "chai";
 import { renewCertificates } from "../../../src/cli/cluster-renew.js";
 import { provisionCluster } from "../../../src/cli/provision.js";
-import { clusterStatus, connect } from "../../../src/client/index.js";
+import { connect } from "../../../src/client/index.js";
 import { Authority } from "../../../src/deployment/tls.js";
 import { expiringServers } from "../../../src/streams/certificates.js";
 import { limitsFor } from "../../../src/streams/settings.js";
@@ -15,6 +15,7 @@ import { AgentCluster } from "../../support/agents.js";
 import { natsServers } from "../../support/nats-servers.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 const binary = natsServers.at(-1)!;
 

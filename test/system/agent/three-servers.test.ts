@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { expect } from "chai";
 import { renewCertificates } from "../../../src/cli/cluster-renew.js";
-import { connect, observeAgents, type ClusterStatus } from "../../../src/client/index.js";
+import { connect } from "../../../src/client/index.js";
 import { isConnected } from "../../../src/streams/connection.js";
 import { messageHeaders } from "../../../src/streams/envelope.js";
 import { greetings } from "../../../src/streams/greetings.js";
@@ -15,6 +15,8 @@ import { needs, slow } from "../../support/needs.js";
 import { reportOnN1 } from "../../support/reports.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
+import { observeAgents } from "../../../src/diagnosis/cluster/agents.js";
+import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 
 const nodes = ["n1", "n2", "n3"];
 const storage = 32 << 20;

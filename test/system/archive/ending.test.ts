@@ -2,10 +2,10 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { clusterStatus } from "../../../src/client/index.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 describe("the end of archiving", function () {
   this.timeout(120_000);

@@ -16,7 +16,7 @@ import {
   type ArchiveRun,
   type AuditReport,
 } from "../../../src/audit/index.js";
-import { findingsOfArchives } from "../../../src/client/status/archives.js";
+import { findingsOfArchives } from "../../../src/diagnosis/cluster/archives.js";
 import { lockDirectory } from "../../../src/identity/process-lock.js";
 import { signClusterEvent } from "../../../src/streams/cluster-events.js";
 import { messageHeaders, type SignedMessage } from "../../../src/streams/envelope.js";

@@ -5,7 +5,7 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import { day } from "../../../src/cli/ceremony/format.js";
-import type { DoctorFinding } from "../../../src/cli/doctor/doctor-run.js";
+import type { DoctorFinding } from "../../../src/diagnosis/host/doctor-run.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { rejection } from "../../support/errors.js";
 import { needs, slow } from "../../support/needs.js";

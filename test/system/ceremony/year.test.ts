@@ -7,7 +7,6 @@ import { expiryOf, type Block } from "../../../src/ceremony/key-file.js";
 import { readStatements } from "../../../src/cli/ceremony/directory.js";
 import { day } from "../../../src/cli/ceremony/format.js";
 import { createIdentity } from "../../../src/cli/identity.js";
-import type { ClusterStatus } from "../../../src/client/index.js";
 import { secondsOf } from "../../../src/dns/master-file.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { rejection } from "../../support/errors.js";
@@ -19,6 +18,7 @@ import { decideGuard } from "../guards/guarded-key.js";
 import { bundlesOf, firstPlan, programs, withEachProgram } from "./each-program.js";
 import { dig, startResolver } from "./resolver.js";
 import { Site, type Zone } from "./site.js";
+import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 
 const hour = 3600;
 /** The fourth ZSK rollover begins on day 360, and BIND takes up to ten days to replace the signatures. */

@@ -3,7 +3,7 @@ import { cp, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { KeyInfo } from "../../../src/client/index.js";
-import { readKeys } from "../../../src/client/status/key-state.js";
+import { readKeys } from "../../../src/diagnosis/cluster/key-state.js";
 import { readIdentityFile } from "../../../src/identity/identity-file.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { openMember, type OpenMember } from "../../../src/members/member.js";

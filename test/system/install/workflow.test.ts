@@ -1,9 +1,9 @@
 import { join } from "node:path";
 import { expect } from "chai";
-import { findProgram } from "../../../src/cli/programs.js";
 import { packageFolder } from "../../../src/package.js";
 import { installed, needs } from "../../support/needs.js";
 import { run } from "../../support/run.js";
+import { findProgram } from "../../../src/process/find-program.js";
 
 needs(installed("actionlint")).describe("the GitHub Actions workflow", () => {
   it("passes actionlint", async () => {

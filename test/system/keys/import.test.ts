@@ -9,7 +9,6 @@ import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } fro
 import { setTimeout as sleep } from "node:timers/promises";
 import { reservePort } from "../../support/ports.js";
 import { dsRecord } from "../../../src/cli/key/show.js";
-import { findProgram } from "../../../src/cli/programs.js";
 import type { ImportKeyOptions } from "../../../src/client/index.js";
 import type { HsmError } from "../../../src/errors.js";
 import { succeed, type Outcome } from "../../support/run.js";
@@ -18,6 +17,7 @@ import { until } from "../../support/until.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { writeSmallZone } from "../../support/small-zone.js";
 import { fixture } from "../../support/steps.js";
+import { findProgram } from "../../../src/process/find-program.js";
 
 const zone = "threshold.example";
 

@@ -6,7 +6,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import {
-  clusterStatus,
   connect,
   publicKeyObject,
   type HsmClient,
@@ -37,6 +36,7 @@ import { nodeNames, startCluster, type TestCluster } from "../../support/cluster
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { sayAt } from "../../support/new-nodes.js";
 import { needs, slow } from "../../support/needs.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 describe("backups without a dealer", function () {
   this.timeout(180_000);

@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { clusterStatus, type HsmClient, type KeyInfo } from "../../../src/client/index.js";
+import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { readRequest } from "../../../src/custodians/restore-request.js";
 import { openMember } from "../../../src/members/member.js";
 import { StreamReader } from "../../../src/streams/read.js";
@@ -13,6 +13,7 @@ import { failure } from "../../support/errors.js";
 import { configOf, sayAt } from "../../support/new-nodes.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 const capacity = 2 << 20;
 

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { createIdentity } from "../../../src/cli/identity.js";
 import { bulkLimits } from "../../../src/client/changes/bulk.js";
-import { clusterStatus, type HsmClient } from "../../../src/client/index.js";
+import type { HsmClient } from "../../../src/client/index.js";
 import type { CustodianKey } from "../../../src/custodians/custodian-key.js";
 import { createCustodian, openCustodian } from "../../../src/custodians/key-file.js";
 import { answerText, readRequest } from "../../../src/custodians/restore-request.js";
@@ -15,6 +15,7 @@ import { admit, approveAll, destroyNode } from "../../support/new-nodes.js";
 import { replacements } from "../../support/replace.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 async function replaceLostNode(
   cluster: TestCluster,

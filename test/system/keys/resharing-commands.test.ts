@@ -2,9 +2,9 @@
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { clusterStatus, type KeyInfo } from "../../../src/client/index.js";
-import { findingsOfJointKeys } from "../../../src/client/status/joint-keys.js";
-import { readKeys } from "../../../src/client/status/key-state.js";
+import type { KeyInfo } from "../../../src/client/index.js";
+import { findingsOfJointKeys } from "../../../src/diagnosis/cluster/joint-keys.js";
+import { readKeys } from "../../../src/diagnosis/cluster/key-state.js";
 import { exposuresOf } from "../../../src/keys/exposure.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { openMember } from "../../../src/members/member.js";
@@ -13,6 +13,7 @@ import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { run } from "../../support/run.js";
 import { until } from "../../support/until.js";
 import { configOf, shownAt, startServing } from "../../support/new-nodes.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 describe("the commands for keys without a dealer", function () {
   this.timeout(300_000);

@@ -2,7 +2,7 @@
 import { appendFile, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import type { ClusterStatus, KeyInfo } from "../../../src/client/index.js";
+import type { KeyInfo } from "../../../src/client/index.js";
 import { defaultBackup } from "../../../src/client/default-backup.js";
 import { readClientConfig } from "../../../src/client/config.js";
 import { readAgentConfig } from "../../../src/deployment/agent-config.js";
@@ -12,6 +12,7 @@ import { TestCluster } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { procedure } from "../../support/steps.js";
+import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 
 async function createCustodians(scratch: TestCluster, names: string[]): Promise<string[]> {
   for (const name of names) {

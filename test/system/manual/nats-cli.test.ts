@@ -6,11 +6,11 @@ import { spawn } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { findProgram } from "../../../src/cli/programs.js";
 import { run, type Outcome } from "../../support/run.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { until } from "../../support/until.js";
 import { needs, installed } from "../../support/needs.js";
+import { findProgram } from "../../../src/process/find-program.js";
 
 const nats = findProgram("nats") ?? "nats";
 const docs = (file: string): string =>

@@ -18,9 +18,8 @@ import {
 import { join } from "node:path";
 import { expect } from "chai";
 import { createUser } from "@nats-io/nkeys";
-import { examine, type DoctorOptions } from "../../../src/cli/doctor/examine.js";
-import { installedModule } from "../../../src/cli/doctor/programs.js";
-import { clusterStatus } from "../../../src/client/index.js";
+import { examine, type DoctorOptions } from "../../../src/diagnosis/host/examine.js";
+import { installedModule } from "../../../src/diagnosis/host/programs.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import type { StreamLimits } from "../../../src/streams/settings.js";
 import {
@@ -29,7 +28,7 @@ import {
   provisionerConfigOf,
 } from "../../../src/cli/provision.js";
 import type { Processes } from "../../../src/cli/dev/processes.js";
-import type { DoctorFinding } from "../../../src/cli/doctor/doctor-run.js";
+import type { DoctorFinding } from "../../../src/diagnosis/host/doctor-run.js";
 import { Authority, createTlsKey } from "../../../src/deployment/tls.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection.js";
@@ -45,6 +44,7 @@ import { nodeProgram, TestCluster, thsmProgram } from "../../support/dev-cluster
 import { until } from "../../support/until.js";
 import { createWholeCluster } from "../../../src/cli/no-roster/index.js";
 import { need, skipWithout } from "../../support/needs.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 const isRoot = process.geteuid?.() === 0;
 const newest = natsServers.at(-1) ?? "nats-server";

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { inspect } from "node:util";
 import { expect } from "chai";
-import { clusterStatus, connect, type ClusterStatus } from "../../../src/client/index.js";
+import { connect } from "../../../src/client/index.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { nodeNames, startCluster, type TestCluster } from "../../support/cluster.js";
 import { outlastsFullDisk, oldestAndNewest } from "../../support/nats-servers.js";
@@ -17,6 +17,7 @@ import { procedure } from "../../support/steps.js";
 import { thsmProgram } from "../../support/dev-cluster.js";
 import { until } from "../../support/until.js";
 import { need, needs, skipWithout } from "../../support/needs.js";
+import { clusterStatus, type ClusterStatus } from "../../../src/diagnosis/index.js";
 
 const allNodes = "nodes: 5 of 5 work, 2 may fail";
 const allServers = "NATS servers: 3 of 3 work, 1 may fail";

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { writeMetrics } from "../../../src/cli/status/metrics-file.js";
-import { clusterStatus, type ClusterStatus, type KeyInfo } from "../../../src/client/index.js";
+import type { KeyInfo } from "../../../src/client/index.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection.js";
 import { nodeConsumers } from "../../../src/streams/settings.js";
@@ -17,6 +17,7 @@ import { reservePort } from "../../support/ports.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { reloadNats, startServing } from "../../support/new-nodes.js";
 import { until } from "../../support/until.js";
+import { clusterStatus, type ClusterStatus } from "../../../src/diagnosis/index.js";
 
 /** Undoes a change whether or not `work` succeeds. */
 async function andThen<T>(work: Promise<T>, undo: () => Promise<unknown>): Promise<T> {

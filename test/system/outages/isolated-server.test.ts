@@ -3,7 +3,7 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { clusterStatus, connect, type HsmClient } from "../../../src/client/index.js";
+import { connect, type HsmClient } from "../../../src/client/index.js";
 import { openMember } from "../../../src/members/member.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { programOf } from "../../support/agents.js";
@@ -11,6 +11,7 @@ import { auditorName, startCluster, type TestCluster } from "../../support/clust
 import { reservePorts } from "../../support/ports.js";
 import { succeed } from "../../support/run.js";
 import { until } from "../../support/until.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 describe("with an isolated NATS server", function () {
   this.timeout(240_000);

@@ -1,7 +1,6 @@
 import { watch } from "node:fs";
 import { mkdir } from "node:fs/promises";
 import { expect } from "chai";
-import { clusterStatus } from "../../../src/client/index.js";
 import type { SignRequest } from "../../../src/streams/requests.js";
 import { eventually } from "../../support/eventually.js";
 import { testKey } from "../../support/keys.js";
@@ -15,6 +14,7 @@ import {
   type Harness,
   type NodeProcess,
 } from "../../node/harness.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 describe("a node whose disk is full", function () {
   this.timeout(120_000);

@@ -8,13 +8,13 @@ import { expect } from "chai";
 import { userInfo } from "node:os";
 import { readFileSync, writeFileSync } from "node:fs";
 import { reservePort } from "../../support/ports.js";
-import { findProgram } from "../../../src/cli/programs.js";
 import { succeed } from "../../support/run.js";
 import { fixture, procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { startInstallation, type Installation } from "./installation.js";
 import { packaged, row, rowsOf, version } from "./table.js";
 import { installed, needs } from "../../support/needs.js";
+import { findProgram } from "../../../src/process/find-program.js";
 
 describe("programs of Debian", function () {
   this.timeout(300_000);

@@ -2,9 +2,9 @@
 import { expect } from "chai";
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { findProgram } from "../../../src/cli/programs.js";
 import { run } from "../../support/run.js";
 import type { Step } from "../../support/steps.js";
+import { findProgram } from "../../../src/process/find-program.js";
 
 const file = fileURLToPath(new URL("../../../../docs/guides/README.md", import.meta.url));
 

@@ -3,7 +3,6 @@ import { expect } from "chai";
 import { constants, createPublicKey, generateKeyPairSync, randomBytes, verify } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { findProgram } from "../../../src/cli/programs.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { Knot, zone } from "../../support/knot.js";
@@ -15,6 +14,7 @@ import { until } from "../../support/until.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { smallZone } from "../../support/small-zone.js";
 import { fixture } from "../../support/steps.js";
+import { findProgram } from "../../../src/process/find-program.js";
 
 interface Listed {
   readonly keyId: string;

@@ -2,7 +2,6 @@
 import { join } from "node:path";
 import { expect } from "chai";
 import { areAllUpgraded } from "../../../src/agent/upgrade-watch.js";
-import type { ClusterStatus } from "../../../src/client/index.js";
 import { packageFolder, softwareVersion } from "../../../src/package.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";
@@ -11,6 +10,7 @@ import { needs, releasedBuild, slow } from "../../support/needs.js";
 import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { convert, streamsThat, withWorkstation } from "./conversion.js";
+import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 
 const title = `an upgrade from release ${previous.version} while Knot signs`;
 needs(releasedBuild(previous.commit)).describe(title, function () {

@@ -1,0 +1,81 @@
+/**
+ * `thsm doctor`: diagnoses problems on this machine and suggests a command for each.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { oneLine } from "../client/index.js";
+import { print, type GlobalOptions } from "./context.js";
+import { examine, type DoctorOptions } from "../diagnosis/host/examine.js";
+import type { DoctorFinding } from "../diagnosis/host/doctor-run.js";
+
+interface DoctorFlags extends DoctorOptions {
+  readonly verbose?: boolean;
+}
+
+export function addDoctorCommand(program: Command): void {
+  program
+    .command("doctor")
+    .description("diagnose problems on this machine and suggest a command for each")
+    .argument(
+      "[paths...]",
+      "configuration files, or directories that contain them (default: /etc/thsm, /etc/thsm-*, /etc/nats, and those of Knot and OpenDNSSEC)",
+    )
+    .option("--verbose", "also list the checks that were run")
+    .option(
+      "--pin-file <file>",
+      "try a login with the PIN in this file, as the user who reads it, and use it for --sign (Knot's pin-source and pinSource in client.toml are tried anyway)",
+    )
+    .option("--sign <key>", "make a test signature with this key; it is recorded in the audit log")
+    .option("--module <file>", "path of the PKCS#11 module (default: the installed one)")
+    .addHelpText(
+      "after",
+      `
+Tries what each service on this machine has to do, as that service's user: read
+its files, write its directories, and log in to each NATS server. On a name
+server, it logs in to the token as Knot or OpenDNSSEC does, and asks Knot for
+its zones. If a service is not running, it shows the service's last error. For
+each server, it measures packet loss. For an unreachable one, it checks the name,
+the route and the firewall. On a NATS server, it compares server.conf with what
+the members need. Where a client, an operator or an auditor is configured, it
+also reports every warning of 'thsm status'.
+
+Each finding has a code, a description and a suggested command: see
+docs/errors.md, “Doctor findings”. A note names a check that was skipped, or an
+unexplained error that a service logged in the last five minutes.
+
+Run it as root. It repairs nothing, and connects only to the cluster's own
+servers. A wrong PIN is not counted if the client's files are on this machine.
+A configuration that another user can modify is checked as that user.
+
+Examples:
+  thsm doctor
+  thsm doctor --pin-file pin.txt --sign example.org /etc/thsm/client.toml
+
+Exit codes:
+  0  no findings; nothing but notes is printed
+  1  usage error
+  2  no Threshold HSM configuration was found
+  3  at least one finding`,
+    )
+    .action(async (paths: string[], flags: DoctorFlags) => {
+      const options = program.opts<GlobalOptions>();
+      const named = options.config === undefined ? paths : [options.config, ...paths];
+      const run = await examine(named, flags);
+      const { findings, looked, notes } = run;
+      const seen = flags.verbose === true ? looked.map((what) => `checked: ${oneLine(what)}`) : [];
+      const lines = [
+        ...seen,
+        ...findings.map(formatDoctorFinding),
+        ...notes.map((note) => `note: ${oneLine(note)}`),
+      ];
+      if (options.json === true || lines.length > 0) {
+        print(options, { version: 1, findings, looked, notes }, lines.join("\n"));
+      }
+      process.exitCode = findings.length === 0 ? 0 : 3;
+    });
+}
+
+export function formatDoctorFinding({ code, text, command }: DoctorFinding): string {
+  return `${code}  ${oneLine(text)}\n    ${oneLine(command)}`;
+}

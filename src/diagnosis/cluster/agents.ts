@@ -1,0 +1,59 @@
+/** @module What the agents' heartbeats tell an operator about the NATS servers. */
+import type { NatsConnection } from "nats";
+import type { Cluster } from "../../identity/cluster.js";
+import { agentBeatMs, onAgentBeat, type AgentBeat } from "../../streams/agent-beats.js";
+import { addressOf, type Greeting } from "../../streams/greetings.js";
+import { oneLine } from "../../util/one-line.js";
+import type { StatusFinding } from "../findings.js";
+import type { ClusterStatus } from "./types.js";
+
+const listenMs = 6 * agentBeatMs;
+
+export type AgentsSeen = Pick<ClusterStatus, "agents" | "findings">;
+
+/** Listens to the agents of the servers that have greeted. `connection` must be an operator's. */
+export async function observeAgents(
+  cluster: Cluster,
+  connection: NatsConnection,
+  greeted: readonly Greeting[],
+): Promise<AgentsSeen> {
+  if (cluster.roster === undefined) return { findings: [] };
+  const servers = new Map(
+    greeted.flatMap(({ name, server }) => (name === undefined ? [] : [[name, server] as const])),
+  );
+  const isCurrent = (beat?: AgentBeat): boolean =>
+    beat?.roster === `${cluster.roster?.version} ${cluster.roster?.hash}`;
+  const beats = new Map<string, AgentBeat>();
+  await new Promise<void>((resolve) => {
+    const end = (): void => {
+      clearTimeout(timer);
+      subscription.unsubscribe();
+      resolve();
+    };
+    const subscription = onAgentBeat(connection, (beat) => {
+      if (servers.has(beat.server)) beats.set(beat.server, beat);
+      // A member can forge a heartbeat without `software`, so the agent's own may yet replace it.
+      const all = [...servers.keys()].map((name) => beats.get(name));
+      if (all.every((one) => isCurrent(one) && one?.software !== undefined)) end();
+    });
+    const timer = setTimeout(end, listenMs);
+  });
+  const agents = [...beats.values()]
+    .toSorted((a, b) => a.index - b.index)
+    .map(({ server, software = "0.3.0" }) => ({ server, software }));
+  const findings = [...servers].flatMap(([name, server]): StatusFinding[] => {
+    const [beat, who] = [beats.get(name), `NATS server ${oneLine(name)} (${addressOf(server)})`];
+    if (beat === undefined) {
+      const text = `the agent of ${who} is down, so that server gets no new rosters or certificates: run thsm doctor on its host`;
+      return [{ code: "agent-down", text }];
+    }
+    const warnings = beat.warnings.map(
+      (text) => ({ code: "agent-warning", text: `${who}: ${oneLine(text)}` }) as const,
+    );
+    if (isCurrent(beat)) return warnings;
+    const has = beat.roster === "" ? "" : ` (it has a roster ${parseInt(beat.roster, 10)})`;
+    const text = `${who} has not applied this host's roster ${cluster.roster?.version}${has}: run thsm doctor on its host. A change by hand needs thsm join there`;
+    return [{ code: "agent-behind", text }, ...warnings];
+  });
+  return { agents, findings };
+}

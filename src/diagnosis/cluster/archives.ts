@@ -1,0 +1,78 @@
+/** @module Measures what is not yet archived, and warns if archiving has ended or an auditor has no recent receipt. */
+import type { StreamInfo } from "@nats-io/jetstream";
+import type { Cluster } from "../../identity/cluster.js";
+import type { StreamReader } from "../../streams/read.js";
+import { rangeOf, Receipts } from "../../streams/receipts.js";
+import { isRotated } from "../../streams/eviction.js";
+import { usageOf } from "../../streams/stream-usage.js";
+import { allKeys, streamNames } from "../../streams/subjects.js";
+import { dayMs, hourMs } from "../../util/durations.js";
+import type { StatusFinding } from "../findings.js";
+import type { StreamStatus } from "./types.js";
+
+const overdueMs = 2 * dayMs;
+/** In a new cluster, the auditor may not be installed yet. */
+const firstRunMs = 2 * hourMs;
+
+export async function findingsOfArchives(
+  cluster: Cluster,
+  reader: StreamReader,
+  nowMs: number = Date.now(),
+  receipts: Receipts = new Receipts(cluster, reader),
+): Promise<StatusFinding[]> {
+  const archiving = cluster.roster?.archiving ?? [];
+  if (archiving.length === 0) return findingsOfEnd(cluster);
+  await receipts.update();
+  const findings: StatusFinding[] = [];
+  for (const auditor of archiving) {
+    const stored = receipts.of(auditor);
+    // The earlier of two clocks, so that neither the auditor nor a replay can make a receipt look recent.
+    const sinceMs =
+      stored === undefined
+        ? await startOfLog(reader)
+        : Math.min(Date.parse(stored.event.time), Date.parse(stored.message.time) || Infinity);
+    if (!(nowMs - sinceMs >= (stored === undefined ? firstRunMs : overdueMs))) continue;
+    const what =
+      stored === undefined
+        ? "has not archived anything yet"
+        : `last archived ${Math.floor((nowMs - sinceMs) / dayMs)} days ago`;
+    findings.push({
+      code: "archive-overdue",
+      text: `auditor ${auditor} ${what}, so the streams are not trimmed: run thsm audit archive on its host, and check thsm-archive.timer`,
+    });
+  }
+  return findings;
+}
+
+export function unarchivedOf(
+  { config, state }: Pick<StreamInfo, "config" | "state">,
+  { roster }: Cluster,
+  receipts: Pick<Receipts, "of"> | undefined,
+): Pick<StreamStatus, "unarchived"> {
+  const stream = config.name;
+  if (!isRotated(stream) || receipts === undefined || !roster?.archiving.length) return {};
+  const ranges = roster.archiving.map((name) =>
+    rangeOf(receipts.of(name)?.event ?? { streams: [] }, stream),
+  );
+  const first = Math.max(state.first_seq, ...ranges.map((one) => one.first));
+  // A receipt that reaches beyond the stream's end is of another history.
+  const last = Math.min(...ranges.map((one) => (one.last > state.last_seq ? 0 : one.last)));
+  const messages = Math.max(0, state.messages - Math.max(0, last - first + 1));
+  const used = usageOf({ config, state });
+  return { unarchived: { messages, fraction: (used * messages) / Math.max(1, state.messages) } };
+}
+
+/** A roster that names no archiving auditors in so many words shows that the end is intended. */
+function findingsOfEnd({ rosters }: Cluster): StatusFinding[] {
+  const last = rosters.findLast((one) => one.archiving.length > 0 || one.change?.archiving);
+  if (last === undefined || last.archiving.length === 0) return [];
+  const text = `no auditor has archived since the retirement of ${last.archiving.join(", ")}, so the streams are not trimmed: run thsm cluster change --archiving NAME, or confirm the end with --archiving ''`;
+  return [{ code: "archiving-ended", text }];
+}
+
+/** NaN while THSM_KEY is empty. */
+async function startOfLog(reader: StreamReader): Promise<number> {
+  const first = await reader.nextEntry(streamNames.keys, allKeys);
+  if (first === undefined) return NaN;
+  return "message" in first ? Date.parse(first.message.time) : 0;
+}

@@ -1,0 +1,83 @@
+/** @module What `thsm status` reports on members: the nodes' own faults, their cluster.toml, and the asking client. Pure. */
+import type { KeyRecord } from "../../keys/key-record.js";
+import { clusterDigest } from "../../streams/cluster-digest.js";
+import { ownFaults, refusesExpiry, type MarginView } from "../../client/keys/margins.js";
+import type { StatusFinding } from "../findings.js";
+import type { NodeStatus } from "./types.js";
+import { rosterFindings } from "./rosters.js";
+
+type View = Omit<MarginView, "isWorking">;
+
+/** `requestMs`: how far ahead a signing request expires. */
+export function findingsOfMembers(
+  nodes: readonly NodeStatus[],
+  view: View,
+  requestMs: number,
+): StatusFinding[] {
+  return [
+    ...differingFiles(view),
+    ...nodes.flatMap(({ node, clockMs }) => {
+      const report = view.reports.get(node);
+      const findings = ownFaults(report).map(({ code, text }): StatusFinding => {
+        return { code, node, text: `node ${node}: ${text}` };
+      });
+      // A large offset of the clock has its own warning.
+      if (!refusesExpiry(report, clockMs, requestMs) || Math.abs(clockMs ?? 0) > requestMs / 2)
+        return findings;
+      const text = `node ${node} refuses requests that expire ${requestMs} ms ahead: raise maxRequestLifetimeMs in its node.toml above the clients' timeoutMs`;
+      return findings.concat({ code: "request-lifetime", node, text });
+    }),
+  ];
+}
+
+function differingFiles({ cluster, reports }: View): StatusFinding[] {
+  const ofRosters = cluster.parties.flatMap(({ name }) => {
+    const report = reports.get(name);
+    return report === undefined ? [] : rosterFindings(cluster, name, report);
+  });
+  if (cluster.roster !== undefined || ofRosters.length > 0) return ofRosters;
+  const code = "cluster-file-differs";
+  const ours = clusterDigest(cluster);
+  const others = [...reports]
+    .filter(([, report]) => report.cluster !== ours)
+    .toSorted(([one], [other]) => one.localeCompare(other));
+  const differsOnlyHere =
+    others.length > 1 &&
+    others.length === reports.size &&
+    new Set(others.map(([, report]) => report.cluster)).size === 1;
+  if (differsOnlyHere) {
+    const text =
+      "this host's cluster.toml differs from the one that all nodes use: if it is outdated, replace it and restart the daemon; if it is newer, copy it to the nodes and restart them one at a time";
+    return [{ code, text }];
+  }
+  return others.map(([node]) => ({
+    code,
+    node,
+    text: `node ${node} uses a different cluster.toml than this host, so key operations may fail: copy the current file to the host that lacks it, and restart its node or daemon`,
+  }));
+}
+
+/** A client that may use no token, or that has lost the token of its keys and has no other key, cannot sign. */
+export function exclusionOf(
+  records: readonly KeyRecord[],
+  { cluster, client }: View,
+): StatusFinding | undefined {
+  if (client === undefined) return undefined;
+  const code = "client-without-token";
+  if (cluster.find("client", client)?.retired === true) {
+    const text = `client ${client} is retired in cluster.toml and cannot sign: add this host as a new client with thsm cluster change`;
+    return { code, text };
+  }
+  const active = records.flatMap((one) => (one.state === "active" ? [one] : []));
+  const remedy = "add it with thsm cluster change --token";
+  if (cluster.tokensOf(client).length === 0) {
+    return { code, text: `client ${client} belongs to no token in cluster.toml: ${remedy}` };
+  }
+  if (active.some(({ proposal }) => cluster.mayUse(client, proposal.token))) return undefined;
+  const own = active.find(({ proposal }) => proposal.client === client)?.proposal.token;
+  if (own === undefined) return undefined;
+  return {
+    code,
+    text: `client ${client} no longer belongs to token ${own}, which has its keys: ${remedy}`,
+  };
+}

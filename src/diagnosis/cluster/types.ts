@@ -1,0 +1,120 @@
+/** @module The result of `clusterStatus`, which `thsm status --json` prints. */
+import type { Role } from "../../identity/cluster.js";
+import type { KeyState } from "../../keys/key-record.js";
+import type { ZoneApproval } from "./approvals.js";
+import type { KeyGuard } from "./backups.js";
+import type { StatusFinding } from "../findings.js";
+import type { GuardedKeyStatus } from "./guards.js";
+import type { Standing } from "./health.js";
+import type { KeyMargin } from "../../client/keys/margins.js";
+
+export interface NodeStatus {
+  readonly node: string;
+  /** Whether a heartbeat was received during the check. */
+  readonly alive: boolean;
+  readonly boot?: string;
+  /** The number of heartbeats since the node started, which is roughly its uptime in seconds. */
+  readonly beat?: number;
+  /** The number of inputs queued in the node. */
+  readonly queued?: number;
+  readonly activeKeys?: number;
+  /** The node's software version. After release 0.3.0, it includes the commit. */
+  readonly software?: string;
+  /** The number of signature shares since the node started. `sharesPerSecond` is the rate during the check. */
+  readonly signed?: number;
+  readonly sharesPerSecond?: number;
+  /** Two processes send heartbeats as this node. */
+  readonly isTwice?: true;
+  /** Why it refuses to sign anything. */
+  readonly halted?: string;
+  /** `room`: its disk is full. `streams`: a stream does not accept its messages. */
+  readonly lacks?: "room" | "streams";
+  /** The node's clock minus this host's, including the transit time of the heartbeat. */
+  readonly clockMs?: number;
+  /** A digest of the members, tokens and `[keys]` in its cluster.toml. Absent for releases up to 0.2.0. */
+  readonly clusterDigest?: string;
+  /** Requests in the stream that it has not processed yet. A client gets this figure from the node. */
+  readonly lag?: number;
+  /**
+   * The time between the storage of a request and of the node's latest answer. A client sees only its own
+   * requests.
+   */
+  readonly latencyMs?: number;
+}
+
+export interface BlameStatus {
+  readonly node: string;
+  readonly verdict: "culprit" | "suspect";
+  readonly code: string;
+  readonly text: string;
+  readonly time: string;
+  readonly by: string;
+  /** The hashes of the messages that are the evidence. */
+  readonly evidence: readonly string[];
+  /** The sequence number of the report in THSM_AUDIT. */
+  readonly seq: number;
+}
+
+/** The shares of an earlier epoch that remain after a redeal or refresh. */
+export interface OlderShares {
+  readonly keyId: string;
+  readonly label: string;
+  readonly epoch: number;
+  readonly nodes: readonly string[];
+  /** The nodes that have not confirmed their new shares. The erasure waits for them. */
+  readonly unconfirmed: readonly string[];
+  /** Those of `nodes` that keep the share on purpose, for their deletion delay or until `thsm node erase`. */
+  readonly keeping?: readonly string[];
+}
+
+export interface StreamStatus {
+  readonly stream: string;
+  readonly messages: number;
+  readonly bytes: number;
+  readonly maxBytes: number;
+  /** True if the stream evicts its oldest entries when it is full. */
+  readonly evicts?: boolean;
+  /** The time until the stream is full at its average growth rate. Absent if unknown. */
+  readonly lastsMs?: number;
+  /** The entries that an archiving auditor lacks, and an estimate of their fraction of the capacity. Only for trimmed streams. */
+  readonly unarchived?: { readonly messages: number; readonly fraction: number };
+  /** The NATS servers that should have a replica, but are down or unreachable. */
+  readonly away?: readonly string[];
+}
+
+export interface ClusterStatus {
+  readonly version: 1;
+  /** Whether signing works, and how many more failures it tolerates. */
+  readonly standing: Standing;
+  readonly time: string;
+  readonly seenBy: string;
+  readonly role: Role;
+  readonly server: string;
+  readonly nodes: readonly NodeStatus[];
+  /** The version of each agent that was heard. Only an operator of a cluster with a roster hears agents. */
+  readonly agents?: readonly { readonly server: string; readonly software: string }[];
+  readonly blames: readonly BlameStatus[];
+  /** The number of keys in each state. */
+  readonly keys: Readonly<Record<KeyState, number>>;
+  /** One entry for each active key. */
+  readonly margins: readonly KeyMargin[];
+  /** A digest of the members, tokens and `[keys]` in this host's cluster.toml, to compare with each node's. */
+  readonly clusterDigest: string;
+  /** This host's newest roster. Absent without the section `[roster]`. */
+  readonly roster?: { readonly version: number; readonly fingerprint: string };
+  /** Remaining shares of earlier dealings. Any k shares of one dealing reveal the key. */
+  readonly olderShares: readonly OlderShares[];
+  /** The custodians who can restore keys without the nodes. */
+  readonly backups: readonly KeyGuard[];
+  /** The locked and guarded keys, and how long the signed bundles of their zones last. Both are absent without such keys. */
+  readonly guardedKeys?: readonly GuardedKeyStatus[];
+  readonly approvals?: readonly ZoneApproval[];
+  /** Absent for a client, which may not see them. */
+  readonly streams?: readonly StreamStatus[];
+  /** Problems that need attention. */
+  readonly warnings: readonly string[];
+  /** The same warnings in the same order, with their codes. Never empty unless every key can sign. */
+  readonly findings: readonly StatusFinding[];
+  /** Information that is no reason for an alarm. */
+  readonly notes: readonly string[];
+}

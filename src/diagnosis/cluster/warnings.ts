@@ -1,0 +1,193 @@
+/** @module Derives the warnings and notes of `thsm status` from the collected state. */
+import { addressOf, type Greeting } from "../../streams/greetings.js";
+import { knownVulnerabilities } from "../../streams/server-versions.js";
+import { streamNames } from "../../streams/subjects.js";
+import { clockAlarmMs, compareClocks } from "../../client/clocks.js";
+import type { Standing } from "./health.js";
+import type { StatusFinding, WarningCode } from "../findings.js";
+import type { ClusterStatus, NodeStatus, OlderShares } from "./types.js";
+import { isBehind } from "../../client/keys/margins.js";
+
+const alarmShare = 0.8;
+/** A segment is due at 15 %, and the hourly timer of release 0.3.0 may let another 25 % arrive. */
+const unarchivedShare = 0.5;
+
+interface ServerView {
+  readonly standing?: Standing;
+  readonly greetings?: readonly Greeting[];
+}
+
+/** The warnings that follow from the state of the servers, nodes and streams. */
+export function findingsOf({
+  nodes,
+  blames,
+  streams = [],
+  olderShares = [],
+  standing,
+  greetings = [],
+}: Pick<ClusterStatus, "nodes" | "blames" | "streams"> &
+  Partial<Pick<ClusterStatus, "olderShares">> &
+  ServerView): StatusFinding[] {
+  const isLast = standing?.servers.spare === 0;
+  return [
+    ...coded(
+      "server-away",
+      greetings.flatMap(({ server, absence }) =>
+        absence === undefined ? [] : `NATS server ${addressOf(server)} is unreachable: ${absence}`,
+      ),
+    ),
+    ...(standing === undefined ? [] : findingsOfServers(standing.servers)),
+    ...nodeChecks.flatMap(([code, textOf]) =>
+      nodes.flatMap((one): StatusFinding[] => {
+        const text = textOf(one);
+        return text === false ? [] : [{ code, node: one.node, text }];
+      }),
+    ),
+    ...blames.map(({ node, verdict, code }): StatusFinding => {
+      return { code: "node-blamed", node, text: `node ${node} is a ${verdict} (${code})` };
+    }),
+    ...coded("older-shares", olderShares.flatMap(warningsOfOlder)),
+    ...coded(
+      "server-away",
+      [...new Set(streams.flatMap(({ away = [] }) => away))].map(
+        (server) =>
+          `NATS server ${server} is down or unreachable${isLast ? ": signing stops if one more server fails" : ""}`,
+      ),
+    ),
+    ...coded(
+      "stream-filling",
+      streams
+        .filter(
+          ({ bytes, maxBytes, evicts }) =>
+            evicts !== true && maxBytes > 0 && bytes >= alarmShare * maxBytes,
+        )
+        .map((one) => `${one.stream} is ${Math.floor((100 * one.bytes) / one.maxBytes)} % full`),
+    ),
+    ...coded(
+      "archive-behind",
+      streams.flatMap(({ stream, evicts, unarchived: { fraction = 0 } = {} }) =>
+        fraction < unarchivedShare
+          ? []
+          : `${stream} is ${Math.floor(100 * fraction)} % full of entries that are not archived${evicts === true ? ", and evicts them at 100 %" : ""}: run thsm audit archive --now on each archiving auditor`,
+      ),
+    ),
+  ];
+}
+
+function coded(code: WarningCode, texts: readonly string[]): StatusFinding[] {
+  return texts.map((text) => ({ code, text }));
+}
+
+const nodeChecks: readonly (readonly [WarningCode, (node: NodeStatus) => string | false])[] = [
+  [
+    "node-away",
+    ({ node, alive }) => !alive && `node ${node} is down or unreachable: no heartbeat was received`,
+  ],
+  [
+    "node-twice",
+    ({ node, isTwice }) =>
+      isTwice === true &&
+      `node ${node} is running twice: stop the duplicate before clients report the node as a culprit`,
+  ],
+  [
+    "node-halted",
+    ({ node, halted }) => halted !== undefined && `node ${node} refuses to sign: ${halted}`,
+  ],
+  [
+    "node-disk-full",
+    ({ node, lacks }) =>
+      lacks === "room" &&
+      `node ${node} cannot sign until there is free space on its disk (docs/troubleshooting.md, “A full disk”)`,
+  ],
+  [
+    "node-behind",
+    (one) =>
+      isBehind(one) &&
+      `node ${one.node} is behind: it must read ${one.lag} older requests before it answers new ones`,
+  ],
+  [
+    "clock-off",
+    ({ node, clockMs = 0 }) => Math.abs(clockMs) > clockAlarmMs && compareClocks(node, clockMs),
+  ],
+];
+
+function warningsOfOlder({
+  keyId,
+  label,
+  epoch,
+  nodes,
+  unconfirmed,
+  keeping = [],
+}: OlderShares): string[] {
+  const start = `key ${label} (${keyId.slice(0, 8)}) has newer shares, but`;
+  const others = nodes.filter((node) => !keeping.includes(node));
+  const waiting =
+    unconfirmed.length === 0
+      ? `${others.join(", ")} still has a share of epoch ${epoch}: start that node, or replace it if it is permanently gone`
+      : `the shares of epoch ${epoch} are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;
+  const kept = `${keeping.join(", ")} deliberately keeps a share of epoch ${epoch}. If the newer shares were dealt with your consent, run thsm node erase ${keyId} on that node. Otherwise erase nothing and see docs/recovery.md, “After a restore that nobody ordered”`;
+  return [
+    ...(others.length === 0 ? [] : [`${start} ${waiting} (docs/members.md, “Replace a node”)`]),
+    ...(keeping.length === 0 ? [] : [`${start} ${kept}`]),
+  ];
+}
+
+function findingsOfServers({
+  behind,
+  stopped,
+  leaderless,
+  missing,
+}: Standing["servers"]): StatusFinding[] {
+  return [
+    ...coded(
+      "server-stopped",
+      stopped.map(
+        (server) =>
+          `NATS server ${server} is running but stores nothing, for example after a full disk or a lowered limit: run thsm doctor there, correct its findings, and restart nats-server`,
+      ),
+    ),
+    ...coded(
+      "server-behind",
+      behind.map(
+        (server) => `NATS server ${server} is behind: it has not yet replicated all messages`,
+      ),
+    ),
+    ...coded("stream-missing", missing.length === 0 ? [] : [missingText(missing)]),
+    ...coded(
+      "stream-leaderless",
+      leaderless.map(
+        (stream) =>
+          `${stream} has no leader: too few NATS servers are running, their disks are full, or an election is in progress, which takes a few seconds`,
+      ),
+    ),
+  ];
+}
+
+function missingText(missing: readonly string[]): string {
+  const remedy = missing.includes(streamNames.keys)
+    ? "If the cluster has signed before, mount or put back the store of the NATS servers; if the store is lost, run thsm cluster recover (docs/recovery.md). For a new cluster, run thsm provision or, with a roster, thsm join on all NATS servers"
+    : "Signing stops soon, if it has not already. Confirm this with an operator's thsm status, then run thsm provision with the sizes that you chose at installation (docs/recovery.md)";
+  return `missing streams: ${missing.join(", ")}. ${remedy}`;
+}
+
+/** An old server is only a note: a permanent warning would mask other alarms for those who cannot upgrade it. */
+export function notesOf({
+  nodes,
+  server,
+  greetings = [],
+}: Pick<ClusterStatus, "nodes" | "server"> & ServerView): string[] {
+  const versions = new Set(nodes.flatMap(({ software }) => software ?? []));
+  const outdated = nodes.filter(({ software }) => software === "0.1.0").map(({ node }) => node);
+  const servers = new Set([server, ...greetings.flatMap(({ version }) => version ?? [])]);
+  return [
+    ...[...servers].toSorted().flatMap((version) => knownVulnerabilities(version) ?? []),
+    ...(versions.size > 1
+      ? [`the nodes run different versions: ${[...versions].toSorted().join(", ")}`]
+      : []),
+    ...(outdated.length === 0
+      ? []
+      : [
+          `release 0.1.0, which runs on ${outdated.join(", ")}, does not support P-256, Ed25519 or imported keys: upgrade all nodes, clients and auditors before you create one (docs/upgrade.md)`,
+        ]),
+  ];
+}

@@ -1,0 +1,65 @@
+/** @module The agent of a NATS server: its files, its process, and the warnings that it has saved. */
+import { existsSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { agentFiles, readAgentConfig } from "../../deployment/agent-config.js";
+import { readAgentState } from "../../deployment/agent-state.js";
+import { readCluster } from "../../identity/cluster.js";
+import { checkCertificates } from "./certificates.js";
+import { checkDirectory } from "./directories.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { checkSecret } from "./files.js";
+import { edit, folderOf, runAs, shellQuote } from "./fix-commands.js";
+import { asOwner, type Owner } from "../../process/users.js";
+import { processesOf } from "./processes.js";
+import { rejoin } from "../remedies.js";
+
+export function hasAgent(serverConf: string): boolean {
+  return existsSync(join(dirname(serverConf), agentFiles.config));
+}
+
+/** `owner` is the server's user. */
+export async function checkAgent(
+  run: DoctorRun,
+  dir: string,
+  owner: Owner,
+  hasUnits: boolean,
+): Promise<void> {
+  const [path, tls] = [
+    join(dir, agentFiles.config),
+    (name: string): string => join(dir, "tls", name),
+  ];
+  run.recordCheck(`${path} and the agent`);
+  const config = await asOwner(owner, () =>
+    run.attempt("SETTING_WRONG", edit(path), () => readAgentConfig(path)),
+  );
+  await asOwner(owner, () =>
+    run.attempt("SETTING_WRONG", rejoin, () => readCluster(join(dir, agentFiles.cluster))),
+  );
+  for (const login of [agentFiles.login, agentFiles.receiptLogin].map((name) => join(dir, name))) {
+    if (existsSync(login)) await checkSecret(run, owner, login);
+    else run.report("FILE_MISSING", `${login} does not exist, so the agent cannot log in`, rejoin);
+  }
+  await checkDirectory(run, owner, { path: dir, setting: "for server.conf and rosters" });
+  if (config?.tls === true) {
+    await checkDirectory(run, owner, { path: tls(""), setting: "for renewed certificates" });
+    const files = { certFile: tls("agent.crt"), keyFile: tls("server.key"), caFile: tls("ca.crt") };
+    await asOwner(owner, () => checkCertificates(run, files, `${folderOf(config.name)}/tls`, path));
+  }
+  const state = await asOwner(owner, () => readAgentState(dir));
+  const isFrozen = (await processesOf("thsm-agent", path)).some(
+    (one) => one.isFrozen && one.user.uid === owner.uid,
+  );
+  if (state === undefined || isFrozen) {
+    const text = `thsm-agent is ${isFrozen ? "frozen" : "not running"}. Signing continues, but this server admits no new member, keeps admitting retired ones, and gets no new certificates`;
+    const start = hasUnits
+      ? "systemctl restart thsm-agent    # if it stops again: journalctl -u thsm-agent"
+      : `${runAs(owner)}thsm-agent --config ${shellQuote(path)}`;
+    run.report("AGENT", text, start);
+  }
+  for (const text of state?.warnings ?? [])
+    run.report(
+      "AGENT",
+      `the agent reports for this server: ${text}`,
+      `thsm --config ${shellQuote(path)} agent show`,
+    );
+}

@@ -1,0 +1,190 @@
+/** @module A client's own files: everything that a login, a new key and its backup need. */
+import { readdir, stat } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
+import {
+  custodianSetFault,
+  custodianSetOf,
+  defaultBackup,
+  IdentityLock,
+  readClientConfig,
+  type CustodianSet,
+} from "../../client/index.js";
+import { readBackupFile } from "../../custodians/joint-backup.js";
+import { readCustodian } from "../../custodians/key-file.js";
+import { readSavedFile } from "../../custodians/saved-file.js";
+import { HsmError } from "../../errors.js";
+import { generationFault } from "../../identity/key-settings.js";
+import { majorityOf } from "../../util/threshold.js";
+import { chain, copy, edit, onWorkstation, restore, runAs, shellQuote } from "./fix-commands.js";
+import { checkDirectory } from "./directories.js";
+import { checkSecret, checkSettings } from "./files.js";
+import type { Member } from "./member.js";
+import { asOwner, currentUser } from "../../process/users.js";
+import { findLockHolder } from "./processes.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { sandboxOf, type Service } from "./service.js";
+import { authorsOf } from "../../process/trust.js";
+
+/** Returns the file that pinSource names, if thsm can use it. */
+export async function checkClient(
+  run: DoctorRun,
+  member: Member,
+  daemon: Service | undefined,
+): Promise<string | undefined> {
+  const { path, owner, login } = member;
+  const reader = owner.isAuthor === true ? owner : currentUser();
+  const config = await asOwner(reader, () =>
+    run.attempt("SETTING_WRONG", edit(path), () => readClientConfig(path)),
+  );
+  if (config === undefined) return undefined;
+  const { identityFile, pinAttemptsFile = `${identityFile}.attempts`, backupDirectory } = config;
+  const service = daemon && sandboxOf(daemon);
+  const canCount = await run.passes(pinAttemptsFile, async () => {
+    const directory = { path: dirname(pinAttemptsFile), setting: "for pinAttemptsFile", service };
+    if (!(await run.passes(path, () => checkDirectory(run, owner, directory)))) return;
+    await findLockHolder(run, owner, directory.path);
+    const isPresent = await stat(pinAttemptsFile).then(Boolean, () => false);
+    if (isPresent) await checkSecret(run, owner, pinAttemptsFile);
+  });
+  if (config.outboxDirectory !== dirname(pinAttemptsFile)) {
+    const directory = { path: config.outboxDirectory, setting: "outboxDirectory", service };
+    await checkDirectory(run, owner, directory);
+  }
+  let backup: CustodianSet | undefined;
+  const hasCustodians = (config.custodians ?? login?.cluster.keys?.custodians ?? []).length > 0;
+  if (backupDirectory !== undefined && hasCustodians) {
+    const setting = "backupDirectory, without which no key can be generated";
+    await checkDirectory(run, owner, {
+      path: backupDirectory,
+      setting,
+      isCreated: true,
+      service,
+    });
+    await asOwner(owner, () => checkBackups(run, member, backupDirectory));
+    if (config.custodians !== undefined)
+      backup = await checkCustodians(run, member, config.custodians, config.custodianThreshold);
+    else {
+      const automatic = await defaultBackup(config, login?.cluster.keys);
+      backup = automatic && custodianSetOf(automatic);
+      const fault = backup && custodianSetFault(backup);
+      if (fault)
+        run.report("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
+    }
+  }
+  if (login === undefined) return undefined;
+  const nodes = login.cluster.parties.length;
+  for (const setting of ["threshold", "minimumAccepted"] as const) {
+    if ((config[setting] ?? 0) <= nodes) continue;
+    const text = `${path} has ${setting} = ${config[setting]}, but the cluster has only ${nodes} nodes, so no key can be generated`;
+    run.report("SETTING_WRONG", text, edit(path));
+  }
+  const { keys } = login.cluster;
+  const fault = keys && generationFault(keys, config.threshold ?? keys.threshold, backup);
+  if (fault !== undefined) {
+    const text = `with the settings in ${path}, this machine deals elliptic-curve keys that the nodes could generate, because ${fault}. Change those settings, or change [keys] with thsm cluster change --dealerless`;
+    run.report("SETTING_WRONG", text, edit(path));
+  }
+  if (login.cluster.tokensOf(login.name).length === 0) {
+    const text = `no token in ${login.clusterFile} lists the client ${login.name}, so it cannot use any key; if the admin workstation has a newer cluster.toml, copy that instead`;
+    const [token] = login.cluster.tokens;
+    const clients = [...(token?.clients ?? []), login.name].join(",");
+    run.report(
+      "TOKEN_WRONG",
+      text,
+      onWorkstation(
+        `thsm cluster change --dir ./cluster --token ${shellQuote(`${token?.name}=${clients}`)}`,
+      ),
+    );
+  }
+  const unlock = `${runAs(owner)}thsm --config ${shellQuote(path)} pin unlock`;
+  const count = async () => await (await IdentityLock.of(config)).pinState();
+  const state = canCount
+    ? await asOwner(owner, () => run.attempt("PIN_LOCKED", unlock, count))
+    : undefined;
+  if (state?.left === 0) {
+    const text = `the PIN is locked after ${state.wrong} wrong attempts; first find the application that tried them: its name is beside ERR_WRONG_PIN in the daemon's log`;
+    run.report("PIN_LOCKED", text, unlock, "pin");
+  } else if (state !== undefined && state.wrong > 0) {
+    run.note(
+      `${state.wrong} wrong PINs were tried since the last login, and ${state.left} more lock the PIN: look for ERR_WRONG_PIN in the daemon's log`,
+    );
+  }
+  return config.pinSource && (await checkPinSource(run, member, config.pinSource));
+}
+
+/** Checks only each file's form. `thsm key backup verify` also compares it with the key's record. */
+async function checkBackups(run: DoctorRun, { owner }: Member, directory: string): Promise<void> {
+  run.recordCheck(`the backups in ${directory}`);
+  const entries = await readdir(directory, { withFileTypes: true }).catch(() => []);
+  for (const { name } of entries.filter((one) => one.isFile() && one.name.endsWith(".backup"))) {
+    const file = join(directory, name);
+    try {
+      readBackupFile(await readSavedFile(file, "backup"));
+    } catch (error) {
+      // Custodians and administrators may have made the files inaccessible on purpose.
+      if (!(error instanceof HsmError)) continue;
+      const text = `${file} cannot restore its key: ${error.message}. Put back a copy, or create a new backup (docs/backup.md)`;
+      run.report("BACKUP_DAMAGED", text, restore(owner, file));
+    }
+  }
+}
+
+/** Returns the readable custodians, unless the set is invalid. */
+async function checkCustodians(
+  run: DoctorRun,
+  { path, owner }: Member,
+  files: readonly string[],
+  threshold: number | undefined,
+): Promise<CustodianSet | undefined> {
+  const custodians = [];
+  for (const file of files) {
+    const fetch = chain(
+      copy(owner, shellQuote(basename(file)), file),
+      "    # first get this public file from its custodian",
+    );
+    if (!(await run.passes(file, () => checkSettings(run, owner, file, fetch)))) continue;
+    const custodian = await asOwner(owner, () =>
+      run.attempt("SETTING_WRONG", fetch, () => readCustodian(file)),
+    );
+    if (custodian !== undefined) custodians.push(custodian);
+  }
+  const isRepeated = new Set(custodians.map(({ key }) => key)).size < custodians.length;
+  if (!isRepeated && (threshold ?? 0) <= files.length) {
+    return { custodians, opening: threshold ?? majorityOf(files.length) };
+  }
+  const fault = isRepeated
+    ? "two custodians have the same key"
+    : "custodianThreshold exceeds the number of custodians";
+  run.report("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
+  return undefined;
+}
+
+/**
+ * pinSource must be private. If another application seems to use the file, the finding suggests a second file
+ * instead of a chmod or chown.
+ */
+async function checkPinSource(
+  run: DoctorRun,
+  { path, owner }: Member,
+  file: string,
+): Promise<string | undefined> {
+  const found = await stat(file).catch(() => undefined);
+  if (
+    found === undefined ||
+    (found.uid === owner.uid && found.gid === owner.gid) ||
+    dirname(file) === dirname(path)
+  ) {
+    return (await run.passes(file, () => checkSecret(run, owner, file))) ? file : undefined;
+  }
+  if (found.uid === owner.uid && (found.mode & 0o077) === 0) return file;
+  const own = join(dirname(path), "pin");
+  const text = `pinSource in ${path} must belong to ${owner.name} and have mode 600, but ${file} is shared with another user, who may need it`;
+  // The PIN must be typed, because a copy command would disclose any file that pinSource names.
+  const write =
+    authorsOf(dirname(path)).length === 0
+      ? `install -m 600 -o ${shellQuote(owner.name)} /dev/stdin`
+      : `${runAs(owner)}sh -c 'umask 077 && cat >"$0"'`;
+  const command = `${write} ${shellQuote(own)} && ${edit(path)}    # type the PIN, Enter, Ctrl-D; then set pinSource = "pin"`;
+  run.report("FILE_MODE", text, command);
+  return undefined;
+}

@@ -1,0 +1,273 @@
+/**
+ * Runs the doctor's checks in order. They cannot overlap, because each runs as a different user.
+ *
+ * @module
+ */
+import { existsSync } from "node:fs";
+import { basename, dirname, resolve } from "node:path";
+import { HsmError } from "../../errors.js";
+import {
+  knotConfig,
+  knotOf,
+  knotRestart,
+  openDnssecOf,
+  readerOf,
+  type Application,
+} from "./applications.js";
+import { readerFor } from "./authors.js";
+import { checkClient } from "./client.js";
+import { checkCluster } from "./cluster-view.js";
+import { edit } from "./fix-commands.js";
+import { checkDaemon, readDaemon, type Daemon } from "./daemon.js";
+import { checkZones } from "./knot-zones.js";
+import { checkApplication, type LocalComponents } from "./login.js";
+import { checkLogin, readMember, type Member } from "./member.js";
+import { moduleConfigPath, readModuleConfig } from "./module-config.js";
+import { checkNatsServer } from "./nats-server.js";
+import { checkNode } from "./node.js";
+import { asOwner, canBecome, currentUser, userNamed } from "../../process/users.js";
+import { isRightPin, readPin } from "./pin.js";
+import { findConfigFiles, type ConfigFile } from "./config-files.js";
+import { loadModule, checkP11Kit, trySigning } from "./programs.js";
+import { DoctorRun, hardeningCodes } from "./doctor-run.js";
+import { applyCommand, findService } from "./service.js";
+import { checkPlan } from "./workstation.js";
+
+export interface DoctorOptions {
+  readonly pinFile?: string;
+  readonly sign?: string;
+  readonly module?: string;
+}
+
+interface Examined {
+  readonly member: Member;
+  readonly isClient: boolean;
+  readonly isConnected: boolean;
+  /** Clients only: true if the client's own files have no findings. */
+  readonly isGood: boolean;
+  /** Clients only: the PIN from pinSource, or false if that PIN is wrong. */
+  readonly pin?: string | false | undefined;
+}
+
+/** With one of these findings, a program that uses the token would only wait and fail. */
+const loginCodes = new Set([
+  "DAEMON",
+  "PIN_LOCKED",
+  "SERVER_AWAY",
+  "SERVER_REFUSES",
+  "SOCKET_WRONG",
+]);
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` if there is nothing to check, or nothing that a flag could apply to */
+export async function examine(
+  named: readonly string[],
+  options: DoctorOptions,
+): Promise<DoctorRun> {
+  const run = new DoctorRun();
+  const configFiles = await findConfigFiles(run, named);
+  const pathsOf = (kind: ConfigFile["kind"]): string[] =>
+    configFiles.flatMap((configFile) => (configFile.kind === kind ? [configFile.path] : []));
+  const hasOurs = configFiles.some(({ kind }) => kind !== "knot" || named.length > 0);
+  if (!hasOurs && run.findings.length === 0) {
+    const text =
+      "found no readable Threshold HSM configuration in /etc/thsm and /etc/nats: run this command as root, specify a file, or see docs/install.md";
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
+  for (const path of pathsOf("server")) await run.passes(path, () => checkNatsServer(run, path));
+  for (const path of pathsOf("plan")) await run.passes(path, () => checkPlan(run, path));
+  const daemons: Daemon[] = [];
+  for (const path of pathsOf("daemon")) {
+    await run.passes(path, async () => {
+      const one = await readDaemon(run, path);
+      if (one !== undefined) daemons.push(one);
+    });
+  }
+  const examined: Examined[] = [];
+  const clientFiles = daemons.flatMap(({ clientFile }) => clientFile ?? []);
+  for (const path of new Set([...pathsOf("member"), ...clientFiles])) {
+    const daemon = daemons.find(({ clientFile }) => clientFile === path);
+    await run.passes(path, async () => {
+      const one = await checkMember(run, path, daemon);
+      if (one !== undefined) examined.push(one);
+    });
+  }
+  const clientOf = (daemon: Daemon | undefined): Examined | undefined =>
+    examined.find(({ member, isClient }) =>
+      daemon ? member.path === daemon.clientFile : isClient,
+    );
+  for (const daemon of daemons) {
+    const client = clientOf(daemon);
+    const isGood = client !== undefined && client.isGood && client.isConnected;
+    await run.passes("the daemon", () => checkDaemon(run, daemon, client?.member, isGood));
+  }
+
+  const [daemon] = daemons;
+  const client = clientOf(daemon);
+  const hasKnot = pathsOf("knot").includes(knotConfig);
+  const moduleConfig = await run.withRestart(hasKnot ? knotRestart : undefined, () =>
+    checkModule(run, pathsOf("module"), daemons, clientOf, options),
+  );
+  const components = {
+    client: client?.member,
+    isClientGood: client?.isGood ?? true,
+    daemon,
+    moduleConfig,
+    module: options.module,
+  };
+  const applications: Application[] = [];
+  // Knot may also run on a node's host without using the token.
+  if (named.length > 0 || client !== undefined || moduleConfig !== undefined) {
+    await run.passes("the DNS software's configuration", async () => {
+      const allowsSha1 = daemon?.config?.allowSha1;
+      for (const path of pathsOf("knot"))
+        applications.push(...(await knotOf(run, path, allowsSha1)));
+      for (const path of pathsOf("opendnssec"))
+        applications.push(...(await openDnssecOf(run, path)));
+    });
+  }
+  const pin = await checkApplications(run, applications, components, options);
+  if (options.sign !== undefined) await sign(run, client, pin ?? client?.pin, options.sign);
+
+  // One member is enough, because all see the same nodes. Prefer an operator: auditors cannot send status
+  // probes.
+  const order = ["operator", "auditor", "client"];
+  const rank = ({ member }: Examined): number => order.indexOf(member.login?.role ?? "");
+  const watchers = examined.filter((one) => one.isConnected && rank(one) >= 0);
+  const watcher = watchers.toSorted((a, b) => rank(a) - rank(b))[0]?.member;
+  if (watcher !== undefined) {
+    await run.passes("the status of the cluster", () =>
+      asOwner(watcher.owner, () => checkCluster(run, watcher.path)),
+    );
+  }
+  if (run.findings.every(({ code }) => hardeningCodes.has(code)))
+    for (const line of run.logged) run.note(line);
+  return run;
+}
+
+/** Runs only the checks of Knot's configuration, login and zones, for `thsm status`. */
+export async function examineKnot(knotFile: string, clientFile: string): Promise<DoctorRun> {
+  const run = new DoctorRun();
+  const reader = readerFor(run, clientFile);
+  const service = await findService("thsm-pkcs11d", clientFile);
+  const client = reader && (await readMember(run, clientFile, reader, service));
+  const components = { client, isClientGood: true };
+  await checkApplications(run, await knotOf(run, knotFile, undefined), components, {});
+  return run;
+}
+
+async function checkMember(
+  run: DoctorRun,
+  path: string,
+  daemon: Daemon | undefined,
+): Promise<Examined | undefined> {
+  const reader = readerFor(run, path, daemon?.reader);
+  if (reader === undefined) return undefined;
+  const found = daemon?.service ?? (await findService("thsm-node", path));
+  // Any user can forge a command line, so a process id must not appear in a command before its owner is known.
+  const restart = found.unit && applyCommand(found, userNamed("thsm-node") ?? reader);
+  const member = await run.withRestart(restart, () => readMember(run, path, reader, found));
+  if (member === undefined) return undefined;
+  const { file, login, owner, service } = member;
+  if (file.dataDir !== undefined) {
+    await checkNode(run, member, file.dataDir, service);
+    return undefined;
+  }
+  const isClient =
+    login === undefined
+      ? daemon !== undefined || basename(path) === "client.toml"
+      : login.role === "client";
+  let pinSource: string | undefined;
+  const isGood = await run.passes(path, async () => {
+    if (isClient)
+      pinSource = await run.withRestart(restart, () => checkClient(run, member, daemon && service));
+    if (login?.role === "node")
+      run.report("SETTING_WRONG", `${path}: dataDir is missing`, edit(path));
+  });
+  const own = pinSource === undefined ? undefined : await readPin(run, owner, pinSource, "thsm");
+  const pin = own && (await isRightPin(run, member, own)) === true && own.text;
+  return { member, isClient, isGood, pin, isConnected: await checkLogin(run, member) };
+}
+
+/** Returns the pkcs11.conf that applications use. */
+async function checkModule(
+  run: DoctorRun,
+  found: readonly string[],
+  daemons: readonly Daemon[],
+  clientOf: (daemon: Daemon | undefined) => Examined | undefined,
+  { module }: DoctorOptions,
+): Promise<string | undefined> {
+  const usual = moduleConfigPath();
+  const isExpected = daemons.some(({ service }) => dirname(service.configFile) === dirname(usual));
+  const isUsual = daemons.length > 0 && (isExpected || existsSync(usual));
+  const paths = found.length === 0 && isUsual ? [usual] : found;
+  for (const path of paths) {
+    const beside = daemons.find(({ service }) => dirname(service.configFile) === dirname(path));
+    const daemon = beside ?? (daemons.length === 1 ? daemons[0] : undefined);
+    const client = clientOf(daemon)?.member;
+    await run.passes(path, () =>
+      readModuleConfig(run, currentUser(), path, client, daemon?.config?.socket),
+    );
+  }
+  if (paths.length > 0 || module !== undefined) {
+    await run.passes("the module", async () => {
+      if (await loadModule(run, module)) await checkP11Kit(run);
+    });
+  }
+  return paths.includes(usual) ? usual : paths[0];
+}
+
+/**
+ * Returns the PIN from --pin-file, or false if it is unusable. Without that flag, returns any application's
+ * correct PIN.
+ */
+async function checkApplications(
+  run: DoctorRun,
+  found: readonly Application[],
+  components: LocalComponents,
+  { pinFile }: DoctorOptions,
+): Promise<string | false | undefined> {
+  const file = pinFile === undefined ? undefined : resolve(pinFile);
+  const isKnown = file === undefined || found.some(({ pin }) => pin === file);
+  if (!isKnown && components.client === undefined && components.moduleConfig === undefined) {
+    run.report(
+      "UNCHECKED",
+      `could not check ${file}: found no usable client.toml or pkcs11.conf`,
+      "thsm doctor --pin-file FILE /etc/thsm    # on the name server",
+    );
+    return false;
+  }
+  let result: string | false | undefined = file === undefined ? undefined : false;
+  for (const application of isKnown ? found : [...found, await readerOf(file)]) {
+    let isRight = false;
+    const isGood = await run.passes(`the login of ${application.name}`, async () => {
+      const pin = await run.withRestart(application.running && application.restart, () =>
+        checkApplication(run, application, components),
+      );
+      isRight = pin !== undefined;
+      if (file === undefined || application.pin === file) result = pin?.text ?? result;
+    });
+    if (!canBecome(application.user)) continue;
+    const canLogIn = isGood && isRight && run.findings.every(({ code }) => !loginCodes.has(code));
+    await run.passes(`the zones of ${application.name}`, () =>
+      checkZones(run, application, canLogIn ? components.client : undefined),
+    );
+  }
+  return result;
+}
+
+async function sign(
+  run: DoctorRun,
+  client: Examined | undefined,
+  pin: string | false | undefined,
+  key: string,
+): Promise<void> {
+  if (client === undefined) {
+    const text = "made no test signature: found no usable client.toml";
+    run.report("UNCHECKED", text, "thsm doctor --sign KEY    # on the name server");
+  } else if (!client.isConnected || pin === false) {
+    run.note("made no test signature: correct the findings first");
+  } else {
+    const { owner, path } = client.member;
+    await asOwner(owner, () => trySigning(run, path, pin, key));
+  }
+}

@@ -1,0 +1,199 @@
+/**
+ * Suggested commands that change a file. Root pastes them into a shell, so an untrusted user must not be able
+ * to redirect one to another user's file, even by replacing a path after the doctor has run.
+ *
+ * @module
+ */
+import { basename, dirname, join, resolve } from "node:path";
+import { oneLine } from "../../util/one-line.js";
+import { currentUser, groupName, userWith, type Owner } from "../../process/users.js";
+import { namesOf, resolvePath, statOf } from "../../process/trust.js";
+
+/** These directories are assigned to their users by the packages, not by a configuration. */
+const packagedDirectories: Readonly<Record<string, readonly string[]>> = {
+  "thsm-node": ["/var/lib/thsm"],
+  thsm: ["/var/lib/thsm-pkcs11d"],
+  nats: ["/var/lib/nats"],
+};
+
+const commentMark = "    # ";
+
+/**
+ * Quotes a shell argument. Line breaks are removed, because they would end a shell comment. The result never
+ * contains `commentMark`.
+ */
+export function shellQuote(text: string): string {
+  if (/^[\w@%+=:,./-]+$/.test(text)) return text;
+  return `'${oneLine(text).replaceAll("'", "'\\''").replaceAll(" #", " ''#")}'`;
+}
+
+/** Joins commands with `&&`, and moves their comments to the end. An empty command is skipped. */
+export function chain(...steps: string[]): string {
+  const parts = steps.map((step) => step.split(commentMark));
+  const commands = parts.flatMap(([command]) => command || []).join(" && ");
+  const comments = parts.flatMap((part) => part.slice(1)).join("; ");
+  return comments === "" ? commands : commands + commentMark + comments;
+}
+
+/** A command that regenerates the members' files, which have no effect until they are installed. */
+export function onWorkstation(command: string): string {
+  return `${command}    # on the admin workstation; then install the files that it names, and restart the services that use them`;
+}
+
+/** Adds the unit's setting that keeps the effect of `command` after the service's next start. */
+export function lasting(command: string, unit: string | undefined, setting: string): string {
+  if (unit === undefined) return command;
+  return `${command} && systemctl edit ${unit}    # under [Service], set ${setting}`;
+}
+
+/** Without the default, an unset EDITOR would make the shell execute the file. */
+export const editor = "${EDITOR:-vi}";
+
+/** An editor runs its user's start-up files, so another user's editor gets a terminal of its own. */
+export function edit(path: string): string {
+  const own = `${editor} ${shellQuote(path)}`;
+  const command = asFileOwner(currentUser(), path, (file) => `${editor} ${file}`, own);
+  return command.replace(/^runuser /, "runuser --pty ");
+}
+
+/** The prefix that runs a command as this user. */
+export function runAs({ uid, name }: Owner): string {
+  return uid === process.getuid?.() ? "" : `runuser -u ${shellQuote(name)} -- `;
+}
+
+function controllersOf(user: Owner, path: string): number[] {
+  const isPackaged = packagedDirectories[user.name]?.includes(path) === true;
+  const author = user.isAuthor === true && !isPackaged ? [user.uid] : [];
+  return [...new Set([...author, ...resolvePath(path).controllers])];
+}
+
+export function inspect(path: string, controllers: readonly number[]): string {
+  return `namei -l ${shellQuote(resolve(path))}    # ${namesOf(controllers)} can choose this path: check it before you change anything`;
+}
+
+/**
+ * Builds a command that needs root. If an untrusted user controls the path, the file must be in that user's own
+ * directory, and `command` is told not to follow links. The command may grant access only to `user`.
+ */
+function asRoot(
+  user: Owner,
+  path: string,
+  command: (file: string, isExposed: boolean) => string,
+  grantsAccess: boolean,
+): string {
+  const controllers = controllersOf(user, path);
+  const [controller] = controllers;
+  if (controller === undefined) return command(shellQuote(resolve(path)), false);
+  const { real, found, linkControllers } = resolvePath(path);
+  const directory = dirname(real);
+  const isInside = statOf(directory)?.uid === controller;
+  const isPlain =
+    found === undefined ||
+    ([0, controller].includes(found.uid) && (found.isDirectory() || found.nlink === 1));
+  const isOwn = isInside ? isPlain : found?.isDirectory() === true && found.uid === controller;
+  if (
+    controllers.length > 1 ||
+    linkControllers.length > 0 ||
+    !isOwn ||
+    (grantsAccess && controller !== user.uid)
+  )
+    return inspect(path, controllers);
+  if (resolvePath(directory).controllers.length === 0) return command(shellQuote(real), true);
+  const enter = `cd -P ${shellQuote(directory)} && test "$PWD" = ${shellQuote(directory)}`;
+  return `${enter} && ${command(shellQuote(`./${basename(real)}`), true)}`;
+}
+
+/**
+ * Builds a command that the file's owner can run. If the owner controls the path, the command runs as the
+ * owner. If no untrusted user controls the path, `otherwise` is preferred.
+ */
+export function asFileOwner(
+  user: Owner,
+  path: string,
+  command: (file: string) => string,
+  otherwise?: string,
+): string {
+  const controllers = controllersOf(user, path);
+  const file = shellQuote(resolve(path));
+  if (controllers.length === 0) return otherwise ?? command(file);
+  const { found } = resolvePath(path);
+  return found !== undefined && controllers.every((uid) => uid === found.uid)
+    ? runAs(userWith(found.uid, found.gid)) + command(file)
+    : inspect(path, controllers);
+}
+
+/** Suggests the command only if no untrusted user controls the path. */
+export function unlessUntrusted(user: Owner, path: string, command: string): string {
+  const controllers = controllersOf(user, path);
+  return controllers.length === 0 ? command : inspect(path, controllers);
+}
+
+/** `chown -R` does not follow links. */
+export function chown(user: Owner, path: string, isRecursive: boolean = false): string {
+  const command = (file: string, isExposed: boolean): string =>
+    `chown ${isRecursive ? "-R " : isExposed ? "-h " : ""}${shellQuote(user.name)} ${file}`;
+  return asRoot(user, path, command, true);
+}
+
+/** chmod follows links, so if an untrusted user controls the path, root first transfers the file to `user`. */
+export function chmod(user: Owner, path: string, mode: string): string {
+  const { found } = resolvePath(path);
+  if (found?.uid !== 0 || user.uid === 0 || controllersOf(user, path).length === 0)
+    return asFileOwner(user, path, (file) => `chmod ${mode} ${file}`);
+  const command = (file: string): string =>
+    `chown -h ${shellQuote(user.name)} ${file} && ${runAs(user)}chmod ${mode} ${file}`;
+  return asRoot(user, path, command, true);
+}
+
+/** Grants only `user` read access to a secret that may belong to another user. */
+export function share(user: Owner, path: string): string {
+  if (controllersOf(user, path).length > 0) return chmod(user, path, "600");
+  const file = shellQuote(resolve(path));
+  return `chgrp ${shellQuote(groupName(user.gid))} ${file} && chmod 640 ${file}`;
+}
+
+const origins: Readonly<Record<string, string>> = {
+  cluster: "first fetch the source from the admin workstation",
+  BACKUP: "BACKUP stands for your backup of this machine",
+};
+
+/** `source` must already be quoted. */
+export function copy(user: Owner, source: string, path: string): string {
+  const isDirectoryCopy = source.endsWith("/.");
+  const command = (file: string, isExposed: boolean): string => {
+    const flags = isExposed && !isDirectoryCopy ? "-aT --remove-destination" : "-a";
+    return `cp ${flags} ${/^'?\./.test(file) ? '"$OLDPWD"/' : ""}${source} ${file}`;
+  };
+  // A whole directory is copied into `path`, where cp would follow links.
+  const authors = isDirectoryCopy ? controllersOf(user, join(path, "any")) : [];
+  if (authors.length > 0) return inspect(path, authors);
+  const [folder = ""] = source.split("/");
+  const isEdited = /\.(conf|toml)$/.test(path) && statOf(path) !== undefined;
+  const notes = [origins[folder], isEdited && "this discards local edits"].filter(Boolean);
+  return asRoot(
+    user,
+    path,
+    (...args) => chain([command(...args), ...notes].join(commentMark)),
+    false,
+  );
+}
+
+export function restore(user: Owner, path: string): string {
+  return copy(user, `BACKUP/${shellQuote(basename(path))}`, path);
+}
+
+export function makeDirectory(user: Owner, path: string): string {
+  const owners = `-o ${shellQuote(user.name)} -g ${shellQuote(groupName(user.gid))}`;
+  return unlessUntrusted(user, path, `install -d ${owners} -m 700 ${shellQuote(path)}`);
+}
+
+/** The admin workstation's directory for a member whose name comes from a configuration. */
+export function folderOf(name: string | undefined): string {
+  return `cluster/${name !== undefined && /^[\w-]+$/.test(name) ? name : "NAME"}`;
+}
+
+/** Replaces text in a file. sed can run commands, so text with any special character is left to an editor. */
+export function substitute(user: Owner, path: string, from: string, to: string): string {
+  if (!/^[\w@%+=:,./ "^*-]+$/.test(from + to)) return edit(path);
+  return asFileOwner(user, path, (file) => `sed -i ${shellQuote(`s|${from}|${to}|`)} ${file}`);
+}

@@ -1,0 +1,253 @@
+/**
+ * Checks that run other programs: `thsm-node --check-files`, `thsm-pkcs11d --check`, nats-server, the dynamic
+ * linker and p11-kit. Each runs in its own process, so that a crash does not affect the doctor.
+ *
+ * @module
+ */
+import { spawn } from "node:child_process";
+import { existsSync } from "node:fs";
+import { open } from "node:fs/promises";
+import { join } from "node:path";
+import { errorAdvice } from "../../error-advice.js";
+import { describeError } from "../../errors.js";
+import { confirmCommand } from "../../identity/confirmation-console.js";
+import { packageFolder } from "../../package.js";
+import { validated } from "../../validation/validate.js";
+import { packagedServer } from "../../deployment/agent-config.js";
+import { IsBoolean, IsString } from "../../validation/validators.js";
+import { edit, shellQuote } from "./fix-commands.js";
+import { hasAgent } from "./agent.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { findProgram } from "../../process/find-program.js";
+
+const childMs = 30_000;
+const programs = join(packageFolder, "dist/programs");
+const installed = join(packageFolder, "dist/module/libthsm-pkcs11.so");
+const p11KitEntry = "/usr/share/p11-kit/modules/threshold-hsm.module";
+const harmless = /^(PATH|LANG|LC_\w+|TZ|THSM_(ARITHMETIC|PKCS11_\w+))$/;
+const machine = process.arch === "arm64" ? "aarch64" : "x86_64";
+export const packagedModule: string = `/usr/lib/${machine}-linux-gnu/pkcs11/libthsm-pkcs11.so`;
+export const reinstall = "apt-get install --reinstall threshold-hsm-module";
+
+export interface ProgramResult {
+  readonly code: number | null;
+  readonly out: string;
+  readonly error: string;
+}
+
+/** With `verifiesJournal`, also verifies the journal and returns the number of its last message. */
+export async function runNodeCheck(
+  run: DoctorRun,
+  configFile: string,
+  name: string,
+  verifiesJournal: boolean,
+): Promise<number | undefined> {
+  const flag = verifiesJournal ? "--check" : "--check-files";
+  run.recordCheck(`thsm-node ${flag} on ${configFile}`);
+  if (!(await canRead(run, "thsm-node.js"))) return undefined;
+  const args = [join(programs, "thsm-node.js"), flag, "--config", configFile];
+  const { code, out, error } = await runProgram(process.execPath, args);
+  const [, count, deleted = 0] =
+    /(\d+) journal messages verified(?:, (\d+) older)?/.exec(out) ?? [];
+  if (code === 0) return count === undefined ? undefined : Number(count) + Number(deleted);
+  const [last = ""] = error.trim().split("\n").slice(-1);
+  const text = last.replace(/^thsm-node: /, "");
+  if (code === null) {
+    run.note(`thsm-node ${flag} did not finish within ${childMs / 1000} s: run it by hand`);
+  } else if (text.endsWith("(ERR_JOURNAL)")) {
+    const isUnconfirmed = text.includes(confirmCommand);
+    const command = isUnconfirmed
+      ? `${confirmCommand} --config ${shellQuote(configFile)}`
+      : "thsm status    # on a name server. A damaged journal does not stop the node";
+    const advice = "See docs/troubleshooting.md, “A node has lost files”";
+    run.report("NODE_DATA", `node ${name}: ${text}. ${advice}`, command, configFile);
+  } else if (/\/secret( is missing|: expected)/.test(text)) {
+    const [fault] = text.split(/: (?=restore it)| \(ERR_/);
+    const advice = `Without that file, node ${name} loses its shares when it stops, so do not restart it. Put the file back if you can. Otherwise replace the node (docs/members.md, “Replace a node”)`;
+    run.report("NODE_DATA", `${fault}. ${advice}`, replaceCommand(name), configFile);
+  } else if (text.endsWith("(ERR_INVALID_KEY_SHARE)")) {
+    run.report(
+      "KEY_SHARES",
+      `node ${name}: ${text}`,
+      "runuser -u thsm -- thsm status    # on a name server. If you still have the files, put them back and restart this node. Otherwise run thsm key redeal as docs/members.md, “Replace a lost share”, describes if the key can sign, or restore it (docs/backup.md) if too few shares are left",
+      configFile,
+    );
+  } else {
+    run.reportError("SETTING_WRONG", text, edit(configFile));
+  }
+  return undefined;
+}
+
+function replaceCommand(node: string): string {
+  return `thsm cluster change --dir ./cluster --retire ${shellQuote(node)} NEW.public.toml    # on the admin workstation, and only if the original data is lost; then follow docs/members.md, “Replace a node”`;
+}
+
+/** One element of the list that `thsm-pkcs11d --check --json` prints. */
+class DaemonFinding {
+  @IsString() readonly what!: string;
+  @IsBoolean() readonly isGood!: boolean;
+  @IsString() readonly text!: string;
+}
+
+export async function runDaemonCheck(run: DoctorRun, configFile: string): Promise<void> {
+  run.recordCheck(`thsm-pkcs11d --check on ${configFile}`);
+  if (!(await canRead(run, "thsm-pkcs11d.js"))) return;
+  const args = [join(programs, "thsm-pkcs11d.js"), "--check", "--json", "--config", configFile];
+  const { out, error } = await runProgram(process.execPath, args);
+  let findings: DaemonFinding[];
+  try {
+    const plain: unknown = JSON.parse(out);
+    if (!Array.isArray(plain)) throw new Error("no list");
+    findings = plain.map((one) => validated(DaemonFinding, one, "ERR_INVALID_MESSAGE"));
+  } catch {
+    run.report("DAEMON", `thsm-pkcs11d --check failed: ${error.trim()}`, "thsm-pkcs11d --check");
+    return;
+  }
+  // The module's configuration has its own check, as each application's user.
+  for (const { what, text } of findings.filter((one) => !one.isGood && one.what !== "module")) {
+    if (what === "cluster") {
+      run.reportError("DAEMON", text, "thsm status");
+    } else if (text.includes("enable thsm-pkcs11d.socket")) {
+      run.reportError("DAEMON", text, "systemctl enable --now thsm-pkcs11d.socket");
+    } else {
+      run.reportError("SETTING_WRONG", text, edit(configFile));
+    }
+  }
+}
+
+/** Signs a file with `thsm sign`. If `pin` is undefined, the PIN comes from the environment. */
+export async function trySigning(
+  run: DoctorRun,
+  configFile: string,
+  pin: string | undefined,
+  key: string,
+): Promise<void> {
+  run.recordCheck(`a test signature with key ${key}`);
+  if (!(await canRead(run, "thsm.js"))) return;
+  const args = ["--config", configFile, "sign", "--key", key, "-o", "/dev/null", configFile];
+  const given = pin ?? process.env["THSM_PIN"];
+  const env = given === undefined ? {} : { THSM_PIN: given };
+  const { code, error } = await runProgram(
+    process.execPath,
+    [join(programs, "thsm.js"), ...args],
+    env,
+  );
+  if (code === 0) return;
+  const message = error.trim().replace(/^thsm: /, "") || `no signature within ${childMs / 1000} s`;
+  const advice = Object.entries(errorAdvice).find(([one]) => message.endsWith(`(${one})`));
+  const text =
+    advice === undefined ? message : `${message}. ${advice[1].advice.replaceAll("`", "")}`;
+  const isPolicy = /ERR_REFUSED_BY_POLICY|ERR_RATE_LIMITED/.test(message);
+  run.report("SIGNING", text, isPolicy ? `thsm key show ${shellQuote(key)}` : "thsm status");
+}
+
+/** Validates the configuration with `nats-server -t`. */
+export async function runNatsServerCheck(
+  run: DoctorRun,
+  configFile: string,
+  command: string,
+): Promise<void> {
+  const program =
+    hasAgent(configFile) && existsSync(packagedServer)
+      ? packagedServer
+      : process.env["THSM_NATS_SERVER"] || findProgram("nats-server");
+  if (program === undefined) {
+    run.note(`did not check the syntax of ${configFile}: nats-server is not on the PATH`);
+    return;
+  }
+  run.recordCheck(`nats-server -t on ${configFile}`);
+  const { code, out, error } = await runProgram(program, ["-t", "-c", configFile]);
+  if (code === 0) return;
+  if (code === null || code >= 126) {
+    const text = `${program} crashes or cannot be executed, so the program itself is damaged: install it again (docs/install.md)`;
+    run.report("PROGRAM_UNREADABLE", text, `${shellQuote(program)} -v    # after reinstalling it`);
+    return;
+  }
+  const text = `nats-server rejects ${configFile}: ${(error || out).trim()}`;
+  run.report("SETTING_WRONG", text, command);
+}
+
+/** Tests dlopen() on the module. Node.js loads the library before it rejects it as not being an addon. */
+export async function loadModule(
+  run: DoctorRun,
+  file: string = installedModule(),
+): Promise<boolean> {
+  run.recordCheck(`whether applications can load ${file}`);
+  const script =
+    "try { process.dlopen({ exports: {} }, process.argv[1]) } catch (error) { console.log(error.message) }";
+  const { code, out } = await runProgram(process.execPath, ["-e", script, file]);
+  const isLoaded = code === 0 && (out === "" || out.includes("did not self-register"));
+  const why = out.trim() || `a process that loads it exits with code ${code}`;
+  if (!isLoaded) run.report("MODULE", `applications cannot load ${file}: ${why}`, reinstall);
+  return isLoaded;
+}
+
+/** Returns the packaged module if it is installed, or else the copy that ships with this program. */
+export function installedModule(): string {
+  return existsSync(packagedModule) ? packagedModule : installed;
+}
+
+export async function checkP11Kit(run: DoctorRun): Promise<void> {
+  const p11Kit = findProgram("p11-kit");
+  if (p11Kit === undefined || !existsSync(p11KitEntry)) return;
+  run.recordCheck("p11-kit list-modules");
+  const modules = await runProgram(p11Kit, ["list-modules"]);
+  if (!modules.out.includes("libthsm-pkcs11.so")) {
+    run.report(
+      "MODULE",
+      `p11-kit does not list the module that ${p11KitEntry} configures`,
+      reinstall,
+    );
+  }
+}
+
+/** Tests access by opening the file, because access(2) checks the real user, root, not the effective user. */
+async function canRead(run: DoctorRun, program: string): Promise<boolean> {
+  const file = join(programs, program);
+  try {
+    await (await open(file)).close();
+    return true;
+  } catch (error) {
+    const text = `uid ${process.geteuid?.()} cannot read the program that it must run (${describeError(error)}): give it access to every directory in the path`;
+    run.report("PROGRAM_UNREADABLE", text, `namei -l ${file}`);
+    return false;
+  }
+}
+
+/**
+ * Inside `asOwner`, a child would keep root as its real user, and the owner could take it over, for example by
+ * opening Node's debugger with a signal. The child therefore drops privileges permanently, and does not inherit
+ * root's environment.
+ */
+export function runProgram(
+  program: string,
+  args: readonly string[],
+  settings: Readonly<Record<string, string>> = {},
+): Promise<ProgramResult> {
+  const [uid = 0, gid = 0] = [process.geteuid?.(), process.getegid?.()];
+  const isImpersonating = process.getuid?.() === 0 && uid !== 0;
+  const ids = [`--reuid=${uid}`, `--regid=${gid}`, "--keep-groups", "--no-new-privs"];
+  const [file, argv] = isImpersonating
+    ? ["/usr/bin/setpriv", [...ids, program, ...args]]
+    : [program, args];
+  const inherited = Object.entries(process.env).filter(
+    ([name]) => !isImpersonating || harmless.test(name),
+  );
+  const env = { ...Object.fromEntries(inherited), ...settings };
+  return new Promise((resolve) => {
+    const stdio = ["ignore", "pipe", "pipe"] as const;
+    const child = spawn(file, argv, {
+      stdio: [...stdio],
+      timeout: childMs,
+      killSignal: "SIGKILL",
+      // Detach from root's terminal, into which the owner could otherwise inject input.
+      detached: isImpersonating,
+      env,
+    });
+    let [out, error] = ["", ""];
+    child.stdout.on("data", (text: Buffer) => (out += text.toString("utf8")));
+    child.stderr.on("data", (text: Buffer) => (error += text.toString("utf8")));
+    child.once("error", (cause) => resolve({ code: null, out, error: cause.message }));
+    child.once("close", (code) => resolve({ code, out, error }));
+  });
+}

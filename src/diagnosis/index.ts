@@ -1,0 +1,14 @@
+/** @module The status of a cluster, as `api/` exports it. */
+export { clusterStatus, UnseenStatusError, type StatusOptions } from "./cluster/status.js";
+export type {
+  BlameStatus,
+  ClusterStatus,
+  NodeStatus,
+  OlderShares,
+  StreamStatus,
+} from "./cluster/types.js";
+export { warningCodes, type StatusFinding, type WarningCode } from "./findings.js";
+export type { ZoneApproval } from "./cluster/approvals.js";
+export type { GuardedKeyStatus } from "./cluster/guards.js";
+export type { KeyGuard } from "./cluster/backups.js";
+export type { NodeReserve, Reserve, ServerReserve, Standing } from "./cluster/health.js";
