@@ -18,6 +18,7 @@ const files = {
   "signing-worker": "dist/src/node/signing/signing-worker.js",
   "arithmetic-worker": "dist/src/audit/checks/arithmetic-worker.js",
   "dealer-child": "dist/src/client/dealer/dealer-child.js",
+  "diagnosis-child": "dist/src/diagnosis/jobs/diagnosis-child.js",
   // piscina's thread entry point, which loads our workers. piscina requires this name.
   worker: "node_modules/piscina/dist/worker.js",
 };

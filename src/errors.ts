@@ -145,3 +145,35 @@ export function unlessRefused<T>(action: () => T): T | undefined {
     throw error;
   }
 }
+
+/** What a caller must tell apart within one code. Messages are for people, and their wording may change. */
+export type ErrorDetail =
+  /** `fault` is the message without its advice. `change` is the argument of chmod. */
+  | {
+      readonly kind: "file-mode";
+      readonly path: string;
+      readonly fault: string;
+      readonly change: string;
+    }
+  | { readonly kind: "file-owner"; readonly path: string; readonly fault: string }
+  | { readonly kind: "stream-altered" | "stream-full" | "stream-refuses"; readonly stream: string }
+  | { readonly kind: "secret-lost"; readonly fault: string }
+  | { readonly kind: "already-running" | "state-unconfirmed" | "socket-directory" };
+
+const details = new WeakMap<Error, ErrorDetail>();
+
+export function withDetail<E extends Error>(error: E, detail: ErrorDetail | undefined): E {
+  if (detail !== undefined) details.set(error, detail);
+  return error;
+}
+
+/** The detail of the error, or of one that has caused it. */
+export function detailOf(error: unknown): ErrorDetail | undefined {
+  return error instanceof Error ? (details.get(error) ?? detailOf(error.cause)) : undefined;
+}
+
+/** Whether the process lacks the right to use a file. */
+export function isDenial(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  return ["EACCES", "ERR_UNTRUSTED_FILE"].includes(codeOf(error)) || isDenial(error.cause);
+}

@@ -17,6 +17,7 @@ import { LocalFiles } from "./local-files.js";
 import { Reloader } from "./reloader.js";
 import { pause, runSession, type AgentContext } from "./session.js";
 import { Warnings } from "./warnings.js";
+import { ReportKeeper } from "./report-keeper.js";
 
 const passMs = 1000;
 const reloadMs = 250;
@@ -31,7 +32,10 @@ export async function runAgent(
   const log = parentLog.child({ natsServer: files.config.name });
   await claimDirectory(files);
   const warnings = new Warnings(log);
-  const context: AgentContext = { files, warnings, log };
+  const context: AgentContext = { files, warnings, log, reports: new ReportKeeper(files) };
+  const keepReports = (isLast?: boolean): Promise<void> =>
+    warnings.attempt("keep the machines' reports", () => context.reports.pass(isLast));
+  await keepReports();
   const reloader = new Reloader(files.path("serverConf"), log);
   const budgets = new Budgets(context);
   let outdated = new AbortController();
@@ -66,9 +70,11 @@ export async function runAgent(
       if (state !== saved) await writeFileDurably(files.path("state"), state, 0o644);
       saved = state;
     });
+    await keepReports();
     await pause(isReloading || budgets.isUrgent ? reloadMs : passMs, signal);
   }
   await sessions;
+  await keepReports(true);
   // Nobody else would end the suspensions on this server.
   if (context.suspended?.all.splice(0).length)
     await warnings.attempt("configure the server", () => configure(context, reloader));
@@ -78,7 +84,7 @@ async function claimDirectory(files: LocalFiles): Promise<void> {
   try {
     await lockDirectory(files.dir, agentFiles.lock);
     await rm(files.path("state"), { force: true });
-    for (const name of [agentFiles.state, `${agentFiles.serverConf}.new`])
+    for (const name of [agentFiles.state, agentFiles.reports, `${agentFiles.serverConf}.new`])
       await eraseDrafts(files.dir, name);
   } catch (error) {
     throw asHsmError(

@@ -33,6 +33,7 @@ import type { LocalFiles } from "./local-files.js";
 import { StreamKeeper, type StreamGoal } from "./stream-keeper.js";
 import { Trimmer } from "./trimmer.js";
 import type { Warnings } from "./warnings.js";
+import type { ReportKeeper } from "./report-keeper.js";
 
 const passMs = 1000;
 const silenceMs = 5000;
@@ -54,6 +55,7 @@ export interface AgentContext {
   readonly files: LocalFiles;
   readonly warnings: Warnings;
   readonly log: Logger;
+  readonly reports: ReportKeeper;
   loaded?: Loaded;
   streams?: StreamKeeper;
   /** The members that the server must not admit, and those of them that this agent has found itself. */
@@ -88,6 +90,7 @@ export async function runSession(context: AgentContext, signal: AbortSignal): Pr
     });
     undo.push(() => auditors.close());
     context.warnings.set("connect", undefined);
+    for (const one of [connection, auditors]) context.reports.serve(one);
     const timer = setInterval(() => sendHeartbeat(context, connection), agentBeatMs);
     undo.push(() => clearInterval(timer));
     const retentionMs = (): number => retentionMsOf(files.config);

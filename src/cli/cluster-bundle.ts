@@ -22,6 +22,7 @@ import {
   type RosterResult,
 } from "./roster-change.js";
 import { newestOf } from "./roster-proposal.js";
+import { workstationFlag } from "./workstation-flag.js";
 
 export function addBundleCommands(program: Command, cluster: Command): void {
   const show = (result: RosterResult): void =>
@@ -29,7 +30,7 @@ export function addBundleCommands(program: Command, cluster: Command): void {
   cluster
     .command("bundle")
     .description("write a bundle with the newest roster and new certificates, and change nothing")
-    .requiredOption("--dir <dir>", "the cluster directory (required)")
+    .addOption(workstationFlag())
     .addHelpText(
       "after",
       `

@@ -12,6 +12,7 @@ import { changeRoster, describeResult, migrate, type RosterFlags } from "./roste
 import { changeCluster, describeSteps, flagsWithoutRoster } from "./no-roster/index.js";
 import { changeAtOnce } from "./dev/change.js";
 import { isDevelopmentCluster } from "./dev/layout.js";
+import { workstationFlag } from "./workstation-flag.js";
 
 const ofMigration = ["--dir", "--roster", "--quorum", "--archiving"];
 
@@ -25,10 +26,7 @@ export function addChangeCommand(program: Command, cluster: Command): void {
       "[public...]",
       "the line or NAME.public.toml file of a new member, or of a NATS server's replacement",
     )
-    .requiredOption(
-      "--dir <dir>",
-      "the cluster directory from 'thsm cluster create' or 'thsm init', including ca/ (required)",
-    )
+    .addOption(workstationFlag())
     .option("--replace <node>", "retire this node, and move its shares to the new one")
     .option(
       "--lost",

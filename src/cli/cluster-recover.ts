@@ -21,6 +21,7 @@ import { collect, parseList } from "./parse.js";
 import { showProgress } from "./progress.js";
 import { timeOf } from "./time.js";
 import { currentMembers, folders, isDevelopmentCluster } from "./dev/layout.js";
+import { ownOperator } from "../deployment/find-workstation.js";
 
 interface RecoverFlags {
   readonly dir?: string;
@@ -89,7 +90,8 @@ async function recoverCluster(
   { dir, as, dryRun = false, ...flags }: RecoverFlags,
 ): Promise<RecoveredKeys> {
   const omission = omissionIn(flags);
-  const [login, ...more] = as ?? (dir === undefined ? [] : await loginsIn(dir));
+  const [login, ...more] =
+    as ?? (dir === undefined ? [ownOperator() ?? []].flat() : await loginsIn(dir));
   if (login === undefined) {
     const text =
       "no login: specify an operator.toml or client.toml with --as, or a --dir that contains one together with its login key";

@@ -18,6 +18,7 @@ import { print, printMessage, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { requireAuthorities } from "../deployment/workstation.js";
 import { renewInFolders } from "./no-roster/index.js";
+import { workstationFlag } from "./workstation-flag.js";
 
 export interface Renewal {
   readonly steps: readonly string[];
@@ -34,10 +35,7 @@ export function addRenewCommand(cluster: Command, program: Command): void {
   cluster
     .command("renew")
     .description("renew the TLS certificates of all members and NATS servers for 825 days")
-    .requiredOption(
-      "--dir <dir>",
-      "the cluster directory from 'thsm cluster create' or 'thsm init', including ca/ (required)",
-    )
+    .addOption(workstationFlag())
     .option("--due", "skip certificates that are known to be less than a year old; for a timer")
     .addHelpText(
       "after",

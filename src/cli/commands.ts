@@ -8,6 +8,7 @@ import { describeError, ErrorWithLog, HsmError } from "../errors.js";
 import { oneLine, printable } from "../util/one-line.js";
 import { withDashedValues } from "./parse.js";
 import { addCommands, createProgram } from "./program.js";
+import { withUserHint } from "./own-user.js";
 
 const program = createProgram();
 
@@ -16,7 +17,8 @@ try {
   const [name] = program.parseOptions(argv.slice(2)).operands;
   await addCommands(program, name);
   await program.parseAsync(argv);
-} catch (error) {
+} catch (cause) {
+  const error = withUserHint(cause);
   // A library's error or a quoted log may have several lines. In any other error, a line feed comes from a user's text.
   const escape =
     error instanceof HsmError && !(error instanceof ErrorWithLog) ? oneLine : printable;
@@ -25,4 +27,5 @@ try {
     process.stderr.write(`${printable(inspect(error))}\n`);
   }
   process.exitCode = 2;
+  if (!(await (await import("./explain-failure.js")).explainFailure(error))) process.exit();
 }

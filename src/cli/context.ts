@@ -21,6 +21,8 @@ import { readSecretFile } from "../identity/secret-file.js";
 import { parseSecret, type SecretText } from "../identity/secret-text.js";
 import { createLogger } from "../log.js";
 import { escapeJson, printable } from "../util/one-line.js";
+import { actingFor } from "./own-user.js";
+import { ownOperator } from "../deployment/find-workstation.js";
 
 export interface GlobalOptions {
   readonly config?: string;
@@ -71,8 +73,9 @@ export async function prompted(question: string): Promise<string> {
   }
 }
 
+/** Returns the path of client.toml. From here on, root acts as that client's user. */
 export function configFile(options: GlobalOptions): string {
-  return options.config ?? process.env["THSM_CONFIG"] ?? defaultConfig;
+  return actingFor(options.config ?? process.env["THSM_CONFIG"] ?? defaultConfig);
 }
 
 /** Returns the path of this client's cluster.toml. */
@@ -81,12 +84,12 @@ export async function clusterFileOf(options: GlobalOptions): Promise<string> {
 }
 
 /**
- * Returns the path of operator.toml: `file`, else the one in `dir`, else the one that the environment names.
+ * Returns the path of operator.toml: `file`, else the one in `dir`, else the one that the environment names, else this host's.
  * @throws HsmError `ERR_INVALID_CONFIG`
  */
 export function operatorConfigOf(file: string | undefined, dir: string | undefined): string {
   const inDir = dir === undefined ? undefined : join(dir, "operator", "operator.toml");
-  const found = file ?? inDir ?? process.env["THSM_OPERATOR_CONFIG"];
+  const found = file ?? inDir ?? process.env["THSM_OPERATOR_CONFIG"] ?? ownOperator();
   if (found !== undefined) return found;
   throw new HsmError(
     "ERR_INVALID_CONFIG",

@@ -5,12 +5,16 @@
  */
 import type { Command } from "commander";
 import { oneLine } from "../client/index.js";
-import { print, type GlobalOptions } from "./context.js";
+import { print, type GlobalOptions, warnOfUnusedFlag } from "./context.js";
 import { examine, type DoctorOptions } from "../diagnosis/host/examine.js";
 import type { DoctorFinding } from "../diagnosis/host/doctor-run.js";
+import { codeOf, describeError } from "../errors.js";
+import { reportHost } from "../diagnosis/host-report.js";
 
 interface DoctorFlags extends DoctorOptions {
   readonly verbose?: boolean;
+  readonly report?: boolean;
+  readonly offline?: boolean;
 }
 
 export function addDoctorCommand(program: Command): void {
@@ -28,6 +32,14 @@ export function addDoctorCommand(program: Command): void {
     )
     .option("--sign <key>", "make a test signature with this key; it is recorded in the audit log")
     .option("--module <file>", "path of the PKCS#11 module (default: the installed one)")
+    .option(
+      "--report",
+      "run the quick checks, and publish their findings for 'thsm status'; thsm-report.timer does this",
+    )
+    .option(
+      "--offline",
+      "with --report: announce that this host goes offline, so that nobody misses its reports",
+    )
     .addHelpText(
       "after",
       `
@@ -61,6 +73,8 @@ Exit codes:
     .action(async (paths: string[], flags: DoctorFlags) => {
       const options = program.opts<GlobalOptions>();
       const named = options.config === undefined ? paths : [options.config, ...paths];
+      if (flags.report === true) return await report(options, named, flags.offline === true);
+      if (flags.offline === true) warnOfUnusedFlag("--offline", "without --report");
       const run = await examine(named, flags);
       const { findings, looked, notes } = run;
       const seen = flags.verbose === true ? looked.map((what) => `checked: ${oneLine(what)}`) : [];
@@ -74,6 +88,35 @@ Exit codes:
       }
       process.exitCode = findings.length === 0 ? 0 : 3;
     });
+}
+
+async function report(
+  options: GlobalOptions,
+  named: readonly string[],
+  isOffline: boolean,
+): Promise<void> {
+  const publications = await reportHost(named, isOffline);
+  const results = publications.map(({ report: { name, role, findings }, error }) => ({
+    name,
+    role,
+    findings: findings.length,
+    ...(error !== undefined && { error: describeError(error) }),
+  }));
+  const lines = results.map(({ name, role, findings, error }) =>
+    oneLine(
+      `${role} ${name}: ${error === undefined ? `reported ${findings} findings` : `could not report: ${error}`}`,
+    ),
+  );
+  print(
+    options,
+    { version: 1, reports: results },
+    lines.join("\n") || "found no member or server that could report: run thsm doctor",
+  );
+  // Nobody has to act while the servers are being upgraded.
+  const isLost = publications.some(
+    ({ error }) => error !== undefined && codeOf(error) !== "ERR_REFUSED_BY_POLICY",
+  );
+  process.exitCode = isLost || results.length === 0 ? 3 : 0;
 }
 
 export function formatDoctorFinding({ code, text, command }: DoctorFinding): string {

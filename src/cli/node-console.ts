@@ -32,6 +32,7 @@ import {
 import { askForId, decideGuards, describeGuard } from "./node-guards.js";
 import { waitForNode } from "./node-wait.js";
 import { inDataDirectory } from "./service-user.js";
+import { KeyNames } from "../diagnosis/key-names.js";
 
 export const defaultNodeConfig = "/etc/thsm/node.toml";
 
@@ -105,7 +106,7 @@ Never take the hashes for --yes from this command's own list. For each new node,
 compare its identity with the one that 'thsm node approve' shows on that node.
 
 Example:
-  runuser -u thsm-node -- thsm node approve --config ${defaultNodeConfig}
+  thsm node approve
 
 ${exitCodes}`,
     )
@@ -127,7 +128,7 @@ Run this on the node's own machine, as the node's user, with node.toml as
 counts only on this node: to stop the guard, ask its key's approvers for a veto.
 
 Example:
-  runuser -u thsm-node -- thsm node reject HASH --config ${defaultNodeConfig}
+  thsm node reject HASH
 
 ${exitCodes}`,
     )
@@ -182,7 +183,7 @@ async function approve(
       [
         head,
         ...(roster?.proposals ?? []).map(describeProposal),
-        ...changesOf(state.redeals).map(describe),
+        ...(await describeAll(options, state.redeals)),
         ...guards.map(describeGuard),
       ].join("\n\n"),
     );
@@ -267,7 +268,15 @@ function changesOf(redeals: readonly ShownRedeal[]): ShownRedeal[][] {
   return changes.map(([, change]) => change);
 }
 
-function describe(change: readonly ShownRedeal[]): string {
+async function describeAll(
+  { config = defaultNodeConfig }: GlobalOptions,
+  redeals: readonly ShownRedeal[],
+): Promise<string[]> {
+  const names = await KeyNames.read(dirname(config));
+  return changesOf(redeals).map((change) => describe(change, names));
+}
+
+function describe(change: readonly ShownRedeal[], names: KeyNames): string {
   const [first] = change;
   if (first === undefined) return "";
   const { client, reason, token, expires, holders, next, fingerprints, lost, needed } = first;
@@ -307,7 +316,10 @@ function describe(change: readonly ShownRedeal[]): string {
           `BACKUP     any ${opening} of these custodians will be able to obtain the private key, permanently and without the nodes`,
         ]),
     `expires    ${expires}`,
-    ...change.map(({ hash, label, key }) => `${hash}  ${JSON.stringify(label)} ${key}`),
+    ...change.map(
+      ({ hash, label, key, zone }) =>
+        `${hash}  ${JSON.stringify(label)} ${key}${zone === undefined ? "" : `, limited to ${zone}`}${names.claimOf(label)}`,
+    ),
   ]
     .map(oneLine)
     .join("\n");
@@ -328,7 +340,7 @@ async function ask(
   state: ConsoleState,
   run: readonly ShownRedeal[],
 ): Promise<void> {
-  for (const change of changesOf(run)) printMessage(`\n${describe(change)}`);
+  for (const text of await describeAll(options, run)) printMessage(`\n${text}`);
   const asked = run.filter(({ isRestore }) => isRestore !== true);
   if (asked.length === 0) return;
   if (awaitingApproval(asked, state.node).length === 0) {

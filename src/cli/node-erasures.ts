@@ -14,6 +14,8 @@ import { exitCodes } from "./exit-codes.js";
 import { defaultNodeConfig } from "./node-console.js";
 import { waitForNode } from "./node-wait.js";
 import { inDataDirectory } from "./service-user.js";
+import { KeyNames } from "../diagnosis/key-names.js";
+import { dirname } from "node:path";
 
 const causes: Readonly<Record<ErasureCause, string>> = {
   destroyed: "the key was destroyed",
@@ -37,8 +39,9 @@ export function addErasureCommands(node: Command, program: Command): void {
     await inDataDirectory(options.config ?? defaultNodeConfig, async (dataDir) => {
       const console = new ErasureConsole(dataDir);
       const all = await console.shares();
+      const names = await KeyNames.read(dirname(options.config ?? defaultNodeConfig));
       if (key === undefined) {
-        const text = all.map(describe).join("\n") || "this node has no unused shares";
+        const text = describe(all, names) || "this node has no unused shares";
         print(options, { shares: all }, text);
         return;
       }
@@ -54,12 +57,12 @@ export function addErasureCommands(node: Command, program: Command): void {
         const text = `this node has lost state, and erases nothing until you run ${confirmCommand}`;
         throw new HsmError("ERR_JOURNAL", text);
       }
-      if (action === "erase" && !yes) await confirm(shares);
+      if (action === "erase" && !yes) await confirm(shares, names);
       await console.order(key, { action, shares });
       const isDone = await waitForNode(async () => !(await console.hasOrder(key)));
       const left = (await console.shares()).filter((one) => one.key === key);
       const text = isDone
-        ? left.map(describe).join("\n") || `this node no longer has an unused share of key ${key}`
+        ? describe(left, names) || `this node no longer has an unused share of key ${key}`
         : `the node has not answered; it will ${action} the shares as soon as it is running`;
       print(options, { key, action, isDone, shares: left }, text);
     });
@@ -72,8 +75,8 @@ export function addErasureCommands(node: Command, program: Command): void {
     .addHelpText(
       "after",
       `
-Run this on the node's own machine, as the node's user, with node.toml as
---config. A node keeps the shares of a destroyed key for its destroyDelayDays.
+Run this as root on the node's own machine.
+A node keeps the shares of a destroyed key for its destroyDelayDays.
 In two cases, the share stays until you erase it: the key is undestroyable, or
 THSM_KEY does not explain why the share is unused.
 
@@ -105,14 +108,21 @@ ${exitCodes}`,
 }
 
 function example(command: string): string {
-  return `Example:\n  runuser -u thsm-node -- thsm node ${command} --config ${defaultNodeConfig}`;
+  return `Example:\n  thsm node ${command}`;
 }
 
-function describe({ key, label, epoch, publicKey, cause, secondsLeft }: KeptShare): string {
+function describe(shares: readonly KeptShare[], names: KeyNames): string {
+  return shares.map((share) => describeShare(share, names.claimOf(share.label))).join("\n");
+}
+
+function describeShare(
+  { key, label, epoch, publicKey, cause, secondsLeft }: KeptShare,
+  claim: string,
+): string {
   const names =
     label === undefined
       ? ""
-      : `  ${quoted(label)}, epoch ${epoch}, public key SHA-256 ${publicKey}`;
+      : `  ${quoted(label)}${claim}, epoch ${epoch}, public key SHA-256 ${publicKey}`;
   const fate =
     secondsLeft === undefined
       ? "it is kept until you run thsm node erase"
@@ -121,8 +131,8 @@ function describe({ key, label, epoch, publicKey, cause, secondsLeft }: KeptShar
 }
 
 /** @throws HsmError `ERR_ABORTED`, `ERR_INVALID_ARGUMENT` */
-async function confirm(shares: readonly KeptShare[]): Promise<void> {
-  printMessage(shares.map(describe).join("\n"));
+async function confirm(shares: readonly KeptShare[], names: KeyNames): Promise<void> {
+  printMessage(describe(shares, names));
   if (!process.stdin.isTTY) {
     throw new HsmError("ERR_INVALID_ARGUMENT", "nothing was erased: confirm with --yes");
   }

@@ -11,6 +11,7 @@ import { addConsoleCommands } from "./node-console.js";
 import { addConfirmCommand } from "./node-confirm.js";
 import { addErasureCommands } from "./node-erasures.js";
 import { addNodeReplace } from "./key/redeal.js";
+import { actingFor } from "./own-user.js";
 
 interface ClearFlags {
   readonly operator?: string;
@@ -33,7 +34,7 @@ export function addNodeCommands(program: Command): void {
     .option("--reason <text>", "the reason, which is recorded in the audit log")
     .option(
       "--operator <file>",
-      "the operator's configuration, operator.toml (default: $THSM_OPERATOR_CONFIG)",
+      "the operator's configuration, operator.toml (default: $THSM_OPERATOR_CONFIG, then this host's own)",
     )
     .option("--dir <dir>", "use the operator of the development cluster in this directory")
     .addHelpText(
@@ -52,7 +53,7 @@ ${exitCodes}`,
     .action(async (node: string, flags: ClearFlags) => {
       const { reason, operator, dir } = flags;
       if (operator !== undefined && dir !== undefined) warnOfUnusedFlag("--dir", "with --operator");
-      const configFile = operatorConfigOf(operator, dir);
+      const configFile = actingFor(operatorConfigOf(operator, dir));
       const cleared = await clearNode(configFile, node, reason);
       const text = `node ${node} was cleared by ${cleared.operator} (entry ${cleared.seq} of THSM_AUDIT)`;
       print(program.opts<GlobalOptions>(), cleared, text);

@@ -27,6 +27,7 @@ const commands: Record<string, (parent: Command) => Promise<unknown>> = {
   approver: async (parent) => (await import("./ceremony/approver.js")).addApproverCommands(parent),
   statement: async (parent) => (await import("./guard/statement.js")).addStatementCommands(parent),
   status: async (parent) => (await import("./status/command.js")).addStatusCommand(parent),
+  dashboard: async (parent) => (await import("./dashboard/command.js")).addDashboardCommand(parent),
   doctor: async (parent) => (await import("./doctor.js")).addDoctorCommand(parent),
   pin: async (parent) => (await import("./pin.js")).addPinCommands(parent),
 };

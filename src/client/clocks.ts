@@ -11,11 +11,12 @@ export const clockAlarmMs = 5000;
 /** The nodes' offset from this host's clock, if several were heard and all agree that it is off. */
 export function commonOffsetMs(
   nodes: readonly { readonly clockMs?: number }[],
+  limitMs: number = clockAlarmMs,
 ): number | undefined {
   const offsets = nodes.flatMap(({ clockMs }) => clockMs ?? []);
   const areAgreed =
     offsets.length > 1 && Math.max(...offsets) - Math.min(...offsets) <= clockAlarmMs;
-  return areAgreed && offsets.every((ms) => Math.abs(ms) > clockAlarmMs) ? offsets[0] : undefined;
+  return areAgreed && offsets.every((ms) => Math.abs(ms) > limitMs) ? offsets[0] : undefined;
 }
 
 /** How far the clocks of client and nodes may differ. A node that is behind answers for this long after a deadline. */

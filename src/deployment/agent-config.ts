@@ -33,6 +33,7 @@ export const agentFiles = {
   /** Exists from a new installation until the streams do. */
   createStreams: "agent.create-streams",
   state: "agent-state.json",
+  reports: "agent-reports",
   lock: "agent.lock",
 } as const;
 

@@ -5,8 +5,16 @@
 import { agentBeatSubject } from "../streams/agent-beats.js";
 import { handOverSubject } from "../streams/receipts.js";
 import { rotatedStreams } from "../streams/eviction.js";
-import { allBeats, allBlames, keptStreams, keySubject, streamNames } from "../streams/subjects.js";
-import type { NatsPermissions } from "./nats-permissions.js";
+import {
+  allBeats,
+  allBlames,
+  keptStreams,
+  keySubject,
+  streamNames,
+  statusProbeSubject,
+} from "../streams/subjects.js";
+import { type NatsPermissions, nodeRecord } from "./nats-permissions.js";
+import { reportSubjects } from "../streams/report-relay.js";
 
 export interface AgentInput {
   readonly serverName: string;
@@ -29,6 +37,7 @@ export const placementCalls = {
   stepDown: "$JS.API.STREAM.LEADER.STEPDOWN.THSM_REQ",
 } as const;
 
+const anybody = reportSubjects("*");
 const updates = keptStreams.map((stream) => `$JS.API.STREAM.UPDATE.${stream}`);
 
 function deletions(nodes: readonly string[]): string[] {
@@ -38,6 +47,7 @@ function deletions(nodes: readonly string[]): string[] {
 }
 
 export function agentPermissions(agent: AgentInput): NatsPermissions {
+  const own = reportSubjects(agent.serverName);
   const created = agent.createsStreams ? Object.values(streamNames) : [];
   return {
     publish: {
@@ -60,16 +70,28 @@ export function agentPermissions(agent: AgentInput): NatsPermissions {
         ]),
         ...rotatedStreams.map((stream) => `$JS.API.STREAM.PURGE.${stream}`),
         ...deletions(agent.formerNodes),
+        statusProbeSubject,
+        own.report,
+        own.ask,
+        anybody.relay,
       ],
     },
-    subscribe: { allow: [`_INBOX_${agent.user.name}.>`, agentBeatSubject("*"), allBeats] },
+    subscribe: {
+      allow: [
+        `_INBOX_${agent.user.name}.>`,
+        agentBeatSubject("*"),
+        allBeats,
+        anybody.report,
+        anybody.ask,
+        own.relay,
+      ],
+    },
   };
 }
 
-/** An empty `allow` list alone would allow everything. */
 export const receiptPermissions: NatsPermissions = {
-  publish: { allow: [], deny: [">"] },
-  subscribe: { allow: [handOverSubject("*")] },
+  publish: { allow: [anybody.relay] },
+  subscribe: { allow: [handOverSubject("*"), anybody.report, anybody.ask] },
 };
 
 export function withAgent(
@@ -83,15 +105,31 @@ export function withAgent(
     provisioner: agent.isUnlocked
       ? [...updates, "$JS.API.STREAM.UPDATE.THSM_DEAL", ...deletions(agent.nodes)]
       : [],
-    // A node that eviction has overtaken continues from the others' checkpoints.
-    node: ["$JS.API.DIRECT.GET.THSM_AUDIT.thsm.v1.audit.node.*.checkpoint"],
+    node: [
+      // A node that eviction has overtaken continues from the others' checkpoints.
+      "$JS.API.DIRECT.GET.THSM_AUDIT.thsm.v1.audit.node.*.checkpoint",
+      // For `thsm status` on its host.
+      ...nodeRecord,
+      "$JS.API.STREAM.INFO.THSM_DEAL",
+      statusProbeSubject,
+    ],
     // To check for room before a change to many keys.
     client: ["$JS.API.STREAM.INFO.THSM_KEY"],
     // A recovery republishes the objects of retired clients.
     operator: agent.isUnlocked ? ["thsm.v1.key.object.>"] : [],
     auditor: [handOverSubject(name)],
   }[role];
-  const subscribed = role === "operator" ? [agentBeatSubject("*")] : [];
+  const { report, ask, relay } = reportSubjects(name);
+  if (role !== "provisioner") published.push(report, ask);
+  const watched = [agentBeatSubject("*"), relay];
+  // An auditor may subscribe to everything in its account.
+  const subscribed = {
+    provisioner: [],
+    node: [allBeats, ...watched],
+    client: watched,
+    operator: watched,
+    auditor: [],
+  }[role];
   return {
     publish: { ...publish, allow: [...publish.allow, ...published] },
     subscribe: { ...subscribe, allow: [...subscribe.allow, ...subscribed] },

@@ -1,4 +1,7 @@
 /** @module Where the packages expect each role's files, and which user and units belong to it. */
+import { existsSync, readdirSync } from "node:fs";
+import { join, dirname } from "node:path";
+import { agentFiles } from "./agent-config.js";
 import type { PartRole } from "./public-part.js";
 
 export type HostRole = Exclude<PartRole, "provisioner">;
@@ -38,3 +41,30 @@ export const layouts: Readonly<Record<HostRole, Layout>> = {
   },
   operator: { dir: "/etc/thsm", state: "", units: [] },
 };
+
+/** Runs on every host that has joined. */
+export const reportTimer = "thsm-report.timer";
+
+/** The file with which this role logs in, if it is where the packages expect it. */
+export function installedConfig(role: HostRole): string | undefined {
+  const file = join(layouts[role].dir, role === "server" ? agentFiles.config : `${role}.toml`);
+  return existsSync(file) ? file : undefined;
+}
+
+/** The enabled instances of thsm-renew@.timer. Each names the directory of an admin workstation. */
+export function renewalTimers(
+  wants: string = "/etc/systemd/system/timers.target.wants",
+): { unit: string; dir: string }[] {
+  return (existsSync(wants) ? readdirSync(wants) : []).flatMap((unit) => {
+    const [, instance] = /^thsm-renew@(.+)\.timer$/.exec(unit) ?? [];
+    if (instance === undefined) return [];
+    const bytes = `/${instance.replaceAll("-", "/")}`.replaceAll(/\\x(\w\w)/g, (_, hex: string) =>
+      String.fromCharCode(Number.parseInt(hex, 16)),
+    );
+    return { unit, dir: Buffer.from(bytes, "latin1").toString("utf8") };
+  });
+}
+
+export function hasAgent(serverConf: string): boolean {
+  return existsSync(join(dirname(serverConf), agentFiles.config));
+}

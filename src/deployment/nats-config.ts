@@ -23,6 +23,7 @@ import {
   type SubjectList,
 } from "./nats-permissions.js";
 import { keptStreams } from "../streams/subjects.js";
+import { agentBeatSubject } from "../streams/agent-beats.js";
 
 /** A member's name and its public login key. */
 export interface NatsUser {
@@ -222,7 +223,9 @@ function renderHsmAccount(cluster: NatsConfigInput, maxBytes: number): string[] 
     "    ]",
     "    exports: [",
     `      { stream: "thsm.v1.stored.>", accounts: [AUDIT, AUDITORS] }`,
-    ...readableSubjects.map((subject) => `      { stream: "${subject}", accounts: [AUDITORS] }`),
+    ...readableSubjects(agent).map(
+      (subject) => `      { stream: "${subject}", accounts: [AUDITORS] }`,
+    ),
     ...readingCalls.map((call) => `      { service: "${call}", accounts: [AUDITORS] }`),
     ...mirrorCalls.map((call) => serviceExport(call)),
     `      { service: "$JS.FC.>", accounts: [AUDIT] }`,
@@ -239,11 +242,14 @@ const mirrorCalls = keptStreams.flatMap((stream) => [
 ]);
 
 /** The subjects of account THSM that auditors can read: everything except sealed dealings. */
-const readableSubjects = [
-  ...keptStreams.map((stream) => `thsm.v1.${stream.slice("THSM_".length).toLowerCase()}.>`),
-  "thsm.v1.beat.*",
-  "$JS.EVENT.ADVISORY.>",
-];
+function readableSubjects(agent: NatsConfigInput["agent"]): string[] {
+  return [
+    ...keptStreams.map((stream) => `thsm.v1.${stream.slice("THSM_".length).toLowerCase()}.>`),
+    "thsm.v1.beat.*",
+    ...(agent === undefined ? [] : [agentBeatSubject("*")]),
+    "$JS.EVENT.ADVISORY.>",
+  ];
+}
 
 const archiveCalls = [
   "$JS.API.INFO",
@@ -298,7 +304,7 @@ function renderReaders({ auditors, archivers, agent }: NatsConfigInput): string[
   return [
     "  # Read-only access to the streams.",
     "  AUDITORS {",
-    ...imports("THSM", ["thsm.v1.stored.>", ...readableSubjects], readingCalls),
+    ...imports("THSM", ["thsm.v1.stored.>", ...readableSubjects(agent)], readingCalls),
     "    users: [",
     ...auditors.flatMap((user) =>
       renderUser(

@@ -4,6 +4,7 @@
  * fetch a stored message can have it published on any subject. Every message is therefore signed.
  */
 import { keptStreams, statusProbeSubject } from "../streams/subjects.js";
+import type { Role } from "../identity/cluster.js";
 
 /** The subjects that one user may publish and subscribe to. All others are denied. */
 export interface NatsPermissions {
@@ -97,7 +98,10 @@ export function clientPermissions(name: string): NatsPermissions {
 }
 
 /** Members read at startup which nodes were blamed by clients and cleared by operators. */
-const nodeRecord = [directGet("audit.blame.*.*"), directGet("audit.operator.*.*")];
+export const nodeRecord: readonly string[] = [
+  directGet("audit.blame.*.*"),
+  directGet("audit.operator.*.*"),
+];
 
 const readState = [
   "$JS.API.INFO",
@@ -214,3 +218,10 @@ function directGet(subject: string): string {
   const stream = `THSM_${subject.slice(0, subject.indexOf(".")).toUpperCase()}`;
   return `$JS.API.DIRECT.GET.${stream}.thsm.v1.${subject}`;
 }
+
+export const permissionsByRole: Readonly<Record<Role, (name: string) => NatsPermissions>> = {
+  node: nodePermissions,
+  client: clientPermissions,
+  operator: operatorPermissions,
+  auditor: auditorPermissions,
+};

@@ -191,13 +191,18 @@ export const doctorCodes = {
     advice: "Run `thsm pin unlock`: see docs/pins.md.",
   },
   BACKUP_DAMAGED: {
-    meaning: "A file in `backupDirectory` cannot be read as a key backup.",
+    meaning: "A key backup in `backupDirectory` is missing, or cannot be read.",
     advice: "Put back a copy, or create a new backup: see docs/backup.md.",
   },
   KNOT_ZONE: {
     meaning:
-      "Knot has not loaded a signed zone, has stopped signing it, or needs a key that the token lacks.",
+      "Knot is not running, has not loaded a signed zone, has stopped signing it, or needs a key that the token lacks.",
     advice: "Correct the other findings, and restart Knot.",
+  },
+  UNIT: {
+    meaning:
+      "A systemd unit has failed, is disabled or stopped, or its timer has not started it for three days.",
+    advice: "Read its journal, correct the cause, and enable or restart it.",
   },
   SIGNING: {
     meaning: "The test signature for `--sign` failed.",

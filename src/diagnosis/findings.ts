@@ -63,6 +63,11 @@ export const warningCodes = [
   "guard-incomplete",
   "veto-incomplete",
   "approvals-end",
+  "variable-time",
+  "report-missing",
+  "unit-fault",
+  "machine-fault",
+  "backup-missing",
 ] as const;
 
 /** The kind of a warning. Later releases may add codes. */
@@ -77,7 +82,39 @@ export interface StatusFinding {
   readonly node?: string;
   /** The ids of the affected keys. */
   readonly keys?: readonly string[];
+  /** The affected streams. */
+  readonly streams?: readonly string[];
+  /** The member or NATS server that has reported this of its own host, or has stopped reporting. */
+  readonly machine?: string;
+  /** A finer code, such as `ca` for `certificate-ends`. For a finding in a machine's report, it is the code of `thsm doctor`. */
+  readonly cause?: string;
 }
+
+/** These faults of a host stop every application on it. */
+export const stoppingCodes: readonly WarningCode[] = [
+  "daemon-away",
+  "pin-locked",
+  "login-impossible",
+];
+/** These may stop only some applications, or none. */
+export const doubtfulCodes: readonly WarningCode[] = [
+  "pin-wrong",
+  "module-config",
+  "socket-closed",
+  "knot-fault",
+];
+/** The codes that a machine may give its own findings. */
+export const hostCodes: readonly WarningCode[] = [
+  ...stoppingCodes,
+  ...doubtfulCodes,
+  "knot-setup",
+  "unit-fault",
+  "machine-fault",
+  "certificate-ends",
+  "node-away",
+  "server-away",
+  "agent-warning",
+];
 
 /** `textOf` returns what follows the names of the keys, or undefined for a key that is not affected. */
 export function findingsByKeys<T extends NamedKey>(

@@ -3,6 +3,9 @@ export { clusterStatus, UnseenStatusError, type StatusOptions } from "./cluster/
 export type {
   BlameStatus,
   ClusterStatus,
+  Deadline,
+  MachineStatus,
+  RecentEvent,
   NodeStatus,
   OlderShares,
   StreamStatus,

@@ -1,41 +1,192 @@
 /**
- * @module The checks suggest copying files and editing server.conf. With a roster, bundles and agents do that, so these
- * commands take their place. They are constants, which no configuration can influence.
+ * @module The suggested commands that no file's path or owner affects. `host/fix-commands.ts` builds the others. With a
+ * roster, bundles and agents do the copying and editing that other clusters leave to people.
  */
 import type { DoctorCode } from "./doctor-codes.js";
+import type { WarningCode } from "./findings.js";
+import { editor, shellQuote } from "./host/fix-commands.js";
 
-export const rejoin =
-  "thsm join BUNDLE    # with a new bundle from thsm cluster bundle, on the admin workstation";
-const onServers = "thsm doctor    # on each NATS server, whose agent maintains its configuration";
+/** One command for all clusters, or one without a roster and one with it. An upper-case word in braces is a field. */
+type Remedy = string | readonly [withoutRoster: string, withRoster: string];
 
-/** The first match of `CODE command` applies. */
-const cures: readonly (readonly [RegExp, string])[] = [
-  [/^PERMISSION_LEFT /, "thsm agent set --lock    # on that NATS server"],
-  [/^STREAM_FILLS .*server\.conf/, "thsm agent set --storage SIZE    # on each NATS server"],
-  [
-    /^STREAM_FILLS /,
+const onServers = "thsm doctor    # on each NATS server";
+const onAgents = `${onServers}, whose agent maintains its configuration`;
+const serverConf = "/etc/nats/server.conf";
+const editServer = `${editor} ${serverConf} && nats-server -t -c ${serverConf} && systemctl restart nats-server`;
+const permitted = "after docs/storage.md, “Allow stream changes temporarily”";
+const provision = "thsm provision --dir ./cluster";
+const renew = "thsm cluster renew --dir ./cluster    # on the admin workstation";
+const install = "; then install the files that it names, and restart the services that use them";
+
+function changing(flags: string): Remedy {
+  const command = `thsm cluster change --dir ./cluster ${flags}    # on the admin workstation`;
+  return [command + install, command];
+}
+
+const remedies = {
+  rejoin:
+    "thsm join BUNDLE    # with a new bundle from thsm cluster bundle, on the admin workstation",
+  synchronise: "timedatectl set-ntp true",
+  status: "thsm status",
+  onItsHost: "thsm doctor    # on {HOST}",
+  onThoseNodes: "thsm doctor    # on each of those nodes",
+  onServers,
+  restartServer: ["systemctl restart nats-server", "systemctl restart thsm-nats"],
+  startServer: [
+    "systemctl start nats-server; thsm doctor",
+    "systemctl start thsm-nats; thsm doctor",
+  ],
+  reloadServer: ["nats-server --signal reload", "systemctl reload thsm-nats"],
+  repairServer: [
+    "thsm doctor; systemctl restart nats-server    # on that server; correct its findings before the restart",
+    "thsm doctor; systemctl restart thsm-nats    # on that server; correct its findings before the restart",
+  ],
+  // A reload does not apply most limits to existing connections, and refuses to change other settings.
+  editServers: [`${editServer}    # on each NATS server`, onAgents],
+  regenerateServerConf: "systemctl restart thsm-agent    # which regenerates server.conf",
+  restorePermissions: [
+    `thsm cluster change --dir ./cluster --token {TOKEN}    # on the admin workstation${install}`,
+    onAgents,
+  ],
+  onAgents,
+  lockServer: [
+    `${editor} ${serverConf} && nats-server --signal reload    # on that NATS server`,
+    "thsm agent set --lock    # on that NATS server",
+  ],
+  renew: [
+    renew + install,
+    `${renew}; a machine whose certificate has expired needs thsm join (docs/certificates.md)`,
+  ],
+  replaceCa: "less /usr/share/doc/threshold-hsm/docs/members.md    # “Replace the CA”",
+  addClient: changing("--token {TOKEN}"),
+  replaceNode: [
+    "thsm cluster change --dir ./cluster --retire {NODE} NEW.public.toml    # on the admin workstation, and only if the original data is lost; then follow docs/members.md, “Replace a node”",
+    "thsm cluster change --dir ./cluster --replace {NODE} --lost PART    # on the admin workstation, and only if the original data is lost; then follow docs/members.md, “Replace a node”",
+  ],
+  findStore: `${onServers}, to find the store that must be mounted or put back`,
+  createStreams: provision,
+  createConsumer: [`${provision}    # on the admin workstation`, onAgents],
+  recreateConsumer: `less /usr/share/doc/threshold-hsm/docs/troubleshooting.md    # “Recreate a node's consumer”`,
+  editStream: `nats stream edit {STREAM} --interactive    # as the provisioner, ${permitted}`,
+  growKeys: [
+    `${provision} --grow --keys SIZE    # on the admin workstation, ${permitted}`,
+    "thsm agent set --key-storage SIZE    # on each NATS server",
+  ],
+  growStream: [
+    `thsm audit rotate /archive/$(date +%F)    # as the auditor; or on the admin workstation: ${provision} --grow --{KIND} SIZE; either ${permitted}`,
     "thsm audit archive --now    # on each archiving auditor; or on each NATS server: thsm agent set --storage SIZE",
   ],
-  [
-    /^CERTIFICATE_ENDS thsm cluster renew/,
-    "thsm cluster renew --dir ./cluster    # on the admin workstation; a machine whose certificate has expired needs thsm join (docs/certificates.md)",
+  growAccount: [
+    `${editServer}    # on each NATS server`,
+    "thsm agent set --storage SIZE    # on each NATS server",
   ],
-  [
-    /^(CONSUMER_WRONG thsm provision|(PERMISSION_MISSING|SERVER_REFUSES) thsm cluster change)|# after copying/,
-    onServers,
+  enableArchiving: "systemctl enable --now thsm-archive.timer    # on that auditor's host",
+  startNode:
+    "thsm doctor    # on its host, for the cause; if it was only stopped: systemctl start thsm-node@node",
+  stopCopy:
+    "systemctl disable --now thsm-node@node    # on the copy's host; then replace the node before you restart the original, whose journal lacks the copy's messages (docs/members.md, “Replace a node”)",
+  audit: "thsm audit verify    # as the auditor; see docs/incidents.md",
+  auditFirst: "thsm audit verify    # erase nothing before you know the cause",
+  clearNode:
+    'thsm node clear {NODE} --reason "memory replaced"    # as the operator, after you have repaired or replaced the node (docs/incidents.md, “A misbehaving node”)',
+  editNode: `${editor} /etc/thsm/node.toml && systemctl restart thsm-node@node    # on {NODE}`,
+  copyClusterFile: [
+    "cp cluster/NAME/cluster.toml /etc/thsm/    # on the outdated host, with the file from the admin workstation; then restart thsm-node@node or thsm-pkcs11d there",
+    "thsm join --settings BUNDLE    # on the outdated host, with a new bundle from thsm cluster bundle",
   ],
-  [/EDITOR.* \/etc\/nats\/server\.conf && nats-server -t/, onServers],
-  [/EDITOR.*server\.conf/, "systemctl restart thsm-agent    # which regenerates server.conf"],
-  [/\bcp .*\bcluster\//, rejoin],
-];
+  repairShares:
+    "thsm status    # If you still have the files, put them back and restart this node. Otherwise run thsm key redeal as docs/members.md, “Replace a lost share”, describes if the key can sign, or restore it (docs/backup.md) if too few shares are left",
+  restoreKey:
+    "thsm doctor    # on each of those nodes; only if their shares are gone, follow docs/backup.md",
+  showKey: "thsm key show {KEY}    # on a name server",
+  keepKey: "thsm key keep {KEY}    # on a name server",
+  keepZoneKey:
+    "thsm key keep {KEY} && systemctl restart knot    # on {HOST}; see also: thsm key list --destroyed",
+  redealHelp: "thsm key redeal --help    # on a name server",
+  redealAll: "thsm key redeal --all    # on a name server",
+  redealByDealer: "thsm key redeal {KEY} --dealer    # on a name server",
+  reviewRedeal:
+    "thsm key show {KEY}    # if nobody ordered this redeal, veto it on a node with thsm node reject, and treat the client as compromised",
+  refresh: "thsm key refresh {KEY}    # on a name server",
+  verifyBackups: "thsm key backup verify /var/lib/thsm-pkcs11d/backup    # on that client",
+  guardHelp: "thsm key guard --help    # on the ceremony host",
+  approveGuard: "thsm node approve    # on each node; get the id from an approver",
+  listStatements: "thsm statement list    # on the ceremony host",
+  planCeremony: "thsm ceremony plan --help    # on the ceremony host",
+  unlockPin: "thsm pin unlock",
+  restartDaemon: "systemctl restart thsm-pkcs11d.socket thsm-pkcs11d",
+  enableSocket: "systemctl enable --now thsm-pkcs11d.socket",
+  reinstallModule: "apt-get install --reinstall threshold-hsm-module",
+} satisfies Record<string, Remedy>;
 
-export function cureWithRoster(code: DoctorCode, command: string): string {
-  // These checks know about agents.
-  if (code === "SERVER_UNSYNCED" || command.includes("--key-storage")) return command;
-  const cure = cures.find(([pattern]) => pattern.test(`${code} ${command}`))?.[1];
-  return (cure ?? command)
-    .replace(/; then install the files that it names.*/, "")
-    .replace(/--retire (\S+) NEW\.public\.toml/, "--replace $1 --lost PART")
-    .replaceAll("nats-server --signal reload", "systemctl reload thsm-nats")
-    .replaceAll(/(?<=systemctl (?:re)?start )nats-server/g, "thsm-nats");
+export type RemedyName = keyof typeof remedies;
+export type Fields = Partial<
+  Record<"HOST" | "KEY" | "KIND" | "NODE" | "STREAM" | "TOKEN", string | undefined>
+>;
+
+/** Fields may come from other machines, so they are quoted. One that is absent stays as a placeholder. */
+export function remedy(name: RemedyName, hasRoster: boolean, fields: Fields = {}): string {
+  const found: Remedy = remedies[name];
+  const values = new Map(Object.entries(fields));
+  return (typeof found === "string" ? found : found[hasRoster ? 1 : 0]).replaceAll(
+    /(?<!\$)\{([A-Z]+)\}/g,
+    (_, field: string) => shellQuote(values.get(field) ?? field),
+  );
 }
+
+/**
+ * How the doctor shows a warning of `thsm status`, by its code and cause, or else by its code. All others get the code
+ * STATUS, and the doctor of the affected host.
+ */
+export const remediesOfWarnings: Partial<
+  Record<WarningCode | `${WarningCode} ${string}`, readonly [DoctorCode, RemedyName]>
+> = {
+  "server-away": ["SERVER_AWAY", "onServers"],
+  "server-stopped": ["JETSTREAM_OFF", "repairServer"],
+  "server-stopped account": ["JETSTREAM_OFF", "editServers"],
+  "server-behind": ["STATUS", "onServers"],
+  "agent-down": ["AGENT", "onServers"],
+  "agent-behind": ["AGENT", "onServers"],
+  "agent-warning": ["AGENT", "onServers"],
+  "stream-missing": ["STREAM_MISSING", "findStore"],
+  "stream-leaderless": ["JETSTREAM_OFF", "onServers"],
+  "stream-full": ["STREAM_FILLS", "growStream"],
+  "stream-filling": ["STREAM_FILLS", "growStream"],
+  "stream-filling account": ["STREAM_FILLS", "growAccount"],
+  "stream-misconfigured": ["STREAM_ALTERED", "editStream"],
+  "archive-overdue": ["STATUS", "enableArchiving"],
+  "consumer-missing": ["CONSUMER_WRONG", "createConsumer"],
+  "node-stalled consumer": ["CONSUMER_WRONG", "recreateConsumer"],
+  "permission-denied": ["PERMISSION_MISSING", "onServers"],
+  "node-away": ["NODE_AWAY", "startNode"],
+  "node-twice": ["NODE_TWICE", "stopCopy"],
+  "node-halted": ["NODE_REFUSES", "audit"],
+  "node-blamed": ["NODE_REFUSES", "clearNode"],
+  "node-disk-full": ["DISK_FULL", "onItsHost"],
+  "clock-off": ["CLOCK_OFF", "synchronise"],
+  "certificate-ends": ["CERTIFICATE_ENDS", "renew"],
+  "certificate-ends ca": ["CERTIFICATE_ENDS", "replaceCa"],
+  "request-lifetime": ["SETTING_WRONG", "editNode"],
+  "cluster-file-differs": ["SETTING_WRONG", "copyClusterFile"],
+  "client-without-token": ["TOKEN_WRONG", "addClient"],
+  "key-without-client": ["TOKEN_WRONG", "addClient"],
+  "share-unusable": ["KEY_SHARES", "onItsHost"],
+  "share-unrecorded": ["KEY_SHARES", "auditFirst"],
+  "older-shares": ["KEY_SHARES", "showKey"],
+  "key-needs-restore": ["KEY_SHARES", "restoreKey"],
+  "key-destroyed": ["KEY_SHARES", "keepKey"],
+  "key-without-quorum": ["KEY_SHARES", "onThoseNodes"],
+  "key-at-risk": ["KEY_SHARES", "redealHelp"],
+  "key-not-moved": ["KEY_SHARES", "redealAll"],
+  "key-unconfirmed": ["KEY_SHARES", "onThoseNodes"],
+  "knot-fault zone-key": ["KNOT_ZONE", "keepZoneKey"],
+  "backup-missing": ["BACKUP_DAMAGED", "verifyBackups"],
+  "redeal-unfinished": ["STATUS", "reviewRedeal"],
+  "refresh-unfinished": ["STATUS", "refresh"],
+  "resharing-limit": ["STATUS", "redealByDealer"],
+  "key-locked": ["STATUS", "guardHelp"],
+  "guard-pending": ["STATUS", "approveGuard"],
+  "guard-incomplete": ["STATUS", "listStatements"],
+  "veto-incomplete": ["STATUS", "listStatements"],
+  "approvals-end": ["STATUS", "planCeremony"],
+};

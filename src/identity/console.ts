@@ -37,6 +37,8 @@ export class ShownRedeal {
   @Matches(/^[0-9a-f]{64}$/) readonly hash!: string;
   @IsString() readonly key!: string;
   @IsString() readonly label!: string;
+  /** The zone to which the nodes limit the key. Unlike the label, no client can change it. */
+  @IsOptional() @IsString() readonly zone?: string;
   @IsString() readonly token!: string;
   /** The client that requests the redeal and acts as the dealer. */
   @IsString() readonly client!: string;
@@ -204,7 +206,7 @@ export class AdminConsole {
     try {
       bytes = await readIfPresent(path);
     } catch (cause) {
-      const text = `cannot read ${path}: run this command as the node's user, for example with runuser -u thsm-node`;
+      const text = `cannot read ${path}: run this command as root or as the node's user`;
       throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
     }
     if (bytes === undefined) {

@@ -92,7 +92,7 @@ export class ErasureConsole {
   /** @throws HsmError `ERR_INVALID_CONFIG` */
   async shares(): Promise<KeptShare[]> {
     const bytes = await readIfPresent(this.#listing).catch((cause: unknown) => {
-      const text = `cannot read ${this.#listing}: run this command as the node's user, for example with runuser -u thsm-node`;
+      const text = `cannot read ${this.#listing}: run this command as root or as the node's user`;
       throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
     });
     if (bytes === undefined) {

@@ -21,7 +21,7 @@ import {
   type FileHandle,
 } from "node:fs/promises";
 import { join } from "node:path";
-import { codeOf, HsmError, reasonOf } from "../errors.js";
+import { codeOf, HsmError, reasonOf, withDetail } from "../errors.js";
 import { tryLock } from "../native/kernel.js";
 import { isMissing } from "./secret-file.js";
 
@@ -147,10 +147,8 @@ async function requireFree(directory: string, name: string): Promise<void> {
     const isHere = holder !== "" && holder === (await describeProcess(Number(pid)));
     if (!isHeld && !isHere) return;
     const where = isHere ? "" : " in another container or on another machine";
-    throw new HsmError(
-      "ERR_CONFLICT",
-      `${directory} is in use by process ${pid}${where}: only one process may use it at a time`,
-    );
+    const text = `${directory} is in use by process ${pid}${where}: only one process may use it at a time`;
+    throw withDetail(new HsmError("ERR_CONFLICT", text), { kind: "already-running" });
   } finally {
     await file.close();
   }

@@ -15,7 +15,7 @@ import {
   type FileHandle,
 } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { codeOf, HsmError, reasonOf } from "../errors.js";
+import { codeOf, HsmError, reasonOf, withDetail } from "../errors.js";
 import { readOpenFile } from "../util/small-file.js";
 
 /** Far above the largest secret, which is a key share. */
@@ -99,10 +99,22 @@ function requireNotWorldWritable(directory: string, of: "files" | "a socket"): v
   // The sticky bit protects files, but not a socket: once its daemon removes it, any user can take the name.
   const isSticky = of === "files" && (mode & 0o1000) !== 0;
   if ((mode & 0o002) === 0 || isSticky) return;
-  throw new HsmError(
-    "ERR_UNTRUSTED_FILE",
-    `${directory} is world-writable; run: chmod o-w ${directory}`,
-  );
+  throw wrongMode(directory, "is world-writable", "o-w");
+}
+
+/** `change` is the argument of the chmod that corrects it. */
+export function wrongMode(path: string, what: string, change: string): HsmError {
+  const error = new HsmError("ERR_UNTRUSTED_FILE", `${path} ${what}; run: chmod ${change} ${path}`);
+  return withDetail(error, { kind: "file-mode", path, fault: `${path} ${what}`, change });
+}
+
+export function wrongOwner(path: string, what: string, advice: string): HsmError {
+  const fault = `${path} ${what}`;
+  return withDetail(new HsmError("ERR_UNTRUSTED_FILE", fault + advice), {
+    kind: "file-owner",
+    path,
+    fault,
+  });
 }
 
 function requireOwnersOnly(path: string, stats: Stats): void {
@@ -110,9 +122,10 @@ function requireOwnersOnly(path: string, stats: Stats): void {
   if (!stats.isFile()) throw new HsmError("ERR_INVALID_CONFIG", `${path} is not a regular file`);
   if ((mode & 0o077) !== 0) {
     const shown = (mode & 0o777).toString(8);
-    throw new HsmError(
-      "ERR_UNTRUSTED_FILE",
-      `${path} has mode ${shown}, which gives other users access to this secret; run: chmod 600 ${path}`,
+    throw wrongMode(
+      path,
+      `has mode ${shown}, which gives other users access to this secret`,
+      "600",
     );
   }
   const self = process.geteuid?.() ?? uid;
@@ -122,9 +135,10 @@ function requireOwnersOnly(path: string, stats: Stats): void {
       self === 0
         ? ", for example with runuser -u USER"
         : `, or change the owner with chown ${self} ${path}`;
-    throw new HsmError(
-      "ERR_UNTRUSTED_FILE",
-      `${path} belongs to uid ${uid}, not to uid ${self}: run this command as the file's owner${remedy}`,
+    throw wrongOwner(
+      path,
+      `belongs to uid ${uid}, not to uid ${self}`,
+      `: run this command as the file's owner${remedy}`,
     );
   }
 }

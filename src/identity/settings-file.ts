@@ -10,7 +10,7 @@ import { HsmError, reasonOf } from "../errors.js";
 import { decodeText, readOpenFile, readSmallFile } from "../util/small-file.js";
 import { validated } from "../validation/validate.js";
 import { getMetadataStorage, IsNotEmpty, IsString } from "../validation/validators.js";
-import { requireSafeDirectory } from "./secret-file.js";
+import { requireSafeDirectory, wrongMode, wrongOwner } from "./secret-file.js";
 
 /** A cluster.toml takes 150 bytes per member, and a plan.toml 1,500. */
 const maxSettingsBytes = 4 << 20;
@@ -112,25 +112,17 @@ async function requireSafePermissions(path: string, { mode, uid, gid }: Stats): 
   const self = process.geteuid?.() ?? uid;
   if (uid !== self && uid !== 0 && self !== 0) {
     const what = `belongs to another user (uid ${uid}), who can modify it`;
-    throw untrusted(path, what, `chown ${self} ${path}`);
+    throw wrongOwner(path, what, `; run: chown ${self} ${path}`);
   }
   if ((mode & 0o002) !== 0) {
-    throw untrusted(path, "is world-writable", `chmod go-w ${path}`);
+    throw wrongMode(path, "is world-writable", "go-w");
   }
   if ((mode & 0o020) !== 0 && !(await isOwnGroup(uid, gid))) {
     // Only a warning: under umask 002 our own tools created such files, and "chown -R" gave them to the
     // daemon's group.
-    const text = untrusted(
-      path,
-      `is writable by its group (gid ${gid})`,
-      `chmod g-w ${path}`,
-    ).message;
+    const text = wrongMode(path, `is writable by its group (gid ${gid})`, "g-w").message;
     process.emitWarning(text, "SecurityWarning");
   }
-}
-
-function untrusted(path: string, what: string, command: string): HsmError {
-  return new HsmError("ERR_UNTRUSTED_FILE", `${path} ${what}; run: ${command}`);
 }
 
 /**

@@ -11,6 +11,8 @@ type Attributes = "label" | "id" | "publicNames" | "isPublicRemoved" | "owner" |
 export interface KeySummary extends Pick<KeyRecord, "keyId" | "state" | Attributes> {
   readonly token: string;
   readonly algorithm: string;
+  /** The zone to which the nodes limit the key. */
+  readonly zone?: string;
   readonly letGo: readonly string[];
   /** The time in the proposal of the dealing that signs. */
   readonly dealtAt: string;
@@ -38,6 +40,7 @@ export function summaryOf(record: KeyRecord): KeySummary {
     ends,
     token: proposal.token,
     algorithm: proposal.algorithm,
+    ...(proposal.zone !== undefined && { zone: proposal.zone }),
     letGo: [...record.letGo],
     dealtAt: proposal.time,
     hasOpenChange,

@@ -1,7 +1,7 @@
 /** @module Checks a node's data directory without NATS. It changes nothing, so the node may be running. */
 import { access, constants, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError, reasonOf, unlessRefused } from "../errors.js";
+import { HsmError, reasonOf, unlessRefused, withDetail } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { isMissing } from "../identity/secret-file.js";
 import type { KeyRecord } from "../keys/key-record.js";
@@ -91,7 +91,8 @@ export async function checkStateFiles(dataDir: string): Promise<void> {
     });
   }
   const { refusal } = await Inventory.read(dataDir);
-  if (refusal !== undefined) throw new HsmError("ERR_JOURNAL", refusal);
+  if (refusal !== undefined)
+    throw withDetail(new HsmError("ERR_JOURNAL", refusal), { kind: "state-unconfirmed" });
 }
 
 /**

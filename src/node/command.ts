@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { mkdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
-import { codeOf, describeError, HsmError, reasonOf } from "../errors.js";
+import { codeOf, describeError, HsmError, reasonOf, detailOf } from "../errors.js";
 import { collectSooner, limitHeapGrowth } from "../process/heap.js";
 import { readCluster, type Cluster } from "../identity/cluster.js";
 import { readIdentityFile } from "../identity/identity-file.js";
@@ -27,6 +27,8 @@ import { nodeMetrics } from "./monitoring/metrics.js";
 import { startNode, type RunningNode } from "./service.js";
 import { sendFullDiskHeartbeats } from "./monitoring/full-disk-heartbeat.js";
 import { listSegments } from "../streams/journal-segments.js";
+import { reportFailure } from "../process/last-failure.js";
+import { usualModulusBytes } from "./signing/protection-warnings.js";
 
 const help =
   (): string => `thsm-node: a signing node of Threshold HSM. It holds one share of each key and signs with it.
@@ -43,6 +45,7 @@ usage: thsm-node --config FILE [--check | --check-files | --accept-history]
   --check        check the node's files, decrypt its shares, verify its journal, then exit.
                  This takes about a minute for a few million messages
   --check-files  like --check, but skip the journal and the expiry of certificates
+  --json         with --check or --check-files: print the result as JSON
   --accept-history
                  discard the node's record of the streams, then exit. Use this if the node refuses to sign
                  with ERR_AUDIT_MISMATCH and you have confirmed that the streams are correct. Stop the node
@@ -57,7 +60,6 @@ On SIGTERM or SIGINT, the node finishes the requests in progress and exits. It l
 exit status: 0 stopped normally or check passed, 1 usage error, 2 other error (printed to stderr with its code).
 `;
 
-const usualModulusBytes = 256;
 const mostNamed = 5;
 
 interface Loaded {
@@ -68,7 +70,7 @@ interface Loaded {
 
 limitHeapGrowth();
 // An unexpected error ends the process, which is safe at any point.
-process.on("uncaughtException", (error) => process.exit(report(error)));
+process.on("uncaughtException", (error) => process.exit(reportFailure("thsm-node", error)));
 // Exit explicitly, because a pending connection attempt could keep the process alive.
 process.exit(await main());
 
@@ -80,6 +82,7 @@ async function main(): Promise<number> {
         config: { type: "string" },
         check: { type: "boolean", default: false },
         "check-files": { type: "boolean", default: false },
+        json: { type: "boolean", default: false },
         "accept-history": { type: "boolean", default: false },
         version: { type: "boolean", short: "V", default: false },
         help: { type: "boolean", short: "h", default: false },
@@ -99,15 +102,24 @@ async function main(): Promise<number> {
   if (values.check && values["check-files"]) {
     process.stderr.write("warning: --check-files has no effect with --check\n");
   }
+  const isCheck = values.check || values["check-files"];
+  if (values.json && !isCheck) return usage("--json needs --check or --check-files");
   try {
     const loaded = await load(values.config);
     if (values["accept-history"]) await accept(loaded);
-    else if (values.check || values["check-files"]) await check(loaded, values.check);
+    else if (isCheck) await check(loaded, values.check, values.json);
     else await run(loaded);
     return 0;
   } catch (error) {
-    return report(error);
+    const detail = detailOf(error);
+    const text = detail?.kind === "secret-lost" ? detail.fault : reasonOf(error);
+    if (values.json) printJson({ code: codeOf(error), text, cause: detail?.kind });
+    return reportFailure("thsm-node", error);
   }
+}
+
+function printJson(result: object): void {
+  process.stdout.write(`${JSON.stringify({ version: 1, ...result })}\n`);
 }
 
 async function load(path: string): Promise<Loaded> {
@@ -134,15 +146,19 @@ function adviseJoin(path: string, cause: unknown): never {
   const bundle = join(dirname(path), "cluster.bundle");
   if (!(cause instanceof HsmError) || cause.code !== "ERR_INVALID_CONFIG" || !existsSync(bundle))
     throw cause;
-  const command = `rm -f ${path} && thsm join ${bundle}`;
+  const command = `mv ${path} ${path}.old; thsm join ${bundle}`;
   throw new HsmError(
     cause.code,
-    `${cause.message}. If the file is lost or damaged, run: ${command}`,
+    `${cause.message}. Correct the file if you can. If it is lost or damaged, run: ${command}`,
     { cause },
   );
 }
 
-async function check({ config, cluster, key }: Loaded, isFullCheck: boolean): Promise<void> {
+async function check(
+  { config, cluster, key }: Loaded,
+  isFullCheck: boolean,
+  isJson: boolean,
+): Promise<void> {
   const { loginFile, tls, dataDir } = config;
   await requireSecretFiles([loginFile, ...(tls === undefined ? [] : [tls.keyFile])]);
   const files = cluster.tlsOf({ tlsCert: tls?.certFile, tlsKey: tls?.keyFile });
@@ -163,12 +179,16 @@ async function check({ config, cluster, key }: Loaded, isFullCheck: boolean): Pr
     );
   }
   const directory = join(dataDir, "journal");
-  let journal = "";
-  if (isFullCheck) {
-    journal = `, ${await verifyJournal(directory, key, cluster)} journal messages verified`;
-    const deleted = ((await listSegments(directory))[0]?.first ?? 1) - 1;
-    if (deleted > 0) journal += `, ${deleted} older ones deleted`;
-  }
+  const messages = isFullCheck ? await verifyJournal(directory, key, cluster) : undefined;
+  const deleted = isFullCheck ? ((await listSegments(directory))[0]?.first ?? 1) - 1 : 0;
+  if (isJson)
+    return printJson({
+      verified,
+      unverified,
+      journalEnd: messages === undefined ? undefined : messages + deleted,
+    });
+  let journal = messages === undefined ? "" : `, ${messages} journal messages verified`;
+  if (deleted > 0) journal += `, ${deleted} older ones deleted`;
   const others = unverified === 0 ? "" : `, ${unverified} not in use or without a record`;
   process.stdout.write(`${config.name}: configuration is valid${journal}\n`);
   process.stdout.write(`${config.name}: ${verified} key shares verified${others}\n`);
@@ -279,12 +299,6 @@ async function serve(
   }
   const [failure] = failures;
   if (failure !== undefined) throw failure;
-}
-
-function report(error: unknown): number {
-  const code = error instanceof HsmError ? "" : " (ERR_INTERNAL)";
-  process.stderr.write(`thsm-node: ${describeError(error)}${code}\n`);
-  return 2;
 }
 
 function usage(problem: string): number {

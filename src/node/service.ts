@@ -512,6 +512,7 @@ async function watchHealth(
     shares,
     path,
     inventory: custody.inventory,
+    guardFiles: custody.guardFiles,
     damageable: [parts.journal, parts.guard, parts.checkpoints, custody.inventory],
     certFile: config.tls?.certFile,
     log,

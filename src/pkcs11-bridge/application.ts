@@ -162,7 +162,7 @@ export class Applications {
     user.sockets++;
     this.#sockets++;
     if (application.sockets === 1)
-      application.log.info({ event: "application-connected" }, "application connected");
+      application.log[levelOf(hello)]({ event: "application-connected" }, "application connected");
     return application;
   }
 
@@ -180,7 +180,10 @@ export class Applications {
     void this.#finish(application, client, (open) =>
       endSessionKeysAfterDisconnect(open, application, () => this.#isStopping),
     );
-    application.log.info({ event: "application-disconnected" }, "application disconnected");
+    application.log[levelOf(hello)](
+      { event: "application-disconnected" },
+      "application disconnected",
+    );
     const forget = (): void => {
       clearTimeout(this.#lingering.get(application)?.timer);
       this.#byUserAndId.delete(keyOf(hello, user));
@@ -271,4 +274,9 @@ function keyOf({ application }: Hello, { uid }: User): string {
 /** Reserves the last quarter of a limit for users or applications that have no connection yet. */
 function effectiveLimit(limit: number, own: number): number {
   return own === 0 ? limit : Math.ceil(limit * 0.75);
+}
+
+/** A timer runs the doctor twice a minute. Its logins would still be logged. */
+function levelOf({ program }: Hello): "debug" | "info" {
+  return program === "thsm-doctor" ? "debug" : "info";
 }

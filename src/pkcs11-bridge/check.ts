@@ -8,7 +8,7 @@ import {
   requireSafeDirectory,
   type HsmClient,
 } from "../client/index.js";
-import { describeError, HsmError } from "../errors.js";
+import { describeError, HsmError, detailOf, withDetail, type ErrorDetail } from "../errors.js";
 import { loadAddon } from "../native/kernel.js";
 import { silentLogger, type Logger } from "../log.js";
 import { readDaemonConfig } from "./config.js";
@@ -19,6 +19,7 @@ export interface CheckResult {
   readonly what: "configuration" | "socket" | "client" | "login" | "module" | "cluster" | "keys";
   readonly isGood: boolean;
   readonly text: string;
+  readonly cause?: ErrorDetail["kind"] | undefined;
 }
 
 const connectMs = 5_000;
@@ -127,10 +128,8 @@ async function checkSocket(path: string, mode: string): Promise<string> {
   if (await isListening(path)) return `a daemon listens on ${path}`;
   await requireSafeDirectory(dirname(path), "a socket").catch((error: unknown) => {
     if (!(error instanceof HsmError) || error.code !== "ERR_INVALID_CONFIG") throw error;
-    throw new HsmError(
-      error.code,
-      `the directory ${dirname(path)} does not exist: create it, or enable thsm-pkcs11d.socket, which creates it`,
-    );
+    const text = `the directory ${dirname(path)} does not exist: create it, or enable thsm-pkcs11d.socket, which creates it`;
+    throw withDetail(configError(text), { kind: "socket-directory" });
   });
   return `${path} is free, mode ${mode}`;
 }
@@ -144,7 +143,9 @@ async function runCheck<Value>(
     const [value, text] = await check();
     return { value, result: { what, isGood: true, text } };
   } catch (error) {
-    return { result: { what, isGood: false, text: describeError(error) } };
+    return {
+      result: { what, isGood: false, text: describeError(error), cause: detailOf(error)?.kind },
+    };
   }
 }
 

@@ -2,7 +2,6 @@
 import { dirname, resolve } from "node:path";
 import { Command } from "commander";
 import { connect } from "../client/index.js";
-import { describeError } from "../errors.js";
 import { limitHeapGrowth } from "../process/heap.js";
 import { createLogger } from "../log.js";
 import { softwareVersion } from "../package.js";
@@ -12,6 +11,7 @@ import { DaemonConfig, readDaemonConfig } from "./config.js";
 import { runDaemon } from "./daemon.js";
 import { SavedObjects } from "./saved-objects.js";
 import { inheritedSocket } from "./service-manager.js";
+import { reportFailure } from "../process/last-failure.js";
 
 interface Options {
   readonly config: string;
@@ -101,8 +101,7 @@ const program = new Command("thsm-pkcs11d")
     try {
       await (options.check ? check(options) : serve(options));
     } catch (error) {
-      process.stderr.write(`thsm-pkcs11d: ${describeError(error)}\n`);
-      process.exitCode = 2;
+      process.exitCode = reportFailure("thsm-pkcs11d", error);
     }
   });
 await program.parseAsync();

@@ -12,7 +12,7 @@ import {
   type HsmClient,
   type KeyAlgorithm,
 } from "../client/index.js";
-import { HsmError } from "../errors.js";
+import { HsmError, withDetail } from "../errors.js";
 import type { Logger } from "../log.js";
 import { Counts } from "../metrics/measures.js";
 import { Applications, type ApplicationLimits } from "./application.js";
@@ -212,7 +212,9 @@ async function removeStale(path: string): Promise<void> {
     throw new HsmError("ERR_INVALID_CONFIG", `${path} exists and is not a socket`);
   }
   if (await isListening(path)) {
-    throw new HsmError("ERR_INVALID_CONFIG", `another daemon listens on ${path}`);
+    throw withDetail(new HsmError("ERR_INVALID_CONFIG", `another daemon listens on ${path}`), {
+      kind: "already-running",
+    });
   }
   await unlink(path);
 }

@@ -7,6 +7,7 @@ import { dirname, join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { parse } from "smol-toml";
 import { decodeText, readSmallFile } from "../util/small-file.js";
+import { describeError, detailOf, HsmError } from "../errors.js";
 
 export type ServiceProgram = "thsm-node" | "thsm-pkcs11d";
 
@@ -14,6 +15,16 @@ export type ServiceProgram = "thsm-node" | "thsm-pkcs11d";
 export const recoveredMs = 10_000;
 const maxBytes = 1 << 20;
 const maxLength = 4000;
+
+let fatal: { readonly error: unknown; readonly line: string } | undefined;
+
+/** Prints the error with which the program is about to exit, and returns the exit code. */
+export function reportFailure(program: ServiceProgram, error: unknown): number {
+  const code = error instanceof HsmError ? "" : " (ERR_INTERNAL)";
+  fatal = { error, line: `${program}: ${describeError(error)}${code}\n` };
+  process.stderr.write(fatal.line);
+  return 2;
+}
 
 /** Returns undefined if the configuration does not say where the state directory is. */
 export async function failureFileOf(
@@ -25,8 +36,8 @@ export async function failureFileOf(
 }
 
 /**
- * Saves the line `program: …` that this process prints to stderr before it exits with an error. A process that only
- * checks its files leaves the record alone.
+ * Saves the line of `reportFailure` when this process exits. A process that only checks
+ * its files leaves the record alone.
  */
 export async function keepLastFailure(
   program: ServiceProgram,
@@ -37,18 +48,11 @@ export async function keepLastFailure(
   if (typeof config !== "string" || Object.keys(modes).length > 0) return;
   const file = await failureFileOf(program, config);
   if (file === undefined) return;
-  let fatal: string | undefined;
-  const { stderr } = process;
-  const write = stderr.write.bind(stderr);
-  stderr.write = (text: string | Uint8Array, ...rest: unknown[]): boolean => {
-    if (typeof text === "string" && text.startsWith(`${program}: `)) fatal = text;
-    return Reflect.apply(write, undefined, [text, ...rest]) === true;
-  };
   setTimeout(() => replace(file, undefined), recoveredMs).unref();
   process.on("exit", (code) => {
     // A second process that found the first one running says nothing about the service.
-    if (fatal !== undefined && /is in use by process|another daemon listens/.test(fatal)) return;
-    const text = code === 0 ? undefined : fatal?.slice(0, maxLength);
+    if (detailOf(fatal?.error)?.kind === "already-running") return;
+    const text = code === 0 ? undefined : fatal?.line.slice(0, maxLength);
     replace(file, text && `${new Date().toISOString()} ${text}`);
   });
 }

@@ -64,6 +64,21 @@ export async function asOwner<T>(owner: Owner, action: () => Promise<T>): Promis
   }
 }
 
+/** Drops root's privileges for good, and the variables that name root's files. */
+export function becomeUser({ uid, gid, groups }: Owner): void {
+  process.setgroups?.([...groups]);
+  process.setgid?.(gid);
+  process.setuid?.(uid);
+  for (const name of Object.keys(process.env))
+    if (/^(HOME|XDG_\w+)$/.test(name)) delete process.env[name];
+}
+
+/** The part of root's environment that a process of another user may see. */
+export function harmlessEnvironment(): NodeJS.ProcessEnv {
+  const harmless = /^(PATH|LANG|LC_\w+|TZ|THSM_(ARITHMETIC|PKCS11_\w+))$/;
+  return Object.fromEntries(Object.entries(process.env).filter(([name]) => harmless.test(name)));
+}
+
 function readUsers(): Owner[] {
   const groups = table("/etc/group");
   return table("/etc/passwd").map(([name = "", , uid, gid]) => {

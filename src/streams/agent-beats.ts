@@ -57,13 +57,15 @@ export class AgentBeat {
 export function onAgentBeat(
   connection: NatsConnection,
   listener: (beat: AgentBeat) => void,
+  onDenied?: () => void,
 ): Subscription {
   const fields = new Set(Object.keys(new AgentBeat()));
   const newer = new Set(["software", "suspended", "whenFull", "keyStorage"]);
   const markedAtMs = new Map<number | string, number>();
   return connection.subscribe(agentBeatSubject("*"), {
     callback(error, message) {
-      if (error !== null || message.headers !== undefined) return;
+      if (error !== null) return onDenied?.();
+      if (message.headers !== undefined) return;
       const [isMarked, nowMs] = [message.reply === agentMark, performance.now()];
       const beat = unlessRefused(() => {
         // Later versions may add fields.

@@ -22,18 +22,32 @@ export interface TlsFiles {
 const warnMs = 30 * dayMs;
 const maxPemBytes = 4 << 20;
 
+export interface Expiry {
+  readonly kind: "certificate" | "ca";
+  /** The file, or the NATS server. */
+  readonly subject: string;
+  readonly endsMs: number;
+  /** Undefined unless it has expired, or expires soon. */
+  readonly warning: string | undefined;
+}
+
 /**
- * Returns a warning for each of the member's certificates that has expired, or expires within `withinMs`. By default, a
- * CA's warning covers the last tenth of its life, because a new CA needs every administrator.
+ * The member's certificate and its CA. By default, a CA's warning covers the last tenth of its life, because a new CA needs
+ * every administrator.
  */
-export async function expiringFiles(files: TlsFiles, withinMs?: number): Promise<string[]> {
+export async function fileExpiries(files: TlsFiles, withinMs?: number): Promise<Expiry[]> {
   const { own, ca } = await expiriesOf(files);
   const starts = (await readCertificates(files.caFile)).map((one) => Date.parse(one.validFrom));
   const caMs = withinMs ?? Math.max(warnMs, (ca - Math.max(...starts)) / 10);
   return [
-    ...expiryWarning(`certificate ${files.certFile}`, own, "renew", withinMs ?? warnMs),
-    ...expiryWarning(`CA ${files.caFile}`, ca, "replace", caMs),
+    expiry("certificate", files.certFile, own, withinMs ?? warnMs),
+    expiry("ca", files.caFile, ca, caMs),
   ];
+}
+
+/** The warnings of `fileExpiries`. */
+export async function expiringFiles(files: TlsFiles, withinMs?: number): Promise<string[]> {
+  return (await fileExpiries(files, withinMs)).flatMap(({ warning }) => warning ?? []);
 }
 
 /** Expiry times, in milliseconds since 1970. */
@@ -45,38 +59,38 @@ export async function expiriesOf({
   return { own, ca };
 }
 
-/** As `expiringFiles`, for the certificates of the NATS servers. Skips servers that do not respond. */
-export async function expiringServers(
+/** The certificates of the NATS servers. Skips servers that do not respond. */
+export async function serverExpiries(
   servers: readonly string[],
   files: TlsFiles,
   timeoutMs: number = 5000,
-): Promise<string[]> {
-  const warnings = await Promise.all(
-    servers.map(async (server) => {
-      const expiresMs = await serverExpiry(server, files, timeoutMs).catch(() => undefined);
-      if (expiresMs === undefined) return [];
-      return expiryWarning(`certificate of the NATS server ${server}`, expiresMs, "renew", warnMs);
-    }),
+): Promise<Expiry[]> {
+  const expiries = servers.map((server) =>
+    serverExpiry(server, files, timeoutMs).then(
+      (endsMs) => [expiry("certificate", server, endsMs, warnMs, `of the NATS server ${server}`)],
+      () => [],
+    ),
   );
-  return warnings.flat();
+  return (await Promise.all(expiries)).flat();
 }
 
-function expiryWarning(
-  what: string,
-  expiresMs: number,
-  remedy: "renew" | "replace",
+function expiry(
+  kind: Expiry["kind"],
+  subject: string,
+  endsMs: number,
   withinMs: number,
-): string[] {
-  const leftMs = expiresMs - Date.now();
-  if (leftMs > withinMs) return [];
-  const date = new Date(expiresMs).toISOString().slice(0, 10);
+  name: string = subject,
+): Expiry {
+  const leftMs = endsMs - Date.now();
+  if (!(leftMs <= withinMs)) return { kind, subject, endsMs, warning: undefined };
+  const date = new Date(endsMs).toISOString().slice(0, 10);
   const when =
     leftMs < 0 ? `expired on ${date}` : `expires on ${date}, in ${Math.floor(leftMs / dayMs)} days`;
-  const todo =
-    remedy === "renew"
-      ? "issue new certificates with thsm cluster renew"
-      : "replace the CA on all machines";
-  return [`${what} ${when}: ${todo} (docs/certificates.md)`];
+  const text =
+    kind === "ca"
+      ? `CA ${name} ${when}: replace the CA on all machines`
+      : `certificate ${name} ${when}: issue new certificates with thsm cluster renew`;
+  return { kind, subject, endsMs, warning: `${text} (docs/certificates.md)` };
 }
 
 /** A file holds several certificates while a CA is being replaced. The latest expiry counts. */

@@ -1,9 +1,9 @@
 /** @module Faults that a node finds in itself or in the streams, and their form in its reports. */
-import type { StreamInfo } from "@nats-io/jetstream";
+import type { ConsumerInfo, StreamInfo } from "@nats-io/jetstream";
 import { evicts } from "./eviction.js";
-import { developmentLimits, reserve, streamSettings } from "./settings.js";
+import { developmentLimits, reserve, streamSettings, nodeConsumers } from "./settings.js";
 import { usageOf } from "./stream-usage.js";
-import { streamNames } from "./subjects.js";
+import { streamNames, type StreamName } from "./subjects.js";
 
 export const faultCodes = [
   "consumer-missing",
@@ -17,6 +17,7 @@ export const faultCodes = [
   "stream-filling",
   "stream-misconfigured",
   "server-away",
+  "variable-time",
 ] as const;
 export type FaultCode = (typeof faultCodes)[number];
 
@@ -88,6 +89,7 @@ export function streamFaultsOf(
     [`retention is ${config.retention}`]: config.retention !== wanted?.retention,
     [`discard is ${config.discard}`]:
       config.discard !== wanted?.discard && !(hasAgents && evicts(config)),
+    [`max_msgs is ${config.max_msgs}`]: isKept && config.max_msgs > 0,
     "max_age is set": isKept && config.max_age > 0,
     "allow_direct is not set": isKept && !config.allow_direct,
     "republish is not set":
@@ -108,6 +110,35 @@ export function streamFaultsOf(
     });
   }
   return faults;
+}
+
+export const recreateConsumer = "(docs/troubleshooting.md, “Recreate a node's consumer”)";
+
+/** The texts follow the node's name. `mayRead`: the node may read requests without its consumer. */
+export function consumerFaultsOf(
+  node: string,
+  stream: StreamName,
+  info: Pick<ConsumerInfo, "config" | "paused"> | "absent",
+  mayRead: boolean = true,
+): Fault[] {
+  const isVital = stream === streamNames.requests;
+  if (info === "absent") {
+    const text = `its consumer on ${stream} does not exist: run thsm provision, unless an agent creates it`;
+    return [{ code: "consumer-missing", stops: isVital && !mayRead ? "signing" : "nothing", text }];
+  }
+  const wanted = new Map(nodeConsumers(node)).get(stream);
+  const [altered] = (
+    ["filter_subject", "ack_policy", "deliver_policy", "headers_only"] as const
+  ).filter((field) => (info.config[field] || "") !== (wanted?.[field] ?? ""));
+  const state =
+    info.paused === true
+      ? "is paused: run nats consumer resume"
+      : altered && `has the ${altered} ${info.config[altered]} ${recreateConsumer}`;
+  if (state === undefined) return [];
+  // Another policy may only repeat or skip old requests.
+  const isStopped = isVital && (info.paused === true || !altered?.endsWith("_policy"));
+  const text = `its consumer on ${stream} ${state}`;
+  return [{ code: "node-stalled", stops: isStopped ? "signing" : "nothing", text }];
 }
 
 function labelsOf(conditions: Readonly<Record<string, boolean>>): string[] {

@@ -8,21 +8,27 @@ import { IdentityKey } from "../identity/identity-key.js";
 import { readSecretFile } from "../identity/secret-file.js";
 import { decodeText } from "../util/small-file.js";
 
-/** @throws HsmError `ERR_INVALID_CONFIG` for a file that holds no NKey seed, and what `readSecretFile` throws */
+/** @throws as `readLoginKey` */
 export async function readLogin(
   path: string,
 ): Promise<(nonce?: string) => { nkey: string; sig: string }> {
+  const { key, nkey } = await readLoginKey(path);
+  return (nonce) => ({
+    nkey,
+    // Only a text is signed, so a server cannot obtain the signature of a machine's report.
+    sig: nonce ? Buffer.from(key.sign(new TextEncoder().encode(nonce))).toString("base64") : "",
+  });
+}
+
+/** @throws HsmError `ERR_INVALID_CONFIG` for a file that holds no NKey seed, and what `readSecretFile` throws */
+export async function readLoginKey(path: string): Promise<{ key: IdentityKey; nkey: string }> {
   const bytes = await readSecretFile(path);
   try {
     const { prefix, buf: seed } = Codec.decodeSeed(Buffer.from(decodeText(bytes).trim()));
     const key = new IdentityKey(seed);
     seed.fill(0);
     const publicKey = Buffer.from(key.publicKey.text, "base64url");
-    const nkey = Buffer.from(Codec.encode(prefix, publicKey)).toString("utf8");
-    return (nonce) => ({
-      nkey,
-      sig: nonce ? Buffer.from(key.sign(Buffer.from(nonce))).toString("base64") : "",
-    });
+    return { key, nkey: Buffer.from(Codec.encode(prefix, publicKey)).toString("utf8") };
   } catch {
     throw new HsmError("ERR_INVALID_CONFIG", `${path} does not contain an NKey seed`);
   } finally {

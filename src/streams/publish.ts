@@ -4,7 +4,7 @@
  */
 import { randomUUID } from "node:crypto";
 import type { Msg, NatsConnection } from "nats";
-import { HsmError, type HsmErrorCode } from "../errors.js";
+import { HsmError, type HsmErrorCode, withDetail, type ErrorDetail } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { readAck, type RefusedAck } from "./acks.js";
 import { paceOf } from "./budget.js";
@@ -327,12 +327,19 @@ export class Publisher {
     if (refusal?.refusal === "final") {
       const isTooLong = /exceeds maximum|too? large/.test(refusal.reason);
       const advice = isTooLong ? "; to allow longer messages, run thsm provision --grow" : "";
-      this.#fail(id, "ERR_BROKER", `${stream} refused a message: ${refusal.reason}${advice}`);
+      const text = `${stream} refused a message: ${refusal.reason}${advice}`;
+      this.#fail(id, "ERR_BROKER", text, { detail: { kind: "stream-refuses", stream } });
     } else if (refusal?.refusal === "full" || noSpaceSince !== undefined) {
-      const text = /no space left/.test(detail)
+      const isDisk = /no space left/.test(detail);
+      const text = isDisk
         ? `the disk of a NATS server is full${detail}: free some space there, then restart nats-server`
         : `${stream} is full${detail}: ${stream === streamNames.keys ? enlargeKeys : "export and rotate it, or raise its limit"}`;
-      this.#fail(id, "ERR_STREAM_FULL", text);
+      this.#fail(
+        id,
+        "ERR_STREAM_FULL",
+        text,
+        isDisk ? {} : { detail: { kind: "stream-full", stream } },
+      );
     } else {
       const diagnosis = diagnoseConnection(this.#connection);
       const text = `no acknowledgement from ${stream} in time${detail}${diagnosis === undefined ? "" : `: ${diagnosis}`}`;
@@ -340,9 +347,14 @@ export class Publisher {
     }
   }
 
-  #fail(id: string, code: HsmErrorCode, text: string, options?: ErrorOptions): void {
+  #fail(
+    id: string,
+    code: HsmErrorCode,
+    text: string,
+    { detail, ...options }: ErrorOptions & { readonly detail?: ErrorDetail } = {},
+  ): void {
     const waiting = this.#waiting.get(id);
-    waiting?.reject(new PublishError(code, text, waiting.open > 0, options));
+    waiting?.reject(withDetail(new PublishError(code, text, waiting.open > 0, options), detail));
     this.#waiting.delete(id);
   }
 }

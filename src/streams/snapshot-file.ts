@@ -11,7 +11,7 @@ import { keyEventTypes } from "./keys.js";
 import { decodeSnapshot, encodeSnapshot } from "./snapshot-format.js";
 
 /** Increase this with every change to the saved state, or to the rules that produce it. Snapshots outlast releases. */
-export const stateVersion = 10;
+export const stateVersion = 11;
 const maxBytes = 2 ** 31 - 1;
 const digestBytes = 32;
 

@@ -5,15 +5,28 @@ const maxNamed = 5;
 export interface NamedKey {
   readonly keyId: string;
   readonly label?: string | undefined;
+  /** Its zone, and if known its role and key tag, such as "example.com KSK 12345". */
+  readonly name?: string | undefined;
+}
+
+/** Knot, OpenDNSSEC and others use a random id as the label. */
+const opaqueLabel = /^[0-9a-f]{24,}$/i;
+
+/** The label, the name, or both if the label means something to people. */
+export function titleOf({ label, name }: Omit<NamedKey, "keyId">): string | undefined {
+  if (name === undefined || label === undefined) return name ?? label;
+  return opaqueLabel.test(label) ? name : `${label} [${name}]`;
+}
+
+/** "ksk (0123abcd)" */
+export function keyText(key: NamedKey): string {
+  const [title, id] = [titleOf(key), key.keyId.slice(0, 8)];
+  return title === undefined ? id : `${title} (${id})`;
 }
 
 /** "keys ksk (0123abcd), zsk (4567cdef) and 3 more" */
 export function keysText(keys: readonly NamedKey[]): string {
-  const names = keys.map(({ keyId, label }) => {
-    const id = keyId.slice(0, 8);
-    return label === undefined ? id : `${label} (${id})`;
-  });
-  return `${keys.length === 1 ? "key" : "keys"} ${listText(names, maxNamed)}`;
+  return `${keys.length === 1 ? "key" : "keys"} ${listText(keys.map(keyText), maxNamed)}`;
 }
 
 /** "a, b and 3 more" */

@@ -9,8 +9,8 @@ import { checkStore } from "../../src/diagnosis/host/nats-store.js";
 import { explainPath, hostsEntries, type PathFacts } from "../../src/diagnosis/host/network.js";
 import { currentUser } from "../../src/process/users.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
-import { findLostStore, reportMissing, storeHint } from "../../src/diagnosis/host/streams.js";
 import { keptStreams } from "../../src/streams/subjects.js";
+import { reportHalted, reportWarnings } from "../../src/diagnosis/host/cluster-view.js";
 
 describe("the doctor's reading of a firewall", () => {
   const flow: Flow = { addresses: ["192.0.2.7"], port: 4222 };
@@ -178,15 +178,12 @@ describe("the doctor's look at a NATS store", () => {
   it("asks for the old store, not for new streams, when a node has known the streams", () => {
     for (const missing of [["THSM_REQ"], keptStreams]) {
       const round = new DoctorRun();
-      reportMissing(round, missing);
-      expect(findLostStore(round, "n1", "the disk is full")).to.equal(false);
-      expect(findLostStore(round, "n1", "THSM_REQ no longer exists")).to.equal(true);
+      reportWarnings(round, { findings: [{ code: "stream-missing", text: "", streams: missing }] });
+      reportHalted(round, "n1", "THSM_REQ no longer exists");
       const [finding, ...more] = round.findings;
       expect(more).to.deep.equal([]);
-      expect(finding?.text).to.match(/^missing streams: .*mount or put back the original store/);
+      expect(finding?.text).to.match(/^streams are missing.*mount or put back the original store/);
       expect(finding?.command).to.not.include("provision");
     }
-    expect(storeHint("THSM_REQ was replaced")).to.include("put back");
-    expect(storeHint("the disk is full")).to.equal("");
   });
 });

@@ -1,14 +1,14 @@
 /** @module The doctor's checks of server.conf and of the link to NATS, and whether its commands are complete. */
 import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
-import { chain, copy, edit, shellQuote } from "../../src/diagnosis/host/fix-commands.js";
+import { chain, copy, edit, shellQuote, commandOf } from "../../src/diagnosis/host/fix-commands.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { linkFault } from "../../src/diagnosis/host/link.js";
 import { socketFix } from "../../src/diagnosis/host/login.js";
 import { ServerConfig, settingFaults } from "../../src/diagnosis/host/nats-settings.js";
 import { currentUser } from "../../src/process/users.js";
-import { editAndRestart } from "../../src/diagnosis/host/servers.js";
 import { renderNatsConfig, type NatsUser } from "../../src/deployment/nats-config.js";
+import { remedy } from "../../src/diagnosis/remedies.js";
 
 const user = (name: string): NatsUser => ({ name, nkey: createUser().getPublicKey() });
 
@@ -107,7 +107,9 @@ describe("the doctor's commands", () => {
   });
 
   it("check the syntax of server.conf before a restart", () => {
-    expect(editAndRestart).to.match(/^\$\{EDITOR:-vi\} \S+ && nats-server -t -c \S+ && systemctl /);
+    expect(remedy("editServers", false)).to.match(
+      /^\$\{EDITOR:-vi\} \S+ && nats-server -t -c \S+ && systemctl /,
+    );
   });
 
   it("do not mistake part of a path for a comment", () => {
@@ -115,22 +117,26 @@ describe("the doctor's commands", () => {
   });
 
   it("say where the source of a copy is", () => {
-    expect(copy(currentUser(), "cluster/n1/ca.pem", "/absent/ca.pem")).to.include("workstation");
+    expect(commandOf(copy(currentUser(), "cluster/n1/ca.pem", "/absent/ca.pem"))).to.include(
+      "workstation",
+    );
   });
 
   it("correct the socket's mode where it is configured", () => {
     const [configFile, unit] = ["/absent/pkcs11d.toml", "thsm-pkcs11d"];
     const cure = (socketMode: string, isActivated: boolean): string =>
-      socketFix(
-        {
-          service: { program: "thsm-pkcs11d", configFile, unit, running: [] },
-          reader: currentUser(),
-          config: { socket: "s", client: "c", socketMode, allowSha1: false },
-          clientFile: undefined,
-          isActivated,
-        },
-        currentUser(),
-      )[1];
+      commandOf(
+        socketFix(
+          {
+            service: { program: "thsm-pkcs11d", configFile, unit, running: [] },
+            reader: currentUser(),
+            config: { socket: "s", client: "c", socketMode, allowSha1: false },
+            clientFile: undefined,
+            isActivated,
+          },
+          currentUser(),
+        )[1],
+      );
     expect(cure("0600", false)).to.match(/^sed .*"0660".*toml && systemctl restart thsm-pkcs11d$/);
     expect(cure("0660", false)).to.equal("systemctl restart thsm-pkcs11d");
     expect(cure("0600", true)).to.match(/^systemctl edit thsm-pkcs11d\.socket && /);

@@ -6,35 +6,31 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
-import { fixes } from "../../src/diagnosis/host/cluster-view.js";
 import { edit } from "../../src/diagnosis/host/fix-commands.js";
 import { examine, type DoctorOptions } from "../../src/diagnosis/host/examine.js";
-import { MemberFile } from "../../src/diagnosis/host/member.js";
 import { asOwner, userWith } from "../../src/process/users.js";
 import { runProgram } from "../../src/diagnosis/host/programs.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { readLog } from "../../src/diagnosis/host/service-log.js";
-import { actAs, userFor } from "../../src/cli/status/user.js";
-import { readConfig } from "../../src/client/index.js";
 import { need, skipWithout } from "../support/needs.js";
+import { userFor } from "../../src/process/config-user.js";
+import { statusOnHost } from "../../src/diagnosis/host-status.js";
+import { remedy, remediesOfWarnings } from "../../src/diagnosis/remedies.js";
+import { wrongMode } from "../../src/identity/secret-file.js";
 
 const [nobody, other] = [65_534, 54_321];
 
 describe("the doctor's suggestions", () => {
   it("does not suggest approving a redeal that nobody may have ordered", () => {
-    const [, command] = fixes["redeal-unfinished"] ?? [];
-    expect(command).to.include("thsm node reject").and.not.include("approve");
+    const [, name = "status"] = remediesOfWarnings["redeal-unfinished"] ?? [];
+    expect(remedy(name, true)).to.include("thsm node reject").and.not.include("approve");
   });
 
   it("copies no command from an error, and quotes the path in one that it rebuilds", () => {
     const round = new DoctorRun();
     round.reportError("DAEMON", "the server says no; run: echo chosen", "thsm status");
     round.reportError("DAEMON", "the server says so; run: chmod 600 /absent/file", "thsm status");
-    round.reportError(
-      "DAEMON",
-      "/absent/a;b has mode 644; run: chmod 600 /absent/a;b",
-      "thsm status",
-    );
+    round.reportError("DAEMON", wrongMode("/absent/a;b", "has mode 644", "600"), "thsm status");
     expect(round.findings.map(({ command }) => command)).to.deep.equal([
       "thsm status",
       "thsm status",
@@ -139,16 +135,16 @@ describe("the doctor among untrusted users", function () {
 
   it("never runs thsm status as root on a configuration that another user can modify", async () => {
     for (const login of [put("root.nk", "", 0, 0o600), at("absent")])
-      expect((await userFor(putNode("theirs", nobody, login))).uid).to.equal(nobody);
-    expect((await userFor(put("theirs/bad.toml", "?", nobody))).uid).to.equal(nobody);
-    const refusal = (file: string): Promise<unknown> => userFor(file).catch(String);
+      expect(userFor(putNode("theirs", nobody, login)).uid).to.equal(nobody);
+    expect(userFor(put("theirs/bad.toml", "?", nobody)).uid).to.equal(nobody);
+    const refusal = (file: string): Promise<unknown> => statusOnHost(file, [], true).catch(String);
     expect(await refusal(put("theirs/b.toml", "", other))).to.include("namei -l");
     const roots = putNode("roots", 0);
-    expect((await userFor(roots)).uid).to.equal(0);
+    expect(userFor(roots).uid).to.equal(0);
     put("roots/cluster.toml", "", nobody);
     expect(await refusal(roots)).to.match(/nobody can modify or replace \S+cluster\.toml/);
     const closed = put("theirs/closed.toml", "", 0, 0o600);
-    const reading = actAs(await userFor(closed), closed, () => readConfig(MemberFile, closed));
+    const reading = statusOnHost(closed, [], true);
     expect(await reading.catch(String)).to.include("a directory that only root can modify");
   });
 

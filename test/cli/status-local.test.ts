@@ -1,5 +1,5 @@
 /** @module What `thsm status` finds on a name server although the cluster works. */
-import { execFileSync, spawn, type ChildProcess } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { chmod, chown, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer, type Server } from "node:net";
@@ -10,11 +10,13 @@ import { healthOf } from "../../src/diagnosis/cluster/health.js";
 import { knotOf, openDnssecOf } from "../../src/diagnosis/host/applications.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { userWith } from "../../src/process/users.js";
-import { knotFindings, warningOf } from "../../src/cli/status/knot.js";
-import { localFindings, lockoutOf, withLocalFaults } from "../../src/cli/status/local.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";
 import { createWholeCluster } from "../../src/cli/no-roster/index.js";
 import { need, skipWithout } from "../support/needs.js";
+import { checkOwnHost } from "../../src/diagnosis/host-status.js";
+import { findingsIn, withHostFaults } from "../../src/diagnosis/cluster/machines.js";
+import { examine } from "../../src/diagnosis/host/examine.js";
+import type { WarningCode } from "../../src/diagnosis/findings.js";
 
 const welcome = Buffer.concat([
   Buffer.from([0, 0, 0, 15]),
@@ -27,7 +29,6 @@ describe("the status of a name server", function () {
   const moduleConfig = process.env["THSM_PKCS11_CONF"];
   let root = "";
   let daemon: Server;
-  let knot: ChildProcess | undefined;
   let answer = welcome;
   const at = (path: string): string => join(root, path);
   const put = (path: string, text: string): Promise<void> =>
@@ -39,7 +40,7 @@ describe("the status of a name server", function () {
   }
 
   async function codes(file = "client/client.toml"): Promise<string[]> {
-    return (await localFindings(at(file))).map(({ code }) => code);
+    return [...new Set((await checkOwnHost(at(file))).flatMap(findingsIn).map(({ code }) => code))];
   }
 
   before(async () => {
@@ -77,7 +78,6 @@ describe("the status of a name server", function () {
   afterEach(async () => {
     if (moduleConfig === undefined) delete process.env["THSM_PKCS11_CONF"];
     else process.env["THSM_PKCS11_CONF"] = moduleConfig;
-    knot?.kill("SIGKILL");
     daemon.close();
     await rm(at("state"), { recursive: true, force: true });
   });
@@ -113,14 +113,12 @@ describe("the status of a name server", function () {
   it("warns root of a directory in which the daemon cannot count PIN attempts", async function () {
     skipWithout(this, need(process.geteuid?.() === 0, "root"));
     const nobody = userWith(65_534, 65_534);
-    const found = async (): Promise<string[]> =>
-      (await localFindings(at("client/client.toml"), nobody)).map(({ code }) => code);
     await Promise.all([chmod(root, 0o755), chmod(at("state"), 0o755)]);
     execFileSync("chown", ["-R", "65534", at("client")]);
     try {
-      expect(await found()).to.include("login-impossible");
+      expect(await codes()).to.include("login-impossible");
       await chown(at("state"), nobody.uid, nobody.gid);
-      expect(await found()).not.to.include("login-impossible");
+      expect(await codes()).not.to.include("login-impossible");
     } finally {
       execFileSync("chown", ["-R", "0", at("client")]);
     }
@@ -170,41 +168,19 @@ describe("the status of a name server", function () {
       const config = `pkcs11:token=${token};pin-source=${at("absent.pin")} ${module}`;
       await put(
         "wrong-knot.conf",
-        `keystore:\n  - id: a\n    backend: pkcs11\n    config: "${config}"\n`,
+        `server:\nkeystore:\n  - id: a\n    backend: pkcs11\n    config: "${config}"\n`,
       );
-      const found = await knotFindings(at("wrong-knot.conf"), ["dns"], at("client/client.toml"));
-      return found.map(({ text }) => text).join("\n");
+      const files = ["client/client.toml", "client/pkcs11d.toml", "wrong-knot.conf"];
+      const { warnings } = await examine(files.map(at), {}, "status");
+      return warnings
+        .flatMap(({ warning, text }) => (warning === "knot-fault" ? text : []))
+        .join("\n");
     }
     expect(await faults("dnssec", at("libthsm-pkcs11.so")))
-      .to.include("names the token dnssec")
-      .and.include("libthsm-pkcs11.so, which does not exist")
-      .and.include("absent.pin, which does not exist");
+      .to.include("asks for the token dnssec")
+      .and.include("libthsm-pkcs11.so does not exist")
+      .and.include("absent.pin does not exist");
     expect(await faults("other", "/absent/libsofthsm2.so")).to.equal("");
-  });
-
-  it("warns when a Knot that uses the module may not open the socket", async function () {
-    skipWithout(this, need(process.geteuid?.() === 0, "root"));
-    const [uid, gid, otherGid] = [54_321, 54_322, 54_323];
-    const lockout = (peers: readonly string[] = []): Promise<string | undefined> =>
-      lockoutOf(at("knot.conf"), uid, at("socket"), peers);
-    await chown(at("socket"), 0, otherGid);
-    expect(await lockout(), "Knot is not running").to.equal(undefined);
-    const options = { argv0: "knotd", uid, gid, cwd: "/" };
-    const shell = spawn("/bin/sh", ["-s", "--", "-c", at("knot.conf")], options);
-    knot = shell;
-    // /proc shows the command line only after the exec is complete.
-    shell.stdin.write("echo\n");
-    await once(shell.stdout, "data");
-    expect(await lockout(), "knot.conf is unreadable").to.include("may not connect");
-    await put("knot.conf", '# config: "pkcs11:token=dns /usr/lib/libthsm-pkcs11.so"\n');
-    expect(await lockout(), "Knot has no use for the token").to.equal(undefined);
-    await put("knot.conf", '  config: "pkcs11:token=dns /usr/lib/libthsm-pkcs11.so"\n');
-    expect(await lockout()).to.include("may not connect");
-    expect(await lockout([`${uid}`]), "Knot is a peer").to.equal(undefined);
-    await chown(at("socket"), 0, gid);
-    expect(await lockout(), "Knot is in the group").to.equal(undefined);
-    await chmod(at("socket"), 0o600);
-    expect(await lockout()).to.include("mode 600");
   });
 });
 
@@ -224,16 +200,20 @@ describe("the first line of thsm status on a name server", () => {
       isConnected: true,
       keys: [{ threshold: 2, holders: ["n1", "n2", "n3"] }],
     });
-    expect(withLocalFaults(healthy, []).summary).to.match(/^SIGNING WORKS; nodes/);
-    const open = warningOf({ code: "FILE_MODE", text: "pin has mode 644" });
-    const skipped = warningOf({ code: "UNCHECKED", text: "did not try the login" });
-    expect(withLocalFaults(healthy, [open, skipped])).to.deep.equal(healthy);
-    const closed = warningOf({ code: "FILE_MODE", text: "knot cannot read pin" });
-    expect(withLocalFaults(healthy, [closed]).signing).to.equal("unknown");
-    const down = withLocalFaults(healthy, [{ code: "daemon-away", text: "" }]);
+    const withFaults = (...codes: WarningCode[]) =>
+      withHostFaults(
+        healthy,
+        { tokens: [] },
+        { all: [], own: ["ns1"] },
+        codes.map((code) => ({ code, machine: "ns1", text: "" })),
+      );
+    expect(withFaults().summary).to.match(/^SIGNING WORKS; nodes/);
+    expect(withFaults("knot-setup", "machine-fault")).to.deep.equal(healthy);
+    expect(withFaults("knot-fault").signing).to.equal("unknown");
+    const down = withFaults("daemon-away");
     expect(down.signing).to.equal("fails");
     expect(down.summary).to.match(/^NO SIGNING; nodes: 3 of 3 .*; this host: daemon-away$/);
-    const doubtful = withLocalFaults(healthy, [{ code: "pin-wrong", text: "" }]);
+    const doubtful = withFaults("pin-wrong");
     expect(doubtful.signing).to.equal("unknown");
     expect(doubtful.summary).to.match(/^CANNOT SEE WHETHER SIGNING WORKS; nodes/);
   });

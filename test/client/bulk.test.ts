@@ -2,7 +2,6 @@
 import { setImmediate as turn } from "node:timers/promises";
 import type { StreamInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
-import { cureWithRoster } from "../../src/diagnosis/remedies.js";
 import { sizeForZones } from "../../src/cli/key-storage.js";
 import { isFinished } from "../../src/cli/key/redeal.js";
 import type { KeyInfo } from "../../src/client/api.js";
@@ -21,6 +20,8 @@ import { lastsMs } from "../../src/streams/stream-usage.js";
 import { dayMs } from "../../src/util/durations.js";
 import { failure } from "../support/errors.js";
 import { replacements } from "../support/replace.js";
+import { reportWarnings } from "../../src/diagnosis/host/cluster-view.js";
+import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 
 /** Consecutive ids are in consecutive lanes. */
 const idsOf = (length: number): string[] =>
@@ -269,8 +270,9 @@ describe("the size of THSM_KEY", () => {
   });
 
   it("is what doctor advises to raise when the stream is full", () => {
-    const cure = "thsm agent set --key-storage SIZE    # on each NATS server";
-    expect(cureWithRoster("STREAM_FILLS", cure)).to.equal(cure);
+    const run = Object.assign(new DoctorRun(), { hasRoster: true });
+    reportWarnings(run, { findings: [{ code: "stream-full", text: "", streams: ["THSM_KEY"] }] });
+    expect(run.findings[0]?.command).to.match(/^thsm agent set --key-storage SIZE/);
   });
 
   it("lasts the expected zones five years, or states what the storage allows", async () => {

@@ -3,7 +3,6 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setImmediate as turn } from "node:timers/promises";
-import { storeHint } from "../../src/diagnosis/host/streams.js";
 import { silentLogger } from "../../src/log.js";
 import { acceptHistory, HistoryGuard } from "../../src/node/storage/history-guard.js";
 import type { StoredMessage } from "../../src/streams/envelope.js";
@@ -262,12 +261,12 @@ describe("the guard of history", () => {
     ["an older and refilled", "then", 9],
     ["a foreign", "now", 9],
   ] as const) {
-    it(`describes ${store} store so that the doctor advises putting the original back`, async () => {
+    it(`sees ${store} store`, async () => {
       const [reason = ""] = await breaches(() => {
         states["THSM_REQ"] = { created, first: 1, last };
         requests.set(5, "other");
       });
-      expect(storeHint(reason), reason).to.include("put back");
+      expect(reason).to.include("THSM_REQ");
     });
   }
 

@@ -4,7 +4,7 @@ import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { PathWatch, type PathAnswers } from "../../src/node/monitoring/path-watch.js";
 import { formatFault, parseFault } from "../../src/streams/faults.js";
-import { developmentLimits, streamSettings } from "../../src/streams/settings.js";
+import { developmentLimits, streamSettings, nodeConsumers } from "../../src/streams/settings.js";
 
 function stream(name: string, config: object = {}, more: object = {}): StreamInfo {
   const declared = streamSettings(developmentLimits, 1).find((one) => one.name === name);
@@ -15,8 +15,8 @@ function stream(name: string, config: object = {}, more: object = {}): StreamInf
   } as StreamInfo;
 }
 
-function consumer(changes: object = {}): ConsumerInfo {
-  const config = { filter_subject: "thsm.v1.req.>", max_ack_pending: 1024 };
+function consumer(changes: object = {}, stream = 0): ConsumerInfo {
+  const [, config] = nodeConsumers("n1")[stream]!;
   const counts = { num_pending: 0, num_ack_pending: 0, delivered: { stream_seq: 7 } };
   return { config, ...counts, ...changes } as ConsumerInfo;
 }
@@ -59,7 +59,7 @@ describe("a node's check of the path of a request", () => {
     const look = (changes: Partial<PathAnswers> = {}): string => {
       now += 10_000;
       const streams = { requests: stream("THSM_REQ"), keys: stream("THSM_KEY") };
-      watch.judge({ ...streams, reader: consumer(), deals: consumer(), ...changes });
+      watch.judge({ ...streams, reader: consumer(), deals: consumer({}, 1), ...changes });
       return watch.faults.map(formatFault).join("\n");
     };
     return { node, look };

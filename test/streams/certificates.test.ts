@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { setImmediate as turn } from "node:timers/promises";
 import { expect } from "chai";
 import { Authority } from "../../src/deployment/tls.js";
-import { expiringFiles, expiringServers } from "../../src/streams/certificates.js";
+import { expiringFiles, serverExpiries } from "../../src/streams/certificates.js";
 
 describe("a look at a NATS server's certificate", () => {
   it("outlives a server that greets and then says nothing more", async () => {
@@ -28,7 +28,7 @@ describe("a look at a NATS server's certificate", () => {
     await writeFile(keyFile, key);
     const { port } = server.address() as AddressInfo;
     const files = { caFile: certFile, certFile, keyFile };
-    expect(await expiringServers([`tls://127.0.0.1:${port}`], files, 300)).to.deep.equal([]);
+    expect(await serverExpiries([`tls://127.0.0.1:${port}`], files, 300)).to.deep.equal([]);
     // An error that nobody waits for comes when the socket closes.
     await hungUp;
     await turn();

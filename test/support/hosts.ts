@@ -170,22 +170,32 @@ export class Hosts {
     await this.until("aud", "thsm status --as /etc/thsm-auditor/auditor.toml | grep '3 of 3 work'");
   }
 
+  /** Runs what the timers would run within a minute. A run that is in progress may have seen an earlier state. */
+  async report(hosts: readonly string[] = allHosts): Promise<void> {
+    await this.on(
+      "aud",
+      "systemctl is-failed -q thsm-archive || exit 0; systemctl start thsm-archive",
+    );
+    await Promise.all(hosts.map((host) => this.on(host, "systemctl restart thsm-report")));
+  }
+
   /** Every warning, finding, note and failure of `thsm status` and `thsm doctor`, on every host. */
   async complaints(): Promise<string[]> {
     const found: string[] = [];
+    await this.report();
     for (const host of allHosts) {
-      const thsm = async (command: string, ofAdmin: string): Promise<string[]> => {
+      const thsm = async (command: string): Promise<string[]> => {
         const end = '2>&1 || echo "exit code $?"';
         const text = await (host === "admin"
-          ? this.asAdmin(`thsm ${command} ${ofAdmin} ${end}`)
+          ? this.asAdmin(`thsm ${command} ${end}`)
           : this.on(host, `thsm ${command} ${end}`));
         return text.split("\n").filter(Boolean);
       };
-      const status = await thsm("status", "--as my-cluster/workstation/operator.toml");
+      const status = await thsm("status");
       const isGood =
-        /^(SIGNING WORKS|NO FAULT ON THIS HOST);/.test(status[0] ?? "") &&
+        status[0]?.startsWith("SIGNING WORKS;") === true &&
         !status.some((line) => complaint.test(line));
-      const doctor = await thsm("doctor", "my-cluster");
+      const doctor = await thsm("doctor");
       found.push(...[...(isGood ? [] : status), ...doctor].map((line) => `${host}: ${line}`));
     }
     return found;

@@ -13,6 +13,7 @@ import { showProgress, type Progress } from "../progress.js";
 import { auditMetrics, writeMetrics } from "../status/metrics-file.js";
 import { jobsOf, withArithmetic, type ArithmeticFlags, type SourceFlags } from "./source.js";
 import { defaultAuditorConfig } from "./default-config.js";
+import { actingFor } from "../own-user.js";
 
 /** With --every, a failed run is repeated after this time at the latest. */
 const retrySeconds = 60;
@@ -108,6 +109,7 @@ async function runOnce(flags: ArchiveFlags): Promise<ArchiveRun> {
   const configFile = flags.auditor ?? defaultAuditorConfig();
   if (configFile === undefined)
     throw new HsmError("ERR_INVALID_CONFIG", "specify the auditor: --auditor auditor.toml");
+  actingFor(configFile);
   let progress: Progress | undefined;
   try {
     const run = await runArchive({

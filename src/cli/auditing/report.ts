@@ -18,11 +18,14 @@ import {
   type RecombineFlags,
   type ScopeFlags,
   type SourceFlags,
+  auditorOf,
 } from "./source.js";
 import { print, type GlobalOptions } from "../context.js";
 import { showProgress } from "../progress.js";
 import { collectReport } from "../report/collect.js";
 import { renderPage } from "../report/page.js";
+import { KeyNames } from "../../diagnosis/key-names.js";
+import { dirname } from "node:path";
 
 interface ReportFlags extends SourceFlags, ScopeFlags, RecombineFlags {
   readonly html?: string;
@@ -73,7 +76,8 @@ Exit codes:
           onProgress: showVerifyProgress(progress),
         });
         const { summary, statistics, findings, operations, exposures, transcripts } = report;
-        if (flags.html !== undefined) await writePage(flags.html, renderPage(report));
+        const names = await KeyNames.read(dirname(auditorOf(flags).configFile));
+        if (flags.html !== undefined) await writePage(flags.html, renderPage({ ...report, names }));
         progress.end(
           summary.findings === 0 ? "the audit log is clean" : "the audit log is NOT clean",
         );

@@ -22,6 +22,7 @@ import type { Progress } from "../progress.js";
 import { parseKeyId } from "../parse.js";
 import { timeOf } from "../time.js";
 import { defaultAuditorConfig } from "./default-config.js";
+import { actingFor } from "../own-user.js";
 
 export interface SourceFlags {
   readonly auditor?: string;
@@ -194,6 +195,7 @@ export async function withHistory(
 ): Promise<void> {
   const { dir, configFile } = auditorOf(flags);
   const isLive = flags.offline === undefined && flags.server === undefined;
+  if (isLive) actingFor(configFile);
   const stopNats =
     dir !== undefined && isLive ? await local?.ensureNats(dir, configFile) : undefined;
   try {

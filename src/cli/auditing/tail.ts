@@ -9,6 +9,7 @@ import type { HsmError } from "../../errors.js";
 import { auditorOf } from "./source.js";
 import { print, printMessage, type GlobalOptions } from "../context.js";
 import { integerBetween, parseKeyId } from "../parse.js";
+import { actingFor } from "../own-user.js";
 
 interface TailFlags {
   readonly auditor?: string;
@@ -64,7 +65,7 @@ Exit codes:
       const { auditor: _auditor, dir: _dir, last, ...filter } = flags;
       const stopping = new AbortController();
       const end = (): void => stopping.abort();
-      const { connection, cluster } = await openLive(auditorOf(flags).configFile);
+      const { connection, cluster } = await openLive(actingFor(auditorOf(flags).configFile));
       // Closing the connection ends a pending read, which would otherwise wait for an unreachable server.
       stopping.signal.addEventListener("abort", () => void connection.close());
       process.once("SIGINT", end).once("SIGTERM", end);

@@ -5,7 +5,7 @@ import { promisify } from "node:util";
 import { HsmError, reasonOf } from "../../errors.js";
 import { printMessage } from "../context.js";
 import type { Host } from "./host.js";
-import { layouts } from "../../deployment/layouts.js";
+import { layouts, reportTimer } from "../../deployment/layouts.js";
 
 const commandMs = 120_000;
 /** The users of the DNS servers that Debian packages. */
@@ -53,6 +53,7 @@ export async function startServices({ role, dir }: Host, restarts: boolean): Pro
   const services = units.filter((unit) => unit.endsWith(".service"));
   if (restarts && services.length > 0) await run("systemctl", "try-restart", ...services);
   await run("systemctl", "enable", "--now", ...units);
+  await run("systemctl", "enable", "--now", reportTimer);
 }
 
 async function run(program: string, ...words: string[]): Promise<string> {

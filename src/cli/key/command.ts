@@ -43,6 +43,7 @@ import { addKeyShow, plain } from "./show.js";
 import { parseList, integerBetween, parseDuration, parseZone } from "../parse.js";
 import { addKeyGuard } from "./guard.js";
 import { addKeyRedeal } from "./redeal.js";
+import { namerOf } from "./names.js";
 
 interface GenerateFlags extends NewKeyFlags, BackupFlags {
   readonly algorithm: KeyAlgorithm;
@@ -191,8 +192,13 @@ ${exitCodes}`,
         if (destroyed === true) return await listDestroyed(options, client, token);
         const tokens = token === undefined ? client.tokens : [token];
         const keys = (await Promise.all(tokens.map((name) => client.keys(name)))).flat();
-        const lines = process.stdout.isTTY ? keyTable(keys) : keyLines(keys);
-        print(options, keys.map(plain), keys.length > 0 ? lines.join("\n") : "no active keys");
+        const nameOf = await namerOf(options);
+        const lines = process.stdout.isTTY ? keyTable(keys, nameOf) : keyLines(keys, nameOf);
+        print(
+          options,
+          keys.map((one) => Object.assign(plain(one), { name: nameOf(one) })),
+          keys.length > 0 ? lines.join("\n") : "no active keys",
+        );
       });
     });
 

@@ -4,6 +4,7 @@ import { keyTagOf, type Dnskey } from "../../dns/dnskey.js";
 import { alignColumns } from "../columns.js";
 import { exposureCell } from "./exposures.js";
 import { kindOf } from "./kinds.js";
+import type { Namer } from "./names.js";
 
 const titles = [
   "ID",
@@ -20,15 +21,17 @@ const titles = [
 const [kskFlags, zskFlags] = [257, 256];
 
 /** Scripts depend on these columns. */
-export function keyLines(keys: readonly KeyInfo[]): string[] {
-  return keys.map((key) => oneLine([...headOf(key), key.createdAt, labelOf(key)].join("  ")));
+export function keyLines(keys: readonly KeyInfo[], nameOf: Namer = () => undefined): string[] {
+  return keys.map((key) =>
+    oneLine([...headOf(key), key.createdAt, labelOf(key, nameOf(key))].join("  ")),
+  );
 }
 
 /** The token stores neither a DNSKEY's flags nor its algorithm, so the table shows both tags and the assumed algorithm. */
-export function keyTable(keys: readonly KeyInfo[]): string[] {
+export function keyTable(keys: readonly KeyInfo[], nameOf: Namer = () => undefined): string[] {
   const rows = keys.map((key) => {
     const date = key.createdAt.slice(0, "2000-01-01".length);
-    return headOf(key).concat(dnssecCells(key), date, exposureCell(key), labelOf(key));
+    return headOf(key).concat(dnssecCells(key), date, exposureCell(key), labelOf(key, nameOf(key)));
   });
   const isAssumed = keys.some((key) => key.algorithm === "rsa" && zoneKeyOf(key) !== undefined);
   const note =
@@ -61,9 +64,10 @@ function zoneKeyOf(key: KeyInfo): Dnskey | undefined {
     : undefined;
 }
 
-function labelOf(key: KeyInfo): string {
+function labelOf(key: KeyInfo, name: string | undefined): string {
+  const named = name === undefined || key.guard !== undefined ? "" : ` (${name})`;
   const imported = key.isImported === true ? " (imported)" : "";
-  return `${key.label}${imported}${guardText(key)}${backupText(key)}${withoutShare(key)}${deletionText(key)}`;
+  return `${key.label}${named}${imported}${guardText(key)}${backupText(key)}${withoutShare(key)}${deletionText(key)}`;
 }
 
 function guardText({ guard, isLocked }: KeyInfo): string {

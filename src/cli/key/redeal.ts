@@ -34,6 +34,8 @@ import {
 } from "../context.js";
 import { prepareMove } from "../guard/drafts.js";
 import { integerBetween, parseList, parseNames } from "../parse.js";
+import { namerOf } from "./names.js";
+import { keyText } from "../../util/key-groups.js";
 
 export interface RedealFlags {
   readonly token?: string;
@@ -339,7 +341,7 @@ export async function showRedeal(
   const options = program.opts<GlobalOptions>();
   await withClient(options, async (client) => {
     await login(options, client);
-    let labels = await labelsOf(client);
+    let labels = await labelsOf(options, client);
     const nameOf = (keyId: string): string => labels.get(keyId) ?? keyId;
     const reshared = new Set<string>();
     const progress = new KeyProgress();
@@ -354,7 +356,7 @@ export async function showRedeal(
     };
     const results = await deal(client, run, progress, reshared);
     // A restore may have created new keys.
-    labels = await labelsOf(client);
+    labels = await labelsOf(options, client);
     print(
       options,
       results,
@@ -383,10 +385,21 @@ export async function keysOf(client: HsmClient, token: string | undefined): Prom
   return keys.filter(({ owner }) => owner === undefined);
 }
 
-export async function labelsOf(client: HsmClient): Promise<ReadonlyMap<string, string>> {
-  const keys = await keysOf(client, undefined);
+export async function labelsOf(
+  options: GlobalOptions,
+  client: HsmClient,
+): Promise<ReadonlyMap<string, string>> {
+  const [keys, nameOf] = [await keysOf(client, undefined), await namerOf(options)];
   return new Map(
-    keys.map(({ keyId, label }) => [keyId, `${JSON.stringify(label)} (${keyId.slice(0, 8)})`]),
+    keys.map((key) => {
+      const [{ keyId, label }, name] = [key, nameOf(key)];
+      return [
+        keyId,
+        name === undefined
+          ? `${JSON.stringify(label)} (${keyId.slice(0, 8)})`
+          : oneLine(keyText({ keyId, label, name })),
+      ];
+    }),
   );
 }
 

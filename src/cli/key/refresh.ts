@@ -110,7 +110,7 @@ async function refresh(program: Command, wanted: string[], flags: RefreshFlags):
       print(options, [], "no key is due for a refresh");
       return;
     }
-    const labels = await labelsOf(client);
+    const labels = await labelsOf(options, client);
     const nameOf = (keyId: string): string => labels.get(keyId) ?? keyId;
     announceResume(due.length, resume);
     const overall = new KeyProgress(due.length);

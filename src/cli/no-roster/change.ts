@@ -188,7 +188,7 @@ function redealSteps(added: readonly string[], retired: readonly string[]): stri
   const command = isReplaced ? `thsm node replace ${old} ${node}` : "thsm key redeal --all";
   return [
     `To redeal the existing keys, run on a name server, as the daemon's user: ${command}`,
-    "On the nodes that this command lists, until enough have approved, run: runuser -u thsm-node -- thsm node approve --config /etc/thsm/node.toml",
+    "On the nodes that this command lists, until enough have approved, run: thsm node approve",
   ];
 }
 

@@ -9,7 +9,7 @@ import { hourMs } from "../../util/durations.js";
 import { bar, columnChart, type Column } from "./charts.js";
 import { count, counted, day, duration, minute, percent } from "./format.js";
 import { untrusted, markup, type Content, type Html } from "./markup.js";
-import type { Report } from "./report.js";
+import { type Report, labelIn } from "./report.js";
 import { table } from "./table.js";
 import { exposureLines } from "../key/exposures.js";
 
@@ -132,7 +132,11 @@ function kindOf({ algorithm, bits }: KeyStatistics): string {
   return curve === undefined ? algorithm : `ECDSA ${curve.name}`;
 }
 
-export function keysSection({ statistics: { keys }, exposures: byKey }: Report): Html {
+export function keysSection(report: Report): Html {
+  const {
+    statistics: { keys },
+    exposures: byKey,
+  } = report;
   const all = keys.values().toSorted((one, other) => other.signatures - one.signatures);
   const most = all[0]?.signatures ?? 0;
   return markup`<section><h2>Keys</h2>
@@ -141,7 +145,7 @@ ${table(
   ["Key", "Label", "Token", "Algorithm", "#Signatures", "Relative", "#Failed"],
   all.map((one) => [
     markup`<code>${one.key.slice(0, 12)}</code>`,
-    untrusted(one.label),
+    labelIn(report, one.label),
     untrusted(one.token),
     untrusted(`${kindOf(one)}, ${one.threshold} of ${one.parties.length}`),
     count(one.signatures),
@@ -156,7 +160,7 @@ ${table(
     const exposures = byKey[key];
     if (exposures === undefined) return [];
     const occasions = untrusted(exposureLines({ exposures }).join("; "));
-    return [[markup`<code>${key.slice(0, 12)}</code>`, untrusted(label), occasions]];
+    return [[markup`<code>${key.slice(0, 12)}</code>`, labelIn(report, label), occasions]];
   }),
 )}
 ${table(

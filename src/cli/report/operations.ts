@@ -2,7 +2,7 @@
 import type { KeyOperation } from "../../audit/index.js";
 import { count, counted, minute } from "./format.js";
 import { untrusted, markup, type Html } from "./markup.js";
-import type { Report } from "./report.js";
+import { type Report, labelIn } from "./report.js";
 import { table } from "./table.js";
 
 /** Each kind has its own limit, so that routine rollovers cannot displace a restore. */
@@ -17,7 +17,8 @@ const gravest: readonly (readonly [string, (operation: KeyOperation) => boolean]
 ];
 
 /** These operations are legitimate and so cause no finding, but an auditor must see them first. */
-export function gravestSection({ operations }: Report): Html {
+export function gravestSection(report: Report): Html {
+  const { operations } = report;
   const groups = gravest.map(([name, test]) => ({ name, all: operations.filter(test) }));
   const newest = groups.flatMap(({ all }) => all.slice(-maxLeading).toReversed());
   if (newest.length === 0) return markup``;
@@ -25,10 +26,11 @@ export function gravestSection({ operations }: Report): Html {
   const caption = "The newest of each kind. The section “Key operations” lists all.";
   return markup`<section><h2>Restores, exposures and destructions</h2>
 <p><strong>${totals}.</strong> During a restore, an import or a redeal with a dealer, the client holds the whole private key. Check that each was intended.</p>
-${operationsTable(caption, newest)}</section>`;
+${operationsTable(report, caption, newest)}</section>`;
 }
 
-export function operationsSection({ operations }: Report): Html {
+export function operationsSection(report: Report): Html {
+  const { operations } = report;
   const seen = new Map<KeyOperation["kind"], number>();
   const newestFirst = operations.toReversed().filter(({ kind }) => {
     seen.set(kind, (seen.get(kind) ?? 0) + 1);
@@ -37,6 +39,7 @@ export function operationsSection({ operations }: Report): Html {
   const left = operations.length - newestFirst.length;
   const more = left === 0 ? "" : ` The ${count(left)} oldest are listed only with --json.`;
   const rows = operationsTable(
+    report,
     `All operations in the audit log, newest first.${more}`,
     newestFirst,
   );
@@ -45,14 +48,18 @@ export function operationsSection({ operations }: Report): Html {
 ${operations.length === 0 ? none : rows}</section>`;
 }
 
-function operationsTable(caption: string, operations: readonly KeyOperation[]): Html {
+function operationsTable(
+  report: Report,
+  caption: string,
+  operations: readonly KeyOperation[],
+): Html {
   return table(
     caption,
     ["Time", "Operation", "Key", "Client", "Approved by", "Details", "THSM_KEY"],
     operations.map(({ time, kind, key, label, client, approvedBy, text, seq }) => [
       markup`<span class="keep">${minute(time)}</span>`,
       markup`<strong class="keep">${kind}</strong>`,
-      markup`<code>${key.slice(0, 12)}</code> ${untrusted(label)}`,
+      markup`<code>${key.slice(0, 12)}</code> ${labelIn(report, label)}`,
       untrusted(client),
       untrusted(approvedBy.join(", ")),
       untrusted(text),

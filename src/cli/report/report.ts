@@ -7,6 +7,8 @@ import type {
   Transcript,
 } from "../../audit/index.js";
 import type { KeyExposure } from "../../client/index.js";
+import type { KeyNames } from "../../diagnosis/key-names.js";
+import { markup, untrusted, type Html } from "./markup.js";
 
 export interface Report {
   readonly cluster: string;
@@ -22,10 +24,20 @@ export interface Report {
   readonly operations: readonly KeyOperation[];
   /** Their RRSIGs are those within the scope. */
   readonly transcripts: readonly Transcript[];
+  /** What name servers call their keys. The audit log does not prove that. */
+  readonly names?: KeyNames;
   /** By key id. */
   readonly exposures: Readonly<Record<string, readonly KeyExposure[]>>;
   /** `named`: the nodes that any finding names. */
   readonly nodes: Readonly<
     Record<"culprits" | "suspects" | "named" | "retired", ReadonlySet<string>>
   >;
+}
+
+/** A key's label, after the name that a name server has reported for it. */
+export function labelIn({ names }: Report, label: string): Html {
+  const found = names?.get(label);
+  return found === undefined
+    ? untrusted(label)
+    : markup`${untrusted(found.name)} <span class="quiet">by ${untrusted(found.by)}: ${untrusted(label)}</span>`;
 }

@@ -5,20 +5,16 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
-import { describeError, HsmError } from "../../errors.js";
-import {
-  configFile,
-  print,
-  printMessage,
-  warnOfUnusedFlag,
-  type GlobalOptions,
-} from "../context.js";
-import { installedViewer, isNodeOrServer, printHostStatus } from "./host.js";
+import { describeError, HsmError, codeOf } from "../../errors.js";
+import { print, printMessage, warnOfUnusedFlag, type GlobalOptions } from "../context.js";
 import { statusMetrics, writeMetrics } from "./metrics-file.js";
-import { localFindings, withLocalFaults } from "./local.js";
 import { formatStatus } from "./text.js";
-import { actAs, userFor } from "./user.js";
-import { clusterStatus, UnseenStatusError } from "../../diagnosis/index.js";
+import { UnseenStatusError } from "../../diagnosis/index.js";
+import { checkOwnHost, ownViewer, statusOnHost } from "../../diagnosis/host-status.js";
+import { findingsIn } from "../../diagnosis/cluster/machines.js";
+import { examine } from "../../diagnosis/host/examine.js";
+import { formatDoctorFinding } from "../doctor.js";
+import { oneLine } from "../../util/one-line.js";
 
 interface StatusFlags {
   readonly as?: string;
@@ -36,7 +32,7 @@ export function addStatusCommand(program: Command): void {
     )
     .option(
       "--as <file>",
-      "log in with this client.toml, operator.toml or auditor.toml (default: --config, then $THSM_OPERATOR_CONFIG, $THSM_CONFIG or this host's own)",
+      "log in with this member's configuration (default: --config, then $THSM_OPERATOR_CONFIG, $THSM_CONFIG or this host's own)",
     )
     .option("--metrics <file>", "also write Prometheus metrics to this file (docs/metrics.md)")
     .option("--watch", "repeat until interrupted, even while NATS is unreachable")
@@ -44,58 +40,30 @@ export function addStatusCommand(program: Command): void {
       "after",
       `
 The first line shows whether signing works, and how many more nodes and NATS
-servers may fail. Only nodes that have verified their share of a key count. An
-auditor sees everything. A client cannot see the sizes of the streams, and an
-operator cannot see response times. On a terminal, nodes and streams are shown
-as tables. Scripts should prefer --json, which has each key's margin and a code
-for each warning. A client also checks its own daemon, PIN attempts, pkcs11.conf
-and Knot's configuration. Root acts as the configuration's owner, and also checks
-Knot's login, zones and keys. A node or a NATS server cannot see the cluster, and
-shows the findings of 'thsm doctor'. See docs/monitoring.md, “Status”.
+servers may fail. Only nodes that have verified their share of a key count. The
+warnings include what each machine has found in itself within the last minute.
+The command runs on every host that has joined, and on the admin workstation.
+Root acts as the user who owns the configuration. Scripts should prefer --json,
+which has each key's margin and a code for each warning. See docs/monitoring.md,
+“Status”.
 
 Example:
-  thsm status --as cluster/workstation/operator.toml
+  thsm status
 
 Exit codes: 0 no warnings, 1 usage error, 2 NATS is unreachable or the
 configuration is invalid, 3 there are warnings.`,
     )
     .action(async (flags: StatusFlags) => {
       const options = program.opts<GlobalOptions>();
-      const isChosen = options.config !== undefined;
-      if (isChosen && flags.as !== undefined) warnOfUnusedFlag("--config", "with --as");
-      const standard = isChosen ? undefined : process.env["THSM_OPERATOR_CONFIG"];
-      const named = flags.as ?? standard ?? options.config ?? process.env["THSM_CONFIG"];
-      const viewer = named ?? installedViewer();
+      const file = viewerOf(options, flags.as);
       // Monitoring runs are not interactive, so they can afford the full wait.
       const isQuick = flags.watch !== true && flags.metrics === undefined;
-      if (viewer === undefined && isQuick && isNodeOrServer())
-        return await printHostStatus(options);
-      const file = viewer ?? configFile(options);
-      const user = await userFor(file);
       for (;;) {
         try {
-          const seen = await actAs(user, file, () => clusterStatus(file, { isQuick }));
-          const local = await localFindings(file, user);
-          const findings = [...seen.findings, ...local];
-          const status = {
-            ...seen,
-            standing: withLocalFaults(seen.standing, local),
-            findings,
-            warnings: findings.map(({ text }) => text),
-          };
-          if (flags.metrics !== undefined) await writeMetrics(flags.metrics, statusMetrics(status));
-          print(options, status, formatStatus(status, process.stdout.isTTY));
-          process.exitCode = status.warnings.length > 0 ? 3 : 0;
+          await showStatus(options, file, isQuick, flags.metrics);
         } catch (error) {
-          if (error instanceof UnseenStatusError) {
-            const { standing } = error;
-            if (flags.metrics !== undefined) {
-              await writeMetrics(flags.metrics, statusMetrics({ standing }));
-            }
-            print(options, { version: 1, standing }, standing.summary);
-          }
           // With --watch, keep polling through an outage, so that the recovery is shown.
-          if (flags.watch !== true || !isOutage(error)) throw error;
+          if (flags.watch !== true || codeOf(error) !== "ERR_BROKER_UNREACHABLE") throw error;
           printMessage(`${new Date().toISOString()}  ${describeError(error)}`);
         }
         if (flags.watch !== true) return;
@@ -104,6 +72,54 @@ configuration is invalid, 3 there are warnings.`,
     });
 }
 
-function isOutage(error: unknown): boolean {
-  return error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
+/** The configuration for `status` and `dashboard`. `as` is the flag --as. */
+export function viewerOf(options: GlobalOptions, as: string | undefined): string {
+  const isChosen = options.config !== undefined;
+  if (isChosen && as !== undefined) warnOfUnusedFlag("--config", "with --as");
+  const standard = isChosen ? undefined : process.env["THSM_OPERATOR_CONFIG"];
+  const file = as ?? standard ?? options.config ?? process.env["THSM_CONFIG"] ?? ownViewer();
+  if (file !== undefined) return file;
+  const text =
+    "found no configuration on this host: run this command as root on a host that has joined, or in the cluster's directory on the admin workstation, or name a member's configuration with --config";
+  throw new HsmError("ERR_INVALID_CONFIG", text);
+}
+
+async function showStatus(
+  options: GlobalOptions,
+  file: string,
+  isQuick: boolean,
+  metrics: string | undefined,
+): Promise<void> {
+  const own = await checkOwnHost(file);
+  try {
+    const status = await statusOnHost(file, own, isQuick);
+    if (metrics !== undefined) await writeMetrics(metrics, statusMetrics(status));
+    print(options, status, formatStatus(status, process.stdout.isTTY));
+    process.exitCode = status.warnings.length > 0 ? 3 : 0;
+  } catch (error) {
+    const findings = own.flatMap(findingsIn);
+    const lines = findings.map(({ text }) => `WARNING ${oneLine(text)}`);
+    if (error instanceof UnseenStatusError) {
+      const { standing } = error;
+      if (metrics !== undefined) await writeMetrics(metrics, statusMetrics({ standing }));
+      print(
+        options,
+        { version: 1, standing, ...(findings.length > 0 && { findings }) },
+        [standing.summary, ...lines].join("\n"),
+      );
+    }
+    if (codeOf(error) !== "ERR_REFUSED_BY_POLICY" || metrics !== undefined) throw error;
+    await showHostOnly(options, file);
+  }
+}
+
+/** For a node or server whose login may not see the cluster. */
+async function showHostOnly(options: GlobalOptions, file: string): Promise<void> {
+  const { findings } = await examine([file], {});
+  const lines = [
+    `${findings.length === 0 ? "NO FAULT" : "FAULTS"} ON THIS HOST; to see whether signing works, run thsm status on a name server`,
+    ...findings.map(formatDoctorFinding),
+  ];
+  print(options, { version: 1, scope: "host", findings }, lines.join("\n"));
+  process.exitCode = findings.length === 0 ? 0 : 3;
 }

@@ -1,6 +1,6 @@
 /** @module The output of `thsm status`: nodes and streams are tables on a terminal, and one labelled line each for scripts. */
 import { oneLine, type KeyMargin } from "../../client/index.js";
-import { groupKeys, keysText, listText } from "../../util/key-groups.js";
+import { groupKeys, keysText, listText, titleOf } from "../../util/key-groups.js";
 import { alignColumns } from "../columns.js";
 import { dayMs } from "../../util/durations.js";
 import type { ClusterStatus, NodeStatus, StreamStatus } from "../../diagnosis/index.js";
@@ -9,10 +9,12 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
   const { standing, nodes, blames, keys, backups, server, seenBy, role, time } = status;
   const { agents = [], streams = [], warnings, notes, roster } = status;
   const counts = Object.entries(keys).map(([state, number]) => `${number} ${state}`);
+  const titles = new Map(status.margins.map((one) => [one.label, titleOf(one)]));
   const sections = [
     [standing.summary, `${time}, queried as ${role} ${seenBy}; nats-server ${server}`],
     isTerminal ? nodeTable(nodes) : nodes.map(nodeLine),
     agents.map((agent) => `agent of ${agent.server}: version ${agent.software}`),
+    machineLines(status),
     blames.flatMap(({ node, verdict, code, time: since, by, text, evidence, seq }) => [
       `${verdict.toUpperCase()} ${node}, ${code}, since ${since}, reported by client ${by}`,
       `    ${text}`,
@@ -27,7 +29,7 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
       ...guardLines(status),
       ...backups.map(
         (one) =>
-          `backup: any ${one.opening} of ${one.custodians.join(", ")} can restore ${one.keys.length === 1 ? "key" : "keys"} ${listText(one.keys)}, even after a refresh`,
+          `backup: any ${one.opening} of ${one.custodians.join(", ")} can restore ${one.keys.length === 1 ? "key" : "keys"} ${listText(one.keys.map((label) => titles.get(label) ?? label))}, even after a refresh`,
       ),
     ],
     isTerminal ? streamTable(streams) : streams.map(streamLine),
@@ -37,6 +39,14 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
     .filter((lines) => lines.length > 0)
     .map((lines) => lines.map(oneLine).join("\n"))
     .join(isTerminal ? "\n\n" : "\n");
+}
+
+function machineLines({ machines = [] }: ClusterStatus): string[] {
+  const groups = groupKeys(machines, ({ state }) => (state === "unknown" ? undefined : state));
+  const parts = groups.map(
+    ([state, same]) => `${state}: ${same.map(({ name }) => name).join(" ")}`,
+  );
+  return parts.length === 0 ? [] : [`machines ${parts.join("; ")}`];
 }
 
 /** One line for all keys that have the same threshold and the same usable nodes, the smallest margin first. */

@@ -12,6 +12,7 @@ import { clusterDigest, grantOf } from "../../streams/cluster-digest.js";
 import { isClusterFault, parseFault, type Fault } from "../../streams/faults.js";
 import { sharesToRecover } from "../../keys/survivors.js";
 import { mayLogIn } from "../../identity/membership.js";
+import type { NamedKey } from "../../util/key-groups.js";
 
 /**
  * Why a holder of a key does not count towards its quorum.
@@ -50,6 +51,8 @@ export type LackCause =
 export interface KeyMargin {
   readonly keyId: string;
   readonly label: string;
+  /** Its zone, and if known its role and key tag. They come from its guard or limit, or else from a name server. */
+  readonly name?: string;
   readonly token: string;
   /** The number of nodes that a signature needs. */
   readonly threshold: number;
@@ -66,6 +69,8 @@ export interface KeyMargin {
   /** Too few shares are left for a redeal, even if every node that is not retired comes back. */
   readonly needsRestore: boolean;
   readonly hasBackup: boolean;
+  /** When its present backup was made. Only `thsm status` knows that. */
+  readonly backupTime?: string;
 }
 
 export interface MarginView {
@@ -86,13 +91,16 @@ export function isLoss(cause: LackCause): boolean {
   return losses.has(cause);
 }
 
-export function marginsOf(records: Iterable<KeyRecord>, view: MarginView): KeyMargin[] {
+export function marginsOf(
+  records: Iterable<KeyRecord & Pick<NamedKey, "name">>,
+  view: MarginView,
+): KeyMargin[] {
   const { cluster, reports, isWorking } = view;
-  const parties = new Set([...cluster.parties.map(({ name }) => name), ...leavingNodes(cluster)]);
+  const parties = new Set([...cluster.parties.map((one) => one.name), ...leavingNodes(cluster)]);
   const nodes = new Map([...reports].map(([node, report]) => [node, indexOf(report, cluster)]));
   const active = [...records].filter(({ state }) => state === "active");
   return active.map((record): KeyMargin => {
-    const { keyId, label, proposal, dealing } = record;
+    const { keyId, label, name, proposal, dealing } = record;
     const clients = usersOf(record, view);
     const causeOf = (node: string): LackCause | undefined => {
       if (!parties.has(node)) return "retired";
@@ -118,6 +126,7 @@ export function marginsOf(records: Iterable<KeyRecord>, view: MarginView): KeyMa
     return {
       keyId,
       label,
+      ...(name !== undefined && { name }),
       token: proposal.token,
       threshold,
       usable,

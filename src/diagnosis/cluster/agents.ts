@@ -1,4 +1,4 @@
-/** @module What the agents' heartbeats tell an operator about the NATS servers. */
+/** @module What the agents' heartbeats tell about the NATS servers. */
 import type { NatsConnection } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
 import { agentBeatMs, onAgentBeat, type AgentBeat } from "../../streams/agent-beats.js";
@@ -11,7 +11,7 @@ const listenMs = 6 * agentBeatMs;
 
 export type AgentsSeen = Pick<ClusterStatus, "agents" | "findings">;
 
-/** Listens to the agents of the servers that have greeted. `connection` must be an operator's. */
+/** Listens to the agents of the servers that have greeted. A server.conf of release 0.3.0 lets only operators hear them. */
 export async function observeAgents(
   cluster: Cluster,
   connection: NatsConnection,
@@ -24,20 +24,25 @@ export async function observeAgents(
   const isCurrent = (beat?: AgentBeat): boolean =>
     beat?.roster === `${cluster.roster?.version} ${cluster.roster?.hash}`;
   const beats = new Map<string, AgentBeat>();
-  await new Promise<void>((resolve) => {
-    const end = (): void => {
+  const isPermitted = await new Promise<boolean>((resolve) => {
+    const end = (isHeard: boolean = true): void => {
       clearTimeout(timer);
-      subscription.unsubscribe();
-      resolve();
+      if (!subscription.isClosed()) subscription.unsubscribe();
+      resolve(isHeard);
     };
-    const subscription = onAgentBeat(connection, (beat) => {
-      if (servers.has(beat.server)) beats.set(beat.server, beat);
-      // A member can forge a heartbeat without `software`, so the agent's own may yet replace it.
-      const all = [...servers.keys()].map((name) => beats.get(name));
-      if (all.every((one) => isCurrent(one) && one?.software !== undefined)) end();
-    });
+    const subscription = onAgentBeat(
+      connection,
+      (beat) => {
+        if (servers.has(beat.server)) beats.set(beat.server, beat);
+        // A member can forge a heartbeat without `software`, so the agent's own may yet replace it.
+        const all = [...servers.keys()].map((name) => beats.get(name));
+        if (all.every((one) => isCurrent(one) && one?.software !== undefined)) end();
+      },
+      () => end(false),
+    );
     const timer = setTimeout(end, listenMs);
   });
+  if (!isPermitted) return { findings: [] };
   const agents = [...beats.values()]
     .toSorted((a, b) => a.index - b.index)
     .map(({ server, software = "0.3.0" }) => ({ server, software }));

@@ -8,7 +8,7 @@ import { usageOf } from "../../streams/stream-usage.js";
 import { allKeys, streamNames } from "../../streams/subjects.js";
 import { dayMs, hourMs } from "../../util/durations.js";
 import type { StatusFinding } from "../findings.js";
-import type { StreamStatus } from "./types.js";
+import { type StreamStatus, type Deadline } from "./types.js";
 
 const overdueMs = 2 * dayMs;
 /** In a new cluster, the auditor may not be installed yet. */
@@ -42,6 +42,19 @@ export async function findingsOfArchives(
     });
   }
   return findings;
+}
+
+/** When each archiving auditor's next receipt becomes overdue. */
+export function archiveDeadlines(
+  { roster }: Cluster,
+  receipts: Pick<Receipts, "of"> | undefined,
+): Deadline[] {
+  return (roster?.archiving ?? []).flatMap((subject) => {
+    const sinceMs = Date.parse(receipts?.of(subject)?.event.time ?? "");
+    return Number.isNaN(sinceMs)
+      ? []
+      : { kind: "archive", subject, time: new Date(sinceMs + overdueMs).toISOString() };
+  });
 }
 
 export function unarchivedOf(

@@ -3,7 +3,7 @@ import { custodianText } from "../../identity/custodian.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
 import { jointsOf, redealsOf, type CustodianSet, type KeyRecord } from "../../keys/key-record.js";
 import { isExpired } from "../../keys/redeal.js";
-import { listText } from "../../util/key-groups.js";
+import { listText, keyText, titleOf, type NamedKey } from "../../util/key-groups.js";
 
 /** A set of custodians, `opening` of whom can restore keys without the nodes. */
 export interface KeyGuard {
@@ -17,19 +17,22 @@ export interface KeyGuard {
 export interface KeyCustody {
   readonly guards: readonly KeyGuard[];
   readonly warnings: readonly string[];
-  /** The labels of active keys without a backup. */
+  /** The labels or names of active keys without a backup. */
   readonly without: readonly string[];
 }
 
-export function custodyOf(records: Iterable<KeyRecord>, now: number): KeyCustody {
+export function custodyOf(
+  records: Iterable<KeyRecord & Pick<NamedKey, "name">>,
+  now: number,
+): KeyCustody {
   const guards = new Map<string, KeyGuard & { keys: string[] }>();
   const warnings: string[] = [];
   const without: string[] = [];
   for (const record of records) {
-    const { state, label, keyId } = record;
+    const { state, label } = record;
     if (state !== "active") continue;
     const backup = presentBackup(record);
-    if (backup === undefined && record.owner === undefined) without.push(label);
+    if (backup === undefined && record.owner === undefined) without.push(titleOf(record) ?? label);
     const sets = [...(backup === undefined ? [] : [backup]), ...unfinishedSets(record)];
     for (const [name, { opening, custodians }] of new Map(sets.map((one) => [nameOf(one), one]))) {
       const keys = guards.get(name)?.keys ?? [];
@@ -40,7 +43,7 @@ export function custodyOf(records: Iterable<KeyRecord>, now: number): KeyCustody
       const { backup: source, request, end, custodianApprovals } = redeal;
       if (source === undefined || end !== undefined || isExpired(redeal, now)) continue;
       warnings.push(
-        `client ${request.client} is restoring key ${label} (${keyId.slice(0, 8)}) from a backup to ${request.parties.join(", ")}: ` +
+        `client ${request.client} is restoring key ${keyText(record)} from a backup to ${request.parties.join(", ")}: ` +
           `${custodianApprovals.size} of ${source.opening} custodians have approved; the stated reason is: ${request.reason}`,
       );
     }

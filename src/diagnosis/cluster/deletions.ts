@@ -1,6 +1,6 @@
 /** @module The notes of `thsm status` on the deletion delay, and on destroyed keys that can still be revived. Pure. */
 import type { KeyRecord } from "../../keys/key-record.js";
-import { listText } from "../../util/key-groups.js";
+import { listText, titleOf } from "../../util/key-groups.js";
 import { resultOf } from "../../client/keys/destroy.js";
 import { needsOf } from "./health.js";
 
@@ -27,7 +27,7 @@ export function deletionNotesOf(
   const delayNotes = byDelay.map((seconds) => {
     const labels = active
       .filter((_, i) => delays[i]?.revivable === seconds)
-      .map(({ label }) => label);
+      .map((one) => titleOf(one) ?? "");
     const which = byDelay.length === 1 ? "a destroyed key" : `${listText(labels)}, if destroyed,`;
     return seconds === 0
       ? `${which} cannot be revived: too few of its holders have a deletion delay`
@@ -38,7 +38,7 @@ export function deletionNotesOf(
     .toSorted((one, other) => destroyedMs(one) - destroyedMs(other));
   const revivable = destroyed.slice(-maxRevivable).map((record) => {
     const until = resultOf(record).revivableUntil ?? "the nodes' administrators erase its shares";
-    return `key ${record.label} is destroyed and can be revived until ${until}: thsm key keep ${record.keyId}`;
+    return `key ${titleOf(record)} is destroyed and can be revived until ${until}: thsm key keep ${record.keyId}`;
   });
   if (destroyed.length > maxRevivable)
     revivable.push(
@@ -59,7 +59,7 @@ export function canBeRevived(record: KeyRecord): boolean {
 }
 
 /** Rounded down, in the largest unit that fits twice. */
-function duration(seconds: number): string {
+export function duration(seconds: number): string {
   const [unit, length] = units.find(([, one]) => seconds >= 2 * one) ?? units[3];
   const count = Math.floor(seconds / length);
   return `${count} ${unit}${count === 1 ? "" : "s"}`;

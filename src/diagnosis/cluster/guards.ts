@@ -87,17 +87,21 @@ function vetoText(cluster: Cluster, record: KeyRecord): string | undefined {
   return `: ${gaps.join("; ")}. Do not rely on the veto yet. Start or upgrade that node, or move the key with --lost if the node is permanently gone (docs/guards.md)`;
 }
 
+export const guardedMove =
+  "For a guarded key, add --dir DIR, and have its approvers approve each move (docs/guards.md)";
+
 /** Completes the advice of a warning that recommends a redeal. */
 export function withMoveAdvice(
   finding: StatusFinding,
   records: readonly KeyRecord[],
 ): StatusFinding {
-  const { text, keys = [] } = finding;
+  const { code, text, keys = [] } = finding;
+  const isMove = code === "key-not-moved" || code === "key-at-risk";
   const isGuarded = (one: KeyRecord): boolean =>
     guardInForce(one) !== undefined && keys.includes(one.keyId);
-  if (!text.includes("thsm key redeal") || !records.some(isGuarded)) return finding;
+  if (!isMove || !records.some(isGuarded)) return finding;
   return {
     ...finding,
-    text: `${text}. For a guarded key, add --dir DIR, and have its approvers approve each move (docs/guards.md)`,
+    text: `${text}. ${guardedMove}`,
   };
 }

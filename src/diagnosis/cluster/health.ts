@@ -116,14 +116,33 @@ export function healthOf(facts: Facts): Standing {
   const nodes = nodesOf(facts);
   const servers = serversOf(facts);
   const signing = signingOf(facts, servers);
-  const verdict = {
-    works: "SIGNING WORKS",
-    partly: `SIGNING WORKS WITH ${usableKeys(facts)} OF ${facts.keys?.length} KEYS`,
-    fails: "NO SIGNING",
-    unknown: "CANNOT SEE WHETHER SIGNING WORKS",
-  }[signing];
-  const summary = `${verdict}; nodes: ${nodesText(nodes)}; NATS servers: ${serversText(servers)}`;
-  return { signing, summary, nodes, servers };
+  const verdict =
+    signing === "partly"
+      ? `SIGNING WORKS WITH ${usableKeys(facts)} OF ${facts.keys?.length} KEYS`
+      : verdicts[signing];
+  return { signing, summary: `${verdict}; ${reservesText({ nodes, servers })}`, nodes, servers };
+}
+
+const verdicts = {
+  works: "SIGNING WORKS",
+  fails: "NO SIGNING",
+  unknown: "CANNOT SEE WHETHER SIGNING WORKS",
+};
+
+export function withVerdict(
+  standing: Standing,
+  signing: "fails" | "unknown",
+  reason: string,
+): Standing {
+  return {
+    ...standing,
+    signing,
+    summary: `${verdicts[signing]}; ${reservesText(standing)}; ${reason}`,
+  };
+}
+
+function reservesText({ nodes, servers }: Pick<Standing, "nodes" | "servers">): string {
+  return `nodes: ${nodesText(nodes)}; NATS servers: ${serversText(servers)}`;
 }
 
 function signingOf(facts: Facts, servers: ServerReserve): Standing["signing"] {

@@ -1,11 +1,11 @@
 /** @module Listens to the nodes' heartbeats for `thsm status`. */
 import { setTimeout as delay } from "node:timers/promises";
-import type { OpenMember } from "../../members/member.js";
 import type { Heartbeat } from "../../streams/beats.js";
 import { listenForHeartbeats } from "../../streams/heartbeats.js";
 import { statusProbeSubject } from "../../streams/subjects.js";
 import type { NodeStatus } from "./types.js";
 import { atMost } from "../../client/deadline.js";
+import type { Viewer } from "./viewer.js";
 
 /** Nodes send a heartbeat every second. */
 const listenMs = 2500;
@@ -38,7 +38,7 @@ interface Beats {
 }
 
 export function listen(
-  { cluster, connection }: Pick<OpenMember, "cluster" | "connection">,
+  { cluster, connection }: Pick<Viewer, "cluster" | "connection">,
   isCalling: boolean,
 ): Beats {
   const heard = new Map<string, Heard>();

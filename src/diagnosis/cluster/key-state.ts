@@ -2,18 +2,25 @@
 import { HsmError } from "../../errors.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
 import { silentLogger } from "../../log.js";
-import type { OpenMember } from "../../members/member.js";
 import type { StreamReader } from "../../streams/read.js";
 import { SnapshotFile, snapshotPath } from "../../streams/snapshot-file.js";
 import { Snapshots } from "../../streams/snapshots.js";
 import { allKeys, streamNames } from "../../streams/subjects.js";
+import { applyNoting, newHistory, type KeyHistory } from "./key-history.js";
+import type { Viewer } from "./viewer.js";
+
+export interface KeysRead {
+  readonly tracker: KeyTracker;
+  readonly history: KeyHistory;
+}
 
 /** @throws HsmError `ERR_BROKER_UNREACHABLE` */
 export async function readKeys(
-  { cluster, name }: OpenMember,
+  { cluster, name }: Pick<Viewer, "cluster" | "name">,
   reader: StreamReader,
   stateDirectory: string | undefined,
-): Promise<KeyTracker> {
+): Promise<KeysRead> {
+  let history = newHistory();
   // Skip `ready` events. They matter only to the dealer, and make up two in five of a key's events.
   const tracker = new KeyTracker(cluster, {
     needs: (type) => type !== "ready",
@@ -23,11 +30,18 @@ export async function readKeys(
   const snapshots =
     path === undefined
       ? undefined
-      : new Snapshots<TrackerState>({
+      : new Snapshots<{ keys: TrackerState; history: KeyHistory }>({
           file: new SnapshotFile(path, cluster, "status"),
           projection: {
-            snapshot: () => tracker.snapshot(),
-            restore: (state) => tracker.restore(state),
+            snapshot: () => {
+              const keys = tracker.snapshot();
+              return keys && { keys, history };
+            },
+            restore: (state) => {
+              if (!tracker.restore(state.keys)) return false;
+              ({ history } = state);
+              return true;
+            },
           },
           reader,
           log: silentLogger,
@@ -39,14 +53,14 @@ export async function readKeys(
       if (!("message" in entry)) continue;
       snapshots?.note(entry.message);
       try {
-        tracker.apply(entry.message);
+        applyNoting(history, tracker, cluster, entry.message);
       } catch (error) {
         // An invalid event changes no key. The audit reports it.
         if (!(error instanceof HsmError)) throw error;
       }
     }
     snapshots?.saveIfDue();
-    return tracker;
+    return { tracker, history };
   } finally {
     await snapshots?.close();
   }

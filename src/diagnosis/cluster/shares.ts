@@ -17,12 +17,13 @@ import {
 } from "../../client/keys/margins.js";
 import { confirmCommand } from "../../identity/confirmation-console.js";
 import { canBeRevived } from "./deletions.js";
-import { withMoveAdvice } from "./guards.js";
+import { withMoveAdvice, guardedMove } from "./guards.js";
 import { findingsOfJointKeys } from "./joint-keys.js";
 import { isLossAccepted, riskPage } from "../../client/keys/key-loss.js";
 import type { KeyNeeds } from "./health.js";
 import { findingsByKeys, type StatusFinding } from "../findings.js";
 import { replacementText } from "./rosters.js";
+import { guardInForce } from "../../keys/guard-record.js";
 
 export interface Shares {
   readonly margins: readonly KeyMargin[];
@@ -195,6 +196,13 @@ function remedyFor(cluster: Cluster, record?: KeyRecord, margin?: KeyMargin): st
   return `run thsm key redeal KEY${flags.join("")}`;
 }
 
+/** Whether the key has a guard, and enough shares for a redeal. */
+function isMovable(record?: KeyRecord, margin?: KeyMargin): boolean {
+  if (record === undefined || margin === undefined || guardInForce(record) === undefined)
+    return false;
+  return margin.spareShares + margin.sharesNeeded >= margin.threshold;
+}
+
 function findingsOfNodes(
   records: readonly KeyRecord[],
   margins: readonly KeyMargin[],
@@ -203,7 +211,7 @@ function findingsOfNodes(
   const recordsById = new Map(records.map((one) => [one.keyId, one]));
   const marginsById = new Map(margins.map((one) => [one.keyId, one]));
   const named = (keyIds: readonly string[]): string =>
-    keysText(keyIds.map((keyId): NamedKey => ({ keyId, label: recordsById.get(keyId)?.label })));
+    keysText(keyIds.map((keyId): NamedKey => recordsById.get(keyId) ?? { keyId }));
   const sorted = [...reports].toSorted(([one], [other]) => one.localeCompare(other));
   return sorted.flatMap(([node, { missing, causes, unrecorded }]) => {
     const lacks = missing.map((_, i) => lackOf(causes[i]));
@@ -214,7 +222,10 @@ function findingsOfNodes(
       );
       return [...new Set(remedies)].map((remedy): StatusFinding => {
         const keys = affected.filter((_, i) => remedies[i] === remedy);
-        const text = `node ${node} ${shareTexts[cause]?.(named(keys), remedy)}`;
+        const isGuarded =
+          isLoss(cause) &&
+          keys.some((keyId) => isMovable(recordsById.get(keyId), marginsById.get(keyId)));
+        const text = `node ${node} ${shareTexts[cause]?.(named(keys), remedy)}${isGuarded ? `. ${guardedMove}` : ""}`;
         return { code: "share-unusable", node, keys, text };
       });
     });

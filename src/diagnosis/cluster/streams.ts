@@ -8,15 +8,18 @@ import {
   JetStreamApiCodes,
   JetStreamApiError,
   type StreamInfo,
+  type JetStreamManager,
 } from "@nats-io/jetstream";
-import { PermissionViolationError, RequestError, type MsgHdrs } from "nats";
-import type { OpenMember } from "../../members/member.js";
+import { PermissionViolationError, RequestError, type MsgHdrs, type NatsConnection } from "nats";
+import { type Cluster, type Role } from "../../identity/cluster.js";
+import { inboxPrefixOf } from "../../streams/connection.js";
+import { formatBytes } from "../../util/byte-sizes.js";
 import { evicts } from "../../streams/eviction.js";
-import { enlargeKeys, type Fault, streamOf } from "../../streams/faults.js";
+import { enlargeKeys, type Fault, streamOf, consumerFaultsOf } from "../../streams/faults.js";
 import { probeHeaders } from "../../streams/probe.js";
 import { StreamReader } from "../../streams/read.js";
 import { lastsMs } from "../../streams/stream-usage.js";
-import { nodeConsumer } from "../../streams/settings.js";
+import { nodeConsumer, nodeConsumers } from "../../streams/settings.js";
 import { keptStreams, sharesTo, streamNames, type KeptStream } from "../../streams/subjects.js";
 import { dayMs } from "../../util/durations.js";
 import { keysLastMs } from "./key-forecast.js";
@@ -35,6 +38,15 @@ const nodeSubscriptions = 9;
 const nanosInMs = 1_000_000;
 /** Enough to order disks. */
 const keysWarningMs = 90 * dayMs;
+/** A stream or the account counts as filling from here on. */
+export const alarmShare = 0.8;
+
+export interface Asker {
+  readonly name: string;
+  readonly role: Role | "server" | "provisioner";
+  readonly cluster: Cluster;
+  readonly connection: NatsConnection;
+}
 
 export interface StreamView {
   readonly stream: string;
@@ -44,46 +56,74 @@ export interface StreamView {
   readonly lastsMs?: number | undefined;
   readonly isLed: boolean;
   readonly isMissing: boolean;
+  /** The least by which the clock of its server is ahead. nats-server reports its time since version 2.10. */
+  readonly clockMs?: number | undefined;
 }
 
 export interface StreamsSeen {
   readonly views: readonly StreamView[];
   /** What NATS does not permit the asking client, although signing needs it. */
   readonly denied: readonly string[];
+  /** Of the account THSM, for the roles that may ask. */
+  readonly account?: { readonly bytes: number; readonly maxBytes: number } | "disabled" | undefined;
 }
 
 /** `isEveryServerUp`: otherwise a client cannot tell a missing stream from one that has too few servers. */
-export async function lookAtStreams(
-  member: OpenMember,
-  isEveryServerUp: boolean,
-): Promise<StreamsSeen> {
+export async function lookAtStreams(member: Asker, isEveryServerUp: boolean): Promise<StreamsSeen> {
   if (member.role === "client") return await tryStreams(member, isEveryServerUp);
   const manager = await jetstreamManager(member.connection, { checkAPI: false, timeout: answerMs });
-  const views = await Promise.all(
-    Object.values(streamNames).map(async (stream): Promise<StreamView> => {
-      try {
-        const view = {
-          stream,
-          info: await manager.streams.info(stream),
-          isLed: true,
-          isMissing: false,
-        };
-        if (stream !== streamNames.keys) return view;
-        const forecast = keysLastMs(new StreamReader(member.connection), view.info, Date.now());
-        return { ...view, lastsMs: await forecast.catch(() => undefined) };
-      } catch (error) {
-        const isMissing =
-          error instanceof JetStreamApiError && error.code === JetStreamApiCodes.StreamNotFound;
-        return { stream, isLed: false, isMissing };
-      }
-    }),
-  );
-  return { views, denied: [] };
+  // Only an agent's server.conf lets a node ask about THSM_DEAL.
+  const names = member.role === "node" ? keptStreams : Object.values(streamNames);
+  const [account, ...views] = await Promise.all([
+    seesConsumers(member) ? accountOf(manager) : undefined,
+    ...names.map((stream) => viewOf(member, manager, stream)),
+  ]);
+  return { views, denied: [], account };
+}
+
+/** Whether this role may ask about the account, and about every node's consumers. */
+export function seesConsumers({ role }: Pick<Asker, "role">): boolean {
+  return role === "operator" || role === "auditor" || role === "provisioner";
+}
+
+async function viewOf(
+  { connection }: Asker,
+  manager: JetStreamManager,
+  stream: string,
+): Promise<StreamView> {
+  try {
+    const askedMs = Date.now();
+    const info = await manager.streams.info(stream);
+    const theirsMs = Date.parse(String(Reflect.get(info, "ts")));
+    const clockMs =
+      Math.max(0, theirsMs - Date.now()) + Math.min(0, theirsMs - askedMs) || undefined;
+    const view = { stream, info, isLed: true, isMissing: false, clockMs };
+    if (stream !== streamNames.keys) return view;
+    const forecast = keysLastMs(new StreamReader(connection), info, Date.now());
+    return { ...view, lastsMs: await forecast.catch(() => undefined) };
+  } catch (error) {
+    return { stream, isLed: false, isMissing: isApiError(error, JetStreamApiCodes.StreamNotFound) };
+  }
+}
+
+function isApiError(error: unknown, code: number): boolean {
+  return error instanceof JetStreamApiError && error.code === code;
+}
+
+async function accountOf(manager: JetStreamManager): Promise<StreamsSeen["account"]> {
+  try {
+    const { storage, limits } = await manager.getAccountInfo();
+    return { bytes: storage, maxBytes: limits.max_storage };
+  } catch (error) {
+    return isApiError(error, JetStreamApiCodes.JetStreamNotEnabledForAccount)
+      ? "disabled"
+      : undefined;
+  }
 }
 
 type ProbeOutcome = "answered" | "denied" | "unanswered";
 
-async function tryStreams(member: OpenMember, isEveryServerUp: boolean): Promise<StreamsSeen> {
+async function tryStreams(member: Asker, isEveryServerUp: boolean): Promise<StreamsSeen> {
   const { connection, name } = member;
   const denied: string[] = [];
   const answers = connection.subscribe(sharesTo(name, "probe"), {
@@ -123,7 +163,7 @@ async function tryStreams(member: OpenMember, isEveryServerUp: boolean): Promise
 }
 
 async function ask(
-  { connection }: OpenMember,
+  { connection }: Asker,
   subject: string,
   headers?: MsgHdrs,
 ): Promise<ProbeOutcome> {
@@ -163,7 +203,7 @@ export function copiesOf(view: StreamView, faults: readonly Fault[]): StreamCopi
 
 /** `isEveryServerUp`: a server that does not even greet has its own warning. */
 export function findingsOfStreams(
-  { views, denied }: StreamsSeen,
+  { views, denied, account }: StreamsSeen,
   faults: readonly Fault[],
   isEveryServerUp: boolean,
 ): StatusFinding[] {
@@ -175,14 +215,80 @@ export function findingsOfStreams(
     // At 0, the nodes report the reserve.
     ...views.flatMap(({ lastsMs: leftMs = 0 }): StatusFinding[] => {
       const text = `THSM_KEY will refuse new keys in about ${Math.ceil(leftMs / dayMs)} days: ${enlargeKeys}`;
-      return leftMs > 0 && leftMs < keysWarningMs ? [{ code: "stream-filling", text }] : [];
+      return leftMs > 0 && leftMs < keysWarningMs
+        ? [{ code: "stream-filling", text, streams: [streamNames.keys] }]
+        : [];
     }),
+    ...findingsOfAccount(account, views),
     ...faults
       .filter(
         ({ code }) => code !== "stream-missing" && (code !== "server-away" || isEveryServerUp),
       )
-      .map(({ code, text }) => ({ code, text: withoutPlaceholder(text) })),
+      .map(({ code, text }) =>
+        code === "server-away"
+          ? { code, text: withoutPlaceholder(text) }
+          : { code, text, streams: [streamOf({ text })] },
+      ),
   ];
+}
+
+/** An account's limit can be lowered below the streams' own, and then stops them first. */
+function findingsOfAccount(
+  account: StreamsSeen["account"],
+  views: readonly StreamView[],
+): StatusFinding[] {
+  if (account === "disabled") {
+    const text =
+      "NATS answers, but JetStream is not enabled for the account THSM: restore the generated server.conf on the servers";
+    return [{ code: "server-stopped", cause: "account", text }];
+  }
+  const { bytes = 0, maxBytes = 0 } = account ?? {};
+  const capacities = views.map(({ info }) =>
+    info ? info.config.max_bytes * info.config.num_replicas : 0,
+  );
+  const isLowered = maxBytes > 0 && maxBytes < capacities.reduce((sum, one) => sum + one, 0);
+  if (!isLowered || bytes < alarmShare * maxBytes) return [];
+  const text = `the streams take ${Math.floor((100 * bytes) / maxBytes)} % of the ${formatBytes(maxBytes)} that max_file of the account THSM allows: raise it on each server (docs/storage.md, “Enlarge the streams”)`;
+  return [{ code: "stream-filling", cause: "account", text }];
+}
+
+/** With three servers, a stream of fewer replicas stops with one of them. */
+export function findingsOfReplicas(
+  { views }: StreamsSeen,
+  { servers }: Pick<Cluster, "servers">,
+): StatusFinding[] {
+  return views.flatMap(({ stream, info: { config: { num_replicas: replicas = 3 } = {} } = {} }) => {
+    const text = `${stream} has only ${replicas} of 3 replicas, so one NATS server's failure stops it: set num_replicas to 3`;
+    return servers.length >= 3 && replicas < 3
+      ? [{ code: "stream-misconfigured", text, streams: [stream] } as const]
+      : [];
+  });
+}
+
+export interface ConsumersSeen {
+  /** Undefined if the node has no consumer on THSM_REQ, or NATS does not answer. */
+  readonly lag: number | undefined;
+  readonly findings: readonly StatusFinding[];
+}
+
+export async function lookAtConsumers({ connection }: Asker, node: string): Promise<ConsumersSeen> {
+  const manager = await jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
+  let lag: number | undefined;
+  const faults = nodeConsumers(node).map(async ([stream]) => {
+    try {
+      const info = await manager.consumers.info(stream, nodeConsumer(node));
+      if (stream === streamNames.requests) lag = info.num_pending + info.num_ack_pending;
+      return consumerFaultsOf(node, stream, info);
+    } catch (error) {
+      return isApiError(error, JetStreamApiCodes.ConsumerNotFound)
+        ? consumerFaultsOf(node, stream, "absent")
+        : [];
+    }
+  });
+  const findings = (await Promise.all(faults)).flat().map(({ code, text }) => {
+    return { code, node, cause: "consumer", text: `node ${node}: ${text}` };
+  });
+  return { lag, findings };
 }
 
 /** `forecastMs` replaces the estimate from the average growth. */
@@ -199,24 +305,13 @@ export function statusOf(
   return { stream, messages, bytes, maxBytes, ...mode, ...lasting, away };
 }
 
-/** Undefined if the node has no consumer, or NATS does not answer. */
-export async function lagOf({ connection }: OpenMember, node: string): Promise<number | undefined> {
-  const manager = await jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
-  try {
-    const info = await manager.consumers.info(streamNames.requests, nodeConsumer(node));
-    return info.num_pending + info.num_ack_pending;
-  } catch {
-    return undefined;
-  }
-}
-
 /** The consumer of a retired node looks like a node that falls ever further behind. */
-export async function notesOnRetiredConsumers(member: OpenMember): Promise<string[]> {
+export async function notesOnRetiredConsumers(member: Asker): Promise<string[]> {
   // With a roster, the agents remove such consumers.
-  if (member.role === "client" || member.cluster.roster !== undefined) return [];
+  if (!seesConsumers(member) || member.cluster.roster !== undefined) return [];
   const retired = member.cluster.nodes.filter((one) => one.retired).map(({ name }) => name);
-  const lags = await Promise.all(retired.map((node) => lagOf(member, node)));
-  const consumers = retired.filter((_, i) => lags[i] !== undefined).map(nodeConsumer);
+  const lags = await Promise.all(retired.map((node) => lookAtConsumers(member, node)));
+  const consumers = retired.filter((_, i) => lags[i]?.lag !== undefined).map(nodeConsumer);
   if (consumers.length === 0) return [];
   return [
     `retired nodes still have consumers on THSM_REQ (${consumers.join(", ")}): their backlog grows but takes no space, so exclude them from your monitoring`,
@@ -227,7 +322,7 @@ export async function notesOnRetiredConsumers(member: OpenMember): Promise<strin
  * Whether NATS limits a connection to fewer subscriptions than a node needs. Such a node still sends heartbeats,
  * but misses requests or round messages.
  */
-export async function areSubscriptionsLimited({ connection, name }: OpenMember): Promise<boolean> {
+export async function areSubscriptionsLimited({ connection }: Asker): Promise<boolean> {
   if (connection.isClosed()) return false;
   let isLimited = false;
   void (async () => {
@@ -235,7 +330,7 @@ export async function areSubscriptionsLimited({ connection, name }: OpenMember):
       isLimited ||= status.type === "error" && /maximum subscriptions/i.test(status.error.message);
   })();
   const probes = Array.from({ length: nodeSubscriptions }, (_, i) =>
-    connection.subscribe(`_INBOX_${name}.probe.${i}`, { callback: () => undefined }),
+    connection.subscribe(`${inboxPrefixOf(connection)}.probe.${i}`, { callback: () => undefined }),
   );
   for (const one of probes) one.unsubscribe();
   // The server answers in order, and the second flush lets the loop above see the last refusal.

@@ -59,6 +59,8 @@ export interface BlameStatus {
 export interface OlderShares {
   readonly keyId: string;
   readonly label: string;
+  /** As in `KeyMargin`. */
+  readonly name?: string;
   readonly epoch: number;
   readonly nodes: readonly string[];
   /** The nodes that have not confirmed their new shares. The erasure waits for them. */
@@ -82,17 +84,59 @@ export interface StreamStatus {
   readonly away?: readonly string[];
 }
 
+/** What is known of a member's or a NATS server's host from its own reports. */
+export interface MachineStatus {
+  readonly name: string;
+  readonly role: Role | "server";
+  /** `missing`: its report is overdue. `offline`: the same, for a host that may be off. `unknown`: it has never reported. */
+  readonly state: "reporting" | "missing" | "offline" | "unknown";
+  /** Of its latest report. */
+  readonly time?: string;
+  readonly software?: string;
+  /** When each of its timers' services last succeeded. */
+  readonly jobs?: readonly { readonly unit: string; readonly succeeded: string }[];
+}
+
+export interface Deadline {
+  /** `rrsig`, `skr`, `certificate`, `ca`, `archive` or `stream`. Later releases may add kinds. */
+  readonly kind: string;
+  /** A zone, file, server, auditor or stream. */
+  readonly subject: string;
+  readonly time: string;
+  /** The machine that has reported it. */
+  readonly machine?: string;
+}
+
+export interface RecentEvent {
+  readonly kind: "restore" | "destruction" | "revival" | "roster";
+  /** By the clock of NATS. */
+  readonly time: string;
+  readonly keyId?: string;
+  readonly label?: string;
+  readonly name?: string;
+  readonly text: string;
+}
+
 export interface ClusterStatus {
   readonly version: 1;
   /** Whether signing works, and how many more failures it tolerates. */
   readonly standing: Standing;
   readonly time: string;
   readonly seenBy: string;
-  readonly role: Role;
+  /** `server`: the agent of a NATS server. */
+  readonly role: Role | "server";
   readonly server: string;
   readonly nodes: readonly NodeStatus[];
-  /** The version of each agent that was heard. Only an operator of a cluster with a roster hears agents. */
+  /** The version of each agent that was heard. Absent without a roster. Agents of release 0.3.0 let only operators hear them. */
   readonly agents?: readonly { readonly server: string; readonly software: string }[];
+  /** The NATS servers and members. Absent without a roster. */
+  readonly machines?: readonly MachineStatus[];
+  /** What expires or is due, the earliest first. */
+  readonly deadlines?: readonly Deadline[];
+  /** The changes of the roster that await approval. */
+  readonly proposals?: readonly string[];
+  /** The last ten restores, destructions, revivals and changes of the roster each, the newest first. */
+  readonly events?: readonly RecentEvent[];
   readonly blames: readonly BlameStatus[];
   /** The number of keys in each state. */
   readonly keys: Readonly<Record<KeyState, number>>;

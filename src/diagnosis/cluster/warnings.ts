@@ -2,13 +2,22 @@
 import { addressOf, type Greeting } from "../../streams/greetings.js";
 import { knownVulnerabilities } from "../../streams/server-versions.js";
 import { streamNames } from "../../streams/subjects.js";
-import { clockAlarmMs, compareClocks } from "../../client/clocks.js";
+import { compareClocks, commonOffsetMs } from "../../client/clocks.js";
 import type { Standing } from "./health.js";
 import type { StatusFinding, WarningCode } from "../findings.js";
-import type { ClusterStatus, NodeStatus, OlderShares } from "./types.js";
+import {
+  type ClusterStatus,
+  type NodeStatus,
+  type OlderShares,
+  type StreamStatus,
+} from "./types.js";
 import { isBehind } from "../../client/keys/margins.js";
+import { keyText } from "../../util/key-groups.js";
+import { dayMs } from "../../util/durations.js";
+import { isRotated } from "../../streams/eviction.js";
+import { alarmShare } from "./streams.js";
 
-const alarmShare = 0.8;
+const fullWarningMs = 14 * dayMs;
 /** A segment is due at 15 %, and the hourly timer of release 0.3.0 may let another 25 % arrive. */
 const unarchivedShare = 0.5;
 
@@ -46,7 +55,11 @@ export function findingsOf({
     ...blames.map(({ node, verdict, code }): StatusFinding => {
       return { code: "node-blamed", node, text: `node ${node} is a ${verdict} (${code})` };
     }),
-    ...coded("older-shares", olderShares.flatMap(warningsOfOlder)),
+    ...olderShares.flatMap((one) =>
+      warningsOfOlder(one).map(
+        (text) => ({ code: "older-shares", text, keys: [one.keyId] }) as const,
+      ),
+    ),
     ...coded(
       "server-away",
       [...new Set(streams.flatMap(({ away = [] }) => away))].map(
@@ -54,15 +67,7 @@ export function findingsOf({
           `NATS server ${server} is down or unreachable${isLast ? ": signing stops if one more server fails" : ""}`,
       ),
     ),
-    ...coded(
-      "stream-filling",
-      streams
-        .filter(
-          ({ bytes, maxBytes, evicts }) =>
-            evicts !== true && maxBytes > 0 && bytes >= alarmShare * maxBytes,
-        )
-        .map((one) => `${one.stream} is ${Math.floor((100 * one.bytes) / one.maxBytes)} % full`),
-    ),
+    ...streams.flatMap(findingsOfUsage),
     ...coded(
       "archive-behind",
       streams.flatMap(({ stream, evicts, unarchived: { fraction = 0 } = {} }) =>
@@ -72,6 +77,48 @@ export function findingsOf({
       ),
     ),
   ];
+}
+
+function findingsOfUsage({
+  stream,
+  bytes,
+  maxBytes,
+  evicts,
+  unarchived,
+  lastsMs = Infinity,
+}: StreamStatus): StatusFinding[] {
+  if (evicts === true || maxBytes <= 0) return [];
+  // Trimming makes room in an archived stream, and THSM_KEY has a forecast of its own.
+  const isDue = lastsMs < fullWarningMs && unarchived === undefined && isRotated(stream);
+  if (bytes < alarmShare * maxBytes && !isDue) return [];
+  const forecast = isDue ? `, and will be full in ${Math.floor(lastsMs / dayMs)} days` : "";
+  const text = `${stream} is ${Math.floor((100 * bytes) / maxBytes)} % full${forecast}`;
+  return [{ code: "stream-filling", text, streams: [stream] }];
+}
+
+/** `serverMs`: how far the clocks of the streams' servers are ahead. Offsets up to `limitMs` are no finding. */
+export function findingsOfClocks(
+  nodes: readonly Pick<NodeStatus, "node" | "clockMs">[],
+  serverMs: readonly number[],
+  limitMs: number,
+): StatusFinding[] {
+  const code = "clock-off";
+  const [commonMs, [offMs]] = [
+    commonOffsetMs(nodes, limitMs),
+    serverMs.filter((ms) => Math.abs(ms) > limitMs),
+  ];
+  const side = (ms: number): string =>
+    `${Math.round(Math.abs(ms) / 1000)} s ${ms > 0 ? "behind" : "ahead of"}`;
+  if (commonMs !== undefined) {
+    const text = `this host's clock is ${side(commonMs)} those of the nodes, which agree with each other: correct it with timedatectl set-ntp true`;
+    return [{ code, text }];
+  }
+  const ofNodes = nodes.flatMap(({ node, clockMs = 0 }): StatusFinding[] =>
+    Math.abs(clockMs) > limitMs ? [{ code, node, text: compareClocks(node, clockMs) }] : [],
+  );
+  if (offMs === undefined) return ofNodes;
+  const text = `this host's clock is ${side(offMs)} that of a NATS server: correct the wrong one with timedatectl set-ntp true`;
+  return [...ofNodes, { code, text }];
 }
 
 function coded(code: WarningCode, texts: readonly string[]): StatusFinding[] {
@@ -105,27 +152,22 @@ const nodeChecks: readonly (readonly [WarningCode, (node: NodeStatus) => string 
       isBehind(one) &&
       `node ${one.node} is behind: it must read ${one.lag} older requests before it answers new ones`,
   ],
-  [
-    "clock-off",
-    ({ node, clockMs = 0 }) => Math.abs(clockMs) > clockAlarmMs && compareClocks(node, clockMs),
-  ],
 ];
 
 function warningsOfOlder({
-  keyId,
-  label,
   epoch,
   nodes,
   unconfirmed,
   keeping = [],
+  ...key
 }: OlderShares): string[] {
-  const start = `key ${label} (${keyId.slice(0, 8)}) has newer shares, but`;
+  const start = `key ${keyText(key)} has newer shares, but`;
   const others = nodes.filter((node) => !keeping.includes(node));
   const waiting =
     unconfirmed.length === 0
       ? `${others.join(", ")} still has a share of epoch ${epoch}: start that node, or replace it if it is permanently gone`
       : `the shares of epoch ${epoch} are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;
-  const kept = `${keeping.join(", ")} deliberately keeps a share of epoch ${epoch}. If the newer shares were dealt with your consent, run thsm node erase ${keyId} on that node. Otherwise erase nothing and see docs/recovery.md, “After a restore that nobody ordered”`;
+  const kept = `${keeping.join(", ")} deliberately keeps a share of epoch ${epoch}. If the newer shares were dealt with your consent, run thsm node erase ${key.keyId} on that node. Otherwise erase nothing and see docs/recovery.md, “After a restore that nobody ordered”`;
   return [
     ...(others.length === 0 ? [] : [`${start} ${waiting} (docs/members.md, “Replace a node”)`]),
     ...(keeping.length === 0 ? [] : [`${start} ${kept}`]),
@@ -152,7 +194,9 @@ function findingsOfServers({
         (server) => `NATS server ${server} is behind: it has not yet replicated all messages`,
       ),
     ),
-    ...coded("stream-missing", missing.length === 0 ? [] : [missingText(missing)]),
+    ...(missing.length === 0
+      ? []
+      : [{ code: "stream-missing", text: missingText(missing), streams: missing } as const]),
     ...coded(
       "stream-leaderless",
       leaderless.map(

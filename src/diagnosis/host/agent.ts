@@ -1,6 +1,6 @@
 /** @module The agent of a NATS server: its files, its process, and the warnings that it has saved. */
 import { existsSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { agentFiles, readAgentConfig } from "../../deployment/agent-config.js";
 import { readAgentState } from "../../deployment/agent-state.js";
 import { readCluster } from "../../identity/cluster.js";
@@ -11,11 +11,6 @@ import { checkSecret } from "./files.js";
 import { edit, folderOf, runAs, shellQuote } from "./fix-commands.js";
 import { asOwner, type Owner } from "../../process/users.js";
 import { processesOf } from "./processes.js";
-import { rejoin } from "../remedies.js";
-
-export function hasAgent(serverConf: string): boolean {
-  return existsSync(join(dirname(serverConf), agentFiles.config));
-}
 
 /** `owner` is the server's user. */
 export async function checkAgent(
@@ -29,6 +24,7 @@ export async function checkAgent(
     (name: string): string => join(dir, "tls", name),
   ];
   run.recordCheck(`${path} and the agent`);
+  const rejoin = run.remedy("rejoin");
   const config = await asOwner(owner, () =>
     run.attempt("SETTING_WRONG", edit(path), () => readAgentConfig(path)),
   );
@@ -39,6 +35,8 @@ export async function checkAgent(
     if (existsSync(login)) await checkSecret(run, owner, login);
     else run.report("FILE_MISSING", `${login} does not exist, so the agent cannot log in`, rejoin);
   }
+  if (config !== undefined)
+    run.facts.add({ name: config.name, role: "server", configFile: path, owner });
   await checkDirectory(run, owner, { path: dir, setting: "for server.conf and rosters" });
   if (config?.tls === true) {
     await checkDirectory(run, owner, { path: tls(""), setting: "for renewed certificates" });
@@ -56,7 +54,8 @@ export async function checkAgent(
       : `${runAs(owner)}thsm-agent --config ${shellQuote(path)}`;
     run.report("AGENT", text, start);
   }
-  for (const text of state?.warnings ?? [])
+  // The agent sends its warnings to the status itself.
+  for (const text of run.isLight ? [] : (state?.warnings ?? []))
     run.report(
       "AGENT",
       `the agent reports for this server: ${text}`,

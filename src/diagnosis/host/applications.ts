@@ -5,7 +5,7 @@ import { basename, resolve } from "node:path";
 import { unescape } from "node:querystring";
 import { readText } from "../../identity/settings-file.js";
 import { readerFor } from "./authors.js";
-import { edit, runAs, shellQuote } from "./fix-commands.js";
+import { edit, runAs, shellQuote, chain, comment } from "./fix-commands.js";
 import {
   asOwner,
   currentUser,
@@ -109,7 +109,8 @@ export async function knotOf(
         .includes(id),
     );
     if (policies.length === 0 && !/^include:/m.test(text)) {
-      find(`no policy has keystore: ${id}, so Knot keeps its private keys on disk`);
+      const problem = `${configFile}: no policy has keystore: ${id}, so Knot keeps its private keys on disk`;
+      run.reportRisk("SETTING_WRONG", problem, edit(configFile), restart);
     }
     for (const policy of policies) {
       const algorithm = policy.get("algorithm")?.toLowerCase();
@@ -207,5 +208,9 @@ function element(xml: string, name: string): string | undefined {
 }
 
 function inline(text: string, configFile: string): Pin {
-  return { text, source: configFile, command: `${edit(configFile)}    # enter the current PIN` };
+  return {
+    text,
+    source: configFile,
+    command: chain(edit(configFile), comment("enter the current PIN")),
+  };
 }

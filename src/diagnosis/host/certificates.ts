@@ -2,12 +2,16 @@
 import { createPrivateKey, type KeyObject } from "node:crypto";
 import { basename, dirname } from "node:path";
 import { readSmallFile } from "../../util/small-file.js";
-import { expiringFiles, readCertificates, type TlsFiles } from "../../streams/certificates.js";
-import { chmod, copy, edit, onWorkstation, restore, shellQuote } from "./fix-commands.js";
+import {
+  readCertificates,
+  type TlsFiles,
+  fileExpiries,
+  type Expiry,
+} from "../../streams/certificates.js";
+import { chmod, edit, restore, shellQuote, type Fix } from "./fix-commands.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { resolvePath, statOf } from "../../process/trust.js";
 
-export const renewal = "thsm cluster renew --dir ./cluster";
 /** The names of the CAs that `thsm` creates begin like this. */
 const clusterCa = /^CN=Threshold HSM /;
 const maxKeyBytes = 1 << 20;
@@ -21,8 +25,10 @@ export async function checkCertificates(
 ): Promise<boolean> {
   const { certFile, keyFile, caFile } = files;
   run.recordCheck(`${certFile}, its key and its CA`);
-  const fetch = (file: string): string =>
-    copy(run.user, `${folder}/${shellQuote(basename(file))}`, file);
+  const fetch = (file: string): Fix =>
+    folder === "BACKUP"
+      ? restore(run.user, file)
+      : run.fetch(run.user, `${folder}/${shellQuote(basename(file))}`, file);
   const [own] =
     (await run.attempt("CERTIFICATE_WRONG", fetch(certFile), () => readCertificates(certFile))) ??
     [];
@@ -65,25 +71,29 @@ export async function checkCertificates(
     return false;
   }
   if (Date.parse(own.validFrom) > Date.now()) {
-    const text = `${certFile} is not valid before ${own.validFrom}, and this machine's clock shows ${new Date().toISOString()}; if the clock is right, run ${renewal}`;
-    run.report("CLOCK_OFF", text, "timedatectl set-ntp true");
+    const text = `${certFile} is not valid before ${own.validFrom}, and this machine's clock shows ${new Date().toISOString()}; if the clock is right, run thsm cluster renew`;
+    run.report("CLOCK_OFF", text, run.remedy("synchronise"));
     return false;
   }
-  reportExpiries(run, await expiringFiles(files));
-  return (await expiringFiles(files, 0)).length === 0;
+  const expiries = await fileExpiries(files);
+  reportExpiries(run, expiries);
+  // The status has the dates of the cluster's CA, and of the servers' certificates.
+  for (const { kind, endsMs } of expiries)
+    if (kind !== "ca" && certFile !== caFile)
+      run.facts.deadlines.push({ kind, subject: subject.replace(/^CN=/, ""), timeMs: endsMs });
+  return expiries.every(({ endsMs }) => endsMs > Date.now());
 }
 
-export function reportExpiries(run: DoctorRun, sentences: readonly string[]): void {
-  for (const sentence of sentences) {
-    const [what = sentence] = sentence.split(": ");
-    if (what.startsWith("CA ")) {
-      const command = "less /usr/share/doc/threshold-hsm/members.md    # “Replace the CA”";
-      run.report("CERTIFICATE_ENDS", sentence, command, what);
-    } else {
-      const clock = what.includes(" expired ") ? ` (this machine's date is ${today()})` : "";
-      const command = onWorkstation(renewal);
-      run.report("CERTIFICATE_ENDS", what + clock, command, what);
-    }
+export function reportExpiries(run: DoctorRun, expiries: readonly Expiry[]): void {
+  for (const { kind, endsMs, warning } of expiries) {
+    if (warning === undefined) continue;
+    const clock = endsMs <= Date.now() ? ` (this machine's date is ${today()})` : "";
+    run.report(
+      "CERTIFICATE_ENDS",
+      warning + clock,
+      run.remedy(kind === "ca" ? "replaceCa" : "renew"),
+      warning,
+    );
   }
 }
 

@@ -8,14 +8,24 @@ import {
   IdentityLock,
   readClientConfig,
   type CustodianSet,
+  type ClientConfig,
 } from "../../client/index.js";
 import { readBackupFile } from "../../custodians/joint-backup.js";
 import { readCustodian } from "../../custodians/key-file.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
-import { HsmError } from "../../errors.js";
+import { HsmError, codeOf } from "../../errors.js";
 import { generationFault } from "../../identity/key-settings.js";
 import { majorityOf } from "../../util/threshold.js";
-import { chain, copy, edit, onWorkstation, restore, runAs, shellQuote } from "./fix-commands.js";
+import {
+  chain,
+  copy,
+  edit,
+  restore,
+  runAs,
+  shellQuote,
+  comment,
+  commandOf,
+} from "./fix-commands.js";
 import { checkDirectory } from "./directories.js";
 import { checkSecret, checkSettings } from "./files.js";
 import type { Member } from "./member.js";
@@ -23,7 +33,13 @@ import { asOwner, currentUser } from "../../process/users.js";
 import { findLockHolder } from "./processes.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { sandboxOf, type Service } from "./service.js";
-import { authorsOf } from "../../process/trust.js";
+import { authorsOf, statOf } from "../../process/trust.js";
+import { existsSync } from "node:fs";
+import { setTimeout as delay } from "node:timers/promises";
+
+/** An attempt counts as wrong until it has succeeded, so wait this long for a login in progress. */
+const loginMs = 2000;
+const newestBackups = 100;
 
 /** Returns the file that pinSource names, if thsm can use it. */
 export async function checkClient(
@@ -39,13 +55,20 @@ export async function checkClient(
   if (config === undefined) return undefined;
   const { identityFile, pinAttemptsFile = `${identityFile}.attempts`, backupDirectory } = config;
   const service = daemon && sandboxOf(daemon);
-  const canCount = await run.passes(pinAttemptsFile, async () => {
+  const checkCounter = async (): Promise<void> => {
     const directory = { path: dirname(pinAttemptsFile), setting: "for pinAttemptsFile", service };
     if (!(await run.passes(path, () => checkDirectory(run, owner, directory)))) return;
     await findLockHolder(run, owner, directory.path);
     const isPresent = await stat(pinAttemptsFile).then(Boolean, () => false);
     if (isPresent) await checkSecret(run, owner, pinAttemptsFile);
-  });
+  };
+  // With socket activation, systemd creates the directory when it starts the daemon.
+  const isPending =
+    run.isLight && daemon?.running.length !== 1 && !existsSync(dirname(pinAttemptsFile));
+  if (isPending) return undefined;
+  const canCount = await run.about("login-impossible", () =>
+    run.passes(pinAttemptsFile, checkCounter),
+  );
   if (config.outboxDirectory !== dirname(pinAttemptsFile)) {
     const directory = { path: config.outboxDirectory, setting: "outboxDirectory", service };
     await checkDirectory(run, owner, directory);
@@ -91,33 +114,53 @@ export async function checkClient(
     run.report(
       "TOKEN_WRONG",
       text,
-      onWorkstation(
-        `thsm cluster change --dir ./cluster --token ${shellQuote(`${token?.name}=${clients}`)}`,
-      ),
+      run.remedy("addClient", { TOKEN: `${token?.name}=${clients}` }),
     );
   }
-  const unlock = `${runAs(owner)}thsm --config ${shellQuote(path)} pin unlock`;
-  const count = async () => await (await IdentityLock.of(config)).pinState();
-  const state = canCount
-    ? await asOwner(owner, () => run.attempt("PIN_LOCKED", unlock, count))
-    : undefined;
+  if (canCount) await checkAttempts(run, member, config);
+  return config.pinSource && (await checkPinSource(run, member, config.pinSource));
+}
+
+async function checkAttempts(
+  run: DoctorRun,
+  { path, owner }: Member,
+  config: ClientConfig,
+): Promise<void> {
+  const unlock = `thsm --config ${shellQuote(path)} pin unlock`;
+  const count = async (): ReturnType<IdentityLock["pinState"]> => {
+    const lock = await IdentityLock.of(config);
+    for (const endMs = performance.now() + loginMs; ; await delay(50)) {
+      const state = await lock.pinState();
+      if (state.wrong === 0 || performance.now() > endMs) return state;
+    }
+  };
+  const state = await run.about("login-impossible", () =>
+    asOwner(owner, () => run.attempt("PIN_LOCKED", unlock, count)),
+  );
   if (state?.left === 0) {
     const text = `the PIN is locked after ${state.wrong} wrong attempts; first find the application that tried them: its name is beside ERR_WRONG_PIN in the daemon's log`;
-    run.report("PIN_LOCKED", text, unlock, "pin");
+    run.reportAs("pin-locked", "PIN_LOCKED", text, unlock, "pin");
   } else if (state !== undefined && state.wrong > 0) {
-    run.note(
-      `${state.wrong} wrong PINs were tried since the last login, and ${state.left} more lock the PIN: look for ERR_WRONG_PIN in the daemon's log`,
-    );
+    const text = `${state.wrong} wrong PINs were tried since the last login, and ${state.left} more lock the PIN: look for ERR_WRONG_PIN in the daemon's log`;
+    run.note(text, { warning: "pin-wrong", code: "PIN_WRONG" });
   }
-  return config.pinSource && (await checkPinSource(run, member, config.pinSource));
 }
 
 /** Checks only each file's form. `thsm key backup verify` also compares it with the key's record. */
 async function checkBackups(run: DoctorRun, { owner }: Member, directory: string): Promise<void> {
   run.recordCheck(`the backups in ${directory}`);
-  const entries = await readdir(directory, { withFileTypes: true }).catch(() => []);
-  for (const { name } of entries.filter((one) => one.isFile() && one.name.endsWith(".backup"))) {
-    const file = join(directory, name);
+  const entries = await readdir(directory, { withFileTypes: true }).catch((error: unknown) =>
+    codeOf(error) === "ENOENT" ? [] : undefined,
+  );
+  if (entries === undefined) return;
+  const names = entries.flatMap((one) =>
+    one.isFile() && one.name.endsWith(".backup") ? one.name : [],
+  );
+  run.facts.backups = names.flatMap((name) => /[0-9a-f]{32}/.exec(name) ?? []);
+  const files = names.map((name) => join(directory, name));
+  const changed = new Map(files.map((file) => [file, statOf(file)?.ctimeMs ?? 0]));
+  files.sort((a, b) => (changed.get(b) ?? 0) - (changed.get(a) ?? 0));
+  for (const file of run.isLight ? files.slice(0, newestBackups) : files) {
     try {
       readBackupFile(await readSavedFile(file, "backup"));
     } catch (error) {
@@ -140,7 +183,7 @@ async function checkCustodians(
   for (const file of files) {
     const fetch = chain(
       copy(owner, shellQuote(basename(file)), file),
-      "    # first get this public file from its custodian",
+      comment("first get this public file from its custodian"),
     );
     if (!(await run.passes(file, () => checkSettings(run, owner, file, fetch)))) continue;
     const custodian = await asOwner(owner, () =>
@@ -184,7 +227,7 @@ async function checkPinSource(
     authorsOf(dirname(path)).length === 0
       ? `install -m 600 -o ${shellQuote(owner.name)} /dev/stdin`
       : `${runAs(owner)}sh -c 'umask 077 && cat >"$0"'`;
-  const command = `${write} ${shellQuote(own)} && ${edit(path)}    # type the PIN, Enter, Ctrl-D; then set pinSource = "pin"`;
+  const command = `${write} ${shellQuote(own)} && ${commandOf(edit(path))}    # type the PIN, Enter, Ctrl-D; then set pinSource = "pin"`;
   run.report("FILE_MODE", text, command);
   return undefined;
 }

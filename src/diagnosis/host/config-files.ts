@@ -12,6 +12,7 @@ import { copy } from "./fix-commands.js";
 import { asOwner, currentUser } from "../../process/users.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { anybody, asAuthor, authorsOf } from "../../process/trust.js";
+import { renewalTimers } from "../../deployment/layouts.js";
 
 /**
  * "member": a configuration with a NATS login; "daemon": pkcs11d.toml; "server": nats-server's configuration;
@@ -73,7 +74,14 @@ async function standardRoots(): Promise<string[]> {
   // A second role on one machine has a directory such as /etc/thsm-auditor.
   const own = (await readdir("/etc")).filter((name) => /^thsm(-[\w-]+)?$/.test(name));
   const known = variables.flatMap((name) => process.env[name] ?? []).map((file) => dirname(file));
-  return [...own.map((name) => join("/etc", name)), "/etc/nats", ...known, ...applications];
+  const workstations = renewalTimers().flatMap(({ dir }) => (existsSync(dir) ? dir : []));
+  return [
+    ...own.map((name) => join("/etc", name)),
+    "/etc/nats",
+    ...known,
+    ...workstations,
+    ...applications,
+  ];
 }
 
 /** Recurses, because the directory of a single-machine cluster has a subdirectory for each member. */

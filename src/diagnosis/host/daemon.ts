@@ -3,13 +3,13 @@ import { lstat } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import { codeOf, reasonOf } from "../../errors.js";
 import { readConfig } from "../../identity/settings-file.js";
-import { IsBoolean, IsString } from "../../validation/validators.js";
+import { IsBoolean, IsString, IsOptional } from "../../validation/validators.js";
 import { readerFor } from "./authors.js";
 import { asFileOwner, edit, shellQuote } from "./fix-commands.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";
 import { canRead, findClosedDirectory, checkSettings } from "./files.js";
 import type { Member } from "./member.js";
-import { asOwner, packagedUser, type Owner } from "../../process/users.js";
+import { asOwner, packagedUser, type Owner, membersOf, userNamed } from "../../process/users.js";
 import { runDaemonCheck } from "./programs.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { eventsOf, noteProblems, readLog } from "./service-log.js";
@@ -24,13 +24,17 @@ import {
   reportDown,
   startCommand,
   type Service,
+  needsCheck,
 } from "./service.js";
+import { existsSync } from "node:fs";
+import { resolvePath, statOf } from "../../process/trust.js";
 
 /** The part of pkcs11d.toml that the doctor needs. `thsm-pkcs11d --check` validates the rest. */
 export class DaemonFile {
   @IsString() readonly socket!: string;
   @IsString() readonly client!: string;
   @IsString() readonly socketMode: string = "0600";
+  @IsOptional() @IsString({ each: true }) readonly peers?: string | readonly string[];
   @IsBoolean() readonly allowSha1: boolean = false;
 }
 
@@ -75,14 +79,16 @@ export async function checkDaemon(
   const { service: before, owner } = ownService(run, daemon.service, reader, user, undefined);
   const isValid = await run.passes(path, async () => {
     await checkSettings(run, owner, path);
-    if (!isClientGood) return;
+    if (!isClientGood || !(await needsCheck(run, before, [path, client?.path ?? path]))) return;
+    // The connection below starts an idle daemon, which is a better test.
+    if (run.isLight && before.running.length === 0) return;
     await run.withRestart(applyCommand(before, owner), () =>
       asOwner(owner, () => runDaemonCheck(run, path)),
     );
   });
   const isExplained = !isValid || client?.login === undefined;
   run.recordCheck(`whether the daemon answers on ${config.socket}`);
-  if (findFrozen(run, before)) return;
+  if (await run.about("daemon-away", async () => findFrozen(run, before))) return;
   const probe: unknown = await asOwner(owner, () => DaemonProbe.connect(config.socket)).catch(
     (error: unknown) => error,
   );
@@ -95,14 +101,24 @@ export async function checkDaemon(
     undefined,
   );
   if (!(probe instanceof DaemonProbe)) {
-    await explainUnreachable(run, service, owner, config.socket, probe, isExplained);
+    // Applications may have access even though the user of the status does not.
+    const isClosed = ["EACCES", "ERR_REFUSED_BY_POLICY"].includes(codeOf(probe));
+    if (run.isLight && isClosed && process.geteuid?.() !== 0) return;
+    await run.about("daemon-away", () =>
+      explainUnreachable(run, service, owner, config.socket, probe, isExplained),
+    );
     return;
   }
   daemon.isAnswering = true;
   daemon.isActivated = probe.isActivated;
+  if (!probe.isActivated && config.peers === undefined)
+    await checkSocketMode(run, service, owner, config);
   try {
     const [token] = client?.login?.cluster.tokensOf(client.login.name) ?? [];
-    const code = isClientGood && token !== undefined ? await probe.listKeys(token.name) : ckr.OK;
+    const code =
+      isClientGood && token !== undefined && !run.isLight
+        ? await probe.listKeys(token.name)
+        : ckr.OK;
     if (code !== ckr.OK) {
       const text = `the running daemon cannot list the keys of the token ${token?.name} (return value 0x${code.toString(16)}), although a new process can: it may still be using earlier files`;
       run.report("DAEMON", text, startCommand(service, owner));
@@ -113,7 +129,7 @@ export async function checkDaemon(
   const [first] = service.running;
   if (first === undefined) return;
   await checkRunningService(run, service);
-  const lines = await readLog(service.unit, first.pid);
+  const lines = run.isLight ? [] : await readLog(service.unit, first.pid);
   noteProblems(run, service.program, eventsOf(lines, first.startedMs));
   if (client === undefined) return;
   const { cluster, loginFile } = client.file;
@@ -124,6 +140,33 @@ export async function checkDaemon(
     [path, client.path, cluster, loginFile],
     isValid && isClientGood,
   );
+}
+
+/** The group can connect only if both the socket's mode and `socketMode` allow it. */
+async function checkSocketMode(
+  run: DoctorRun,
+  service: Service,
+  owner: Owner,
+  { socket, socketMode }: DaemonFile,
+): Promise<void> {
+  const { mode = 0 } = statOf(resolvePath(socket).real) ?? {};
+  if (((mode ^ Number.parseInt(socketMode, 8)) & 0o020) === 0) return;
+  const text = `${socket} has mode ${(mode & 0o777).toString(8)}, but socketMode in pkcs11d.toml is ${socketMode}, so the socket's group may be unable to connect`;
+  run.report("SOCKET_CLOSED", text, startCommand(service, owner), socket);
+}
+
+/** Every client's directory has a pkcs11d.toml, also on a machine that uses only the command line or the library. */
+export function isDaemonExpected({ config, service }: Daemon): boolean {
+  if (config !== undefined && existsSync(config.socket)) return true;
+  if (service.configFile !== "/etc/thsm/pkcs11d.toml") return false;
+  const isEnabled = existsSync("/etc/systemd/system/sockets.target.wants/thsm-pkcs11d.socket");
+  return isEnabled || hasApplicationUsers();
+}
+
+/** The administrator has added an application's user to the socket's group. */
+export function hasApplicationUsers(): boolean {
+  const own = userNamed("thsm");
+  return own !== undefined && membersOf(own.gid).some((uid) => uid !== own.uid);
 }
 
 async function explainUnreachable(

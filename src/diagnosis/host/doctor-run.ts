@@ -1,9 +1,20 @@
-/** @module One run of `thsm doctor`: the checks that ran, the findings, and notes on what was seen or skipped. */
-import { reasonOf } from "../../errors.js";
-import type { DoctorCode } from "../doctor-codes.js";
-import { chain, chmod, chown } from "./fix-commands.js";
+/** @module One run of a host's checks: the checks that ran, the findings, and notes on what was seen or skipped. */
+import { detailOf, reasonOf } from "../../errors.js";
 import { currentUser, type Owner } from "../../process/users.js";
-import { cureWithRoster } from "../remedies.js";
+import type { DoctorCode } from "../doctor-codes.js";
+import type { WarningCode } from "../findings.js";
+import { remedy, type Fields, type RemedyName } from "../remedies.js";
+import { HostFacts } from "./facts.js";
+import {
+  chain,
+  chmod,
+  chown,
+  commandOf,
+  comment,
+  copy,
+  effectOf,
+  type Fix,
+} from "./fix-commands.js";
 
 export interface DoctorFinding {
   readonly code: DoctorCode;
@@ -12,8 +23,16 @@ export interface DoctorFinding {
   readonly command: string;
 }
 
-/** A command that rewrites a file. */
-const rewrites = /(^|&& |-- )(\$\{EDITOR:-vi\}|cp|sed|tee|echo|install -m) /;
+/** A finding as `thsm status` shows it. */
+export interface HostWarning extends Omit<DoctorFinding, "command"> {
+  readonly warning: WarningCode;
+}
+
+interface Entry extends HostWarning {
+  readonly fix: Fix;
+  /** The restart that must follow the fix. */
+  readonly restart?: Fix | undefined;
+}
 
 /** These findings explain no error in a service's log, and keep no service from starting. */
 export const hardeningCodes: ReadonlySet<DoctorCode> = new Set<DoctorCode>([
@@ -24,74 +43,131 @@ export const hardeningCodes: ReadonlySet<DoctorCode> = new Set<DoctorCode>([
   "DISK_SMALL",
   "PERMISSION_LEFT",
   "AGENT",
+  "UNIT",
 ]);
 
+/** These have the same warning wherever they are found. */
+const warningsByCode: Partial<Record<DoctorCode, WarningCode>> = {
+  AGENT: "agent-warning",
+  CERTIFICATE_ENDS: "certificate-ends",
+  SOCKET_CLOSED: "socket-closed",
+  UNIT: "unit-fault",
+};
+
+/** `report` and `status` are for a machine's report and for `thsm status`. `failure` explains why a command has failed. */
+export type Purpose = "doctor" | "report" | "status" | "failure";
+
 export class DoctorRun {
+  readonly purpose: Purpose;
+  /** A light run is repeated often. It skips what is slow, what leaves a trace in a log, and what status checks anyway. */
+  readonly isLight: boolean;
   readonly looked: string[] = [];
   /** Skipped checks and errors that a service logged recently. A note does not change the exit code. */
   readonly notes: string[] = [];
   /** Errors from the services' logs. They become notes only if no finding explains them. */
   readonly logged: string[] = [];
+  readonly facts: HostFacts = new HostFacts();
   /** The user whose configuration is being checked. Suggested commands depend on the paths that user controls. */
   user: Owner = currentUser();
-  /** Set once a configuration shows that the cluster has a roster. */
+  /** Whether the configurations show that the cluster has a roster. */
   hasRoster = false;
-  readonly #findings = new Map<string, DoctorFinding>();
-  /** The restart that must follow a finding's command, by the finding's key. */
-  readonly #restarts = new Map<string, string>();
+  readonly #entries = new Map<string, Entry>();
+  /** Notes of the doctor that status shows as warnings. */
+  readonly #noted: HostWarning[] = [];
+  #warning: WarningCode = "machine-fault";
   #count = 0;
+
+  constructor(purpose: Purpose = "doctor") {
+    this.purpose = purpose;
+    this.isLight = purpose === "report" || purpose === "status";
+  }
 
   /**
    * Each finding appears once, even if several members are affected. While there are other faults, a restart is only
    * a comment, because the service might not start again before all are corrected.
    */
   get findings(): readonly DoctorFinding[] {
-    const all = [...this.#findings];
-    const faults = all.filter(([, { code }]) => !hardeningCodes.has(code));
-    return all.map(([key, original]) => {
-      const { code, text, command } = original;
-      const found = this.hasRoster
-        ? { code, text, command: cureWithRoster(code, command) }
-        : original;
-      // thsm join and the agent apply what they write.
-      const restart = found.command === command ? this.#restarts.get(key) : undefined;
-      if (restart === undefined) return found;
-      // `namei` only inspects a path, so it leaves the fault in place.
-      const isLast =
-        faults.every(([other]) => other === key) && !found.command.startsWith("namei ");
-      const step = isLast ? restart : `    # after the last correction: ${restart}`;
-      return { code, text, command: chain(found.command, step) };
+    const all = [...this.#entries.values()];
+    const faults = all.filter(({ code }) => !hardeningCodes.has(code));
+    return all.map((entry) => {
+      const { code, text, fix, restart } = entry;
+      if (restart === undefined) return { code, text, command: commandOf(fix) };
+      const isLast = faults.every((other) => other === entry) && effectOf(fix) !== "inspects";
+      const step = isLast ? restart : comment(`after the last correction: ${commandOf(restart)}`);
+      return { code, text, command: commandOf(chain(fix, step)) };
     });
+  }
+
+  /** Status has a note of its own on an old server, which not everybody can upgrade. */
+  get warnings(): readonly HostWarning[] {
+    return [...this.#entries.values(), ...this.#noted].filter(({ code }) => code !== "SERVER_OLD");
   }
 
   recordCheck(what: string): void {
     if (!this.looked.includes(what)) this.looked.push(what);
   }
 
-  note(text: string): void {
-    if (!this.notes.includes(text)) this.notes.push(text);
+  /** With `shownAs`, status warns of it. */
+  note(text: string, shownAs?: Omit<HostWarning, "text">): void {
+    if (this.notes.includes(text)) return;
+    this.notes.push(text);
+    if (shownAs !== undefined) this.#noted.push({ ...shownAs, text });
+  }
+
+  remedy(name: RemedyName, fields?: Fields): string {
+    return remedy(name, this.hasRoster, fields);
+  }
+
+  /** The command that installs a generated file again. `source` is its quoted path on the admin workstation. */
+  fetch(user: Owner, source: string, path: string): Fix {
+    return this.hasRoster ? this.remedy("rejoin") : copy(user, source, path);
   }
 
   /** Findings with the same code and `subject` describe one fault, and the first one is kept. */
-  report(code: DoctorCode, text: string, command: string, subject: string = text): void {
-    this.#count += 1;
-    if (!this.has(code, subject)) this.#findings.set(`${code} ${subject}`, { code, text, command });
+  report(code: DoctorCode, text: string, fix: Fix, subject: string = text): void {
+    this.reportWithRestart(code, text, fix, undefined, subject);
   }
 
   /** Like `report`, for a correction that takes effect only after `restart`. */
   reportWithRestart(
     code: DoctorCode,
     text: string,
-    command: string,
-    restart: string | undefined,
+    fix: Fix,
+    restart: Fix | undefined,
     subject: string = text,
   ): void {
-    if (restart && !this.has(code, subject)) this.#restarts.set(`${code} ${subject}`, restart);
-    this.report(code, text, command, subject);
+    const isHarmless = code === "UNCHECKED" || hardeningCodes.has(code);
+    const warning = warningsByCode[code] ?? (isHarmless ? this.#harmless : this.#warning);
+    this.#add(subject, { code, text, fix, warning, restart: restart || undefined });
+  }
+
+  /** Like `report`, for a risk that keeps nothing from working. */
+  reportRisk(code: DoctorCode, text: string, fix: Fix, restart?: Fix): void {
+    this.#add(text, { code, text, fix, warning: this.#harmless, restart });
+  }
+
+  /** Like `report`, with another warning than that of the surrounding checks. */
+  reportAs(
+    warning: WarningCode,
+    code: DoctorCode,
+    text: string,
+    fix: Fix,
+    subject: string = text,
+  ): void {
+    this.#add(subject, { code, text, fix, warning });
+  }
+
+  get #harmless(): WarningCode {
+    return this.#warning === "knot-fault" ? "knot-setup" : "machine-fault";
+  }
+
+  #add(subject: string, entry: Entry): void {
+    this.#count += 1;
+    if (!this.has(entry.code, subject)) this.#entries.set(`${entry.code} ${subject}`, entry);
   }
 
   has(code: DoctorCode, subject: string): boolean {
-    return this.#findings.has(`${code} ${subject}`);
+    return this.#entries.has(`${code} ${subject}`);
   }
 
   /** Rewrites a finding with details from a later check. */
@@ -100,51 +176,55 @@ export class DoctorRun {
     subject: string,
     change: (found: DoctorFinding) => Omit<DoctorFinding, "code">,
   ): void {
-    const found = this.#findings.get(`${code} ${subject}`);
-    if (found !== undefined) this.#findings.set(`${code} ${subject}`, { code, ...change(found) });
+    const found = this.#entries.get(`${code} ${subject}`);
+    if (found === undefined) return;
+    const { text, command } = change({ ...found, command: commandOf(found.fix) });
+    this.#entries.set(`${code} ${subject}`, { ...found, text, fix: command });
+  }
+
+  /** Status shows what `checks` find under this warning. */
+  async about<T>(warning: WarningCode, checks: () => Promise<T>): Promise<T> {
+    const outer = this.#warning;
+    this.#warning = warning;
+    try {
+      return await checks();
+    } finally {
+      this.#warning = outer;
+    }
   }
 
   /** Adds `restart` to each command with which `checks` suggest rewriting a file. */
-  async withRestart<T>(restart: string | undefined, checks: () => Promise<T>): Promise<T> {
-    const before = new Set(this.#findings.keys());
+  async withRestart<T>(restart: Fix | undefined, checks: () => Promise<T>): Promise<T> {
+    const before = new Set(this.#entries.keys());
     const result = await checks();
-    for (const [key, { command }] of this.#findings) {
-      if (restart === undefined || before.has(key) || this.#restarts.has(key)) continue;
-      if (rewrites.test(command) && !/restart |reload/.test(command))
-        this.#restarts.set(key, restart);
+    for (const [key, entry] of this.#entries) {
+      if (!before.has(key) && effectOf(entry.fix) === "rewrites")
+        this.#entries.set(key, { ...entry, restart: entry.restart ?? restart });
     }
     return result;
   }
 
   /** Drops a finding for which a later check has found the real cause. */
   withdraw(code: DoctorCode, subject: string): void {
-    this.#findings.delete(`${code} ${subject}`);
-    this.#restarts.delete(`${code} ${subject}`);
+    this.#entries.delete(`${code} ${subject}`);
   }
 
-  /**
-   * Reports an error from the product's code. An error about a file's mode or owner contains its own fix, and
-   * `command` is used for all others. Errors quote configuration text, so that fix is rebuilt, never copied.
-   */
-  reportError(code: DoctorCode, error: unknown, command: string): void {
-    const message = reasonOf(error).replace(/ \(ERR_\w+\)$/, "");
-    const [, text = message, named = ""] = /^([^]*?); run: ([^]+)$/.exec(message) ?? [];
-    const [, mode, path] = /^(?:chmod (600|g?o?-w)|chown \d+) (\/[^]*)$/.exec(named) ?? [];
-    if (path === undefined || !text.startsWith(`${path} `)) this.report(code, text, command);
-    else if (mode === undefined) this.report("FILE_OWNER", text, chown(this.user, path));
-    else this.report("FILE_MODE", text, chmod(this.user, path, mode));
+  /** Reports an error from the product's code. `fix` applies unless the error is about a file's mode or owner. */
+  reportError(code: DoctorCode, error: unknown, fix: Fix): void {
+    const [detail, text] = [detailOf(error), reasonOf(error)];
+    if (detail?.kind === "file-owner")
+      this.report("FILE_OWNER", detail.fault, chown(this.user, detail.path));
+    else if (detail?.kind === "file-mode")
+      this.report("FILE_MODE", detail.fault, chmod(this.user, detail.path, detail.change));
+    else this.report(code, text, fix);
   }
 
   /** Returns the result of `action`. If it throws, reports the error and returns undefined. */
-  async attempt<T>(
-    code: DoctorCode,
-    command: string,
-    action: () => Promise<T>,
-  ): Promise<T | undefined> {
+  async attempt<T>(code: DoctorCode, fix: Fix, action: () => Promise<T>): Promise<T | undefined> {
     try {
       return await action();
     } catch (error) {
-      this.reportError(code, error, command);
+      this.reportError(code, error, fix);
       return undefined;
     }
   }

@@ -16,9 +16,14 @@ import {
 } from "./applications.js";
 import { readerFor } from "./authors.js";
 import { checkClient } from "./client.js";
-import { checkCluster } from "./cluster-view.js";
 import { edit } from "./fix-commands.js";
-import { checkDaemon, readDaemon, type Daemon } from "./daemon.js";
+import {
+  checkDaemon,
+  readDaemon,
+  type Daemon,
+  hasApplicationUsers,
+  isDaemonExpected,
+} from "./daemon.js";
 import { checkZones } from "./knot-zones.js";
 import { checkApplication, type LocalComponents } from "./login.js";
 import { checkLogin, readMember, type Member } from "./member.js";
@@ -29,9 +34,13 @@ import { asOwner, canBecome, currentUser, userNamed } from "../../process/users.
 import { isRightPin, readPin } from "./pin.js";
 import { findConfigFiles, type ConfigFile } from "./config-files.js";
 import { loadModule, checkP11Kit, trySigning } from "./programs.js";
-import { DoctorRun, hardeningCodes } from "./doctor-run.js";
+import { DoctorRun, hardeningCodes, type Purpose } from "./doctor-run.js";
 import { applyCommand, findService } from "./service.js";
 import { checkPlan } from "./workstation.js";
+import { readSavedZones } from "./saved-zones.js";
+import { checkUnits } from "./units.js";
+import { clockLimitMs, reportWarnings } from "./cluster-view.js";
+import { runJob } from "../jobs/run-job.js";
 
 export interface DoctorOptions {
   readonly pinFile?: string;
@@ -62,8 +71,10 @@ const loginCodes = new Set([
 export async function examine(
   named: readonly string[],
   options: DoctorOptions,
+  purpose: Purpose = "doctor",
 ): Promise<DoctorRun> {
-  const run = new DoctorRun();
+  const run = new DoctorRun(purpose);
+  if (named.length === 0) run.facts.zones = await readSavedZones();
   const configFiles = await findConfigFiles(run, named);
   const pathsOf = (kind: ConfigFile["kind"]): string[] =>
     configFiles.flatMap((configFile) => (configFile.kind === kind ? [configFile.path] : []));
@@ -79,7 +90,7 @@ export async function examine(
   for (const path of pathsOf("daemon")) {
     await run.passes(path, async () => {
       const one = await readDaemon(run, path);
-      if (one !== undefined) daemons.push(one);
+      if (one !== undefined && (purpose === "doctor" || isDaemonExpected(one))) daemons.push(one);
     });
   }
   const examined: Examined[] = [];
@@ -104,8 +115,11 @@ export async function examine(
   const [daemon] = daemons;
   const client = clientOf(daemon);
   const hasKnot = pathsOf("knot").includes(knotConfig);
-  const moduleConfig = await run.withRestart(hasKnot ? knotRestart : undefined, () =>
-    checkModule(run, pathsOf("module"), daemons, clientOf, options),
+  const modules = purpose === "doctor" || daemon !== undefined ? pathsOf("module") : [];
+  const moduleConfig = await run.about("module-config", () =>
+    run.withRestart(hasKnot ? knotRestart : undefined, () =>
+      checkModule(run, modules, daemons, clientOf, options),
+    ),
   );
   const components = {
     client: client?.member,
@@ -116,43 +130,46 @@ export async function examine(
   };
   const applications: Application[] = [];
   // Knot may also run on a node's host without using the token.
-  if (named.length > 0 || client !== undefined || moduleConfig !== undefined) {
+  const isRelevant = named.length > 0 || client !== undefined || moduleConfig !== undefined;
+  const pin = await run.about("knot-fault", async () => {
     await run.passes("the DNS software's configuration", async () => {
       const allowsSha1 = daemon?.config?.allowSha1;
-      for (const path of pathsOf("knot"))
+      for (const path of isRelevant ? pathsOf("knot") : [])
         applications.push(...(await knotOf(run, path, allowsSha1)));
-      for (const path of pathsOf("opendnssec"))
+      for (const path of isRelevant ? pathsOf("opendnssec") : [])
         applications.push(...(await openDnssecOf(run, path)));
     });
-  }
-  const pin = await checkApplications(run, applications, components, options);
+    return await checkApplications(run, applications, components, options);
+  });
+  run.facts.hasApplication = applications.length > 0 || hasApplicationUsers();
   if (options.sign !== undefined) await sign(run, client, pin ?? client?.pin, options.sign);
-
-  // One member is enough, because all see the same nodes. Prefer an operator: auditors cannot send status
-  // probes.
-  const order = ["operator", "auditor", "client"];
-  const rank = ({ member }: Examined): number => order.indexOf(member.login?.role ?? "");
-  const watchers = examined.filter((one) => one.isConnected && rank(one) >= 0);
-  const watcher = watchers.toSorted((a, b) => rank(a) - rank(b))[0]?.member;
-  if (watcher !== undefined) {
-    await run.passes("the status of the cluster", () =>
-      asOwner(watcher.owner, () => checkCluster(run, watcher.path)),
-    );
-  }
+  if (named.length === 0 || run.facts.units.size > 0)
+    await run.passes("the systemd units", () => checkUnits(run));
+  if (!run.isLight) await viewCluster(run, examined);
   if (run.findings.every(({ code }) => hardeningCodes.has(code)))
     for (const line of run.logged) run.note(line);
   return run;
 }
 
-/** Runs only the checks of Knot's configuration, login and zones, for `thsm status`. */
-export async function examineKnot(knotFile: string, clientFile: string): Promise<DoctorRun> {
-  const run = new DoctorRun();
-  const reader = readerFor(run, clientFile);
-  const service = await findService("thsm-pkcs11d", clientFile);
-  const client = reader && (await readMember(run, clientFile, reader, service));
-  const components = { client, isClientGood: true };
-  await checkApplications(run, await knotOf(run, knotFile, undefined), components, {});
-  return run;
+/** One member is enough, because all see the same nodes. Auditors cannot send status probes, and clients see less. */
+async function viewCluster(run: DoctorRun, examined: readonly Examined[]): Promise<void> {
+  const rank = ({ member }: Examined): number =>
+    ["operator", "auditor", "client"].indexOf(member.login?.role ?? "");
+  const watchers = examined.filter((one) => one.isConnected && rank(one) >= 0);
+  const watcher = watchers.toSorted((a, b) => rank(a) - rank(b))[0]?.member;
+  if (watcher === undefined) return;
+  // The findings of this host are listed already.
+  const own = run.facts.residents.map((one) => run.facts.reportOf(one, []));
+  run.recordCheck("the status of the cluster");
+  await run.passes("the status of the cluster", async () => {
+    const input = {
+      configFile: watcher.path,
+      own,
+      clockLimitMs,
+      isQuick: run.purpose === "failure",
+    };
+    reportWarnings(run, await runJob(watcher.owner, "status", input));
+  });
 }
 
 async function checkMember(
@@ -185,7 +202,13 @@ async function checkMember(
   });
   const own = pinSource === undefined ? undefined : await readPin(run, owner, pinSource, "thsm");
   const pin = own && (await isRightPin(run, member, own)) === true && own.text;
-  return { member, isClient, isGood, pin, isConnected: await checkLogin(run, member) };
+  return {
+    member,
+    isClient,
+    isGood,
+    pin,
+    isConnected: (await checkLogin(run, member)).isConnected,
+  };
 }
 
 /** Returns the pkcs11.conf that applications use. */
@@ -210,7 +233,7 @@ async function checkModule(
   }
   if (paths.length > 0 || module !== undefined) {
     await run.passes("the module", async () => {
-      if (await loadModule(run, module)) await checkP11Kit(run);
+      if ((await loadModule(run, module)) && !run.isLight) await checkP11Kit(run);
     });
   }
   return paths.includes(usual) ? usual : paths[0];
@@ -249,7 +272,7 @@ async function checkApplications(
     if (!canBecome(application.user)) continue;
     const canLogIn = isGood && isRight && run.findings.every(({ code }) => !loginCodes.has(code));
     await run.passes(`the zones of ${application.name}`, () =>
-      checkZones(run, application, canLogIn ? components.client : undefined),
+      checkZones(run, application, canLogIn),
     );
   }
   return result;

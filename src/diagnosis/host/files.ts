@@ -6,7 +6,7 @@ import { codeOf, reasonOf } from "../../errors.js";
 import { requireSecretFiles } from "../../identity/secret-file.js";
 import { readSettings } from "../../identity/settings-file.js";
 import { findForeignLink } from "./authors.js";
-import { chmod, chown, edit, restore, share, shellQuote } from "./fix-commands.js";
+import { chmod, chown, edit, restore, share, shellQuote, type Fix } from "./fix-commands.js";
 import { asOwner, canBecome, type Owner } from "../../process/users.js";
 import type { DoctorRun } from "./doctor-run.js";
 
@@ -22,7 +22,7 @@ export async function canRead(
   owner: Owner,
   path: string,
   kind: FileKind,
-  fixCommand: string = restore(owner, path),
+  fixCommand: Fix = restore(owner, path),
 ): Promise<boolean> {
   run.recordCheck(`whether ${owner.name} can read ${path}`);
   if (findForeignLink(run, owner, path)) return false;
@@ -58,7 +58,7 @@ async function explainDenial(
   const shown = (mode & 0o777).toString(8);
   const text = `${owner.name} cannot read ${path}, which has uid ${uid}, gid ${gid} and mode ${shown}`;
   if (uid === owner.uid) run.report("FILE_MODE", text, chmod(owner, path, "u+r"));
-  else if (kind === "public") run.report("FILE_MODE", text, chmod(owner, path, "a+r"));
+  else if (kind === "public") run.report("FILE_MODE", text, chmod(owner, path, "a+r"), path);
   else if (kind === "secret") run.report("FILE_OWNER", text, chown(owner, path));
   else run.report("FILE_MODE", text, share(owner, path));
 }
@@ -83,7 +83,7 @@ export async function findClosedDirectory(
     // Granting search permission is safe, because each secret inside is protected by its own mode.
     const who = uid === owner.uid ? "u+rwx" : owner.groups.includes(gid) ? "g+x" : "o+x";
     const text = `${owner.name} cannot enter ${directory}, which has uid ${uid} and mode ${(mode & 0o777).toString(8)}`;
-    run.report("FILE_MODE", text, chmod(owner, directory, who));
+    run.report("FILE_MODE", text, chmod(owner, directory, who), directory);
     return true;
   }
   return false;
@@ -107,7 +107,7 @@ export async function checkSettings(
   run: DoctorRun,
   owner: Owner,
   path: string,
-  fixCommand?: string,
+  fixCommand?: Fix,
 ): Promise<void> {
   if (!(await canRead(run, owner, path, "public", fixCommand))) return;
   await asOwner(owner, () => run.attempt("SETTING_WRONG", edit(path), () => readSettings(path)));
@@ -118,13 +118,17 @@ export async function checkSharedSecret(
   run: DoctorRun,
   owner: Owner,
   path: string,
-  fixCommand?: string,
+  fixCommand?: Fix,
 ): Promise<boolean> {
   if (!(await canRead(run, owner, path, "shared", fixCommand))) return false;
   const { uid, gid, mode } = await stat(path);
   if ((mode & 0o007) === 0) return true;
   const isKept = uid === owner.uid || (owner.groups.includes(gid) && (mode & 0o040) !== 0);
   const command = isKept ? chmod(owner, path, "o-rwx") : share(owner, path);
-  run.report("FILE_MODE", `every user of this machine has access to the secret ${path}`, command);
+  run.reportRisk(
+    "FILE_MODE",
+    `every user of this machine has access to the secret ${path}`,
+    command,
+  );
   return true;
 }

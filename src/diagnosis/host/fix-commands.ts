@@ -18,6 +18,27 @@ const packagedDirectories: Readonly<Record<string, readonly string[]>> = {
 
 const commentMark = "    # ";
 
+/** A suggested command. One that `rewrites` a file needs its service's restart, and one that `inspects` corrects nothing. */
+export type Fix = string | { readonly command: string; readonly effect: "rewrites" | "inspects" };
+
+export function commandOf(fix: Fix): string {
+  return typeof fix === "string" ? fix : fix.command;
+}
+
+export function effectOf(fix: Fix): "rewrites" | "inspects" | undefined {
+  return typeof fix === "string" ? undefined : fix.effect;
+}
+
+/** A command that only inspects a path stays what it is. */
+export function rewriting(fix: Fix): Fix {
+  return typeof fix === "string" ? { command: fix, effect: "rewrites" } : fix;
+}
+
+/** A step of `chain` that is only a comment. */
+export function comment(text: string): string {
+  return commentMark + text;
+}
+
 /**
  * Quotes a shell argument. Line breaks are removed, because they would end a shell comment. The result never
  * contains `commentMark`.
@@ -27,17 +48,13 @@ export function shellQuote(text: string): string {
   return `'${oneLine(text).replaceAll("'", "'\\''").replaceAll(" #", " ''#")}'`;
 }
 
-/** Joins commands with `&&`, and moves their comments to the end. An empty command is skipped. */
-export function chain(...steps: string[]): string {
-  const parts = steps.map((step) => step.split(commentMark));
+/** Joins commands with `&&`, and moves their comments to the end. An empty command is skipped. The first one has the effect. */
+export function chain(first: Fix, ...steps: Fix[]): Fix {
+  const parts = [first, ...steps].map((step) => commandOf(step).split(commentMark));
   const commands = parts.flatMap(([command]) => command || []).join(" && ");
   const comments = parts.flatMap((part) => part.slice(1)).join("; ");
-  return comments === "" ? commands : commands + commentMark + comments;
-}
-
-/** A command that regenerates the members' files, which have no effect until they are installed. */
-export function onWorkstation(command: string): string {
-  return `${command}    # on the admin workstation; then install the files that it names, and restart the services that use them`;
+  const command = comments === "" ? commands : commands + commentMark + comments;
+  return typeof first === "string" ? command : { ...first, command };
 }
 
 /** Adds the unit's setting that keeps the effect of `command` after the service's next start. */
@@ -50,15 +67,14 @@ export function lasting(command: string, unit: string | undefined, setting: stri
 export const editor = "${EDITOR:-vi}";
 
 /** An editor runs its user's start-up files, so another user's editor gets a terminal of its own. */
-export function edit(path: string): string {
+export function edit(path: string): Fix {
   const own = `${editor} ${shellQuote(path)}`;
-  const command = asFileOwner(currentUser(), path, (file) => `${editor} ${file}`, own);
-  return command.replace(/^runuser /, "runuser --pty ");
+  return rewriting(asFileOwner(currentUser(), path, (file) => `${editor} ${file}`, own, "--pty "));
 }
 
 /** The prefix that runs a command as this user. */
-export function runAs({ uid, name }: Owner): string {
-  return uid === process.getuid?.() ? "" : `runuser -u ${shellQuote(name)} -- `;
+export function runAs({ uid, name }: Owner, flags: string = ""): string {
+  return uid === process.getuid?.() ? "" : `runuser ${flags}-u ${shellQuote(name)} -- `;
 }
 
 function controllersOf(user: Owner, path: string): number[] {
@@ -67,8 +83,9 @@ function controllersOf(user: Owner, path: string): number[] {
   return [...new Set([...author, ...resolvePath(path).controllers])];
 }
 
-export function inspect(path: string, controllers: readonly number[]): string {
-  return `namei -l ${shellQuote(resolve(path))}    # ${namesOf(controllers)} can choose this path: check it before you change anything`;
+export function inspect(path: string, controllers: readonly number[]): Fix {
+  const command = `namei -l ${shellQuote(resolve(path))}    # ${namesOf(controllers)} can choose this path: check it before you change anything`;
+  return { command, effect: "inspects" };
 }
 
 /**
@@ -80,7 +97,7 @@ function asRoot(
   path: string,
   command: (file: string, isExposed: boolean) => string,
   grantsAccess: boolean,
-): string {
+): Fix {
   const controllers = controllersOf(user, path);
   const [controller] = controllers;
   if (controller === undefined) return command(shellQuote(resolve(path)), false);
@@ -112,31 +129,32 @@ export function asFileOwner(
   path: string,
   command: (file: string) => string,
   otherwise?: string,
-): string {
+  runuserFlags?: string,
+): Fix {
   const controllers = controllersOf(user, path);
   const file = shellQuote(resolve(path));
   if (controllers.length === 0) return otherwise ?? command(file);
   const { found } = resolvePath(path);
   return found !== undefined && controllers.every((uid) => uid === found.uid)
-    ? runAs(userWith(found.uid, found.gid)) + command(file)
+    ? runAs(userWith(found.uid, found.gid), runuserFlags) + command(file)
     : inspect(path, controllers);
 }
 
 /** Suggests the command only if no untrusted user controls the path. */
-export function unlessUntrusted(user: Owner, path: string, command: string): string {
+export function unlessUntrusted(user: Owner, path: string, command: string): Fix {
   const controllers = controllersOf(user, path);
   return controllers.length === 0 ? command : inspect(path, controllers);
 }
 
 /** `chown -R` does not follow links. */
-export function chown(user: Owner, path: string, isRecursive: boolean = false): string {
+export function chown(user: Owner, path: string, isRecursive: boolean = false): Fix {
   const command = (file: string, isExposed: boolean): string =>
     `chown ${isRecursive ? "-R " : isExposed ? "-h " : ""}${shellQuote(user.name)} ${file}`;
   return asRoot(user, path, command, true);
 }
 
 /** chmod follows links, so if an untrusted user controls the path, root first transfers the file to `user`. */
-export function chmod(user: Owner, path: string, mode: string): string {
+export function chmod(user: Owner, path: string, mode: string): Fix {
   const { found } = resolvePath(path);
   if (found?.uid !== 0 || user.uid === 0 || controllersOf(user, path).length === 0)
     return asFileOwner(user, path, (file) => `chmod ${mode} ${file}`);
@@ -146,7 +164,7 @@ export function chmod(user: Owner, path: string, mode: string): string {
 }
 
 /** Grants only `user` read access to a secret that may belong to another user. */
-export function share(user: Owner, path: string): string {
+export function share(user: Owner, path: string): Fix {
   if (controllersOf(user, path).length > 0) return chmod(user, path, "600");
   const file = shellQuote(resolve(path));
   return `chgrp ${shellQuote(groupName(user.gid))} ${file} && chmod 640 ${file}`;
@@ -158,7 +176,7 @@ const origins: Readonly<Record<string, string>> = {
 };
 
 /** `source` must already be quoted. */
-export function copy(user: Owner, source: string, path: string): string {
+export function copy(user: Owner, source: string, path: string): Fix {
   const isDirectoryCopy = source.endsWith("/.");
   const command = (file: string, isExposed: boolean): string => {
     const flags = isExposed && !isDirectoryCopy ? "-aT --remove-destination" : "-a";
@@ -170,19 +188,16 @@ export function copy(user: Owner, source: string, path: string): string {
   const [folder = ""] = source.split("/");
   const isEdited = /\.(conf|toml)$/.test(path) && statOf(path) !== undefined;
   const notes = [origins[folder], isEdited && "this discards local edits"].filter(Boolean);
-  return asRoot(
-    user,
-    path,
-    (...args) => chain([command(...args), ...notes].join(commentMark)),
-    false,
-  );
+  const noted = (file: string, isExposed: boolean): string =>
+    commandOf(chain([command(file, isExposed), ...notes].join(commentMark)));
+  return rewriting(asRoot(user, path, noted, false));
 }
 
-export function restore(user: Owner, path: string): string {
+export function restore(user: Owner, path: string): Fix {
   return copy(user, `BACKUP/${shellQuote(basename(path))}`, path);
 }
 
-export function makeDirectory(user: Owner, path: string): string {
+export function makeDirectory(user: Owner, path: string): Fix {
   const owners = `-o ${shellQuote(user.name)} -g ${shellQuote(groupName(user.gid))}`;
   return unlessUntrusted(user, path, `install -d ${owners} -m 700 ${shellQuote(path)}`);
 }
@@ -193,7 +208,9 @@ export function folderOf(name: string | undefined): string {
 }
 
 /** Replaces text in a file. sed can run commands, so text with any special character is left to an editor. */
-export function substitute(user: Owner, path: string, from: string, to: string): string {
+export function substitute(user: Owner, path: string, from: string, to: string): Fix {
   if (!/^[\w@%+=:,./ "^*-]+$/.test(from + to)) return edit(path);
-  return asFileOwner(user, path, (file) => `sed -i ${shellQuote(`s|${from}|${to}|`)} ${file}`);
+  return rewriting(
+    asFileOwner(user, path, (file) => `sed -i ${shellQuote(`s|${from}|${to}|`)} ${file}`),
+  );
 }

@@ -1,35 +1,34 @@
-/**
- * Checks the state of a running Knot's signed zones, and whether the token has their keys.
- *
- * @module
- */
+/** @module The state of a running Knot's signed zones, their keys, and when their signatures expire. */
 import { open } from "node:fs/promises";
 import { join } from "node:path";
-import { connect, type DestroyedKey } from "../../client/index.js";
-import { silentLogger } from "../../log.js";
 import { codeOf } from "../../errors.js";
 import { knotRestart, type Application } from "./applications.js";
 import { chain, chown, edit, runAs, shellQuote } from "./fix-commands.js";
-import type { Member } from "./member.js";
 import { asOwner, type Owner } from "../../process/users.js";
 import { runProgram, type ProgramResult } from "./programs.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { statOf } from "../../process/trust.js";
 import { findProgram } from "../../process/find-program.js";
+import { zoneKeyName, type ZoneKey } from "../key-names.js";
+import { idDigits } from "../../streams/machine-report.js";
+import { dayMs } from "../../util/durations.js";
+import { listText } from "../../util/key-groups.js";
 
-/** Limits the zones checked, because keymgr needs a process and a login for each. */
-const maxZonesCompared = 5;
+/** keymgr needs a process for each zone, so a run lists only those that were listed longest ago. */
+const mostListed = 20;
 const maxZonesNamed = 10;
-const keysMs = 5000;
+/** Knot renews a signature when a tenth of its lifetime is left. */
+const lateFraction = 0.05;
 
-/** `client` is undefined unless Knot's login has just worked, because keymgr logs in with Knot's PIN. */
+/** `canLogIn`: Knot's login has just worked. */
 export async function checkZones(
   run: DoctorRun,
   application: Application,
-  client: Member | undefined,
+  canLogIn: boolean,
 ): Promise<void> {
   const { configFile, user, running, zones = [], databases = [], restart = "" } = application;
-  if (configFile === undefined || zones.length === 0) return;
+  if (configFile === undefined || databases.length === 0) return;
+  if (zones.length === 0) return await listKeys(run, application, []);
   const syntax = await runKnotTool(user, "knotc", ["-c", configFile, "conf-check"]);
   if (syntax?.code === 1 && /^error: config/m.test(syntax.out + syntax.error)) {
     const text = `Knot rejects ${configFile}: ${(syntax.out + syntax.error).split("\n")[0]}`;
@@ -40,19 +39,32 @@ export async function checkZones(
   for (const path of databases) await checkDatabase(run, user, path, restart);
   if (running === undefined) {
     if (configFile.startsWith("/etc/"))
-      run.note(`Knot is not running; to start it, run: ${restart}`);
-    return;
+      run.note(`Knot is not running; to start it, run: ${restart}`, {
+        warning: "knot-fault",
+        code: "KNOT_ZONE",
+      });
+    return await listKeys(run, application, []);
   }
-  const mayHaveFailed = client === undefined || run.logged.length > 0;
+  const mayHaveFailed = !canLogIn || run.logged.length > 0;
   const isBlocked = run.findings.length > 0;
   run.recordCheck("whether Knot has loaded and signed its zones");
   const status = await runKnotTool(user, "knotc", ["-c", configFile, "-t", "5", "zone-status"]);
   const stuck = stuckZones(status?.out ?? "", zones);
-  const isKeyLost = client !== undefined && (await checkKeys(run, application, client, stuck));
+  await listKeys(run, application, stuck);
+  const signatures = await runKnotTool(user, "knotc", [
+    "-c",
+    configFile,
+    "-t",
+    "5",
+    "zone-read",
+    "--",
+    "@",
+    "RRSIG",
+  ]);
+  if (stuck.length === 0) checkSignatures(run, signatures?.out ?? "", zones);
   if (stuck.length > 0) {
     const more = stuck.length > maxZonesNamed ? ` and ${stuck.length - maxZonesNamed} more` : "";
-    const first = isBlocked || isKeyLost ? "Correct the other findings first. " : "";
-    const text = `these zones are not loaded in Knot, or are no longer being signed (${stuck.slice(0, maxZonesNamed).join(", ")}${more}). ${first}Knot must then be restarted; if the zone fails again, its log says why`;
+    const text = `these zones are not loaded in Knot, or are no longer being signed (${stuck.slice(0, maxZonesNamed).join(", ")}${more}). Correct any other findings first. Knot must then be restarted; if the zone fails again, its log says why`;
     run.report("KNOT_ZONE", text, restart);
   } else if (status?.code !== 0) {
     const why =
@@ -103,74 +115,93 @@ export function stuckZones(status: string, zones: readonly string[]): string[] {
   });
 }
 
-/** The ids that `keymgr list` shows, except those of keys whose private part is elsewhere, or that have left the zone. */
-export function privateKeysOf(list: string, now: number = Date.now() / 1000): string[] {
+/** `records` is the output of `knotc zone-read`. Only the apex is read, which has the signatures of both KSK and ZSK. */
+export function checkSignatures(
+  run: DoctorRun,
+  records: string,
+  zones: readonly string[],
+  nowMs: number = Date.now(),
+): void {
+  const [signed, late, ends] = [new Set(zones), new Set<string>(), new Map<string, number>()];
+  for (const [, zone = "", end = "", start = ""] of records.matchAll(
+    /^\[(\S+)\] \S+ \d+ RRSIG \S+ \d+ \d+ \d+ (\d{14}) (\d{14}) /gm,
+  )) {
+    if (!signed.has(zone)) continue;
+    const [endMs, lifetimeMs] = [timeOf(end), timeOf(end) - timeOf(start)];
+    ends.set(zone, Math.min(endMs, ends.get(zone) ?? Infinity));
+    if (endMs - nowMs < (lifetimeMs > dayMs ? lateFraction * lifetimeMs : 0)) late.add(zone);
+  }
+  for (const [zone, timeMs] of [...ends].toSorted((a, b) => a[1] - b[1]).slice(0, maxZonesNamed))
+    run.facts.deadlines.push({ kind: "rrsig", subject: zoneKeyName(zone), timeMs });
+  if (late.size === 0) return;
+  const text = `Knot has not renewed the signatures of ${listText([...late])}, which have expired or will soon`;
+  run.report(
+    "KNOT_ZONE",
+    text,
+    "knotc zone-sign    # after correcting any other findings; Knot's log says why it fails",
+  );
+}
+
+function timeOf(digits: string): number {
+  return Date.parse(digits.replace(/(....)(..)(..)(..)(..)(..)/, "$1-$2-$3T$4:$5:$6Z"));
+}
+
+/** The keys that `keymgr list` shows, except those whose private part is elsewhere, or that have left the zone. */
+export function privateKeysOf(list: string, now: number = Date.now() / 1000): ZoneKey[] {
   const isRemoved = (line: string): boolean => Number(/ remove=([1-9]\d*)/.exec(line)?.[1]) <= now;
   const lines = list
     .split("\n")
     .filter((line) => !/public-only(=yes| |$)/.test(line) && !isRemoved(line));
-  return lines.flatMap((line) => /^[0-9a-f]+(?= )/.exec(line) ?? []);
+  return lines.flatMap((line) => {
+    const [, id] = /^([0-9a-f]+) /.exec(line) ?? [];
+    // Knot 3.1 prints `ksk=yes zsk=no tag=…`.
+    const [, tag] = / tag=(\d+)/.exec(line) ?? /^\S+ +(\d+) /.exec(line) ?? [];
+    const [isKsk, isZsk] = [/ ([KC]SK |ksk=yes)/.test(line), / ([ZC]SK |zsk=yes)/.test(line)];
+    const role = isKsk ? (isZsk ? "CSK" : "KSK") : "ZSK";
+    return id === undefined || tag === undefined
+      ? []
+      : { id: id.slice(0, idDigits), role, tag: Number(tag) };
+  });
 }
 
-/** Returns whether a key is missing. */
-async function checkKeys(
+/** Reads Knot's database without its configuration, so keymgr does not log in. The status compares the keys with the token's. */
+async function listKeys(
   run: DoctorRun,
-  { configFile = "", user, token, zones = [], hasOtherKeystore, restart }: Application,
-  client: Member,
+  { user, token, zones = [], hasOtherKeystore, databases: [database = ""] = [] }: Application,
   stuck: readonly string[],
-): Promise<boolean> {
-  if (token === undefined) return false;
-  const listed = new Map<string, string[]>();
-  for (const zone of [...new Set([...stuck, ...zones])].slice(0, maxZonesCompared)) {
-    run.recordCheck(`whether the token ${token} has the keys of ${zone}`);
-    const result = await runKnotTool(user, "keymgr", ["-c", configFile, zone, "list"]);
-    listed.set(zone, privateKeysOf(result?.out ?? ""));
+): Promise<void> {
+  // keymgr would create the database.
+  if (statOf(join(database, "data.mdb")) === undefined) return;
+  const keymgr = async (...args: string[]): Promise<string | undefined> => {
+    const result = await runKnotTool(user, "keymgr", ["-D", database, ...args]);
+    return result?.code === 0 ? result.out : undefined;
+  };
+  const ours = new Set(zones);
+  const others = run.facts.zones.filter((one) => one.token !== undefined && one.token !== token);
+  const known = new Map(run.facts.zones.map((one) => [one.zone, one]));
+  // Included files and catalogs have further zones, whose keystore is unknown here.
+  const all = new Set([...zones, ...((await keymgr("-l"))?.match(/^\w[\w./-]*$/gm) ?? [])]);
+  for (const { zone } of others) if (!ours.has(zone)) all.delete(zone);
+  const ageOf = (zone: string): number =>
+    stuck.includes(zone) ? -1 : (known.get(zone)?.listedMs ?? 0);
+  for (const zone of [...all].toSorted((a, b) => ageOf(a) - ageOf(b)).slice(0, mostListed)) {
+    run.recordCheck(`the keys of ${zone}`);
+    const listedMs = Date.now();
+    const list = await keymgr(zone, "list");
+    // With another keystore in the policy, only a failure to sign shows that a key is lost.
+    const isOnToken = ours.has(zone) && (hasOtherKeystore !== true || stuck.includes(zone));
+    if (list !== undefined)
+      known.set(zone, {
+        zone,
+        token: isOnToken ? token : undefined,
+        keys: privateKeysOf(list),
+        listedMs,
+      });
   }
-  // Read the token last, so that the list includes any key that Knot has generated in the meantime.
-  const keys = await asOwner(client.owner, () => keysOf(client.path, token)).catch(() => undefined);
-  if (keys === undefined) return false;
-  const thsm = `${runAs(client.owner)}thsm --config ${shellQuote(client.path)}`;
-  let isLost = false;
-  for (const [zone, ids] of listed) {
-    for (const id of ids.filter((one) => !keys.ids.has(one))) {
-      isLost = true;
-      // Knot uses a key's id as its label.
-      const destroyed = keys.destroyed.findLast(({ label }) => label === id);
-      const start = `Knot's zone ${zone} needs the key ${id}, which`;
-      if (destroyed !== undefined) {
-        const { keyId, isRevivable } = destroyed;
-        const command = isRevivable
-          ? `${thsm} key keep ${keyId}    # asks for the PIN`
-          : `${thsm} key restore --help    # restore it (docs/backup.md); without a backup, roll the zone's key`;
-        const after = isRevivable ? restart : undefined;
-        run.reportWithRestart("KNOT_ZONE", `${start} was destroyed`, command, after, keyId);
-        continue;
-      }
-      const text = `${start} is not on the token ${token}: an application has deleted it, or it is in another token or keystore. Knot cannot sign the zone while that key is active. To change the keystore, see docs/guides/move.md`;
-      const command = `${thsm} key keep ${id}    # if it was deleted; see also: thsm key list --destroyed`;
-      // Knot schedules another attempt after it has failed to sign, so the zone need not look stuck.
-      if (hasOtherKeystore === true && !stuck.includes(zone))
-        run.note(
-          `${start} is not on the token ${token}, so the policy's other keystore must have it`,
-        );
-      else run.reportWithRestart("KNOT_ZONE", text, command, restart);
-    }
-  }
-  return isLost;
-}
-
-async function keysOf(
-  configFile: string,
-  token: string,
-): Promise<{ ids: Set<string>; destroyed: readonly DestroyedKey[] }> {
-  const client = await connect({ configFile, log: silentLogger });
-  try {
-    const keys = await client.keys(token, { timeoutMs: keysMs });
-    const ids = new Set(keys.map(({ id }) => Buffer.from(id).toString("hex")));
-    return { ids, destroyed: await client.destroyedKeys(token, { timeoutMs: keysMs }) };
-  } finally {
-    await client.close();
-  }
+  run.facts.zones = [
+    ...others.filter(({ zone }) => !ours.has(zone)),
+    ...[...all].flatMap((zone) => known.get(zone) ?? []),
+  ];
 }
 
 /** Knot's tools load the modules that their configuration names, so they must run as Knot's user. */

@@ -4,7 +4,7 @@ import { stat } from "node:fs/promises";
 import { dirname } from "node:path";
 import { codeOf } from "../../errors.js";
 import type { Application } from "./applications.js";
-import { asFileOwner, chain, edit, shellQuote } from "./fix-commands.js";
+import { asFileOwner, chain, edit, shellQuote, comment, type Fix } from "./fix-commands.js";
 import { ckr, DaemonProbe } from "./daemon-probe.js";
 import { canRead, findClosedDirectory } from "./files.js";
 import type { Member } from "./member.js";
@@ -19,7 +19,7 @@ import {
 } from "../../process/users.js";
 import { isRightPin, readPin, type Pin } from "./pin.js";
 import { readProc } from "./processes.js";
-import { installedModule, loadModule, packagedModule, reinstall } from "./programs.js";
+import { installedModule, loadModule, packagedModule } from "./programs.js";
 import type { Daemon } from "./daemon.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { startCommand } from "./service.js";
@@ -45,13 +45,16 @@ export async function checkApplication(
   const { name, user, module, configFile, running } = application;
   if (!canBecome(user)) {
     run.note(`did not try the login of ${name} as ${user.name}: run thsm doctor as root`);
+    await checkFromOutside(run, application, daemon, client);
     return undefined;
   }
   run.user = user;
   const correct = configFile === undefined ? undefined : edit(configFile);
   if (module !== undefined) {
     const hint =
-      module === packagedModule ? reinstall : `${correct}    # the module is ${installedModule()}`;
+      module === packagedModule
+        ? run.remedy("reinstallModule")
+        : chain(correct ?? "", comment(`the module is ${installedModule()}`));
     const isReadable = !module.includes("/") || (await canRead(run, user, module, "public", hint));
     if (isReadable) await loadIfTrusted(run, application, module, moduleFlag);
   }
@@ -105,7 +108,8 @@ export async function checkApplication(
     const left = await probe.attemptsLeft(token);
     // Without the identity file the PIN could not be tested offline, so it must not use up the last attempts.
     const isSafe = isRight === true || (isRight === undefined && left > 2);
-    if (pin === undefined || !isSafe || run.has("PIN_LOCKED", "pin")) return right;
+    // A login would reset the count of wrong PINs, which the status reports.
+    if (pin === undefined || run.isLight || !isSafe || run.has("PIN_LOCKED", "pin")) return right;
     const code = await probe.logIn(token, pin.text);
     // The findings on the client's files explain a refusal better.
     if (code !== ckr.OK && (isClientGood || code === ckr.PIN_INCORRECT))
@@ -114,6 +118,35 @@ export async function checkApplication(
     probe.close();
   }
   return right;
+}
+
+/** What another user can tell about the application's login. */
+async function checkFromOutside(
+  run: DoctorRun,
+  { name, configFile = "", module, pin, token }: Application,
+  daemon: Daemon | undefined,
+  client: Member | undefined,
+): Promise<void> {
+  const { login } = client ?? {};
+  if (
+    daemon !== undefined &&
+    token !== undefined &&
+    login?.cluster.mayUse(login.name, token) === false
+  )
+    run.report(
+      "TOKEN_WRONG",
+      `${name} asks for the token ${token}, which this client may not use`,
+      edit(configFile),
+    );
+  for (const file of [module, pin]) {
+    if (typeof file !== "string" || !file.startsWith("/")) continue;
+    if (codeOf(await stat(file).catch((error: unknown) => error)) === "ENOENT")
+      run.report(
+        "FILE_MISSING",
+        `${configFile} names ${file}, which does not exist`,
+        edit(configFile),
+      );
+  }
 }
 
 /** Loading a library runs its code, so a library that an untrusted user names or can modify is not loaded. */
@@ -170,13 +203,13 @@ async function connectAs(
   if (code === "ERR_CONFLICT" && daemon !== undefined) {
     const { configFile } = daemon.service;
     const text = `${name} cannot open another connection to the daemon: raise or remove maxConnections, maxConnectionsPerUser and maxConnectionsPerApplication in ${configFile}, or stop the program that holds the connections`;
-    const apply = "systemctl restart thsm-pkcs11d.socket thsm-pkcs11d";
+    const apply = run.remedy("restartDaemon");
     run.reportWithRestart("DAEMON", text, edit(configFile), apply);
     return undefined;
   }
   if (code !== "EACCES" && code !== "ERR_REFUSED_BY_POLICY") {
     const text = `${name} cannot reach the daemon at ${socket}: ${String(outcome)}`;
-    run.report("DAEMON", text, "systemctl restart thsm-pkcs11d.socket thsm-pkcs11d");
+    run.report("DAEMON", text, run.remedy("restartDaemon"));
     return undefined;
   }
   const listed = userWith(user.uid, user.gid);
@@ -213,6 +246,7 @@ async function connectAs(
       ? ""
       : `; ${user.name} must also be in the socket's group`;
     const text = `${start} (group ${group}, mode ${(mode & 0o777).toString(8)}): ${cause}${join}`;
+    run.withdraw("SOCKET_CLOSED", socket);
     run.report("SOCKET_CLOSED", text, chain(command, restart));
   } else {
     const command = `adduser ${shellQuote(user.name)} ${shellQuote(group)}${restart && ` && ${restart}`}`;
@@ -229,7 +263,7 @@ async function connectAs(
 export function socketFix(
   daemon: Daemon | undefined,
   listener: Owner,
-): [cause: string, command: string] {
+): [cause: string, command: Fix] {
   if (daemon?.config === undefined || daemon.isActivated !== false) {
     return [
       "the daemon admits the socket's group only if the socket had mode 660 when the daemon started",
@@ -262,12 +296,7 @@ function reportRefusal(
 ): void {
   const text = `the daemon refuses the login of ${name} with return value 0x${code.toString(16)}`;
   if (code === ckr.PIN_LOCKED) {
-    run.report(
-      "PIN_LOCKED",
-      `${text}: the PIN is locked`,
-      "runuser -u thsm -- thsm pin unlock",
-      "pin",
-    );
+    run.report("PIN_LOCKED", `${text}: the PIN is locked`, run.remedy("unlockPin"), "pin");
   } else if (code === ckr.PIN_INCORRECT && !isRight) {
     run.report("PIN_WRONG", `${text}: the PIN in ${source} is wrong`, command, source);
   } else {

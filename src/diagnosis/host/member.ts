@@ -5,7 +5,6 @@
  */
 import { existsSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import type { NatsConnection } from "nats";
 import { provisioner } from "../../deployment/nats-permissions.js";
 import { readCluster, type Cluster } from "../../identity/cluster.js";
 import { readIdentityFile } from "../../identity/identity-file.js";
@@ -14,7 +13,15 @@ import { IsPath, readConfig, readText } from "../../identity/settings-file.js";
 import { readLogin } from "../../streams/login.js";
 import { IsInt, IsOptional, IsString } from "../../validation/validators.js";
 import { checkCertificates } from "./certificates.js";
-import { copy, edit, folderOf, restore, substitute, shellQuote } from "./fix-commands.js";
+import {
+  edit,
+  folderOf,
+  restore,
+  substitute,
+  shellQuote,
+  type Fix,
+  commandOf,
+} from "./fix-commands.js";
 import { canRead, checkSecret, checkSettings } from "./files.js";
 import { checkDirectory } from "./directories.js";
 import { mayLogIn } from "../../identity/membership.js";
@@ -24,11 +31,12 @@ import { asOwner, packagedUser, type Owner } from "../../process/users.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { checkServers, type Login, type Unreachable } from "./servers.js";
 import { ownService, sandboxOf, type Service } from "./service.js";
-import { checkStreams } from "./streams.js";
 import { ownerOf, statOf } from "../../process/trust.js";
+import type { Logins } from "../jobs/logins.js";
+import { bundleName } from "../../deployment/bundle.js";
 
 /** The settings that the doctor checks in every member's configuration. Each program validates the rest. */
-export class MemberFile extends LoginSettings {
+class MemberFile extends LoginSettings {
   @IsOptional() @IsString() readonly name?: string;
   @IsOptional() @IsPath() readonly identityFile?: string;
   /** Nodes only. */
@@ -55,7 +63,8 @@ export async function readMember(
   reader: Owner,
   found: Service,
 ): Promise<Member | undefined> {
-  const regenerate = copy(reader, `cluster/NAME/${shellQuote(basename(path))}`, path);
+  run.hasRoster ||= existsSync(join(dirname(path), bundleName));
+  const regenerate = run.fetch(reader, `cluster/NAME/${shellQuote(basename(path))}`, path);
   if (!(await canRead(run, reader, path, "public", regenerate))) return undefined;
   const file = await asOwner(reader, () =>
     run.attempt("SETTING_WRONG", edit(path), () => readConfig(MemberFile, path, true)),
@@ -86,21 +95,25 @@ export async function readMember(
   const isReadable = await run.passes(path, async () => {
     for (const secret of secrets) await checkSecret(run, owner, secret);
     for (const one of [path, file.cluster, file.tlsCert ?? []].flat()) {
-      await checkSettings(run, owner, one, copyCommand(member, one));
+      await checkSettings(run, owner, one, copyCommand(run, member, one));
     }
   });
   return { ...member, login: isReadable ? await readLoginOf(run, member) : undefined };
 }
 
 /** Returns the command that copies a non-secret file from the admin workstation. */
-function copyCommand({ file, owner }: Member, path: string): string {
-  return copy(owner, `${folderOf(file.name ?? provisioner)}/${shellQuote(basename(path))}`, path);
+function copyCommand(run: DoctorRun, { file, owner }: Member, path: string): Fix {
+  return run.fetch(
+    owner,
+    `${folderOf(file.name ?? provisioner)}/${shellQuote(basename(path))}`,
+    path,
+  );
 }
 
 async function readLoginOf(run: DoctorRun, member: Member): Promise<Login | undefined> {
   const { path, file, owner } = member;
   const { name = provisioner, loginFile, cluster: clusterFile } = file;
-  const fetch = copyCommand(member, clusterFile);
+  const fetch = copyCommand(run, member, clusterFile);
   const cluster = await asOwner(owner, () =>
     run.attempt("SETTING_WRONG", fetch, () => readCluster(clusterFile)),
   );
@@ -115,6 +128,7 @@ async function readLoginOf(run: DoctorRun, member: Member): Promise<Login | unde
     });
   }
   const role = cluster.members.find((one) => one.name === name)?.role ?? "provisioner";
+  if (role !== "provisioner") run.facts.add({ name, role, configFile: path, owner });
   let login: Login | undefined;
   const isOwn = await run.passes(`the keys of ${name}`, () =>
     asOwner(owner, () => checkKeys(run, member, cluster)),
@@ -122,7 +136,7 @@ async function readLoginOf(run: DoctorRun, member: Member): Promise<Login | unde
   await run.attempt("SETTING_WRONG", edit(path), async () => {
     const tls = cluster.tlsOf(file);
     if (tls !== undefined) {
-      if (!(await canRead(run, owner, tls.caFile, "public", copyCommand(member, tls.caFile))))
+      if (!(await canRead(run, owner, tls.caFile, "public", copyCommand(run, member, tls.caFile))))
         return;
       const folder = folderOf(name);
       if (!(await asOwner(owner, () => checkCertificates(run, tls, folder, member.file.cluster))))
@@ -160,7 +174,7 @@ async function checkKeys(run: DoctorRun, member: Member, cluster: Cluster): Prom
   } else if (listed === undefined || (nkey !== undefined && !byLogin && identity && !byIdentity)) {
     const lack = listed === undefined ? `has no member ${name}` : `lists other keys for ${name}`;
     const text = `${clusterFile} ${lack}: the file is outdated or from another cluster, or the keys were generated again and never added with thsm cluster change`;
-    run.report("SETTING_WRONG", text, copyCommand(member, clusterFile));
+    run.report("SETTING_WRONG", text, copyCommand(run, member, clusterFile));
   } else if (!mayLogIn(listed, Date.now())) {
     const text = `${clusterFile} lists ${name} as retired, so it cannot log in; disable its service, or add this machine under a new name (docs/members.md)`;
     const command = {
@@ -194,29 +208,28 @@ async function checkContexts(run: DoctorRun, owner: Owner, directory: string): P
     if (named === undefined || named === directory) continue;
     const command = substitute(owner, file, `"${named}/`, `"${directory}/`);
     run.note(
-      `${file} makes the nats command use the keys in ${named}; to correct it, run: ${command}`,
+      `${file} makes the nats command use the keys in ${named}; to correct it, run: ${commandOf(command)}`,
     );
   }
 }
 
-/** Returns whether a server accepted the login. `more` runs the checks specific to the member's role. */
+/** The status logs in by itself, so its run takes a login for granted. */
 export async function checkLogin(
   run: DoctorRun,
   { owner, login, service }: Member,
-  more?: (connection: NatsConnection) => Promise<void>,
-): Promise<boolean> {
-  if (login === undefined) return false;
+): Promise<Omit<Logins, "outcomes">> {
+  if (login === undefined || run.purpose === "status") return { isConnected: login !== undefined };
   run.user = owner;
   const unreachable: Unreachable[] = [];
   const { servers } = login.cluster;
-  const areUsable = await Promise.all(servers.map((server) => checkLink(run, server)));
-  const usable = servers.filter((_, i) => areUsable[i]);
-  const isConnected = await asOwner(owner, () =>
-    checkServers(run, login, usable, unreachable, async (connection) => {
-      const isGood = await run.passes("the streams", () => checkStreams(run, login, connection));
-      if (isGood) await more?.(connection);
-    }),
+  const areUsable = await Promise.all(
+    servers.map(async (server) => run.isLight || (await checkLink(run, server))),
   );
-  for (const one of unreachable) await checkPath(run, owner, one, servers, service.running[0]?.pid);
-  return isConnected;
+  const usable = servers.filter((_, i) => areUsable[i]);
+  return await run.about("server-away", async () => {
+    const logins = await checkServers(run, owner, login, usable, unreachable);
+    for (const one of run.isLight ? [] : unreachable)
+      await checkPath(run, owner, one, servers, service.running[0]?.pid);
+    return logins;
+  });
 }

@@ -1,11 +1,13 @@
 /** @module pkcs11.conf, read by the module's own code, and compared with the daemon's socket and the client's tokens. */
 import { loadAddon } from "../../native/kernel.js";
 import { readerFor } from "./authors.js";
-import { copy, edit, folderOf, substitute } from "./fix-commands.js";
+import { edit, folderOf, substitute, chmod } from "./fix-commands.js";
 import { canRead } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, type Owner } from "../../process/users.js";
 import type { DoctorRun } from "./doctor-run.js";
+import { stat } from "node:fs/promises";
+import { dirname } from "node:path";
 
 export interface ModuleSettings {
   readonly socket: string;
@@ -31,7 +33,7 @@ export async function readModuleConfig(
   if (author === undefined) return undefined;
   const user = application.uid === 0 ? author : application;
   run.user = user;
-  const fetch = copy(user, `${folderOf(client?.file.name)}/pkcs11.conf`, path);
+  const fetch = run.fetch(user, `${folderOf(client?.file.name)}/pkcs11.conf`, path);
   if (!(await canRead(run, user, path, "public", fetch))) return undefined;
   const addon = loadAddon();
   const before = process.env[variable];
@@ -48,6 +50,7 @@ export async function readModuleConfig(
     const command = substitute(user, path, "^socket.*", `socket = ${daemonSocket}`);
     run.report("SOCKET_WRONG", text, command, path);
   }
+  if (user.uid === author.uid) await checkReaders(run, author, path, config.socket);
   const tokens = client?.login?.cluster.tokensOf(client.login.name).map(({ name }) => name) ?? [];
   const unknownTokens = config.tokens.filter((token) => !tokens.includes(token));
   if (tokens.length > 0 && unknownTokens.length > 0) {
@@ -55,4 +58,31 @@ export async function readModuleConfig(
     run.report("TOKEN_WRONG", text, edit(path), path);
   }
   return config;
+}
+
+/** The applications' users may be unknown. A socket that others may use shows that there are some. */
+async function checkReaders(
+  run: DoctorRun,
+  owner: Owner,
+  path: string,
+  socket: string,
+): Promise<void> {
+  const modeOf = async (file: string): Promise<number> =>
+    (await stat(file).catch(() => undefined))?.mode ?? 0;
+  if (((await modeOf(socket)) & 0o066) === 0) return;
+  const lack = "so other users' applications find no token";
+  if (((await modeOf(path)) & 0o044) === 0)
+    run.report(
+      "FILE_MODE",
+      `only its owner can read ${path}, ${lack}`,
+      chmod(owner, path, "a+r"),
+      path,
+    );
+  else if (((await modeOf(dirname(path))) & 0o011) === 0)
+    run.report(
+      "FILE_MODE",
+      `only its owner can enter ${dirname(path)}, ${lack}`,
+      chmod(owner, dirname(path), "o+x"),
+      dirname(path),
+    );
 }

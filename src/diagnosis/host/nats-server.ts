@@ -12,20 +12,19 @@ import { readCertificates } from "../../streams/certificates.js";
 import { explainFailure } from "../../streams/connect-failure.js";
 import { greetings } from "../../streams/greetings.js";
 import { codeOf } from "../../errors.js";
-import { checkAgent, hasAgent } from "./agent.js";
+import { checkAgent } from "./agent.js";
 import { readerFor } from "./authors.js";
 import { checkCertificates } from "./certificates.js";
-import { chain, copy, edit, runAs, shellQuote } from "./fix-commands.js";
+import { chain, edit, runAs, shellQuote, comment } from "./fix-commands.js";
 import { checkDirectory, checkContents, roughly } from "./directories.js";
 import { canRead, checkSharedSecret } from "./files.js";
 import { blockingRules } from "./firewall.js";
 import { ServerConfig, settingFaults } from "./nats-settings.js";
 import { checkStore, checkSyncing, reservedBytes } from "./nats-store.js";
 import { asOwner, packagedUser, type Owner } from "../../process/users.js";
-import { reportLeftovers } from "./permissions.js";
 import { runNatsServerCheck } from "./programs.js";
 import type { DoctorRun } from "./doctor-run.js";
-import { responseTimeoutMs, checkVersion, reload } from "./servers.js";
+import { responseTimeoutMs, checkVersion, reportLeftovers } from "./servers.js";
 import { readLog } from "./service-log.js";
 import {
   applyCommand,
@@ -41,6 +40,7 @@ import {
   type Service,
 } from "./service.js";
 import { ownerOf } from "../../process/trust.js";
+import { hasAgent } from "../../deployment/layouts.js";
 
 /** Members reconnect within this time after the server's start. */
 const reconnectMs = 12_000;
@@ -83,9 +83,31 @@ export async function checkNatsServer(run: DoctorRun, path: string): Promise<voi
     );
     return;
   }
-  if (findFrozen(run, service)) return;
-  await noteFirewall(run, Number(port));
   const address = `${["", "0.0.0.0", "[::]"].includes(host) ? "127.0.0.1" : host}:${port}`;
+  if (!run.isLight) await noteFirewall(run, Number(port));
+  await run.about("server-away", () =>
+    checkProcess(run, config, service, owner, { address, port, isValid, hasStore }),
+  );
+}
+
+async function checkProcess(
+  run: DoctorRun,
+  config: ServerConfig,
+  service: Service,
+  owner: Owner,
+  {
+    address,
+    port,
+    isValid,
+    hasStore,
+  }: { address: string; port: string; isValid: boolean; hasStore: boolean },
+): Promise<void> {
+  if (findFrozen(run, service)) return;
+  // The status greets the server, and sees its routes and streams.
+  if (run.isLight && service.running.length > 0) {
+    await run.about("machine-fault", () => checkRunningService(run, service));
+    return;
+  }
   run.recordCheck(`the NATS server ${address}`);
   const [greeting] = await greetings([`nats://${address}`], responseTimeoutMs);
   const [first] = service.running;
@@ -129,7 +151,12 @@ async function checkFiles(
   service: Service,
 ): Promise<void> {
   const { path, folder } = config;
-  const correct = `${edit(path)}    # the generated file is ${folder}/server.conf on the admin workstation`;
+  const correct = run.hasRoster
+    ? run.remedy("regenerateServerConf")
+    : chain(
+        edit(path),
+        comment(`the generated file is ${folder}/server.conf on the admin workstation`),
+      );
   const [keys, authorities] = [config.paths("key_file"), config.paths("ca_file")];
   const isReadable = await run.passes(`the TLS files of ${path}`, async () => {
     await canRead(run, owner, path, "public");
@@ -141,7 +168,7 @@ async function checkFiles(
       };
       const canOpen = [await checkSharedSecret(run, owner, files.keyFile)];
       for (const file of [certFile, files.caFile]) {
-        const fetch = copy(
+        const fetch = run.fetch(
           owner,
           `${folder}/tls/${shellQuote(file.split("/").at(-1) ?? "")}`,
           file,
@@ -209,7 +236,11 @@ async function checkHostName(
   if (host === undefined || own === undefined) return;
   if ((isIP(host) === 0 ? own.checkHost(host) : own.checkIP(host)) !== undefined) return;
   const text = `${certFile} is for ${own.subjectAltName ?? "no host"}, but this server advertises ${host}: the certificate or server.conf is not this server's`;
-  run.report("CERTIFICATE_WRONG", text, copy(run.user, "cluster/NAME/.", dirname(config.path)));
+  run.report(
+    "CERTIFICATE_WRONG",
+    text,
+    run.fetch(run.user, "cluster/NAME/.", dirname(config.path)),
+  );
 }
 
 async function checkRunning(
@@ -233,7 +264,7 @@ async function checkRunning(
     const line = errors.findLast((one) => pattern.test(one));
     return line === undefined ? "" : `; it logged: ${line.slice(line.indexOf("[ERR]") + 6)}`;
   };
-  const restart = startCommand(service, owner);
+  const [restart, reload] = [startCommand(service, owner), run.remedy("reloadServer")];
   if (hasJetStream === false) {
     const text = `nats-server is running, but JetStream is disabled until it is restarted with enough disk space and its jetstream section${logged(/JetStream/)}`;
     run.report("JETSTREAM_OFF", text, restart, path);
@@ -303,7 +334,12 @@ async function checkRunning(
     ...(additions.length > 0 ? [`${path} has the added settings ${additions.join(", ")}`] : []),
   ];
   const text = `no node is connected to nats-server. ${facts.join(", and ")}. If the nodes are running, compare this with servers in their cluster.toml (the default port is 4222), and check the firewall${logged(/./)}`;
-  const compare = `${edit(path)}    # only if it differs from ${folder}/server.conf on the admin workstation; otherwise run thsm doctor on a node`;
+  const compare = chain(
+    edit(path),
+    comment(
+      `only if it differs from ${folder}/server.conf on the admin workstation; otherwise run thsm doctor on a node`,
+    ),
+  );
   const check = `${runAs(owner)}nats-server -t -c ${shellQuote(path)}`;
   if (hasAgent(path)) run.report("NODE_AWAY", text, "thsm doctor    # on each node");
   else run.reportWithRestart("SERVER_REFUSES", text, compare, chain(check, restart));

@@ -4,7 +4,7 @@ import { maxPayload } from "../../deployment/nats-config.js";
 import { isLoopback } from "../../identity/names.js";
 import { folderOf } from "./fix-commands.js";
 import { isHint } from "../../streams/hints.js";
-import { permissionsByRole } from "./permissions.js";
+import { permissionsByRole } from "../../deployment/nats-permissions.js";
 
 /** The settings of a server.conf that `thsm` generated, with or without later edits. */
 export class ServerConfig {

@@ -7,12 +7,12 @@ import { canSync } from "../../streams/server-versions.js";
 import { keptStreams, streamNames } from "../../streams/subjects.js";
 import { readSmallFile } from "../../util/small-file.js";
 import { codeOf } from "../../errors.js";
-import { hasAgent } from "./agent.js";
-import { edit, shellQuote } from "./fix-commands.js";
+import { edit, shellQuote, chain, comment } from "./fix-commands.js";
 import type { ServerConfig } from "./nats-settings.js";
 import { asOwner, type Owner } from "../../process/users.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { statOf } from "../../process/trust.js";
+import { hasAgent } from "../../deployment/layouts.js";
 
 /** `config` is the text of server.conf, whose permissions name each node's consumer. */
 export async function checkStore(
@@ -81,7 +81,7 @@ export function checkSyncing(
     : [path, "sync_interval: always"];
   const text = `nats-server acknowledges messages before fsync, so a power failure can lose them and make the nodes refuse to sign: set ${setting} in ${file}, and restart one server at a time`;
   // The agent needs a moment to rewrite server.conf, and a reload does not apply this setting.
-  const command = `${edit(file)}    # a few seconds later: ${restart}`;
+  const command = chain(edit(file), comment(`a few seconds later: ${restart}`));
   run.report("SERVER_UNSYNCED", text, command);
 }
 

@@ -1,13 +1,7 @@
 /** @module A node's own machine: its data directory, its process, and why it does not run. */
 import { existsSync } from "node:fs";
-import type { NatsConnection } from "nats";
-import { unlessRefused } from "../../errors.js";
 import { confirmCommand } from "../../identity/confirmation-console.js";
 import { isLocked } from "../../identity/process-lock.js";
-import { verifyMessage } from "../../streams/envelope.js";
-import { StreamReader } from "../../streams/read.js";
-import { streamNames } from "../../streams/subjects.js";
-import { parseJson } from "../../validation/validate.js";
 import { edit, shellQuote } from "./fix-commands.js";
 import { checkDirectory, checkContents } from "./directories.js";
 import { checkLogin, type Member } from "./member.js";
@@ -15,7 +9,6 @@ import { asOwner } from "../../process/users.js";
 import { findLockHolder } from "./processes.js";
 import { runNodeCheck } from "./programs.js";
 import type { DoctorRun } from "./doctor-run.js";
-import type { Login } from "./servers.js";
 import { eventsOf, noteProblems, readLog } from "./service-log.js";
 import {
   applyCommand,
@@ -26,8 +19,9 @@ import {
   reportDown,
   sandboxOf,
   type Service,
+  needsCheck,
 } from "./service.js";
-import { findLostStore, storeHint } from "./streams.js";
+import { reportHalted } from "./cluster-view.js";
 
 /** The default of `timeoutMs` in client.toml. */
 const clientTimeoutMs = 25_000;
@@ -53,11 +47,13 @@ export async function checkNode(
   const isBlocked = service.running.length === 0 && (await findLockHolder(run, owner, dataDir));
   const isRunning = (isHeld === true && !isBlocked) || service.running.length > 0;
   let journaled: number | undefined;
-  let isValid = false;
-  if (login !== undefined && isWritable) {
+  let isValid = login !== undefined && isWritable;
+  if (isValid && (await needsCheck(run, service, [path, file.identityFile ?? path]))) {
     isValid = await run.passes(`the files of node ${name}`, async () => {
       await run.withRestart(applyCommand(service, owner), async () => {
-        journaled = await asOwner(owner, () => runNodeCheck(run, path, name, !isRunning));
+        journaled = await asOwner(owner, () =>
+          runNodeCheck(run, path, name, !isRunning && !run.isLight),
+        );
       });
     });
     const { maxRequestLifetimeMs = Infinity } = file;
@@ -67,11 +63,7 @@ export async function checkNode(
       run.reportWithRestart("SETTING_WRONG", text, edit(path), applyCommand(service, owner));
     }
   }
-  let published = 0;
-  const isConnected = await checkLogin(run, member, async (connection) => {
-    if (login !== undefined && journaled !== undefined)
-      published = await newestNumber(login, connection);
-  });
+  const { isConnected, published = 0 } = await checkLogin(run, member);
   const failure = await lastFailureOf(service, owner);
   const isBehind = journaled !== undefined && published > journaled;
   if (run.has("NODE_DATA", path)) return;
@@ -82,8 +74,10 @@ export async function checkNode(
     run.report("NODE_DATA", text, `${confirmCommand} --config ${shellQuote(path)}`, path);
   } else if (!isRunning || (failure !== undefined && service.running.length > 0)) {
     const state = `node ${name} ${isRunning ? "exits after each start" : "is not running"}`;
-    reportDown(run, service, owner, state, failure, !isValid || isBlocked, name);
-  } else if (!findFrozen(run, service)) {
+    await run.about("node-away", async () =>
+      reportDown(run, service, owner, state, failure, !isValid || isBlocked, name),
+    );
+  } else if (!(await run.about("node-away", async () => findFrozen(run, service)))) {
     await checkProcess(run, member, dataDir, service, {
       isHeld,
       isUsable: isValid && isConnected,
@@ -106,13 +100,13 @@ async function checkProcess(
     const text = `processes ${pid} and ${other.pid} both run as node ${file.name}, which must never happen`;
     run.report("NODE_TWICE", text, `kill ${other.pid}`);
   }
-  const events = eventsOf(await readLog(service.unit, pid), startedMs);
+  const events =
+    run.isLight && isHeld !== false ? [] : eventsOf(await readLog(service.unit, pid), startedMs);
   noteProblems(run, service.program, events);
   const history = events.findLast(({ event }) => /^history-(broken|is-whole)/.test(event));
-  if (history?.event === "history-broken" && !findLostStore(run, file.name ?? "", history.text)) {
-    const text = `node ${file.name} refuses to sign: ${history.text} (docs/incidents.md, “The audit log was altered”)${storeHint(history.text)}`;
-    run.report("NODE_REFUSES", text, "thsm audit verify    # as the auditor", file.name);
-  }
+  // The node's heartbeats tell the status.
+  if (history?.event === "history-broken" && !run.isLight)
+    reportHalted(run, file.name ?? "", `node ${file.name} refuses to sign: ${history.text}`);
   if (isHeld === false && events.some(({ event }) => event === "serving")) {
     const text = `node ${file.name} (process ${pid}) does not hold the lock in ${dataDir}: the directory was emptied, replaced or unmounted, or dataDir was changed. Do not restart the node before the original is back, because its shares may now exist only in its memory`;
     run.report(
@@ -124,22 +118,4 @@ async function checkProcess(
   } else {
     await checkChangedFiles(run, service, owner, [path, file.cluster, file.loginFile], isUsable);
   }
-}
-
-/** The number of the node's newest message on the streams, which its journal must have too. */
-async function newestNumber({ name, cluster }: Login, connection: NatsConnection): Promise<number> {
-  const reader = new StreamReader(connection);
-  const newest = await Promise.allSettled([
-    reader.last(streamNames.shares, `thsm.v1.share.${name}.>`),
-    reader.last(streamNames.audit, `thsm.v1.audit.node.${name}`),
-    reader.last(streamNames.audit, `thsm.v1.audit.node.${name}.>`),
-  ]);
-  const numbers = newest.map((answer) => {
-    const message = answer.status === "fulfilled" ? answer.value : undefined;
-    // A forged message on these subjects must not lead to advice to replace the node.
-    if (!message || unlessRefused(() => verifyMessage(cluster, message))?.name !== name) return 0;
-    const body = parseJson(message.payload);
-    return body instanceof Object && "n" in body && typeof body.n === "number" ? body.n : 0;
-  });
-  return Math.max(...numbers);
 }

@@ -9,7 +9,7 @@ import { HsmError } from "../../errors.js";
 import { readIdentityFile } from "../../identity/identity-file.js";
 import { parseSecret } from "../../identity/secret-text.js";
 import { readSmallFile } from "../../util/small-file.js";
-import { asFileOwner, unlessUntrusted, shellQuote } from "./fix-commands.js";
+import { asFileOwner, unlessUntrusted, shellQuote, type Fix } from "./fix-commands.js";
 import { checkSharedSecret } from "./files.js";
 import type { Member } from "./member.js";
 import { asOwner, groupName, userWith, type Owner } from "../../process/users.js";
@@ -22,14 +22,14 @@ export interface Pin {
   readonly extras?: { readonly names: readonly string[]; readonly without: string };
   /** Where the PIN is, and the command that corrects it. */
   readonly source: string;
-  readonly command: string;
+  readonly command: Fix;
 }
 
 /** The limit of p11-kit, which reads the file for GnuTLS. */
 const maxPinFileBytes = 4096;
 
 /** Keeps the file's owner, group and mode, on which its application depends. */
-function rewrite(file: string, user: Owner): string {
+function rewrite(file: string, user: Owner): Fix {
   const { found } = resolvePath(file);
   const { uid, gid, mode } = found ?? { ...user, mode: 0o600 };
   const isPrivateToCaller = uid === process.geteuid?.() && (mode & 0o070) === 0;

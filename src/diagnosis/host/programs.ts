@@ -9,25 +9,25 @@ import { existsSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { errorAdvice } from "../../error-advice.js";
-import { describeError } from "../../errors.js";
+import { describeError, unlessRefused } from "../../errors.js";
 import { confirmCommand } from "../../identity/confirmation-console.js";
 import { packageFolder } from "../../package.js";
-import { validated } from "../../validation/validate.js";
+import { validated, parseJson } from "../../validation/validate.js";
 import { packagedServer } from "../../deployment/agent-config.js";
-import { IsBoolean, IsString } from "../../validation/validators.js";
-import { edit, shellQuote } from "./fix-commands.js";
-import { hasAgent } from "./agent.js";
+import { IsBoolean, IsString, IsInt, IsOptional } from "../../validation/validators.js";
+import { edit, shellQuote, type Fix } from "./fix-commands.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { findProgram } from "../../process/find-program.js";
+import { hasAgent } from "../../deployment/layouts.js";
+import { harmlessEnvironment } from "../../process/users.js";
+import type { DoctorCode } from "../doctor-codes.js";
 
 const childMs = 30_000;
 const programs = join(packageFolder, "dist/programs");
 const installed = join(packageFolder, "dist/module/libthsm-pkcs11.so");
 const p11KitEntry = "/usr/share/p11-kit/modules/threshold-hsm.module";
-const harmless = /^(PATH|LANG|LC_\w+|TZ|THSM_(ARITHMETIC|PKCS11_\w+))$/;
 const machine = process.arch === "arm64" ? "aarch64" : "x86_64";
 export const packagedModule: string = `/usr/lib/${machine}-linux-gnu/pkcs11/libthsm-pkcs11.so`;
-export const reinstall = "apt-get install --reinstall threshold-hsm-module";
 
 export interface ProgramResult {
   readonly code: number | null;
@@ -45,41 +45,68 @@ export async function runNodeCheck(
   const flag = verifiesJournal ? "--check" : "--check-files";
   run.recordCheck(`thsm-node ${flag} on ${configFile}`);
   if (!(await canRead(run, "thsm-node.js"))) return undefined;
-  const args = [join(programs, "thsm-node.js"), flag, "--config", configFile];
-  const { code, out, error } = await runProgram(process.execPath, args);
-  const [, count, deleted = 0] =
-    /(\d+) journal messages verified(?:, (\d+) older)?/.exec(out) ?? [];
-  if (code === 0) return count === undefined ? undefined : Number(count) + Number(deleted);
-  const [last = ""] = error.trim().split("\n").slice(-1);
-  const text = last.replace(/^thsm-node: /, "");
-  if (code === null) {
+  const args = [join(programs, "thsm-node.js"), flag, "--json", "--config", configFile];
+  const { code: status, out, error } = await runProgram(process.execPath, args);
+  if (status === null) {
     run.note(`thsm-node ${flag} did not finish within ${childMs / 1000} s: run it by hand`);
-  } else if (text.endsWith("(ERR_JOURNAL)")) {
-    const isUnconfirmed = text.includes(confirmCommand);
-    const command = isUnconfirmed
-      ? `${confirmCommand} --config ${shellQuote(configFile)}`
-      : "thsm status    # on a name server. A damaged journal does not stop the node";
-    const advice = "See docs/troubleshooting.md, “A node has lost files”";
-    run.report("NODE_DATA", `node ${name}: ${text}. ${advice}`, command, configFile);
-  } else if (/\/secret( is missing|: expected)/.test(text)) {
-    const [fault] = text.split(/: (?=restore it)| \(ERR_/);
+    return undefined;
+  }
+  const plain = unlessRefused(() => parseJson(Buffer.from(out))) ?? {};
+  const {
+    journalEnd,
+    code,
+    text = error.trim(),
+    cause,
+  } = validated(NodeCheck, plain, "ERR_INVALID_MESSAGE");
+  if (status === 0) return journalEnd;
+  const message = code === undefined ? text : `${text} (${code})`;
+  if (cause === "secret-lost") {
     const advice = `Without that file, node ${name} loses its shares when it stops, so do not restart it. Put the file back if you can. Otherwise replace the node (docs/members.md, “Replace a node”)`;
-    run.report("NODE_DATA", `${fault}. ${advice}`, replaceCommand(name), configFile);
-  } else if (text.endsWith("(ERR_INVALID_KEY_SHARE)")) {
     run.report(
-      "KEY_SHARES",
-      `node ${name}: ${text}`,
-      "runuser -u thsm -- thsm status    # on a name server. If you still have the files, put them back and restart this node. Otherwise run thsm key redeal as docs/members.md, “Replace a lost share”, describes if the key can sign, or restore it (docs/backup.md) if too few shares are left",
+      "NODE_DATA",
+      `${text}. ${advice}`,
+      run.remedy("replaceNode", { NODE: name }),
       configFile,
     );
+  } else if (code === "ERR_JOURNAL") {
+    const command =
+      cause === "state-unconfirmed"
+        ? `${confirmCommand} --config ${shellQuote(configFile)}`
+        : "thsm status    # A damaged journal does not stop the node";
+    const advice = "See docs/troubleshooting.md, “A node has lost files”";
+    run.report("NODE_DATA", `node ${name}: ${message}. ${advice}`, command, configFile);
+  } else if (code === "ERR_INVALID_KEY_SHARE") {
+    run.report("KEY_SHARES", `node ${name}: ${message}`, run.remedy("repairShares"), configFile);
   } else {
-    run.reportError("SETTING_WRONG", text, edit(configFile));
+    reportFromProgram(run, "SETTING_WRONG", message, cause, edit(configFile));
   }
   return undefined;
 }
 
-function replaceCommand(node: string): string {
-  return `thsm cluster change --dir ./cluster --retire ${shellQuote(node)} NEW.public.toml    # on the admin workstation, and only if the original data is lost; then follow docs/members.md, “Replace a node”`;
+/** Only the doctor's own checks suggest a change of a file's mode or owner, because they know who controls its path. */
+function reportFromProgram(
+  run: DoctorRun,
+  code: DoctorCode,
+  text: string,
+  cause: string | undefined,
+  fix: Fix,
+): void {
+  if (cause === "file-mode")
+    run.report("FILE_MODE", text, "thsm doctor    # after the correction that the text names");
+  else if (cause === "file-owner")
+    run.report("FILE_OWNER", text, "thsm doctor    # after the correction that the text names");
+  else run.report(code, text, fix);
+}
+
+/** What `thsm-node --check --json` prints. */
+class NodeCheck {
+  @IsOptional() @IsInt() readonly version?: number;
+  @IsOptional() @IsInt() readonly verified?: number;
+  @IsOptional() @IsInt() readonly unverified?: number;
+  @IsOptional() @IsInt() readonly journalEnd?: number;
+  @IsOptional() @IsString() readonly code?: string;
+  @IsOptional() @IsString() readonly text?: string;
+  @IsOptional() @IsString() readonly cause?: string;
 }
 
 /** One element of the list that `thsm-pkcs11d --check --json` prints. */
@@ -87,6 +114,7 @@ class DaemonFinding {
   @IsString() readonly what!: string;
   @IsBoolean() readonly isGood!: boolean;
   @IsString() readonly text!: string;
+  @IsOptional() @IsString() readonly cause?: string;
 }
 
 export async function runDaemonCheck(run: DoctorRun, configFile: string): Promise<void> {
@@ -104,14 +132,12 @@ export async function runDaemonCheck(run: DoctorRun, configFile: string): Promis
     return;
   }
   // The module's configuration has its own check, as each application's user.
-  for (const { what, text } of findings.filter((one) => !one.isGood && one.what !== "module")) {
-    if (what === "cluster") {
-      run.reportError("DAEMON", text, "thsm status");
-    } else if (text.includes("enable thsm-pkcs11d.socket")) {
-      run.reportError("DAEMON", text, "systemctl enable --now thsm-pkcs11d.socket");
-    } else {
-      run.reportError("SETTING_WRONG", text, edit(configFile));
-    }
+  for (const { what, text, cause } of findings.filter(
+    (one) => !one.isGood && one.what !== "module",
+  )) {
+    if (what === "cluster") run.report("DAEMON", text, run.remedy("status"));
+    else if (cause === "socket-directory") run.report("DAEMON", text, run.remedy("enableSocket"));
+    else reportFromProgram(run, "SETTING_WRONG", text, cause, edit(configFile));
   }
 }
 
@@ -145,7 +171,7 @@ export async function trySigning(
 export async function runNatsServerCheck(
   run: DoctorRun,
   configFile: string,
-  command: string,
+  command: Fix,
 ): Promise<void> {
   const program =
     hasAgent(configFile) && existsSync(packagedServer)
@@ -178,7 +204,8 @@ export async function loadModule(
   const { code, out } = await runProgram(process.execPath, ["-e", script, file]);
   const isLoaded = code === 0 && (out === "" || out.includes("did not self-register"));
   const why = out.trim() || `a process that loads it exits with code ${code}`;
-  if (!isLoaded) run.report("MODULE", `applications cannot load ${file}: ${why}`, reinstall);
+  if (!isLoaded)
+    run.report("MODULE", `applications cannot load ${file}: ${why}`, run.remedy("reinstallModule"));
   return isLoaded;
 }
 
@@ -196,7 +223,7 @@ export async function checkP11Kit(run: DoctorRun): Promise<void> {
     run.report(
       "MODULE",
       `p11-kit does not list the module that ${p11KitEntry} configures`,
-      reinstall,
+      run.remedy("reinstallModule"),
     );
   }
 }
@@ -230,10 +257,7 @@ export function runProgram(
   const [file, argv] = isImpersonating
     ? ["/usr/bin/setpriv", [...ids, program, ...args]]
     : [program, args];
-  const inherited = Object.entries(process.env).filter(
-    ([name]) => !isImpersonating || harmless.test(name),
-  );
-  const env = { ...Object.fromEntries(inherited), ...settings };
+  const env = { ...(isImpersonating ? harmlessEnvironment() : process.env), ...settings };
   return new Promise((resolve) => {
     const stdio = ["ignore", "pipe", "pipe"] as const;
     const child = spawn(file, argv, {

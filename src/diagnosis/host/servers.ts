@@ -3,21 +3,20 @@
  *
  * @module
  */
-import type { NatsConnection } from "nats";
 import { maxPayload } from "../../deployment/nats-config.js";
-import { HsmError } from "../../errors.js";
 import type { Cluster, Role } from "../../identity/cluster.js";
 import { isLoopback } from "../../identity/names.js";
-import { silentLogger } from "../../log.js";
-import { expiringServers, type TlsFiles } from "../../streams/certificates.js";
-import { explainFailure } from "../../streams/connect-failure.js";
-import { connectNats } from "../../streams/connection.js";
+import type { TlsFiles } from "../../streams/certificates.js";
 import { addressOf, greetings, type Greeting } from "../../streams/greetings.js";
 import { knownVulnerabilities } from "../../streams/server-versions.js";
-import { renewal, reportExpiries } from "./certificates.js";
-import { edit, editor, shellQuote } from "./fix-commands.js";
-import { checkPermissions } from "./permissions.js";
+import { reportExpiries } from "./certificates.js";
+import { edit, shellQuote, commandOf, type Fix } from "./fix-commands.js";
 import type { DoctorRun } from "./doctor-run.js";
+import type { Admission, Logins, Refusal } from "../jobs/logins.js";
+import type { Permissions } from "../jobs/permissions.js";
+import { runJob } from "../jobs/run-job.js";
+import { clockLimitMs, reportWarnings } from "./cluster-view.js";
+import type { Owner } from "../../process/users.js";
 
 export interface Login {
   readonly name: string;
@@ -39,54 +38,54 @@ export interface Unreachable {
 
 export const responseTimeoutMs = 3000;
 const loginMs = 10_000;
-export const restart = "systemctl restart nats-server";
-export const reload = "nats-server --signal reload";
-/** A reload does not apply most limits to existing connections, and refuses to change other settings. */
-export const editAndRestart: string = `${editor} /etc/nats/server.conf && nats-server -t -c /etc/nats/server.conf && ${restart}`;
 
 /**
- * Tries every server, because a member uses only one until that one fails. Runs `use` on a connection to a
- * server without findings, and returns whether there was one. Adds to `unreachable` the servers whose failure
- * may be caused by the network.
+ * Tries the servers in `login`'s name. Adds to `unreachable` the servers whose failure may be caused by the network.
+ * A greeting leaves an error in the server's log, so a light run only logs in.
  */
 export async function checkServers(
   run: DoctorRun,
+  owner: Owner,
   login: Login,
-  servers: readonly string[],
+  all: readonly string[],
   unreachable: Unreachable[],
-  use: (connection: NatsConnection) => Promise<void>,
-): Promise<boolean> {
-  const { tls, name } = login;
-  const good: NatsConnection[] = [];
-  const opened: NatsConnection[] = [];
-  try {
-    for (const greeting of await greetings(servers, responseTimeoutMs)) {
-      const { server, absence } = greeting;
-      run.recordCheck(`the NATS server ${addressOf(server)}`);
-      if (absence !== undefined) {
-        reportAbsence(run, greeting, login, unreachable);
-        continue;
-      }
-      checkVersion(run, greeting);
-      run.recordCheck(`the login and permissions of ${name} on ${addressOf(server)}`);
-      const options = { ...login, servers: [server], log: silentLogger, timeoutMs: loginMs };
-      const connection = await connectNats(options).catch((error: unknown) =>
-        reportRefusal(run, login, server, error, unreachable),
-      );
-      if (connection === undefined) continue;
-      opened.push(connection);
-      if (tls !== undefined)
-        reportExpiries(run, await expiringServers([server], tls, responseTimeoutMs));
-      const isStoring = checkInfo(run, server, connection);
-      if ((await checkPermissions(run, login, server, connection)) && isStoring) {
-        good.push(connection);
-      }
-    }
-    if (good[0] !== undefined) await use(good[0]);
-  } finally {
-    await Promise.all(opened.map((connection) => connection.close()));
+): Promise<Logins> {
+  const { cluster: _, ...files } = login;
+  const { isLight } = run;
+  const greeted = isLight ? [] : await greetings(all, responseTimeoutMs);
+  for (const greeting of greeted) {
+    run.recordCheck(`the NATS server ${addressOf(greeting.server)}`);
+    if (greeting.absence === undefined) checkVersion(run, greeting);
+    else reportAbsence(run, greeting, login, unreachable);
   }
-  return good.length > 0;
+  const servers = all.filter(
+    (server) => greeted.find((one) => one.server === server)?.absence === undefined,
+  );
+  if (servers.length === 0) return { outcomes: [], isConnected: false };
+  const logins = await runJob(owner, "logins", {
+    ...files,
+    servers,
+    isLight,
+    clockLimitMs,
+    timeoutMs: loginMs,
+  });
+  for (const [index, server] of servers.entries()) {
+    run.recordCheck(`the login and permissions of ${login.name} on ${addressOf(server)}`);
+    const outcome = logins.outcomes[index];
+    if (outcome === undefined) continue;
+    if ("kind" in outcome) {
+      reportRefusal(run, login, server, outcome, unreachable);
+      continue;
+    }
+    reportExpiries(run, outcome.expiries);
+    checkInfo(run, server, outcome);
+    if (outcome.permissions) reportPermissions(run, login, server, outcome.permissions);
+  }
+  if (logins.view !== undefined) {
+    run.recordCheck("the streams and consumers");
+    reportWarnings(run, logins.view);
+  }
+  return logins;
 }
 
 /** Prefixes a command for the server's host. */
@@ -110,7 +109,7 @@ function reportAbsence(
   const isNew = !run.has("SERVER_AWAY", address) && !hasOddPort(server, cluster.servers);
   if (isNew && (failure === "refused" || failure === "silent"))
     unreachable.push({ server, failure, code: "SERVER_AWAY", subject: address, start });
-  const find = (advice: string, command: string): void =>
+  const find = (advice: string, command: Fix): void =>
     run.report("SERVER_AWAY", `${start}; ${advice}`, command, address);
   if (failure === "lookup") {
     const advice = `correct the name in ${clusterFile}, or add it to /etc/hosts, which also works while DNS is down`;
@@ -121,7 +120,7 @@ function reportAbsence(
     const advice = `nothing listens there. If nats-server is running, compare listen in its server.conf with servers in ${clusterFile}, and check the firewall`;
     // If nats-server is running or cannot start, only the doctor on its host can tell why.
     const isLocal = isLoopback(new URL(server).hostname);
-    find(advice, isLocal ? restart : on(server, "systemctl start nats-server; thsm doctor"));
+    find(advice, isLocal ? run.remedy("restartServer") : on(server, run.remedy("startServer")));
   } else if (failure === "silent") {
     const advice = `the host is down, a firewall drops the packets, nats-server is frozen, or the address or port in ${clusterFile} is wrong`;
     find(advice, on(server, "thsm doctor"));
@@ -150,15 +149,16 @@ function reportRefusal(
   run: DoctorRun,
   login: Login,
   server: string,
-  error: unknown,
+  { kind, cause, advice }: Refusal,
   unreachable: Unreachable[],
-): undefined {
-  if (!(error instanceof HsmError) || error.code !== "ERR_BROKER_UNREACHABLE") throw error;
-  const { kind, cause, advice } = explainFailure(error.cause);
+): void {
   const start = `${login.name} cannot connect to the NATS server ${addressOf(server)}: ${cause}`;
   const text = `${start}; ${advice}`;
+  const reload = run.remedy("reloadServer");
   const after = (file: string): string =>
-    `${on(server, reload)}    # after copying that server's ${file} from ./cluster on the admin workstation to its /etc/nats`;
+    run.hasRoster
+      ? run.remedy("onAgents")
+      : `${on(server, reload)}    # after copying that server's ${file} from ./cluster on the admin workstation to its /etc/nats`;
   if (kind === "login") {
     const why = `${login.loginFile} matches ${login.clusterFile}, so the server has not loaded a server.conf with this member, or the member was retired and this cluster.toml is outdated`;
     run.report("SERVER_REFUSES", `${start}; ${why}`, after("server.conf"));
@@ -166,14 +166,16 @@ function reportRefusal(
     run.report(
       "CERTIFICATE_ENDS",
       text,
-      `${renewal}    # on the admin workstation; then copy the server's tls/server.crt to its /etc/nats/tls, and run: ${on(server, reload)}`,
+      run.hasRoster
+        ? run.remedy("renew")
+        : `thsm cluster renew --dir ./cluster    # on the admin workstation; then copy the server's tls/server.crt to its /etc/nats/tls, and run: ${on(server, reload)}`,
       server,
     );
   } else if (kind === "server-certificate-name") {
     run.report(
       "CERTIFICATE_WRONG",
       text,
-      `${after("tls/server.crt")}; if the name is wrong instead: ${edit(login.clusterFile)}`,
+      `${after("tls/server.crt")}; if the name is wrong instead: ${commandOf(edit(login.clusterFile))}`,
       server,
     );
   } else if (kind === "server-certificate-ca" || kind === "own-certificate") {
@@ -190,19 +192,47 @@ function reportRefusal(
         start,
       });
   }
-  return undefined;
 }
 
-/** Returns whether the server runs JetStream. */
-function checkInfo(run: DoctorRun, server: string, { info }: NatsConnection): boolean {
+function checkInfo(run: DoctorRun, server: string, { info }: Admission): void {
   const address = addressOf(server);
-  if (info === undefined) return true;
+  if (info === undefined) return;
   if (info.max_payload < maxPayload) {
     const text = `the NATS server ${address} has max_payload ${info.max_payload}, so it rejects long messages: set max_payload: ${maxPayload} in its server.conf`;
-    run.report("SETTING_WRONG", text, on(server, editAndRestart), `max_payload ${address}`);
+    run.report("SETTING_WRONG", text, run.remedy("editServers"), "max_payload");
   }
-  if (info.jetstream === true) return true;
+  if (info.jetstream === true) return;
   const text = `JetStream is disabled on the NATS server ${address}, so it stores nothing: its disk may have been full, or its server.conf may lack the jetstream section`;
   run.report("JETSTREAM_OFF", text, on(server, "thsm doctor"), info.server_name);
-  return false;
+}
+
+function reportPermissions(
+  run: DoctorRun,
+  { name, role, cluster }: Login,
+  server: string,
+  { denied, left, limit, areStreamsTried }: Permissions,
+): void {
+  const where = `the NATS server ${addressOf(server)}`;
+  if (!areStreamsTried)
+    run.note(
+      `did not check the permissions for the streams on ${addressOf(server)}, which is too old`,
+    );
+  if (left.length > 0) reportLeftovers(run, where, left);
+  const [token] = cluster.tokens;
+  const command = run.remedy("restorePermissions", {
+    TOKEN: `${token?.name}=${token?.clients.join(",")}`,
+  });
+  const advice = cluster.roster
+    ? "its agent may be down"
+    : "regenerate server.conf on the admin workstation, copy it to that server, and restart the server";
+  if (limit !== undefined)
+    run.report("SERVER_REFUSES", `${where} reports to ${name}: ${limit}; ${advice}`, command);
+  if (denied.length === 0) return;
+  const text = `on ${where}, ${role} ${name} may not ${denied.join(", ")}: its server.conf was edited or is from another version; ${advice}`;
+  run.report("PERMISSION_MISSING", text, command);
+}
+
+export function reportLeftovers(run: DoctorRun, where: string, subjects: readonly string[]): void {
+  const text = `${where} still permits ${subjects.join(", ")}, which can erase the audit log: unless a rotation or a repair is in progress, ${run.hasRoster ? "lock the server" : "remove these lines from server.conf"}`;
+  run.report("PERMISSION_LEFT", text, run.remedy("lockServer"));
 }

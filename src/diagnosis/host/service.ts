@@ -1,20 +1,18 @@
 /** @module A node, daemon or NATS server as a service of this machine: whether it runs, and why it last exited. */
-import { existsSync } from "node:fs";
 import { readdir, stat } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { errorAdvice } from "../../error-advice.js";
 import { failureFileOf, recoveredMs } from "../../process/last-failure.js";
 import { readSmallFile } from "../../util/small-file.js";
 import type { DoctorCode } from "../doctor-codes.js";
-import { chain, lasting, runAs, shellQuote } from "./fix-commands.js";
+import { chain, lasting, runAs, shellQuote, type Fix } from "./fix-commands.js";
 import { asOwner, type Owner } from "../../process/users.js";
-import { runProgram } from "./programs.js";
 import { checkMemory, ownProcesses, processesOf, readProc, type Running } from "./processes.js";
 import type { DoctorRun } from "./doctor-run.js";
-import { hasAgent } from "./agent.js";
 import { fatalLineOf, readLog } from "./service-log.js";
 import { resolvePath, statOf } from "../../process/trust.js";
 import { findProgram } from "../../process/find-program.js";
+import { hasAgent } from "../../deployment/layouts.js";
 
 export interface Service {
   readonly program: "thsm-node" | "thsm-pkcs11d" | "nats-server";
@@ -97,7 +95,7 @@ export function startCommand(
  * The command that makes a running service read its files again. A node first checks its files, because it may have
  * a share only in memory.
  */
-export function applyCommand(service: Service, owner: Owner): string | undefined {
+export function applyCommand(service: Service, owner: Owner): Fix | undefined {
   const { program, configFile, running } = service;
   if (running.length === 0) return undefined;
   const flags = program === "nats-server" ? "-t -c" : "--check-files --config";
@@ -219,13 +217,22 @@ export async function checkRunningService(run: DoctorRun, service: Service): Pro
     const restart = unit === undefined ? "" : `systemctl restart ${unit}`;
     run.report(codes[program], text, chain(lasting(raise, unit, "LimitFSIZE=infinity"), restart));
   }
-  const systemctl = findProgram("systemctl");
-  if (unit === undefined || systemctl === undefined || !existsSync("/run/systemd/system")) return;
-  const started = program === "thsm-pkcs11d" ? `${unit}.socket` : unit;
-  const state = (await runProgram(systemctl, ["is-enabled", started])).out.trim();
-  if (state !== "disabled" && state !== "masked") return;
-  const text = `${started} is ${state}, so ${program} will not start after a reboot`;
-  run.report(codes[program], text, `systemctl unmask ${started} && systemctl enable ${started}`);
+  if (unit !== undefined)
+    run.facts.units.set(
+      `${unit}.${program === "thsm-pkcs11d" ? "socket" : "service"}`,
+      codes[program],
+    );
+}
+
+/** A light run leaves out a service's own check of its files, which is slow, while it runs with these very files. */
+export async function needsCheck(
+  run: DoctorRun,
+  { running: [first] }: Service,
+  files: readonly string[],
+): Promise<boolean> {
+  return (
+    !run.isLight || first === undefined || (await changedSince(files, first.startedMs)).length > 0
+  );
 }
 
 export async function changedSince(files: readonly string[], timeMs: number): Promise<string[]> {

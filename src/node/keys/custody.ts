@@ -59,6 +59,7 @@ const retryTicks = 30;
 export class Custody {
   readonly guardChecks: GuardChecks;
   readonly inventory: Inventory;
+  readonly guardFiles: Pick<GuardState["files"], "lostOnDisk">;
   readonly #options: CustodyOptions;
   readonly #queues: KeyQueues;
   readonly #confirmation: StateConfirmation;
@@ -84,7 +85,8 @@ export class Custody {
   #isPolling = false;
 
   private constructor(
-    options: CustodyOptions & ErasuresOptions & { inventory: Inventory; queues: KeyQueues },
+    options: CustodyOptions &
+      ErasuresOptions & { inventory: Inventory; queues: KeyQueues; guardState: GuardState },
     redeals: Redeals,
     rosters: Rosters,
     guards: Guards,
@@ -92,6 +94,7 @@ export class Custody {
   ) {
     this.guardChecks = options.guardChecks;
     this.inventory = options.inventory;
+    this.guardFiles = options.guardState.files;
     this.#queues = options.queues;
     this.#confirmation = confirmation;
     this.#guards = guards;

@@ -15,9 +15,11 @@ export class KeyFiles<State> {
   /** How often this process has changed a file. */
   changes: number = 0;
   readonly #directory: string;
+  readonly #parse: (plain: unknown) => State;
 
-  private constructor(directory: string) {
+  private constructor(directory: string, parse: (plain: unknown) => State) {
     this.#directory = directory;
+    this.#parse = parse;
   }
 
   /** Changes no file. `parse` throws an HsmError for a damaged one. */
@@ -25,7 +27,7 @@ export class KeyFiles<State> {
     directory: string,
     parse: (plain: unknown) => State,
   ): Promise<KeyFiles<State>> {
-    const files = new KeyFiles<State>(directory);
+    const files = new KeyFiles<State>(directory, parse);
     const names = await readdir(directory).catch((error: unknown) => {
       if (isMissing(error)) return [];
       throw error;
@@ -37,6 +39,13 @@ export class KeyFiles<State> {
       else files.states.set(key, state);
     }
     return files;
+  }
+
+  /** The keys whose state a restart would not find. Changes no file. @throws what reading throws */
+  async lostOnDisk(): Promise<string[]> {
+    const known = [...this.states.keys()];
+    const { states } = await KeyFiles.read(this.#directory, this.#parse);
+    return known.filter((key) => this.states.has(key) && !states.has(key));
   }
 
   /** Resolves when `content` is on disk. */

@@ -6,7 +6,7 @@
 import { hkdfSync, randomBytes, timingSafeEqual } from "node:crypto";
 import { mkdir, readdir, rename, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, reasonOf, withDetail } from "../../errors.js";
 import {
   eraseDrafts,
   eraseFile,
@@ -82,18 +82,16 @@ export class KeyStore {
     const directory = join(dataDir, "keys");
     const present = await sharesIn(directory);
     const path = join(dataDir, "secret");
-    const advice = `restore it. If it is lost, run rm -rf ${path} ${directory}, start the node, and let thsm status guide the repair of its shares`;
+    const lost = (fault: string): HsmError => {
+      const text = `${fault}: restore it. If it is lost, run rm -rf ${path} ${directory}, start the node, and let thsm status guide the repair of its shares`;
+      return withDetail(new HsmError("ERR_INVALID_CONFIG", text), { kind: "secret-lost", fault });
+    };
     if (await stat(path).then(() => false, isMissing)) {
       if (present.size === 0) return new KeyStore(directory, Buffer.alloc(0), present);
-      throw new HsmError("ERR_INVALID_CONFIG", `${path} is missing: ${advice}`);
+      throw lost(`${path} is missing`);
     }
     const secret = await readSecretFile(path);
-    if (secret.length !== secretLength) {
-      throw new HsmError(
-        "ERR_INVALID_CONFIG",
-        `${path}: expected ${secretLength} bytes: ${advice}`,
-      );
-    }
+    if (secret.length !== secretLength) throw lost(`${path}: expected ${secretLength} bytes`);
     const store = new KeyStore(directory, secret, present);
     // No other user may be able to read or replace a share.
     if (!(await stat(directory).then(() => false, isMissing)))

@@ -306,6 +306,7 @@ export class Redeals {
       hash,
       key,
       label,
+      ...(proposal.zone !== undefined && { zone: proposal.zone }),
       token: proposal.token,
       client,
       reason,

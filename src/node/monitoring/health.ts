@@ -15,6 +15,11 @@ import type { PathWatch } from "./path-watch.js";
 import { ShareGapFinder, type ShareGapParts } from "../keys/share-gaps.js";
 import type { ShareWatch } from "../keys/share-watch.js";
 import type { RosterKeeper } from "../../identity/roster-files.js";
+import { usesReference, usualModulusBytes } from "../signing/protection-warnings.js";
+import { arithmeticFor } from "../../scheme/index.js";
+import { reasonOf } from "../../errors.js";
+import { keysText } from "../../util/key-groups.js";
+import { confirmCommand } from "../../identity/confirmation-console.js";
 
 /** How often the node checks itself. */
 export const checkMs = 5000;
@@ -32,6 +37,7 @@ export interface HealthParts extends ShareGapParts {
   readonly keyLog: Pick<KeyLog, "writeFailure">;
   readonly rosterFiles: Pick<RosterKeeper, "failure">;
   readonly inventory: Pick<Inventory, "refusal" | "locksAll">;
+  readonly guardFiles: { lostOnDisk(): Promise<string[]> };
   /** The parts that continue after they have found one of their files damaged. */
   readonly damageable: readonly { readonly damage: string | undefined }[];
   readonly certFile: string | undefined;
@@ -44,6 +50,7 @@ export class Health {
   #logged: ReadonlySet<string> = new Set();
   #overdue: readonly string[] = [];
   #checkedMs = -Infinity;
+  #guards: { fault: string | undefined; dueMs: number } = { fault: undefined, dueMs: 0 };
 
   constructor(parts: HealthParts) {
     this.#parts = parts;
@@ -77,9 +84,13 @@ export class Health {
         one.damage &&
         `${one.damage}. The node still signs. Check its disk, and restart it to end this warning`,
     );
-    const files = [shares.secretFault, keyLog.writeFailure, rosterFiles.failure, ...damage].filter(
-      (text) => text !== undefined,
-    );
+    const files = [
+      shares.secretFault,
+      keyLog.writeFailure,
+      rosterFiles.failure,
+      this.#guards.fault,
+      ...damage,
+    ].filter((text) => text !== undefined);
     const locked = locksAll ? "signing" : "nothing";
     return [
       ...(refusal === undefined
@@ -89,6 +100,7 @@ export class Health {
       ...path.faults,
       ...outbox.failures.flatMap(faultsOfLane),
       ...this.#overdue.map((text): Fault => ({ code: "certificate-ends", stops: "nothing", text })),
+      ...this.#arithmeticFaults,
       ...files.map((text): Fault => ({ code: "node-files", stops: "nothing", text })),
     ];
   }
@@ -98,11 +110,44 @@ export class Health {
     const { shares, path, denials, cluster, certFile } = this.#parts;
     if (performance.now() - this.#checkedMs < minPauseMs) return false;
     this.#checkedMs = performance.now();
-    await Promise.all([denials.probe(this.#hasRounds), shares.check(), path.check()]);
+    await Promise.all([
+      denials.probe(this.#hasRounds),
+      shares.check(),
+      path.check(),
+      this.#checkGuards(),
+    ]);
     if (cluster.roster && certFile)
       this.#overdue = await overdueCertificate(certFile).catch(() => []);
     this.#logNewFaults();
     return true;
+  }
+
+  /** With many guards, it pauses for a hundred times as long as the last check took. */
+  async #checkGuards(): Promise<void> {
+    const startMs = performance.now();
+    if (startMs < this.#guards.dueMs) return;
+    const fault = await this.#parts.guardFiles.lostOnDisk().then(
+      (keys) =>
+        keys.length === 0
+          ? undefined
+          : `it has lost its file in guards/ for ${keysText(keys.map((keyId) => ({ keyId })))}, and locks the key at its next start: put the file back, or restart the node and run ${confirmCommand}`,
+      (error: unknown) => `it cannot read its files in guards/: ${reasonOf(error)}`,
+    );
+    this.#guards = {
+      fault,
+      dueMs: startMs + Math.min(60_000, 100 * (performance.now() - startMs)),
+    };
+  }
+
+  /** A node that refuses a key for this reason also reports that with the key. */
+  get #arithmeticFaults(): Fault[] {
+    const algorithms = new Set(
+      this.#parts.directory.active.map(({ outline }) => outline.proposal.algorithm),
+    );
+    const unsafe = [...algorithms].filter(isVariableTime);
+    if (unsafe.length === 0) return [];
+    const text = `it has no constant-time arithmetic for ${unsafe.join(", ")}, so its shares can leak through timing: install a build for its machine, which must be 64-bit, and restart the node`;
+    return [{ code: "variable-time", stops: "nothing", text }];
   }
 
   get #hasRounds(): boolean {
@@ -131,16 +176,20 @@ function membersReport(cluster: Cluster): Pick<NodeHealthReport, "cluster" | "ro
   };
 }
 
-function faultsOfLane({ stream, error, isBlocked }: LaneFailure): Fault[] {
+function faultsOfLane({ stream, error, cause, isBlocked }: LaneFailure): Fault[] {
   const stops = isBlocked && stream === streamNames.shares ? "signing" : "nothing";
   const own: Fault = {
     code: "cannot-publish",
     stops,
     text: `it cannot publish to ${stream}: ${error}`,
   };
-  // Only the text tells a stream's refusal from a server's full disk, which has the same error code.
-  const isFull = error.startsWith(`${stream} is full`);
-  if (!isFull && !error.startsWith(`${stream} refused`)) return [own];
-  const code = isFull ? "stream-full" : "stream-misconfigured";
+  if (cause !== "stream-full" && cause !== "stream-refuses") return [own];
+  const code = cause === "stream-full" ? cause : "stream-misconfigured";
   return [own, { code, stops: "signing", text: error }];
+}
+
+function isVariableTime(algorithm: string): boolean {
+  return algorithm === "rsa"
+    ? arithmeticFor(usualModulusBytes) === "bigint"
+    : usesReference(algorithm);
 }

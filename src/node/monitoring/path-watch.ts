@@ -10,9 +10,14 @@ import {
   type StreamInfo,
 } from "@nats-io/jetstream";
 import { PermissionViolationError, type NatsConnection } from "nats";
-import { streamFaultsOf, type Fault } from "../../streams/faults.js";
+import {
+  streamFaultsOf,
+  type Fault,
+  consumerFaultsOf,
+  recreateConsumer,
+} from "../../streams/faults.js";
 import { nodeConsumer } from "../../streams/settings.js";
-import { allRequests, streamNames, type StreamName } from "../../streams/subjects.js";
+import { streamNames, type StreamName } from "../../streams/subjects.js";
 
 const answerMs = 3000;
 /** A stage is stalled if work has waited for this long while nothing was finished. */
@@ -21,7 +26,6 @@ const stalledMs = 8000;
 const silentNanos = 5e9;
 /** NATS logs each denied request, so the node rarely repeats one. */
 const askAgainMs = 3_600_000;
-const recreate = "(docs/troubleshooting.md, “Recreate a node's consumer”)";
 
 /** Whether work is waiting, and a number that changes whenever some is finished. */
 export interface Progress {
@@ -102,6 +106,11 @@ export class PathWatch {
     const away = typeof requests === "object" ? silentReplicas(requests) : undefined;
     this.serversDown = away?.length;
     this.lag = typeof reader === "object" ? reader.num_pending + reader.num_ack_pending : undefined;
+    const ofConsumers = this.#consumerFaults(answers);
+    const isExplained = ofConsumers.some(
+      ({ code, stops }) => code === "node-stalled" && stops === "signing",
+    );
+    const stalls = this.#stalls(answers);
     this.faults = [
       ...faultsOfStream(streamNames.requests, requests, hasAgents),
       ...faultsOfStream(streamNames.keys, keys, hasAgents),
@@ -111,21 +120,22 @@ export class PathWatch {
         const text = `NATS server ${server} does not replicate the streams: check that it is running, that its disk has room, and that it reaches the other servers`;
         return { code: "server-away", stops: "nothing", text };
       }),
-      ...this.#missingConsumers(answers),
-      ...this.#stalls(answers).map((text): Fault => {
+      ...ofConsumers,
+      ...(isExplained ? [] : stalls).map((text): Fault => {
         return { code: "node-stalled", stops: "signing", text };
       }),
     ];
   }
 
-  #missingConsumers({ requests, reader, deals }: PathAnswers): Fault[] {
+  #consumerFaults({ requests, reader, deals }: PathAnswers): Fault[] {
     if (requests === "absent") return [];
-    const { mayRead } = this.#options.requests;
+    const {
+      node,
+      requests: { mayRead },
+    } = this.#options;
     return [
-      ...(reader === "absent"
-        ? [missingConsumer(streamNames.requests, mayRead ? "nothing" : "signing")]
-        : []),
-      ...(deals === "absent" ? [missingConsumer(streamNames.deals, "nothing")] : []),
+      ...(reader ? consumerFaultsOf(node, streamNames.requests, reader, mayRead) : []),
+      ...(deals ? consumerFaultsOf(node, streamNames.deals, deals) : []),
     ];
   }
 
@@ -133,8 +143,7 @@ export class PathWatch {
     const { requests: received, threads, journal } = this.#options;
     const state = typeof requests === "object" ? requests.state : undefined;
     const consumer = typeof reader === "object" ? reader : undefined;
-    const { filter_subject: filter = allRequests, max_ack_pending: limit = 0 } =
-      consumer?.config ?? {};
+    const limit = consumer?.config.max_ack_pending ?? 0;
     const deliveries = {
       isWaiting: state !== undefined && state.messages > 0 && state.last_seq > received.newest,
       done: received.newest,
@@ -143,12 +152,10 @@ export class PathWatch {
       isWaiting: consumer !== undefined && limit > 0 && consumer.num_ack_pending >= limit,
       done: consumer?.delivered.stream_seq ?? 0,
     };
-    const stalls = {
-      "its consumer on THSM_REQ is paused: run nats consumer resume": consumer?.paused === true,
-      [`its consumer on THSM_REQ has the filter ${filter} ${recreate}`]: filter !== allRequests,
+    const stalls: Record<string, boolean> = {
       "its consumer on THSM_REQ delivers nothing, because too many requests are unacknowledged: check its $JS.ACK permissions in server.conf":
         this.#isStalled("acknowledgements", acknowledgements),
-      [`requests in THSM_REQ do not reach it ${recreate}`]: this.#isStalled(
+      [`requests in THSM_REQ do not reach it ${recreateConsumer}`]: this.#isStalled(
         "deliveries",
         deliveries,
       ),
@@ -202,9 +209,4 @@ function silentReplicas({ cluster }: StreamInfo): string[] {
   return (cluster?.replicas ?? [])
     .filter(({ offline, current, active }) => offline || (!current && active > silentNanos))
     .map(({ name }) => name);
-}
-
-function missingConsumer(stream: StreamName, stops: Fault["stops"]): Fault {
-  const text = `its consumer on ${stream} does not exist: run thsm provision, unless an agent creates it`;
-  return { code: "consumer-missing", stops, text };
 }

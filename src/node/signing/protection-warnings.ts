@@ -5,6 +5,9 @@ import { ecdsaCurveOf } from "../../scheme/ecdsa/curves.js";
 import { arithmeticOf } from "../../scheme/ecdsa/native.js";
 import { nativeEdwards } from "../../scheme/frost/native.js";
 
+/** The size for which a node judges its RSA arithmetic. */
+export const usualModulusBytes = 256;
+
 export class ProtectionWarnings {
   readonly #log: Logger;
   readonly #checked = new Set<string>();

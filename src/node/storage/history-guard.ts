@@ -7,7 +7,7 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { describeError, HsmError, unlessRefused } from "../../errors.js";
+import { describeError, HsmError, unlessRefused, detailOf, withDetail } from "../../errors.js";
 import { forgetCheckpoints } from "./checkpoint-state.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import type { Logger } from "../../log.js";
@@ -185,6 +185,7 @@ export class HistoryGuard {
   #recordConflict(seq: number): void {
     if (this.#conflict !== undefined) return;
     this.#conflict = mismatch(
+      streamNames.requests,
       `${streamNames.requests} delivered two different requests as message ${seq}`,
     );
     this.#options.log.error(
@@ -263,7 +264,9 @@ export class HistoryGuard {
     const before = this.#mismatch;
     this.#mismatch = found;
     const evicts = this.usage.get(streamNames.requests)?.evicts === true;
-    const isOfRequests = found?.message.includes(streamNames.requests) === true;
+    const detail = detailOf(found);
+    const isOfRequests =
+      detail?.kind === "stream-altered" && detail.stream === streamNames.requests;
     const mayBeEvicted = evicts && this.#isMarkStored;
     this.#isRolledBack = isOfRequests && (mayBeEvicted || this.#isRolledBack);
     if (found !== undefined && found.message !== before?.message) {
@@ -285,7 +288,7 @@ export class HistoryGuard {
       const mark = this.#marks.get(stream);
       if (state === undefined) {
         this.usage.delete(stream);
-        if (mark !== undefined) return mismatch(`${stream} no longer exists`);
+        if (mark !== undefined) return mismatch(stream, `${stream} no longer exists`);
         throw new HsmError("ERR_BROKER_UNREACHABLE", `stream ${stream} does not exist yet`);
       }
       // A new creation time alone proves nothing: a single nats-server before 2.14.6 reports one after a restart, a
@@ -300,6 +303,7 @@ export class HistoryGuard {
       if (known instanceof HsmError) {
         if (!isRedated) return known;
         return mismatch(
+          stream,
           `${stream} was replaced: its creation time changed from ${mark.created} to ${created}`,
         );
       }
@@ -329,6 +333,7 @@ export class HistoryGuard {
     // THSM_KEY is never rotated: a key without its proposal would appear not to exist.
     if (state.first > 1) {
       return mismatch(
+        stream,
         `${stream} begins with message ${state.first}: the earlier messages were removed`,
       );
     }
@@ -338,6 +343,7 @@ export class HistoryGuard {
     // The marked message is there now, but the server withheld it when this process read the stream.
     if (newest !== undefined && newest.seq < marked.seq) {
       return mismatch(
+        stream,
         `message ${marked.seq} was missing when this node read ${stream}: restart the node`,
       );
     }
@@ -421,16 +427,17 @@ async function hashAt(reader: HistoryReader, stream: StreamName, seq: number): P
 
 function shortened(stream: StreamName, { last }: StreamState, before: number): HsmError {
   return mismatch(
+    stream,
     `${stream} was truncated: it ends at message ${last}, but had reached message ${before}`,
   );
 }
 
 function replaced(stream: StreamName, seq: number): HsmError {
-  return mismatch(`message ${seq} of ${stream} has changed since this node read it`);
+  return mismatch(stream, `message ${seq} of ${stream} has changed since this node read it`);
 }
 
-function mismatch(what: string): HsmError {
-  return new HsmError("ERR_AUDIT_MISMATCH", what);
+function mismatch(stream: StreamName, what: string): HsmError {
+  return withDetail(new HsmError("ERR_AUDIT_MISMATCH", what), { kind: "stream-altered", stream });
 }
 
 function parseMarks(bytes: Uint8Array): Map<StreamName, Mark> | undefined {

@@ -5,7 +5,7 @@
  */
 import { setMaxListeners } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
-import { describeError, HsmError, reasonOf } from "../../errors.js";
+import { describeError, HsmError, reasonOf, detailOf, type ErrorDetail } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import type { Logger } from "../../log.js";
 import { Histogram } from "../../metrics/measures.js";
@@ -39,12 +39,13 @@ interface Lane {
   readonly queue: Item[];
   inFlight: number;
   /** Why the last attempt failed. Undefined after a success. */
-  error: string | undefined;
+  error: unknown;
 }
 
 export interface LaneFailure {
   readonly stream: string;
   readonly error: string;
+  readonly cause?: ErrorDetail["kind"] | undefined;
   /** So many messages are unacknowledged that new ones are not even sent, and no client receives them. */
   readonly isBlocked: boolean;
 }
@@ -100,7 +101,16 @@ export class NodeOutbox {
 
   get failures(): LaneFailure[] {
     return [...this.#lanes].flatMap(([stream, { error, inFlight }]) =>
-      error === undefined ? [] : [{ stream, error, isBlocked: inFlight >= maxInFlight }],
+      error === undefined
+        ? []
+        : [
+            {
+              stream,
+              error: reasonOf(error),
+              cause: detailOf(error)?.kind,
+              isBlocked: inFlight >= maxInFlight,
+            },
+          ],
     );
   }
 
@@ -191,7 +201,7 @@ export class NodeOutbox {
             "cannot publish; retrying",
           );
         }
-        lane.error = reasonOf(error);
+        lane.error = error;
         // The publisher has already waited. Retry without backoff, to resume as soon as the stream returns.
         if (error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE") {
           retryMs = firstRetryMs;

@@ -8,7 +8,7 @@ import { renewCertificates } from "../../../src/cli/cluster-renew.js";
 import { provisionCluster } from "../../../src/cli/provision.js";
 import { connect } from "../../../src/client/index.js";
 import { Authority } from "../../../src/deployment/tls.js";
-import { expiringServers } from "../../../src/streams/certificates.js";
+import { serverExpiries } from "../../../src/streams/certificates.js";
 import { limitsFor } from "../../../src/streams/settings.js";
 import { dayMs } from "../../../src/util/durations.js";
 import { AgentCluster } from "../../support/agents.js";
@@ -65,7 +65,7 @@ describe("three years of certificates", function () {
       .join();
   };
   const expiring = () =>
-    expiringServers(
+    serverExpiries(
       site.cluster.servers,
       {
         caFile: site.at("op/ca.pem"),

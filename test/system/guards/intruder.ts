@@ -49,7 +49,8 @@ export class Intruder {
   async recordOf({ keyId }: Key): Promise<KeyRecord> {
     const { member, sender } = await this.as("c1");
     return (
-      (await readKeys(member, sender.reader, undefined)).get(keyId) ?? expect.fail("no such key")
+      (await readKeys(member, sender.reader, undefined)).tracker.get(keyId) ??
+      expect.fail("no such key")
     );
   }
 

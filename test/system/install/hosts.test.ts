@@ -93,7 +93,7 @@ needs(...machine).describe("the packages under systemd", function () {
   slowStep("archive the audit log", async () => {
     await hosts.on("aud", "systemctl is-active thsm-archive.timer; systemctl start thsm-archive");
     expect(await hosts.on("aud", "find /var/lib/thsm-archive -name 'manifest*'")).not.to.equal("");
-    await hosts.on("aud", "runuser -u thsm-auditor -- thsm audit verify");
+    await hosts.on("aud", "thsm audit verify");
     await expectSilence();
   });
 
@@ -106,9 +106,18 @@ needs(...machine).describe("the packages under systemd", function () {
     await expectSilence();
   });
 
-  step("report a stopped node in the status of its own host", async () => {
-    const status = await hosts.on("n3", "systemctl stop thsm-node@node; thsm status || echo $?");
-    expect(status).to.match(/^FAULTS ON THIS HOST;[^]*\nNODE_AWAY [^]*\n3$/);
+  step("show each host's faults and the zone's keys in the operator's status", async () => {
+    await hosts.on("n3", "systemctl stop thsm-node@node");
+    await hosts.on("n2", "systemctl disable thsm-node@node");
+    await hosts.on("ns", `rm $(ls ${backupDirectory}/*.backup | head -1)`);
+    await hosts.report(["n2", "n3", "ns"]);
+    const status = await hosts.asAdmin("thsm status || :");
+    expect(status)
+      .to.match(/^WARNING node n3 reports: node n3 is not running/m)
+      .and.match(/^WARNING node n2 reports: thsm-node@node.service is disabled/m)
+      .and.match(/^WARNING key example.com [KZ]SK \d+ .*the backup is not in/m);
+    expect(await hosts.on("n3", "thsm status || :")).to.include("node n2 reports");
+    expect(await hosts.on("ns", "thsm key list")).to.match(/\(example.com KSK \d+\)/);
   });
 
   slowStep("keep the data when they are purged, and let Debian's nats-server start", async () => {

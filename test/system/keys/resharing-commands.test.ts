@@ -60,7 +60,9 @@ describe("the commands for keys without a dealer", function () {
   async function records(): Promise<KeyRecord[]> {
     const member = await openMember(config);
     try {
-      return [...(await readKeys(member, new StreamReader(member.connection), undefined)).all()];
+      return [
+        ...(await readKeys(member, new StreamReader(member.connection), undefined)).tracker.all(),
+      ];
     } finally {
       await member.connection.close();
     }

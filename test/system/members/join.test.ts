@@ -45,7 +45,7 @@ describe("a cluster whose machines have joined", function () {
           machines.at("n1", "node.toml"),
         ]);
         expect(text).to.include(
-          `rm -f ${machines.at("n1", file)} && thsm join ${machines.at("n1", "cluster.bundle")}`,
+          `mv ${machines.at("n1", file)} ${machines.at("n1", file)}.old; thsm join ${machines.at("n1", "cluster.bundle")}`,
         );
         await rm(machines.at("n1", file));
         await machines.join("n1", (await machines.codeOn("n1")) ?? "");

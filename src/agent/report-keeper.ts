@@ -1,0 +1,95 @@
+/** @module Keeps each machine's newest report for members that ask, also after the machine or this agent has stopped. */
+import { join } from "node:path";
+import type { NatsConnection } from "nats";
+import { unlessRefused } from "../errors.js";
+import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
+import { readCertificates } from "../streams/certificates.js";
+import {
+  keepNewest,
+  openReport,
+  type OpenedReport,
+  type SignedReport,
+} from "../streams/machine-report.js";
+import { relayReports, reportIn, reportSubjects } from "../streams/report-relay.js";
+import { hourMs } from "../util/durations.js";
+import type { LocalFiles } from "./local-files.js";
+
+/** Messages on one subject cause work at most this often. The newest one always does. */
+const pauseMs = 500;
+
+export class ReportKeeper {
+  readonly #files: LocalFiles;
+  readonly #reports = new Map<string, OpenedReport>();
+  /** By subject, during a pause: the work that follows it. */
+  readonly #paused = new Map<string, (() => void) | undefined>();
+  #authorities: Awaited<ReturnType<typeof readCertificates>> | undefined;
+  #saved = { senders: "", atMs: -Infinity };
+  #hasNews = false;
+
+  constructor(files: LocalFiles) {
+    this.#files = files;
+  }
+
+  /** Call this for each of the agent's connections: auditors have an account of their own. */
+  serve(connection: NatsConnection): void {
+    const { report, ask } = reportSubjects("*");
+    const on = (subject: string, work: (name: string, signed?: SignedReport) => void): void => {
+      connection.subscribe(subject, {
+        callback: (error, message) => {
+          if (error !== null) return;
+          const [, , , name = ""] = message.subject.split(".");
+          // Any member can have NATS send a reply to any subject, but such a message has no reply subject.
+          if (message.reply) this.#pace(message.subject, () => work(name, reportIn(message)));
+        },
+      });
+    };
+    on(report, (name, signed) => this.#take(signed, name));
+    on(ask, (name) => {
+      if (!connection.isClosed())
+        relayReports(connection, this.#files.config.name, name, this.#reports.values());
+    });
+  }
+
+  #pace(subject: string, work: () => void): void {
+    if (this.#paused.has(subject)) return void this.#paused.set(subject, work);
+    this.#paused.set(subject, undefined);
+    setTimeout(() => {
+      const next = this.#paused.get(subject);
+      this.#paused.delete(subject);
+      if (next !== undefined) this.#pace(subject, next);
+    }, pauseMs).unref();
+    work();
+  }
+
+  #take(signed: SignedReport | undefined, name?: string): void {
+    const [authorities, { cluster }] = [this.#authorities, this.#files];
+    const opened =
+      signed && authorities && unlessRefused(() => openReport(signed, cluster, authorities));
+    if (opened === undefined || opened.report.name !== (name ?? opened.report.name)) return;
+    // Without TLS, anybody can report as a server.
+    const isRoomy = this.#reports.size < cluster.members.length + 2 * cluster.servers.length;
+    if (isRoomy || this.#reports.has(opened.sender))
+      this.#hasNews = keepNewest(this.#reports, opened) || this.#hasNews;
+  }
+
+  /**
+   * Reads the CA, and at first the saved reports. It saves them if a sender is new, and otherwise only hourly and at the end,
+   * because running machines soon report again.
+   */
+  async pass(isLast: boolean = false): Promise<void> {
+    const { config, dir } = this.#files;
+    const [path, isFirst] = [this.#files.path("reports"), this.#authorities === undefined];
+    this.#authorities = config.tls ? await readCertificates(join(dir, "tls", "ca.crt")) : [];
+    const lines = isFirst ? ((await readIfPresent(path))?.toString("utf8").split("\n") ?? []) : [];
+    for (const line of lines) {
+      const at = line.indexOf(" ");
+      this.#take({ signature: line.slice(0, at), payload: line.slice(at + 1) });
+    }
+    const senders = [...this.#reports.keys()].join();
+    const isDue = senders !== this.#saved.senders || performance.now() > this.#saved.atMs + hourMs;
+    if (!this.#hasNews || !(isDue || isLast)) return;
+    [this.#hasNews, this.#saved] = [false, { senders, atMs: performance.now() }];
+    const text = [...this.#reports.values()].map((one) => `${one.signature} ${one.payload}\n`);
+    await writeFileDurably(path, text.join(""), 0o644);
+  }
+}

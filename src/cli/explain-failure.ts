@@ -1,0 +1,36 @@
+/** @module After a command has failed to reach the cluster, the doctor's checks name the cause. */
+import { setTimeout as delay } from "node:timers/promises";
+import { resolve } from "node:path";
+import { installedConfig } from "../deployment/layouts.js";
+import { codeOf } from "../errors.js";
+import { printMessage } from "./context.js";
+import { usedConfig } from "./own-user.js";
+
+const symptoms = /^ERR_(BROKER|BROKER_UNREACHABLE|DEADLINE|QUORUM_NOT_REACHED|STREAM_FULL)$/;
+const limitMs = 30_000;
+const mostCauses = 5;
+
+/** Returns false if the checks are still running. They take seconds, which a script on a test cluster should not pay. */
+export async function explainFailure(error: unknown): Promise<boolean> {
+  const file = usedConfig();
+  if (file === undefined || !symptoms.test(codeOf(error))) return true;
+  const isInstalled = (["client", "operator", "auditor"] as const).some(
+    (role) => installedConfig(role) === resolve(file),
+  );
+  if (!isInstalled && !process.stderr.isTTY) return true;
+  if (process.stderr.isTTY) printMessage("looking for the cause…");
+  const [{ examine }, { hardeningCodes }, { formatDoctorFinding }] = await Promise.all([
+    import("../diagnosis/host/examine.js"),
+    import("../diagnosis/host/doctor-run.js"),
+    import("./doctor.js"),
+  ]);
+  const checks = examine([file], {}, "failure").catch(() => ({ findings: [] }));
+  const run = await Promise.race([checks, delay(limitMs, undefined, { ref: false })]);
+  const causes = (run?.findings ?? []).filter(
+    ({ code }) => code !== "UNCHECKED" && !hardeningCodes.has(code),
+  );
+  for (const cause of causes.slice(0, mostCauses)) printMessage(formatDoctorFinding(cause));
+  if (causes.length === 0 || causes.length > mostCauses)
+    printMessage("to check everything, run thsm doctor as root");
+  return run !== undefined;
+}

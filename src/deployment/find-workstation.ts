@@ -1,0 +1,27 @@
+/** @module The cluster's directory on an admin workstation, if nobody has named it. */
+import { existsSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { renewalTimers, installedConfig } from "./layouts.js";
+
+/** The current directory, ./cluster, or the one that this host's only renewal timer names. */
+export function findWorkstation(): string | undefined {
+  const timed = renewalTimers().map(({ dir }) => dir);
+  return [".", "./cluster", ...(timed.length === 1 ? timed : [])].find((dir) =>
+    existsSync(join(dir, "plan.toml")),
+  );
+}
+
+/** The installed operator.toml, or that of an operator whose keys are in the cluster's directory. */
+export function ownOperator(): string | undefined {
+  const dir = findWorkstation();
+  const folders =
+    dir === undefined
+      ? []
+      : readdirSync(dir)
+          .toSorted()
+          .map((name) => join(dir, name));
+  const own = folders.find((folder) =>
+    ["operator.toml", "login.nk"].every((name) => existsSync(join(folder, name))),
+  );
+  return installedConfig("operator") ?? (own && join(own, "operator.toml"));
+}

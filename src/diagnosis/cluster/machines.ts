@@ -1,0 +1,253 @@
+/** @module What `thsm status` concludes from the reports that machines make of themselves. Pure. */
+import type { Cluster } from "../../identity/cluster.js";
+import { backupDigits, idDigits, type MachineReport } from "../../streams/machine-report.js";
+import {
+  doubtfulCodes,
+  findingsByKeys,
+  hostCodes,
+  stoppingCodes,
+  type StatusFinding,
+} from "../findings.js";
+import { parseZone, zoneKeyName } from "../key-names.js";
+import { duration } from "./deletions.js";
+import { withVerdict, type Standing } from "./health.js";
+import type { KeyOverview } from "./key-overview.js";
+import type { Deadline, MachineStatus } from "./types.js";
+import { listText } from "../../util/key-groups.js";
+
+/** A timer reports every 30 seconds, and a check can take longer than that. */
+export const overdueMs = 100_000;
+
+export interface Reports {
+  readonly all: readonly MachineReport[];
+  /** The names of this host's members and servers, whose reports were made just now. */
+  readonly own: readonly string[];
+  /** By the nodes' clocks, if this host's is off. */
+  readonly nowMs: number;
+}
+
+/** Puts what this host has just found in place of what it has published, or with `isPartial` beside it. */
+export function withOwn(
+  published: readonly MachineReport[],
+  own: readonly MachineReport[],
+  isPartial: boolean,
+  nowMs: number,
+): MachineReport[] {
+  const merged = own.map((fresh) => {
+    const old = published.find(({ name }) => name === fresh.name);
+    if (!isPartial || old === undefined || nowMs - Date.parse(old.time) > overdueMs) return fresh;
+    // Every user can check what stops all applications.
+    const kept = old.findings.filter(
+      (line) => !stoppingCodes.some((code) => line.startsWith(`${code} `)),
+    );
+    return Object.assign({}, old, { findings: [...new Set([...fresh.findings, ...kept])] });
+  });
+  return [...published.filter(({ name }) => own.every((one) => one.name !== name)), ...merged];
+}
+
+function ageOf({ time, name }: MachineReport, { nowMs, own }: Reports): number {
+  return own.includes(name) ? 0 : nowMs - Date.parse(time);
+}
+
+function currentOf(reports: Reports): MachineReport[] {
+  return reports.all.filter((report) => ageOf(report, reports) <= overdueMs);
+}
+
+/** `servers` are the names of the NATS servers that are known. */
+export function machinesOf(
+  { members }: Pick<Cluster, "members">,
+  servers: readonly string[],
+  reports: Reports,
+): MachineStatus[] {
+  const reporting = reports.all.flatMap(({ name, role }) => (role === "server" ? name : []));
+  const machines = [
+    ...[...new Set([...servers, ...reporting])]
+      .toSorted()
+      .map((name) => ({ name, role: "server" }) as const),
+    ...members.filter(({ retired }) => !retired),
+  ];
+  return machines.map(({ name, role }) => {
+    const report = reports.all.find((one) => one.name === name);
+    if (report === undefined) return { name, role, state: "unknown" };
+    const { time, software, mayBeOffline } = report;
+    const silent = mayBeOffline ? "offline" : "missing";
+    const jobs = report.jobs
+      .map(timeIn)
+      .map(({ subject: unit, time: succeeded }) => ({ unit, succeeded }));
+    const state = ageOf(report, reports) > overdueMs ? silent : "reporting";
+    return { name, role, state, time, software, jobs };
+  });
+}
+
+/** Only a note, because older members and containers make no reports. The operators' hosts need not. */
+export function notesOnSilence(
+  machines: readonly MachineStatus[],
+  published: readonly MachineReport[],
+): string[] {
+  const silent = machines.filter(({ state, role }) => state === "unknown" && role !== "operator");
+  if (published.every(({ mayBeOffline }) => mayBeOffline) || silent.length === 0) return [];
+  return [
+    `these machines have never reported, so faults of their hosts are not shown: ${listText(silent.map(({ name }) => name))} (docs/monitoring.md, “Machine reports”)`,
+  ];
+}
+
+function timeIn(line: string): Deadline {
+  const [kind = "", ms, subject = ""] = line.split(" ");
+  return { kind, subject, time: new Date(Number(ms)).toISOString() };
+}
+
+export function deadlinesOf({ all }: Reports): Deadline[] {
+  return all.flatMap(({ name: machine, deadlines }) =>
+    deadlines.map((line) => Object.assign(timeIn(line), { machine })),
+  );
+}
+
+/** The findings in a report, as warnings. A machine speaks only for its own host. */
+export function findingsIn({
+  name,
+  role,
+  findings,
+}: Pick<MachineReport, "name" | "role" | "findings">): StatusFinding[] {
+  return findings.map((line) => {
+    const [given, cause = "", ...words] = line.split(" ");
+    const code = hostCodes.find((one) => one === given) ?? "machine-fault";
+    const text = `${role} ${name} reports: ${words.join(" ")}. Run thsm doctor on its host`;
+    return { code, machine: name, cause, text };
+  });
+}
+
+/** `known` are the warnings that status has found itself. They are newer than any report. */
+export function findingsOfMachines(
+  reports: Reports,
+  known: readonly StatusFinding[],
+): StatusFinding[] {
+  const has = (code: string, node?: string): boolean =>
+    known.some((one) => one.code === code && (node === undefined || one.node === node));
+  const isNews = ({ code, machine = "" }: StatusFinding): boolean => {
+    // The report adds the cause, but the node may be back by now.
+    if (code === "node-away") return has(code, machine);
+    // Every machine notices a server that is down.
+    if (code === "server-away") return !has(code);
+    if (code === "certificate-ends") return !has(code) || !reports.own.includes(machine);
+    return code !== "agent-warning" || !(has(code) || has("agent-down"));
+  };
+  const missing = reports.all
+    .filter((report) => !report.mayBeOffline && ageOf(report, reports) > overdueMs)
+    .map((report): StatusFinding => {
+      const text = `${report.role} ${report.name} has not reported for ${duration(ageOf(report, reports) / 1000)}: its host is down or cannot log in to NATS, its clock is behind, or thsm-report.timer does not run. Run thsm doctor there`;
+      return { code: "report-missing", machine: report.name, text };
+    });
+  return [...currentOf(reports).flatMap(findingsIn).filter(isNews), ...missing];
+}
+
+/** The keys that a name server's zones need and its token lacks. */
+export function findingsOfZones(
+  reports: Reports,
+  { summaries, times }: KeyOverview,
+): StatusFinding[] {
+  const byId = new Map<string, typeof summaries>();
+  for (const key of summaries) {
+    const name = `${key.token} ${key.id.slice(0, idDigits)}`;
+    byId.set(name, [...(byId.get(name) ?? []), key]);
+  }
+  return currentOf(reports).flatMap(({ name: machine, zones = [], zonesTime = "" }) => {
+    const needed = zones
+      .map(parseZone)
+      .flatMap(({ zone, token, keys }) =>
+        token === undefined ? [] : keys.map((key) => ({ zone, token, key })),
+      );
+    const findings = needed.flatMap(({ zone, token, key }): StatusFinding[] => {
+      const same = byId.get(`${token} ${key.id}`) ?? [];
+      if (same.some(({ state, letGo }) => state === "active" && !letGo.includes(machine)))
+        return [];
+      const deleted = same.findLast(({ state }) => state === "active" || state === "destroyed");
+      // Knot itself deletes a key at the end of a rollover.
+      if (deleted !== undefined && (times.deleted.get(deleted.keyId) ?? "") >= zonesTime) return [];
+      const start = `Knot on ${machine} needs the key ${zoneKeyName(zone, key)} (${key.id}), which`;
+      const text =
+        deleted === undefined
+          ? `${start} is not on the token ${token}. Knot cannot sign the zone while that key is active. To change the keystore, see docs/guides/move.md`
+          : `${start} was destroyed: run thsm key keep ${deleted.keyId} there, and restart Knot. After the deletion delay, restore the key (docs/backup.md), or roll it over`;
+      return [
+        {
+          code: "knot-fault",
+          machine,
+          cause: "zone-key",
+          text,
+          ...(deleted && { keys: [deleted.keyId] }),
+        },
+      ];
+    });
+    const [first] = findings;
+    if (first === undefined || findings.length <= mostZones) return findings;
+    return [
+      ...findings.slice(0, mostZones),
+      {
+        ...first,
+        keys: [],
+        text: `Knot on ${machine} needs ${findings.length - mostZones} more keys that its token lacks`,
+      },
+    ];
+  });
+}
+
+const mostZones = 10;
+
+/** The backups that a reporting client has written, and that no reporting client has in its `backupDirectory`. */
+export function findingsOfBackups(
+  reports: Reports,
+  { records, times }: KeyOverview,
+): StatusFinding[] {
+  const keyIds = new RegExp(`.{${backupDigits}}`, "g");
+  const held = new Set(reports.all.flatMap(({ backups = "" }) => backups.match(keyIds) ?? []));
+  const listers = new Map(
+    currentOf(reports).flatMap(({ name, backups, time }) =>
+      backups === undefined ? [] : [[name, time]],
+    ),
+  );
+  return findingsByKeys("backup-missing", records, ({ keyId, state }) => {
+    const { client = "", activeAt = "" } = times.backups.get(keyId) ?? {};
+    // The file exists before the key is active. The report may have been made before either.
+    const isDue =
+      activeAt !== "" && Date.parse(activeAt) + writtenMs < Date.parse(listers.get(client) ?? "");
+    if (state !== "active" || !isDue || held.has(keyId.slice(0, backupDigits))) return undefined;
+    return `: the backup is not in the backupDirectory of client ${client}. Put a copy there, or make a new backup (docs/backup.md)`;
+  });
+}
+
+/** Covers the difference between two clocks. */
+const writtenMs = 2000;
+
+/**
+ * The cluster's verdict, corrected by the faults of this host, and of all name servers of a token. Another host's report
+ * may be outdated, so it only casts doubt.
+ */
+export function withHostFaults(
+  standing: Standing,
+  { tokens }: Pick<Cluster, "tokens">,
+  { all, own }: Pick<Reports, "all" | "own">,
+  findings: readonly StatusFinding[],
+): Standing {
+  if (standing.signing === "fails") return standing;
+  const faultsOf = (names: readonly string[]): StatusFinding["code"][] => {
+    const codes = findings.flatMap(({ code, machine = "" }) =>
+      names.includes(machine) ? code : [],
+    );
+    return [...new Set(codes)].filter((code) =>
+      [...stoppingCodes, ...doubtfulCodes, "report-missing"].includes(code),
+    );
+  };
+  const local = faultsOf(own);
+  if (local.length > 0) {
+    const signing = local.some((code) => stoppingCodes.includes(code)) ? "fails" : "unknown";
+    return withVerdict(standing, signing, `this host: ${local.join(" ")}`);
+  }
+  const stopped = tokens.flatMap(({ clients }) => {
+    const servers = clients.filter((client) =>
+      all.every((one) => one.name !== client || !one.mayBeOffline),
+    );
+    return servers.every((name) => faultsOf([name]).length > 0) ? servers : [];
+  });
+  const parts = [...new Set(stopped)].map((name) => `${name}: ${faultsOf([name]).join(" ")}`);
+  return parts.length === 0 ? standing : withVerdict(standing, "unknown", parts.join("; "));
+}

@@ -1,0 +1,242 @@
+/** @module Everything that `thsm status` asks NATS, as far as the asking machine may see it. It only reads. */
+import { HsmError, unlessRefused } from "../../errors.js";
+import { Ledger, ledgerSubjects, readLedger } from "../../evidence/ledger.js";
+import type { NodeReport } from "../../streams/beats.js";
+import { fileExpiries, serverExpiries, type Expiry } from "../../streams/certificates.js";
+import type { Greeting } from "../../streams/greetings.js";
+import { reportsOf } from "../../streams/heartbeats.js";
+import {
+  keepNewest,
+  openReport,
+  type MachineReport,
+  type OpenedReport,
+} from "../../streams/machine-report.js";
+import { readShares } from "../../streams/open.js";
+import { StreamReader } from "../../streams/read.js";
+import { Receipts } from "../../streams/receipts.js";
+import { overdueCertificate } from "../../streams/renewals.js";
+import { askForReports, type RelayOutcome } from "../../streams/report-relay.js";
+import { answeredSubject, streamNames } from "../../streams/subjects.js";
+import type { StatusFinding } from "../findings.js";
+import { observeAgents, type AgentsSeen } from "./agents.js";
+import { findingsOfArchives } from "./archives.js";
+import { listen, statusFromHeartbeats, type Heard } from "./heartbeats.js";
+import { readKeys, type KeysRead } from "./key-state.js";
+import { nameReplicas } from "./server-names.js";
+import {
+  areSubscriptionsLimited,
+  lookAtConsumers,
+  lookAtStreams,
+  notesOnRetiredConsumers,
+  seesConsumers,
+  type StreamsSeen,
+} from "./streams.js";
+import type { BlameStatus, NodeStatus } from "./types.js";
+import { authoritiesOf, type Viewer } from "./viewer.js";
+
+export interface Relayed {
+  readonly outcome: RelayOutcome;
+  readonly reports: readonly MachineReport[];
+}
+
+export interface Observed {
+  readonly greeted: readonly Greeting[];
+  readonly isEveryServerUp: boolean;
+  readonly nodes: readonly NodeStatus[];
+  /** Of the nodes that are alive. */
+  readonly reports: ReadonlyMap<string, NodeReport>;
+  readonly machines: readonly MachineReport[];
+  readonly blames: readonly BlameStatus[];
+  readonly keys: KeysRead | undefined;
+  readonly streams: StreamsSeen;
+  /** Of the nodes that do not report on their own consumers. */
+  readonly consumers: readonly StatusFinding[];
+  /** The asking machine's certificate and CA, and the servers' certificates. */
+  readonly expiries: readonly Expiry[];
+  readonly overdue: readonly string[];
+  readonly retiredConsumers: readonly string[];
+  readonly archives: readonly StatusFinding[];
+  /** Undefined if they could not be read. */
+  readonly receipts: Receipts | undefined;
+  readonly agents: AgentsSeen;
+  readonly isLimited: boolean;
+}
+
+/** The newest verified report of each machine. `agents` is the number of agents that may answer. */
+export async function fetchReports(viewer: Viewer, agents: number): Promise<Relayed> {
+  const { cluster, connection, name } = viewer;
+  if (cluster.roster === undefined) return { outcome: "denied", reports: [] };
+  const [authorities, newest] = [await authoritiesOf(viewer), new Map<string, OpenedReport>()];
+  const outcome = await askForReports(connection, name, agents, (signed) => {
+    const opened = unlessRefused(() => openReport(signed, cluster, authorities));
+    if (opened !== undefined) keepNewest(newest, opened);
+  });
+  return { outcome, reports: Array.from(newest.values(), ({ report }) => report) };
+}
+
+export async function observe(
+  viewer: Viewer,
+  greeted: readonly Greeting[],
+  relayed: Promise<Relayed>,
+  {
+    isQuick,
+    stateDirectory,
+  }: { readonly isQuick: boolean; readonly stateDirectory: string | undefined },
+): Promise<Observed> {
+  const { connection, role, cluster, tls } = viewer;
+  const reader = new StreamReader(connection);
+  const isEveryServerUp = greeted.every(({ absence }) => absence === undefined);
+  const { heard, settled } = listen(viewer, isQuick && role !== "auditor");
+  const receipts = new Receipts(cluster, reader);
+  // NATS lets an auditor subscribe even to what a server.conf of release 0.3.0 does not pass to its account.
+  const hearsAgents = async (): Promise<boolean> =>
+    role === "operator" ||
+    (role === "auditor"
+      ? (await relayed).outcome === "answered"
+      : (await relayed).outcome !== "denied");
+  const [
+    blames = [],
+    keys,
+    streams,
+    expiries,
+    overdue,
+    retiredConsumers,
+    archives,
+    agents,
+    machines,
+  ] = await Promise.all([
+    unlessUnreachable(blamesOf(viewer, reader)),
+    unlessUnreachable(readKeys(viewer, reader, stateDirectory)),
+    lookAtStreams(viewer, isEveryServerUp),
+    tls === undefined ? [] : Promise.all([fileExpiries(tls), serverExpiries(cluster.servers, tls)]),
+    tls === undefined || cluster.roster === undefined ? [] : overdueCertificate(tls.certFile),
+    notesOnRetiredConsumers(viewer),
+    unlessUnreachable(findingsOfArchives(cluster, reader, Date.now(), receipts)),
+    hearsAgents().then(async (hears) =>
+      hears ? await observeAgents(cluster, connection, greeted) : { findings: [] },
+    ),
+    relayed,
+    settled,
+  ]);
+  nameReplicas(
+    streams.views.flatMap(({ info }) => info?.cluster ?? []),
+    greeted,
+  );
+  const isLed = (stream: string): boolean =>
+    keys !== undefined && streams.views.some((one) => one.stream === stream && one.isLed);
+  const reports = new Map(
+    [...reportsOf(connection)].filter(([node, { boot }]) => heard.get(node)?.boots.has(boot)),
+  );
+  const seen = await Promise.all(
+    cluster.parties.map(async ({ name: node }) => {
+      const [consumers, latencyMs] = await Promise.all([
+        seesConsumers(viewer) && isLed(streamNames.requests)
+          ? lookAtConsumers(viewer, node)
+          : undefined,
+        isLed(streamNames.requests) && isLed(streamNames.shares)
+          ? latencyOf(viewer, reader, node)
+          : undefined,
+      ]);
+      const report = reports.get(node);
+      const lag = consumers === undefined ? report?.lag : consumers.lag;
+      const status = nodeStatusOf(
+        node,
+        heard.get(node),
+        report,
+        lag,
+        latencyMs ?? reportedLatency(machines, node),
+      );
+      return { status, findings: report === undefined ? (consumers?.findings ?? []) : [] };
+    }),
+  );
+  return {
+    greeted,
+    isEveryServerUp,
+    nodes: seen.map(({ status }) => status),
+    reports,
+    machines: machines.reports,
+    blames,
+    keys,
+    streams,
+    consumers: seen.flatMap(({ findings }) => findings),
+    expiries: expiries.flat(),
+    overdue,
+    retiredConsumers,
+    archives: archives ?? [],
+    receipts: archives && receipts,
+    agents,
+    isLimited: await areSubscriptionsLimited(viewer),
+  };
+}
+
+function nodeStatusOf(
+  node: string,
+  heard: Heard | undefined,
+  report: NodeReport | undefined,
+  lag: number | undefined,
+  latencyMs: number | undefined,
+): NodeStatus {
+  return {
+    node,
+    alive: heard !== undefined,
+    ...(heard === undefined ? {} : statusFromHeartbeats(heard)),
+    ...(report === undefined ? {} : { clusterDigest: report.cluster }),
+    // Release 0.3.0 reports the version 0.2.0, but is the first to send health reports.
+    ...(report !== undefined && heard?.body.software === "0.2.0" ? { software: "0.3.0" } : {}),
+    ...(lag === undefined ? {} : { lag }),
+    ...(latencyMs === undefined ? {} : { latencyMs }),
+  };
+}
+
+/** Returns undefined if NATS does not answer, so that the rest of the status is still reported. */
+async function unlessUnreachable<T>(answer: Promise<T>): Promise<T | undefined> {
+  try {
+    return await answer;
+  } catch (error) {
+    if (error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE") return undefined;
+    throw error;
+  }
+}
+
+async function blamesOf({ cluster }: Viewer, reader: StreamReader): Promise<BlameStatus[]> {
+  const ledger = new Ledger(cluster);
+  await readLedger(ledger, ledgerSubjects(cluster), reader);
+  return cluster.parties.flatMap(({ name }) =>
+    ledger.of(name).map(({ node, verdict, body, seq }) => {
+      const { code, text, time, client: by, evidence = [] } = body;
+      return { node, verdict, code, text, time, by, evidence, seq };
+    }),
+  );
+}
+
+/** The slowest that a client has reported, for the roles that may not read answers. */
+function reportedLatency({ reports }: Relayed, node: string): number | undefined {
+  const times = reports.flatMap(({ latencies = [] }) =>
+    latencies.flatMap((line) =>
+      line.startsWith(`${node} `) ? Number(line.slice(node.length)) : [],
+    ),
+  );
+  return times.length === 0 ? undefined : Math.max(...times);
+}
+
+/** Uses the server's timestamps of both messages, so the members' clocks do not matter. */
+export async function latencyOf(
+  { name, role }: Viewer,
+  reader: StreamReader,
+  node: string,
+): Promise<number | undefined> {
+  if (role !== "client" && role !== "auditor") return undefined;
+  const to = role === "client" ? `${name}.>` : ">";
+  try {
+    const answer = await reader.last(streamNames.shares, `thsm.v1.share.${node}.${to}`);
+    if (answer === undefined) return undefined;
+    const asked = answeredSubject(answer.subject);
+    const request = await reader.last(streamNames.requests, asked);
+    // A later request may have reused the slot.
+    if (request === undefined || request.seq !== readShares(answer)[0].reqSeq) return undefined;
+    return Date.parse(answer.time) - Date.parse(request.time);
+  } catch (error) {
+    if (error instanceof HsmError) return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,35 @@
+/** @module Checks this host, and publishes a report for each member and server on it. */
+import type { MachineReport } from "../streams/machine-report.js";
+import { examine } from "./host/examine.js";
+import { saveZones } from "./host/saved-zones.js";
+import { runJob } from "./jobs/run-job.js";
+
+export interface Publication {
+  readonly report: MachineReport;
+  /** Why it was not published. */
+  readonly error?: unknown;
+}
+
+/** The host's findings go with the first resident that can log in. `mayBeOffline` announces that no report may follow. */
+export async function reportHost(
+  named: readonly string[],
+  mayBeOffline: boolean,
+): Promise<Publication[]> {
+  const run = await examine(named, {}, "report");
+  if (named.length === 0) await saveZones(run.facts.zones);
+  const publications: Publication[] = [];
+  for (const resident of run.facts.speakers) {
+    const isCarrier = publications.every((one) => "error" in one);
+    const report = {
+      ...run.facts.reportOf(resident, isCarrier && !mayBeOffline ? run.warnings : []),
+      ...(mayBeOffline && { mayBeOffline }),
+    };
+    try {
+      await runJob(resident.owner, "publish", { configFile: resident.configFile, report });
+      publications.push({ report });
+    } catch (error) {
+      publications.push({ report, error });
+    }
+  }
+  return publications;
+}

@@ -1,0 +1,57 @@
+/** @module The status of a cluster, together with what this host finds in itself just now. */
+import { existsSync } from "node:fs";
+import { basename, dirname, join, resolve } from "node:path";
+import { installedConfig } from "../deployment/layouts.js";
+import { userFor } from "../process/config-user.js";
+import type { MachineReport } from "../streams/machine-report.js";
+import type { ClusterStatus } from "./cluster/types.js";
+import { doubtfulCodes, stoppingCodes } from "./findings.js";
+import { examine } from "./host/examine.js";
+import { runJob } from "./jobs/run-job.js";
+import { ownOperator } from "../deployment/find-workstation.js";
+
+const roles = ["client", "operator", "auditor", "node", "server"] as const;
+const signingCodes = new Set([...stoppingCodes, ...doubtfulCodes, "knot-setup"]);
+
+/** The configuration with which this host sees most of the cluster. */
+export function ownViewer(): string | undefined {
+  return roles.flatMap((role) => installedConfig(role) ?? [])[0] ?? ownOperator();
+}
+
+/** Checks the whole host if the packages use `configFile`, and otherwise only a client and the daemon beside it. */
+export async function checkOwnHost(configFile: string): Promise<MachineReport[]> {
+  const file = resolve(configFile);
+  const isInstalled = roles.some((role) => installedConfig(role) === file);
+  const beside = [join(dirname(file), "pkcs11d.toml")].filter((one) => existsSync(one));
+  if (
+    !isInstalled &&
+    (/^(operator|auditor|node|agent)\.toml$/.test(basename(file)) || !existsSync(file))
+  )
+    return [];
+  const run = await examine(isInstalled ? [] : [file, ...beside], {}, "status").catch(
+    () => undefined,
+  );
+  if (run === undefined) return [];
+  const { speakers } = run.facts;
+  // A host that was set up by hand may differ from the packages on purpose, and another user cannot check it.
+  const isThorough = speakers.some(({ isJoined }) => isJoined) && process.geteuid?.() === 0;
+  const warnings = run.warnings.filter(
+    ({ warning, code }) => isThorough || (signingCodes.has(warning) && code !== "UNCHECKED"),
+  );
+  const own = isInstalled
+    ? speakers
+    : speakers.filter((one) => one.configFile === file && one.role === "client");
+  return own.map((resident, index) => run.facts.reportOf(resident, index === 0 ? warnings : []));
+}
+
+/** @throws as `clusterStatus` and `userFor` */
+export async function statusOnHost(
+  configFile: string,
+  own: readonly MachineReport[],
+  isQuick: boolean,
+): Promise<ClusterStatus> {
+  const isOwnPartial =
+    process.geteuid?.() !== 0 ||
+    roles.every((role) => installedConfig(role) !== resolve(configFile));
+  return await runJob(userFor(configFile), "status", { configFile, own, isOwnPartial, isQuick });
+}

@@ -1,0 +1,114 @@
+/** @module What the checks learn about a host besides its faults, and the reports that they yield. */
+import { softwareVersion } from "../../package.js";
+import type { Owner } from "../../process/users.js";
+import { formatVersion } from "../../streams/fields.js";
+import {
+  backupDigits,
+  longestFinding,
+  mostBackups,
+  mostFindings,
+  zoneForm,
+  type MachineReport,
+} from "../../streams/machine-report.js";
+import { oneLine } from "../../util/one-line.js";
+import type { DoctorCode } from "../doctor-codes.js";
+import { formatZone, type Zone } from "../key-names.js";
+import type { HostWarning } from "./doctor-run.js";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { installedConfig, layouts, reportTimer } from "../../deployment/layouts.js";
+import { bundleName } from "../../deployment/bundle.js";
+
+/** A member or NATS server that is configured on this host. */
+export interface Resident extends Pick<MachineReport, "name" | "role"> {
+  /** The file that `readMachine` takes. */
+  readonly configFile: string;
+  readonly owner: Owner;
+  /** `thsm join` has installed it as a service. */
+  readonly isJoined: boolean;
+}
+
+interface Moment {
+  readonly kind: string;
+  readonly subject: string;
+  readonly timeMs: number;
+}
+
+export interface ListedZone extends Zone {
+  readonly listedMs: number;
+}
+
+const mostMoments = 32;
+/** The first of these that a host has speaks for the whole host. */
+const speakers: readonly Resident["role"][] = ["client", "node", "auditor", "operator", "server"];
+
+export class HostFacts {
+  readonly residents: Resident[] = [];
+  /** The units that must start at boot, and the code of the finding if one does not. */
+  readonly units: Map<string, DoctorCode> = new Map<string, DoctorCode>();
+  readonly deadlines: Moment[] = [];
+  readonly jobs: Moment[] = [];
+  /** From an earlier run, until Knot has been asked. */
+  zones: readonly ListedZone[] = [];
+  /** The ids of the keys that have a file in `backupDirectory`. */
+  backups: readonly string[] | undefined;
+  /** An application is set up to use the token, unlike on a ceremony host. */
+  hasApplication = false;
+
+  add(resident: Omit<Resident, "isJoined">): void {
+    const { role, configFile } = resident;
+    const { dir, units } = layouts[role];
+    const isJoined = configFile === installedConfig(role) && existsSync(join(dir, bundleName));
+    this.residents.push({ ...resident, isJoined });
+    if (!isJoined) return;
+    for (const unit of [...units, reportTimer])
+      if (!this.units.has(unit)) this.units.set(unit, "UNIT");
+  }
+
+  /** The residents, in the order in which they should carry the host's findings. */
+  get speakers(): Resident[] {
+    return this.residents.toSorted((a, b) => speakers.indexOf(a.role) - speakers.indexOf(b.role));
+  }
+
+  reportOf({ name, role, isJoined }: Resident, warnings: readonly HostWarning[]): MachineReport {
+    const isClient = role === "client";
+    const { zones, backups } = this;
+    const oldestMs = zones.reduce((ms, { listedMs }) => Math.min(ms, listedMs), Date.now());
+    return {
+      version: formatVersion,
+      name,
+      role,
+      software: softwareVersion,
+      time: new Date().toISOString(),
+      mayBeOffline: !isJoined || role === "operator" || (isClient && !this.hasApplication),
+      findings: warnings
+        .slice(0, mostFindings)
+        .map(({ warning, code, text }) => shortened(`${warning} ${code} ${oneLine(text)}`)),
+      deadlines: linesOf(this.deadlines),
+      jobs: linesOf(this.jobs),
+      ...(isClient && {
+        zones: zones.map(formatZone).filter((line) => zoneForm.test(line)),
+        zonesTime: new Date(oldestMs).toISOString(),
+      }),
+      ...(isClient &&
+        backups !== undefined &&
+        backups.length <= mostBackups && {
+          backups: backups.map((keyId) => keyId.slice(0, backupDigits)).join(""),
+        }),
+    };
+  }
+}
+
+function shortened(line: string): string {
+  return line.length > longestFinding ? `${line.slice(0, longestFinding - 1)}…` : line;
+}
+
+function linesOf(moments: readonly Moment[]): string[] {
+  return moments
+    .filter(({ timeMs }) => timeMs >= 0 && timeMs < 1e13)
+    .slice(0, mostMoments)
+    .map(
+      ({ kind, subject, timeMs }) =>
+        `${kind} ${Math.round(timeMs)} ${subject.replaceAll(/[^!-~]/g, "?").slice(0, 254) || "?"}`,
+    );
+}

@@ -1,0 +1,131 @@
+/** @module The systemd units of this host: whether they start at boot, have failed, and when each timer's job last succeeded. */
+import { existsSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { renewalTimers, reportTimer } from "../../deployment/layouts.js";
+import { findProgram } from "../../process/find-program.js";
+import { dayMs } from "../../util/durations.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { shellQuote } from "./fix-commands.js";
+import { runProgram } from "./programs.js";
+import { readLog } from "./service-log.js";
+
+export type Unit = ReadonlyMap<string, string>;
+
+const properties =
+  "Id,LoadState,ActiveState,UnitFileState,Result,Unit,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic";
+/** The longest period of a timer is a day. */
+const overdueMs = 3 * dayMs;
+/** Other checks find out why these are down. */
+const watched = /^thsm-(node@.*|pkcs11d|nats|agent|report)\.service$/;
+
+export async function checkUnits(run: DoctorRun): Promise<void> {
+  const systemctl = findProgram("systemctl");
+  if (systemctl === undefined || !existsSync("/run/systemd/system")) return;
+  for (const { unit, dir } of renewalTimers()) {
+    run.facts.units.set(unit, "UNIT");
+    // Another user's home directory may be closed.
+    if (process.geteuid?.() === 0 || existsSync(dirname(dir)))
+      checkRenewedDirectory(run, unit, dir);
+  }
+  if (run.facts.units.size === 0) return;
+  run.recordCheck("the systemd units");
+  const args = ["show", "--all", "-p", properties, "--", "thsm-*", ...run.facts.units.keys()];
+  const { code, out, error } = await runProgram(systemctl, args);
+  if (code !== 0) return run.note(`did not check the systemd units: ${error.trim()}`);
+  const units = parseUnits(out);
+  judgeUnits(run, units, Number(process.hrtime.bigint() / 1_000_000n));
+  for (const [name, unit] of units) {
+    if (unit.get("ActiveState") !== "failed" || watched.test(name)) continue;
+    const lines = (await readLog(name, undefined)).filter(
+      (line) => !line.includes(name) && line !== "",
+    );
+    const last = lines.findLast((line) => line.startsWith("thsm: ")) ?? lines.at(-1);
+    const text = `${name} has failed (${unit.get("Result")})${last ? `; its log ends with: ${last}` : ""}`;
+    run.report(
+      "UNIT",
+      text,
+      `journalctl -e -u ${shellQuote(name)}    # correct the cause, then: systemctl restart ${shellQuote(name)}`,
+      name,
+    );
+  }
+}
+
+function checkRenewedDirectory(run: DoctorRun, unit: string, dir: string): void {
+  if (existsSync(join(dir, "plan.toml"))) return;
+  const text = `${unit} renews the certificates from ${dir}, which has no plan.toml: put the cluster's directory back, or enable the timer for its new path (docs/certificates.md)`;
+  run.report(
+    "UNIT",
+    text,
+    `systemctl disable --now ${shellQuote(unit)}    # only after you have enabled the new timer`,
+    dir,
+  );
+}
+
+/** The output of `systemctl show`, by unit. */
+export function parseUnits(text: string): Map<string, Unit> {
+  const units = text
+    .split("\n\n")
+    .map(
+      (block): Unit =>
+        new Map(
+          Array.from(block.matchAll(/^(\w+)=(.*)$/gm), ([, key = "", value = ""]) => [key, value]),
+        ),
+    );
+  return new Map(units.map((unit) => [unit.get("Id") ?? "", unit]));
+}
+
+/** `nowMs` is by the monotonic clock, which stands still while a workstation is suspended. */
+export function judgeUnits(run: DoctorRun, units: ReadonlyMap<string, Unit>, nowMs: number): void {
+  for (const [name, code] of run.facts.units) {
+    const [unit, quoted] = [units.get(name), shellQuote(name)];
+    const report = (text: string, command: string): void =>
+      run.reportAs("unit-fault", code, `${name} ${text}`, command, name);
+    const [boot, load] = [unit?.get("UnitFileState"), unit?.get("LoadState")];
+    // The programs may run under another service manager.
+    if (unit === undefined || load === "not-found") continue;
+    if (boot === "disabled" || boot === "masked") {
+      const now = name.endsWith(".service") ? "" : "--now ";
+      report(
+        `is ${boot}, so it will not start after a reboot`,
+        `systemctl unmask ${quoted} && systemctl enable ${now}${quoted}`,
+      );
+    } else if (load !== "loaded") {
+      report(
+        `cannot be loaded (${load}), so it will not start again`,
+        `systemctl status ${quoted}; systemctl cat ${quoted}`,
+      );
+    } else if (!name.endsWith(".service") && unit.get("ActiveState") === "inactive") {
+      report("is stopped", `systemctl start ${quoted}`);
+    } else if (name.endsWith(".timer") && name !== reportTimer) {
+      judgeJob(run, unit, units.get(unit.get("Unit") ?? ""), nowMs);
+    }
+  }
+}
+
+function judgeJob(run: DoctorRun, timer: Unit, service: Unit | undefined, nowMs: number): void {
+  const name = timer.get("Unit") ?? "";
+  const timeOf = (unit: Unit | undefined, field: string): number =>
+    Number(unit?.get(`${field}TimestampMonotonic`) ?? 0) / 1000;
+  if (service?.get("LoadState") === "masked") {
+    run.report(
+      "UNIT",
+      `${name} is masked, so its timer cannot start it`,
+      `systemctl unmask ${shellQuote(name)}`,
+      name,
+    );
+  }
+  // A failure has a finding of its own.
+  if (service?.get("ActiveState") !== "inactive") return;
+  const endedMs = timeOf(service, "ExecMainExit");
+  if (endedMs > 0)
+    run.facts.jobs.push({ kind: "unit", subject: name, timeMs: Date.now() - (nowMs - endedMs) });
+  const idleMs = nowMs - Math.max(endedMs, timeOf(timer, "ActiveEnter"));
+  if (idleMs <= overdueMs) return;
+  const text = `${name} has not run for ${Math.floor(idleMs / dayMs)} days, although its timer is active`;
+  run.report(
+    "UNIT",
+    text,
+    `systemctl list-timers 'thsm-*'; systemctl status ${shellQuote(name)}`,
+    name,
+  );
+}

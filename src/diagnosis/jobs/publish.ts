@@ -1,0 +1,50 @@
+/** @module Signs a machine's report, and passes it to the agents. */
+import { HsmError } from "../../errors.js";
+import { signReport, type MachineReport } from "../../streams/machine-report.js";
+import { StreamReader } from "../../streams/read.js";
+import { publishReport, reportSubjects } from "../../streams/report-relay.js";
+import { fetchReports, latencyOf } from "../cluster/observe.js";
+import { connectViewer, readMachine } from "../cluster/viewer.js";
+import { KeyNames } from "../key-names.js";
+
+const connectMs = 3000;
+
+/**
+ * Also saves the names of keys that the name servers have reported.
+ * @throws HsmError `ERR_BROKER_UNREACHABLE`; `ERR_REFUSED_BY_POLICY` if the agents are too old to take reports
+ */
+export async function publishOwnReport({
+  configFile,
+  report,
+}: {
+  readonly configFile: string;
+  readonly report: MachineReport;
+}): Promise<void> {
+  const machine = await readMachine(configFile);
+  const viewer = await connectViewer(machine, machine.servers, connectMs, true);
+  const { connection, cluster, name, role, login, tls, dir } = viewer;
+  try {
+    const { outcome, reports } = await fetchReports(viewer, 1);
+    if (outcome === "denied")
+      throw new HsmError(
+        "ERR_REFUSED_BY_POLICY",
+        "the agents take no reports: upgrade the NATS servers' hosts",
+      );
+    const reader = new StreamReader(connection);
+    const answers = (role === "client" ? cluster.parties : []).map(async ({ name: node }) => {
+      const ms = await latencyOf(viewer, reader, node);
+      return ms === undefined || ms < 0 || ms >= 1e9 ? [] : [`${node} ${ms}`];
+    });
+    const latencies = (await Promise.all(answers)).flat();
+    const full = Object.assign(report, latencies.length > 0 && { latencies });
+    publishReport(
+      connection,
+      reportSubjects(name).report,
+      await signReport(full, { ...login, tls }),
+    );
+    await connection.flush();
+    await KeyNames.of([report, ...reports]).update(dir);
+  } finally {
+    await connection.close();
+  }
+}

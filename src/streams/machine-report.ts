@@ -1,0 +1,186 @@
+/** @module What a machine has found by checking itself, and its signature. Reports are not stored in a stream. */
+import { createPrivateKey, hash, sign, verify, X509Certificate } from "node:crypto";
+import { isIP } from "node:net";
+import { HsmError } from "../errors.js";
+import { roles, type Cluster, type Role } from "../identity/cluster.js";
+import { readSecretFile } from "../identity/secret-file.js";
+import { parseJson, validated } from "../validation/validate.js";
+import { IsBoolean, IsIn, Matches } from "../validation/validators.js";
+import { softwareForm } from "./beats.js";
+import { readCertificates, type TlsFiles } from "./certificates.js";
+import { formatVersion, IsList, IsName, IsText, IsTime, IsVersion, MayBeAbsent } from "./fields.js";
+import { endpointOf } from "./greetings.js";
+import { readLoginKey } from "./login.js";
+import { IdentityPublicKey } from "../identity/identity-key.js";
+import { nkeyBytes } from "../identity/names.js";
+
+/** Below the `max_payload` of the servers. */
+export const maxReportBytes: number = 480 * 1024;
+export const mostFindings = 32;
+export const longestFinding = 800;
+export const mostBackups = 20_000;
+/** The digits of a key's id in `backups`, and of its CKA_ID in `zones`. */
+export const backupDigits = 8;
+export const idDigits = 12;
+
+export const zoneForm: RegExp =
+  /^[\w./-]{1,254} (-|[\w-]{1,64})( [0-9a-f]{2,12}:(KSK|ZSK|CSK):\d{1,5}){0,32}$/;
+const timeForm = /^[a-z-]{1,40} \d{1,13} [!-~]{1,254}$/;
+
+export class MachineReport {
+  @IsVersion() readonly version: number = formatVersion;
+  @IsName() readonly name!: string;
+  @IsIn([...roles, "server"]) readonly role!: Role | "server";
+  @Matches(softwareForm) readonly software!: string;
+  @IsTime() readonly time!: string;
+  /** Nobody needs to know if no further report follows. */
+  @IsBoolean() readonly mayBeOffline!: boolean;
+  /** `warning-code DOCTOR_CODE text`. There is no suggested command, because the reader must not trust one. */
+  @IsList(/^[a-z-]{1,40} [A-Z_]{1,40} \S/, 0, mostFindings, longestFinding)
+  readonly findings!: string[];
+  /** `kind milliseconds subject`: when something expires, and when a recurring job last succeeded. */
+  @IsList(timeForm, 0, 32, 320) readonly deadlines!: string[];
+  @IsList(timeForm, 0, 32, 320) readonly jobs!: string[];
+  /** Clients only: `node milliseconds`, for the node's latest answer. */
+  @MayBeAbsent() @IsList(/^[\w-]{1,64} \d{1,9}$/, 0, 255, 80) readonly latencies?: string[];
+  /** Clients only: `zone token id:role:tag…`. The token is `-` unless the zone is known to be signed with one. */
+  @MayBeAbsent() @IsList(zoneForm, 0, 20_000, 1200) readonly zones?: string[];
+  /** When the oldest entry of `zones` was read from the name server. */
+  @MayBeAbsent() @IsTime() readonly zonesTime?: string;
+  /** Clients only: the keys that have a file in `backupDirectory`, without separators. Absent if unknown. */
+  @MayBeAbsent()
+  @Matches(/^[0-9a-f]*$/)
+  @IsText(mostBackups * backupDigits)
+  readonly backups?: string;
+  /** Servers only: the TLS certificate whose key has signed the report. */
+  @MayBeAbsent() @IsText(8192) readonly certificate?: string;
+}
+
+export interface SignedReport {
+  readonly payload: string;
+  /** Base64. Empty for a server of a cluster without TLS, which has no key. */
+  readonly signature: string;
+}
+
+export interface OpenedReport extends SignedReport {
+  readonly report: MachineReport;
+  /** A member's name, or a server's entry of `servers`. A server that takes another's address replaces its reports. */
+  readonly sender: string;
+}
+
+/**
+ * A client's identity key needs the PIN, and a server has none, so members sign with their login key and servers with their
+ * TLS key. Neither key signs these bytes elsewhere: a login's nonce is UTF-8, which has no 0xff, and TLS signs longer texts.
+ */
+function signedBytes(payload: string): Buffer {
+  const domain = Buffer.from("\xffthsm/v1 report\0", "latin1");
+  return Buffer.concat([domain, hash("sha256", payload, "buffer")]);
+}
+
+/** Omits the last zones if the report is too long. @throws as `readSecretFile` */
+export async function signReport(
+  report: MachineReport,
+  { loginFile, tls }: { readonly loginFile: string; readonly tls: TlsFiles | undefined },
+): Promise<SignedReport> {
+  if (report.role !== "server") {
+    const payload = fitted(report);
+    const signature = (await readLoginKey(loginFile)).key.sign(signedBytes(payload));
+    return { payload, signature: Buffer.from(signature).toString("base64") };
+  }
+  if (tls === undefined) return { payload: fitted(report), signature: "" };
+  const [certificate] = await readCertificates(tls.certFile);
+  const payload = fitted(Object.assign(report, { certificate: certificate?.toString() }));
+  const secret = await readSecretFile(tls.keyFile);
+  try {
+    const signature = sign("sha256", signedBytes(payload), createPrivateKey(secret));
+    return { payload, signature: signature.toString("base64") };
+  } finally {
+    secret.fill(0);
+  }
+}
+
+function fitted({ zones, ...rest }: MachineReport): string {
+  let room = maxReportBytes - Buffer.byteLength(JSON.stringify({ ...rest, zones: [] }));
+  return JSON.stringify({
+    ...rest,
+    zones: zones?.filter((line) => (room -= line.length + '"",'.length) >= 0),
+  });
+}
+
+const fields = new Set(Object.keys(new MachineReport()));
+
+/**
+ * `authorities` are the cluster's CAs, and empty without TLS.
+ * @throws HsmError `ERR_INVALID_MESSAGE`; `ERR_INVALID_SIGNATURE` unless a current member or server has signed it
+ */
+export function openReport(
+  { payload, signature }: SignedReport,
+  cluster: Pick<Cluster, "members" | "servers">,
+  authorities: readonly X509Certificate[],
+): OpenedReport {
+  const bytes = Buffer.from(payload);
+  const isLine = bytes.length <= maxReportBytes && !payload.includes("\n");
+  const plain = isLine ? parseJson(bytes) : undefined;
+  // Later releases may add fields.
+  const known = Object.entries(plain ?? {}).filter(([name]) => fields.has(name));
+  const report = validated(MachineReport, Object.fromEntries(known), "ERR_INVALID_MESSAGE");
+  const [signed, proof] = [signedBytes(payload), Buffer.from(signature, "base64")];
+  const { name, role } = report;
+  const member = cluster.members.find((one) => one.name === name);
+  let sender: string | undefined;
+  if (role === "server") {
+    if (member === undefined)
+      sender =
+        authorities.length === 0 ? name : serverOf(report, signed, proof, cluster, authorities);
+  } else if (member?.role === role && !member.retired) {
+    if (new IdentityPublicKey(nkeyBytes(member.login)).verify(signed, proof)) sender = name;
+  }
+  if (sender !== undefined)
+    return { payload, signature: proof.subarray(0, 128).toString("base64"), report, sender };
+  throw new HsmError("ERR_INVALID_SIGNATURE", `the report is not signed by ${role} ${name}`);
+}
+
+function serverOf(
+  { name, certificate = "" }: MachineReport,
+  signed: Buffer,
+  proof: Buffer,
+  { servers }: Pick<Cluster, "servers">,
+  authorities: readonly X509Certificate[],
+): string | undefined {
+  try {
+    const own = new X509Certificate(certificate);
+    const isSigned =
+      own.subject === `CN=${name}` &&
+      authorities.some(({ publicKey }) => own.verify(publicKey)) &&
+      verify("sha256", signed, own.publicKey, proof);
+    // A member's certificate names no host.
+    const hosts = servers.filter((server) => {
+      const { host } = endpointOf(server);
+      return isIP(host) === 0 ? own.checkHost(host, { subject: "never" }) : own.checkIP(host);
+    });
+    // Servers that share a host differ only in their names.
+    return isSigned && hosts.length > 0 ? (hosts.length === 1 ? hosts[0] : name) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** How far a report's time may be ahead, before a report with an earlier time may replace it. */
+const futureMs = 60_000;
+
+/** Keeps each sender's newest report, so that a replay changes nothing. Returns whether `next` was kept. */
+export function keepNewest(
+  reports: Map<string, OpenedReport>,
+  next: OpenedReport,
+  nowMs: number = Date.now(),
+): boolean {
+  const rank = ({ report }: OpenedReport): number => {
+    const timeMs = Date.parse(report.time);
+    return timeMs > nowMs + futureMs ? nowMs - futureMs : timeMs;
+  };
+  const held = reports.get(next.sender);
+  if (held !== undefined && (rank(next) < rank(held) || next.payload === held.payload))
+    return false;
+  reports.set(next.sender, next);
+  return true;
+}

@@ -1,0 +1,91 @@
+/**
+ * @module How machines' reports travel. A machine publishes its report, and each agent keeps the newest one. A member that
+ * asks gets all of them from each agent, and then an empty message. No stream is involved, so one NATS server is enough.
+ */
+import { headers, RequestError, type Msg, type NatsConnection } from "nats";
+import { agentMark } from "./agent-beats.js";
+import type { SignedReport } from "./machine-report.js";
+
+const signatureHeader = "Thsm-Report-Sig";
+const serverHeader = "Thsm-Server";
+
+/** `name` is that of the reporting or asking machine. */
+export function reportSubjects(name: string): Record<"report" | "ask" | "relay", string> {
+  return {
+    report: `thsm.v1.report.${name}`,
+    ask: `thsm.v1.ask.${name}`,
+    relay: `thsm.v1.relay.${name}`,
+  };
+}
+
+export function publishReport(
+  connection: NatsConnection,
+  subject: string,
+  { payload, signature }: SignedReport,
+): void {
+  const sent = headers();
+  sent.set(signatureHeader, signature);
+  connection.publish(subject, payload, { headers: sent, reply: agentMark });
+}
+
+/** Undefined for a stored message that a member has redirected here: see `agentMark`. */
+export function reportIn(message: Msg): SignedReport | undefined {
+  if (message.reply !== agentMark || message.data.length === 0) return undefined;
+  return { payload: message.string(), signature: message.headers?.get(signatureHeader) ?? "" };
+}
+
+export function relayReports(
+  connection: NatsConnection,
+  server: string,
+  asker: string,
+  reports: Iterable<SignedReport>,
+): void {
+  const { relay } = reportSubjects(asker);
+  for (const report of reports) publishReport(connection, relay, report);
+  const end = headers();
+  end.set(serverHeader, server);
+  connection.publish(relay, "", { headers: end, reply: agentMark });
+}
+
+const answerMs = 3000;
+/** After the first agent has answered. An agent that is down must not cost every status the full time. */
+const othersMs = 400;
+
+/** `denied`: server.conf is from an earlier release. `unanswered`: no agent is running. */
+export type RelayOutcome = "answered" | "denied" | "unanswered";
+
+/** Passes on each report that one of `agents` agents has. The reports are not verified yet. */
+export function askForReports(
+  connection: NatsConnection,
+  name: string,
+  agents: number,
+  take: (report: SignedReport) => void,
+): Promise<RelayOutcome> {
+  const { ask, relay } = reportSubjects(name);
+  const answered = new Set<string>();
+  return new Promise((resolve) => {
+    const end = (otherwise: RelayOutcome = "unanswered"): void => {
+      clearTimeout(timer);
+      if (!subscription.isClosed()) subscription.unsubscribe();
+      resolve(answered.size > 0 ? "answered" : otherwise);
+    };
+    let timer = setTimeout(end, answerMs);
+    const subscription = connection.subscribe(relay, {
+      callback(error, message) {
+        if (error !== null) return end("denied");
+        const report = reportIn(message);
+        if (report !== undefined) return take(report);
+        if (message.reply !== agentMark) return;
+        if (answered.size === 0) {
+          clearTimeout(timer);
+          timer = setTimeout(end, othersMs);
+        }
+        if (answered.add(message.headers?.get(serverHeader) ?? "").size >= agents) end();
+      },
+    });
+    // An agent never replies. The request only shows at once that none is listening.
+    connection.request(ask, "", { timeout: answerMs }).catch((error: unknown) => {
+      if (error instanceof RequestError && error.isNoResponders()) end();
+    });
+  });
+}
