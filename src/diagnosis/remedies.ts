@@ -6,11 +6,7 @@ import type { DoctorCode } from "./doctor-codes.js";
 import type { WarningCode } from "./findings.js";
 import { editor, shellQuote } from "./host/fix-commands.js";
 
-/** One command for all clusters, or one without a roster and one with it. An upper-case word in braces is a field. */
-type Remedy = string | readonly [withoutRoster: string, withRoster: string];
-
 const onServers = "thsm doctor    # on each NATS server";
-const onAgents = `${onServers}, whose agent maintains its configuration`;
 const serverConf = "/etc/nats/server.conf";
 const editServer = `${editor} ${serverConf} && nats-server -t -c ${serverConf} && systemctl restart nats-server`;
 const permitted = "after docs/storage.md, “Allow stream changes temporarily”";
@@ -18,11 +14,9 @@ const provision = "thsm provision --dir ./cluster";
 const renew = "thsm cluster renew --dir ./cluster    # on the admin workstation";
 const install = "; then install the files that it names, and restart the services that use them";
 
-function changing(flags: string): Remedy {
-  const command = `thsm cluster change --dir ./cluster ${flags}    # on the admin workstation`;
-  return [command + install, command];
-}
+const change = "thsm cluster change --dir ./cluster";
 
+/** An upper-case word in braces is a field. */
 const remedies = {
   rejoin:
     "thsm join BUNDLE    # with a new bundle from thsm cluster bundle, on the admin workstation",
@@ -30,56 +24,31 @@ const remedies = {
   status: "thsm status",
   onItsHost: "thsm doctor    # on {HOST}",
   onThoseNodes: "thsm doctor    # on each of those nodes",
-  onServers,
-  restartServer: ["systemctl restart nats-server", "systemctl restart thsm-nats"],
-  startServer: [
-    "systemctl start nats-server; thsm doctor",
-    "systemctl start thsm-nats; thsm doctor",
-  ],
-  reloadServer: ["nats-server --signal reload", "systemctl reload thsm-nats"],
-  repairServer: [
+  onServers: "thsm doctor    # on each NATS server",
+  restartServer: "systemctl restart nats-server",
+  startServer: "systemctl start nats-server; thsm doctor",
+  reloadServer: "nats-server --signal reload",
+  repairServer:
     "thsm doctor; systemctl restart nats-server    # on that server; correct its findings before the restart",
-    "thsm doctor; systemctl restart thsm-nats    # on that server; correct its findings before the restart",
-  ],
   // A reload does not apply most limits to existing connections, and refuses to change other settings.
-  editServers: [`${editServer}    # on each NATS server`, onAgents],
+  editServers: `${editServer}    # on each NATS server`,
   regenerateServerConf: "systemctl restart thsm-agent    # which regenerates server.conf",
-  restorePermissions: [
-    `thsm cluster change --dir ./cluster --token {TOKEN}    # on the admin workstation${install}`,
-    onAgents,
-  ],
-  onAgents,
-  lockServer: [
-    `${editor} ${serverConf} && nats-server --signal reload    # on that NATS server`,
-    "thsm agent set --lock    # on that NATS server",
-  ],
-  renew: [
-    renew + install,
-    `${renew}; a machine whose certificate has expired needs thsm join (docs/certificates.md)`,
-  ],
+  restorePermissions: `thsm cluster change --dir ./cluster --token {TOKEN}    # on the admin workstation${install}`,
+  onAgents: `${onServers}, whose agent maintains its configuration`,
+  lockServer: `${editor} ${serverConf} && nats-server --signal reload    # on that NATS server`,
+  renew: `${renew}${install}`,
   replaceCa: "less /usr/share/doc/threshold-hsm/docs/members.md    # “Replace the CA”",
-  addClient: changing("--token {TOKEN}"),
-  replaceNode: [
+  addClient: `${change} --token {TOKEN}    # on the admin workstation${install}`,
+  replaceNode:
     "thsm cluster change --dir ./cluster --retire {NODE} NEW.public.toml    # on the admin workstation, and only if the original data is lost; then follow docs/members.md, “Replace a node”",
-    "thsm cluster change --dir ./cluster --replace {NODE} --lost PART    # on the admin workstation, and only if the original data is lost; then follow docs/members.md, “Replace a node”",
-  ],
   findStore: `${onServers}, to find the store that must be mounted or put back`,
-  createStreams: provision,
-  createConsumer: [`${provision}    # on the admin workstation`, onAgents],
+  createStreams: "thsm provision --dir ./cluster",
+  createConsumer: `${provision}    # on the admin workstation`,
   recreateConsumer: `less /usr/share/doc/threshold-hsm/docs/troubleshooting.md    # “Recreate a node's consumer”`,
   editStream: `nats stream edit {STREAM} --interactive    # as the provisioner, ${permitted}`,
-  growKeys: [
-    `${provision} --grow --keys SIZE    # on the admin workstation, ${permitted}`,
-    "thsm agent set --key-storage SIZE    # on each NATS server",
-  ],
-  growStream: [
-    `thsm audit rotate /archive/$(date +%F)    # as the auditor; or on the admin workstation: ${provision} --grow --{KIND} SIZE; either ${permitted}`,
-    "thsm audit archive --now    # on each archiving auditor; or on each NATS server: thsm agent set --storage SIZE",
-  ],
-  growAccount: [
-    `${editServer}    # on each NATS server`,
-    "thsm agent set --storage SIZE    # on each NATS server",
-  ],
+  growKeys: `${provision} --grow --keys SIZE    # on the admin workstation, ${permitted}`,
+  growStream: `thsm audit rotate /archive/$(date +%F)    # as the auditor; or on the admin workstation: ${provision} --grow --{KIND} SIZE; either ${permitted}`,
+  growAccount: `${editServer}    # on each NATS server`,
   enableArchiving: "systemctl enable --now thsm-archive.timer    # on that auditor's host",
   startNode:
     "thsm doctor    # on its host, for the cause; if it was only stopped: systemctl start thsm-node@node",
@@ -90,10 +59,8 @@ const remedies = {
   clearNode:
     'thsm node clear {NODE} --reason "memory replaced"    # as the operator, after you have repaired or replaced the node (docs/incidents.md, “A misbehaving node”)',
   editNode: `${editor} /etc/thsm/node.toml && systemctl restart thsm-node@node    # on {NODE}`,
-  copyClusterFile: [
+  copyClusterFile:
     "cp cluster/NAME/cluster.toml /etc/thsm/    # on the outdated host, with the file from the admin workstation; then restart thsm-node@node or thsm-pkcs11d there",
-    "thsm join --settings BUNDLE    # on the outdated host, with a new bundle from thsm cluster bundle",
-  ],
   repairShares:
     "thsm status    # If you still have the files, put them back and restart this node. Otherwise run thsm key redeal as docs/members.md, “Replace a lost share”, describes if the key can sign, or restore it (docs/backup.md) if too few shares are left",
   restoreKey:
@@ -117,7 +84,29 @@ const remedies = {
   restartDaemon: "systemctl restart thsm-pkcs11d.socket thsm-pkcs11d",
   enableSocket: "systemctl enable --now thsm-pkcs11d.socket",
   reinstallModule: "apt-get install --reinstall threshold-hsm-module",
-} satisfies Record<string, Remedy>;
+};
+
+const withRoster: Partial<Record<RemedyName, string>> = {
+  restartServer: "systemctl restart thsm-nats",
+  startServer: "systemctl start thsm-nats; thsm doctor",
+  reloadServer: "systemctl reload thsm-nats",
+  repairServer:
+    "thsm doctor; systemctl restart thsm-nats    # on that server; correct its findings before the restart",
+  editServers: remedies.onAgents,
+  restorePermissions: remedies.onAgents,
+  lockServer: "thsm agent set --lock    # on that NATS server",
+  renew: `${renew}; a machine whose certificate has expired needs thsm join (docs/certificates.md)`,
+  addClient: `${change} --token {TOKEN}    # on the admin workstation`,
+  replaceNode:
+    "thsm cluster change --dir ./cluster --replace {NODE} --lost PART    # on the admin workstation, and only if the original data is lost; then follow docs/members.md, “Replace a node”",
+  createConsumer: remedies.onAgents,
+  growKeys: "thsm agent set --key-storage SIZE    # on each NATS server",
+  growStream:
+    "thsm audit archive --now    # on each archiving auditor; or on each NATS server: thsm agent set --storage SIZE",
+  growAccount: "thsm agent set --storage SIZE    # on each NATS server",
+  copyClusterFile:
+    "thsm join --settings BUNDLE    # on the outdated host, with a new bundle from thsm cluster bundle",
+};
 
 export type RemedyName = keyof typeof remedies;
 export type Fields = Partial<
@@ -126,9 +115,8 @@ export type Fields = Partial<
 
 /** Fields may come from other machines, so they are quoted. One that is absent stays as a placeholder. */
 export function remedy(name: RemedyName, hasRoster: boolean, fields: Fields = {}): string {
-  const found: Remedy = remedies[name];
   const values = new Map(Object.entries(fields));
-  return (typeof found === "string" ? found : found[hasRoster ? 1 : 0]).replaceAll(
+  return ((hasRoster ? withRoster[name] : undefined) ?? remedies[name]).replaceAll(
     /(?<!\$)\{([A-Z]+)\}/g,
     (_, field: string) => shellQuote(values.get(field) ?? field),
   );
