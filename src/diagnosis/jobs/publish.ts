@@ -6,6 +6,7 @@ import { publishReport, reportSubjects } from "../../streams/report-relay.js";
 import { fetchReports, latencyOf } from "../cluster/observe.js";
 import { connectViewer, readMachine } from "../cluster/viewer.js";
 import { KeyNames } from "../key-names.js";
+import { join } from "node:path";
 
 const connectMs = 3000;
 
@@ -37,10 +38,12 @@ export async function publishOwnReport({
     });
     const latencies = (await Promise.all(answers)).flat();
     const full = Object.assign(report, latencies.length > 0 && { latencies });
+    // Only the server's own certificate names its host.
+    const files = tls && { ...tls, certFile: join(dir, "tls", "server.crt") };
     publishReport(
       connection,
       reportSubjects(name).report,
-      await signReport(full, { ...login, tls }),
+      await signReport(full, { ...login, tls: files }),
     );
     await connection.flush();
     await KeyNames.of([report, ...reports]).update(dir);
