@@ -39,7 +39,9 @@ export class ReportKeeper {
           if (error !== null) return;
           const [, , , name = ""] = message.subject.split(".");
           // Any member can have NATS send a reply to any subject, but such a message has no reply subject.
-          if (message.reply) this.#pace(message.subject, () => work(name, reportIn(message)));
+          // A stored message that a member has redirected here keeps its own subject.
+          if (message.reply && message.subject === subject.replace("*", name))
+            this.#pace(message.subject, () => work(name, reportIn(message)));
         },
       });
     };

@@ -22,6 +22,8 @@ import { showProgress } from "./progress.js";
 import { timeOf } from "./time.js";
 import { currentMembers, folders, isDevelopmentCluster } from "./dev/layout.js";
 import { ownOperator } from "../deployment/find-workstation.js";
+import { actingFor } from "./own-user.js";
+import { installedConfig } from "../deployment/layouts.js";
 
 interface RecoverFlags {
   readonly dir?: string;
@@ -91,7 +93,10 @@ async function recoverCluster(
 ): Promise<RecoveredKeys> {
   const omission = omissionIn(flags);
   const [login, ...more] =
-    as ?? (dir === undefined ? [ownOperator() ?? []].flat() : await loginsIn(dir));
+    as ??
+    (dir === undefined
+      ? [ownOperator() ?? installedConfig("client") ?? []].flat()
+      : await loginsIn(dir));
   if (login === undefined) {
     const text =
       "no login: specify an operator.toml or client.toml with --as, or a --dir that contains one together with its login key";
@@ -106,6 +111,7 @@ async function recoverCluster(
     const text = `no key log: copy ${keyLogName} from the data directory of each node and specify the copies, or specify an export directory`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
+  if (!isDevelopment && more.length === 0) actingFor(login);
   // The other commands of `thsm cluster` need neither module.
   const { recoverKeys } = await import("../audit/index.js");
   const { developmentHistory } = await import("./dev/history.js");

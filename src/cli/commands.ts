@@ -4,7 +4,7 @@
  * @module
  */
 import { inspect } from "node:util";
-import { describeError, ErrorWithLog, HsmError } from "../errors.js";
+import { describeError, ErrorWithLog, HsmError, codeOf } from "../errors.js";
 import { oneLine, printable } from "../util/one-line.js";
 import { withDashedValues } from "./parse.js";
 import { addCommands, createProgram } from "./program.js";
@@ -27,5 +27,5 @@ try {
     process.stderr.write(`${printable(inspect(error))}\n`);
   }
   process.exitCode = 2;
-  if (!(await (await import("./explain-failure.js")).explainFailure(error))) process.exit();
+  if (!(await (await import("./explain-failure.js")).explainFailure(codeOf(error)))) process.exit();
 }

@@ -2,7 +2,6 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { resolve } from "node:path";
 import { installedConfig } from "../deployment/layouts.js";
-import { codeOf } from "../errors.js";
 import { printMessage } from "./context.js";
 import { usedConfig } from "./own-user.js";
 
@@ -11,9 +10,9 @@ const limitMs = 30_000;
 const mostCauses = 5;
 
 /** Returns false if the checks are still running. They take seconds, which a script on a test cluster should not pay. */
-export async function explainFailure(error: unknown): Promise<boolean> {
+export async function explainFailure(code: string): Promise<boolean> {
   const file = usedConfig();
-  if (file === undefined || !symptoms.test(codeOf(error))) return true;
+  if (file === undefined || !symptoms.test(code)) return true;
   const isInstalled = (["client", "operator", "auditor"] as const).some(
     (role) => installedConfig(role) === resolve(file),
   );

@@ -20,10 +20,8 @@ export async function reportHost(
   const publications: Publication[] = [];
   for (const resident of run.facts.speakers) {
     const isCarrier = publications.every((one) => "error" in one);
-    const report = {
-      ...run.facts.reportOf(resident, isCarrier && !mayBeOffline ? run.warnings : []),
-      ...(mayBeOffline && { mayBeOffline }),
-    };
+    const found = run.facts.reportOf(resident, isCarrier && !mayBeOffline ? run.warnings : []);
+    const report = Object.assign(found, mayBeOffline && { mayBeOffline });
     try {
       await runJob(resident.owner, "publish", { configFile: resident.configFile, report });
       publications.push({ report });

@@ -15,3 +15,5 @@ export type { ZoneApproval } from "./cluster/approvals.js";
 export type { GuardedKeyStatus } from "./cluster/guards.js";
 export type { KeyGuard } from "./cluster/backups.js";
 export type { NodeReserve, Reserve, ServerReserve, Standing } from "./cluster/health.js";
+
+export { isLoss } from "../client/keys/margins.js";

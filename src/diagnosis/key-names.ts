@@ -11,6 +11,7 @@ import { parseJson } from "../validation/validate.js";
 
 const fileName = "key-names.json";
 const maxBytes = 16 << 20;
+const mostSaved = 40_000;
 
 export interface ZoneKey {
   /** The first digits of CKA_ID. */
@@ -50,23 +51,40 @@ export interface AssertedName {
   readonly by: string;
 }
 
-export class KeyNames {
-  readonly #names: ReadonlyMap<string, AssertedName>;
+interface KeyFacts {
+  readonly id: string | undefined;
+  /** The zone to which the nodes limit the key. */
+  readonly zone?: string | undefined;
+  readonly guard?: { readonly zone: string; readonly key: { readonly tag: number } } | undefined;
+  /** Whether this client may use the key's token. */
+  readonly isUser: (client: string) => boolean;
+}
 
-  constructor(names: Iterable<readonly [id: string, AssertedName]> = []) {
-    this.#names = new Map(names);
+type Row = readonly [id: string, name: string, by: string];
+
+export class KeyNames {
+  /** By id, and then by client, so that no client can hide another's name. */
+  readonly #names = new Map<string, Map<string, string>>();
+
+  /** Of a client's rows for one id, the first counts. */
+  constructor(rows: Iterable<Row> = []) {
+    for (const [id, name, by] of rows) {
+      const known = this.#names.get(id) ?? new Map<string, string>();
+      if (!known.has(by)) this.#names.set(id, known.set(by, name));
+    }
   }
 
   /** A key that several zones share is named after the first. */
-  static of(reports: Iterable<Pick<MachineReport, "name" | "zones">>): KeyNames {
-    const names = new Map<string, AssertedName>();
-    for (const { name: by, zones = [] } of reports) {
-      for (const { zone, keys } of zones.map(parseZone)) {
-        for (const key of keys)
-          if (!names.has(key.id)) names.set(key.id, { name: zoneKeyName(zone, key), by });
-      }
-    }
-    return new KeyNames(names);
+  static of(reports: readonly Pick<MachineReport, "name" | "zones">[]): KeyNames {
+    return new KeyNames(
+      reports.flatMap(({ name: by, zones = [] }) =>
+        zones
+          .map(parseZone)
+          .flatMap(({ zone, keys }) =>
+            keys.map((key): Row => [key.id, zoneKeyName(zone, key), by]),
+          ),
+      ),
+    );
   }
 
   /** The names that were saved in a configuration's directory. A missing or damaged file has none. */
@@ -78,25 +96,24 @@ export class KeyNames {
         const [id, name, by]: unknown[] = Array.isArray(row) ? row : [];
         const isValid =
           typeof id === "string" && typeof name === "string" && typeof by === "string";
-        return isValid ? [[id, { name, by }] as const] : [];
+        return isValid ? [[id, name, by] as const] : [];
       }),
     );
   }
 
   /** What the nodes enforce outranks what a name server reports. */
-  nameOf(
-    id: string | undefined,
-    zone: string | undefined,
-    guard?: { zone: string; key: { tag: number } },
-  ): string | undefined {
+  nameOf({ id, zone, guard, isUser }: KeyFacts): string | undefined {
     if (guard !== undefined) return zoneKeyName(guard.zone, { role: "KSK", tag: guard.key.tag });
-    const [limit, reported] = [zone && zoneKeyName(zone), this.get(id)?.name];
+    const [limit, reported] = [zone && zoneKeyName(zone), this.get(id, isUser)?.name];
     return limit === undefined || reported?.startsWith(`${limit} `) === true ? reported : limit;
   }
 
   /** `id` is CKA_ID in hex. Knot also uses that as the label. */
-  get(id: string | undefined): AssertedName | undefined {
-    return id === undefined ? undefined : this.#names.get(id.slice(0, idDigits));
+  get(id: string | undefined, isUser: KeyFacts["isUser"] = () => true): AssertedName | undefined {
+    const found = [...(this.#names.get(id?.slice(0, idDigits) ?? "") ?? [])].find(([by]) =>
+      isUser(by),
+    );
+    return found && { by: found[0], name: found[1] };
   }
 
   /** For a key whose label is its id, as Knot's are. An approver must not mistake the name for a fact. */
@@ -105,19 +122,23 @@ export class KeyNames {
     return found === undefined ? "" : ` (unverified: client ${found.by} calls it ${found.name})`;
   }
 
-  /** These names, and the earlier ones of keys that have left their zones, up to `most`. */
-  after(earlier: KeyNames, most: number = 50_000): KeyNames {
-    const kept = [...earlier.#names].filter(([id]) => !this.#names.has(id));
-    return new KeyNames([...this.#names, ...kept].slice(0, most));
+  get #rows(): Row[] {
+    return [...this.#names].flatMap(([id, names]) =>
+      [...names].map(([by, name]): Row => [id, name, by]),
+    );
   }
 
-  /** Adds these names to the saved ones, and returns all. The file is only a cache, so a failure to write it is ignored. */
+  /**
+   * Adds these names to the saved ones, which include those of keys that have left their zones, and returns all. The file is
+   * only a cache, so a failure to write it is ignored.
+   */
   async update(dir: string): Promise<KeyNames> {
-    const saved = await KeyNames.read(dir);
-    const all = this.after(saved);
-    if ([...this.#names].every(([id, { name }]) => saved.get(id)?.name === name)) return all;
-    const rows = [...all.#names].map(([id, { name, by }]) => [id, name, by]);
-    await writeFileDurably(join(dir, fileName), JSON.stringify(rows), 0o644).catch(() => undefined);
+    const [saved, rows] = [await KeyNames.read(dir), this.#rows];
+    const all = new KeyNames([...rows, ...saved.#rows]);
+    if (rows.some(([id, name, by]) => saved.#names.get(id)?.get(by) !== name)) {
+      const text = JSON.stringify(all.#rows.slice(0, mostSaved));
+      await writeFileDurably(join(dir, fileName), text, 0o644).catch(() => undefined);
+    }
     return all;
   }
 }

@@ -5,9 +5,10 @@ import { parse } from "smol-toml";
 import { HsmError } from "../errors.js";
 import { decodeText } from "../util/small-file.js";
 import { anybody, asAuthor, authorsOf, namesOf, ownerOf, resolvePath } from "./trust.js";
-import { currentUser, type Owner } from "./users.js";
+import { currentUser, type Owner, userWith } from "./users.js";
 
-const maxBytes = 1 << 20;
+const maxBytes = 4 << 20;
+const serviceUsers = new Set(["thsm", "thsm-node", "thsm-auditor", "nats"]);
 
 /**
  * Root acts as the user who can modify the configuration, or else as the owner of the login key.
@@ -35,6 +36,11 @@ export function userFor(configFile: string): Owner {
  */
 export function ownerOfMember(configFile: string): Owner | undefined {
   if (process.geteuid?.() !== 0) return undefined;
+  // A service must not be able to keep root's rights by what it writes in its own configuration.
+  const isService = authorsOf(resolve(configFile)).some((uid) =>
+    serviceUsers.has(userWith(uid, uid).name),
+  );
+  if (isService) return userFor(configFile);
   const { loginFile } = filesIn(resolve(configFile));
   if (loginFile === undefined || (resolvePath(loginFile).found?.uid ?? 0) === 0) return undefined;
   return userFor(configFile);

@@ -64,11 +64,19 @@ export async function asOwner<T>(owner: Owner, action: () => Promise<T>): Promis
   }
 }
 
+let hasDropped = false;
+
+/** Whether a child of this process would have another user's rights, but root's terminal and environment. */
+export function isImpersonating(): boolean {
+  return hasDropped || (process.getuid?.() === 0 && process.geteuid?.() !== 0);
+}
+
 /** Drops root's privileges for good, and the variables that name root's files. */
 export function becomeUser({ uid, gid, groups }: Owner): void {
   process.setgroups?.([...groups]);
   process.setgid?.(gid);
   process.setuid?.(uid);
+  hasDropped = true;
   for (const name of Object.keys(process.env))
     if (/^(HOME|XDG_\w+)$/.test(name)) delete process.env[name];
 }

@@ -107,6 +107,7 @@ function fitted({ zones, ...rest }: MachineReport): string {
   });
 }
 
+const clientFields = new Set(["latencies", "zones", "zonesTime", "backups"]);
 const fields = new Set(Object.keys(new MachineReport()));
 
 /**
@@ -122,7 +123,9 @@ export function openReport(
   const isLine = bytes.length <= maxReportBytes && !payload.includes("\n");
   const plain = isLine ? parseJson(bytes) : undefined;
   // Later releases may add fields.
-  const known = Object.entries(plain ?? {}).filter(([name]) => fields.has(name));
+  const given = Object.entries(plain ?? {});
+  const isClient = given.some(([name, value]) => name === "role" && value === "client");
+  const known = given.filter(([name]) => fields.has(name) && (isClient || !clientFields.has(name)));
   const report = validated(MachineReport, Object.fromEntries(known), "ERR_INVALID_MESSAGE");
   const [signed, proof] = [signedBytes(payload), Buffer.from(signature, "base64")];
   const { name, role } = report;

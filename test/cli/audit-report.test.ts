@@ -12,7 +12,7 @@ import { HistoryBuilder } from "../audit/history.js";
 import { run } from "../support/run.js";
 import { busyHistory, hostile } from "./report-history.js";
 import { needs, need } from "../support/needs.js";
-import { findProgram } from "../../src/process/find-program.js";
+import { chromium } from "../support/browser.js";
 
 async function pageOf(history: HistoryBuilder, options: CollectOptions = {}): Promise<string> {
   const report = await collectReport(memoryHistory(history.streams), history.cluster, options);
@@ -187,10 +187,6 @@ describe("thsm audit report", () => {
     expect(page.match(/<svg(?![^>]*(role="img"|aria-hidden))/g)).to.equal(null);
   });
 
-  const chromium = ["chromium", "google-chrome"]
-    .map(findProgram)
-    .find((program) => program !== undefined);
-  // bin/setup --with-browser installs one.
   needs(need(chromium !== undefined, "Chromium"))
     .it("opens in a browser without network, scripts and complaints, and prints", async () => {
       const directory = mkdtempSync(join(tmpdir(), "thsm-report-"));

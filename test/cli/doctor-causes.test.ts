@@ -136,12 +136,12 @@ describe("the doctor's reading of Knot's tools", () => {
   it("expects only private keys on the token", () => {
     const list =
       "0a1b 12345 KSK ED25519 created=1 publish=1\n2c3d 23456 ZSK ED25519 public-only created=1\n";
-    expect(privateKeysOf(list)).to.deep.equal(["0a1b"]);
+    expect(privateKeysOf(list)).to.deep.equal([{ id: "0a1b", role: "KSK", tag: 12_345 }]);
   });
 
   it("expects no key that has left the zone", () => {
     const list = "0a1b 1 ZSK ED25519 active=1 remove=5\n2c3d 2 ZSK ED25519 active=1 remove=7\n";
-    expect(privateKeysOf(list, 6)).to.deep.equal(["2c3d"]);
+    expect(privateKeysOf(list, 6)).to.deep.equal([{ id: "2c3d", role: "ZSK", tag: 2 }]);
   });
 });
 

@@ -1,7 +1,14 @@
 /** @module The doctor's checks of server.conf and of the link to NATS, and whether its commands are complete. */
 import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
-import { chain, copy, edit, shellQuote, commandOf } from "../../src/diagnosis/host/fix-commands.js";
+import {
+  chain,
+  copy,
+  edit,
+  shellQuote,
+  commandOf,
+  comment,
+} from "../../src/diagnosis/host/fix-commands.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { linkFault } from "../../src/diagnosis/host/link.js";
 import { socketFix } from "../../src/diagnosis/host/login.js";
@@ -85,7 +92,8 @@ describe("the doctor's commands", () => {
   async function commandsAfter(...files: string[]): Promise<string[]> {
     const run = new DoctorRun();
     await run.withRestart("restart it", async () => {
-      for (const file of files) run.report("SETTING_WRONG", file, `${edit(file)}    # set x`);
+      for (const file of files)
+        run.report("SETTING_WRONG", file, chain(edit(file), comment("set x")));
     });
     return run.findings.map(({ command }) => command);
   }

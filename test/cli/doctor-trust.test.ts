@@ -6,7 +6,7 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
-import { edit } from "../../src/diagnosis/host/fix-commands.js";
+import { edit, commandOf } from "../../src/diagnosis/host/fix-commands.js";
 import { examine, type DoctorOptions } from "../../src/diagnosis/host/examine.js";
 import { asOwner, userWith } from "../../src/process/users.js";
 import { runProgram } from "../../src/diagnosis/host/programs.js";
@@ -128,7 +128,7 @@ describe("the doctor among untrusted users", function () {
   });
 
   it("suggests editing a user's file as that user", () => {
-    expect(edit(put("theirs/a.toml", "", nobody))).to.equal(
+    expect(commandOf(edit(put("theirs/a.toml", "", nobody)))).to.equal(
       `runuser --pty -u nobody -- \${EDITOR:-vi} ${at("theirs/a.toml")}`,
     );
   });

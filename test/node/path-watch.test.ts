@@ -15,8 +15,8 @@ function stream(name: string, config: object = {}, more: object = {}): StreamInf
   } as StreamInfo;
 }
 
-function consumer(changes: object = {}, stream = 0): ConsumerInfo {
-  const [, config] = nodeConsumers("n1")[stream]!;
+function consumer(changes: object = {}, index = 0): ConsumerInfo {
+  const [, config] = nodeConsumers("n1")[index]!;
   const counts = { num_pending: 0, num_ack_pending: 0, delivered: { stream_seq: 7 } };
   return { config, ...counts, ...changes } as ConsumerInfo;
 }

@@ -74,8 +74,11 @@ describe("nodes with less protection for their shares", function () {
       const signing = session.sign({ keyId, encoding: "ecdsa", data: randomBytes(32) });
       expect(await signing.catch(String)).to.include("requireConstantTime");
       expect(await client.generateKey(options).catch(String)).to.include("requireConstantTime");
-      const { margins, warnings } = await clusterStatus(configFile);
+      const { margins, warnings, findings } = await clusterStatus(configFile);
       expect(margins[0]?.lacking).to.deep.equal([{ node: "n1", cause: "variable-time" }]);
+      expect(
+        findings.filter(({ code }) => code === "variable-time").map(({ node }) => node),
+      ).to.deep.equal(["n1"]);
       expect(warnings.join()).to.include("no constant-time arithmetic");
       await client.generateKey({ ...options, algorithm: "ed25519" });
     } finally {

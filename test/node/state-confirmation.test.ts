@@ -69,7 +69,11 @@ describe("a node that has lost state", function () {
     }
 
     it("does not shed the guard if NATS hides it, and gets no code from a node that knows it", async () => {
+      expect(await custodyOf("n1").guardFiles.lostOnDisk()).to.deep.equal([]);
       await rm(fileOf("n1", guardFile));
+      expect(await custodyOf("n1").guardFiles.lostOnDisk(), "for its health report").to.deep.equal([
+        keyId,
+      ]);
       await rig.rewrite(({ type }) => !/^(statement|guard)-/.test(type));
       expect(people.signers(people.signText())).to.deep.equal([]);
       expect(await ask("n2")).to.include({ code: "" });

@@ -1,10 +1,10 @@
 /** @module The dashboard's table of keys by nodes. */
 import type { KeyMargin } from "../../client/index.js";
-import { isLoss } from "../../client/keys/margins.js";
 import { groupKeys, keyText, titleOf } from "../../util/key-groups.js";
 import { count, counted, day } from "../report/format.js";
 import { markup, untrusted, type Content, type Html } from "../report/markup.js";
 import { table } from "../report/table.js";
+import { isLoss } from "../../diagnosis/index.js";
 
 /** With more keys, those in the same state share a row. */
 const mostRows = 16;

@@ -15,6 +15,7 @@ import type { KeyHistory } from "./key-history.js";
 import type { KeysRead } from "./key-state.js";
 import { notesOnProposals } from "./rosters.js";
 import type { OlderShares, RecentEvent } from "./types.js";
+import type { Cluster } from "../../identity/cluster.js";
 
 export type NamedRecord = KeyRecord & Pick<NamedKey, "name">;
 
@@ -40,18 +41,24 @@ export interface KeyOverview {
   readonly approvals: Approvals;
 }
 
-export function overviewOf({ tracker, history }: KeysRead, names: KeyNames): KeyOverview {
+export function overviewOf(
+  { tracker, history }: KeysRead,
+  names: KeyNames,
+  cluster: Cluster,
+): KeyOverview {
   const counts = { ...noKeys };
   const summaries = Array.from(tracker.table.keys, ({ summary }) => summary);
   const outlines = withNewestProofs(tracker.table.outlines(needsRecord), (keyId) =>
     tracker.get(keyId),
   );
   const records = outlines.map((record, i): NamedRecord => {
-    const name = names.nameOf(
-      summaries[i]?.id,
-      summaries[i]?.zone,
-      guardInForce(record)?.statement,
-    );
+    const { id, zone, token = "" } = summaries[i] ?? {};
+    const name = names.nameOf({
+      id,
+      zone,
+      guard: guardInForce(record)?.statement,
+      isUser: (client) => cluster.mayUse(client, token),
+    });
     return name === undefined ? record : Object.assign({ name }, record);
   });
   for (const { state } of records) counts[state] += 1;

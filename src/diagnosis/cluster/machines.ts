@@ -45,8 +45,9 @@ export function withOwn(
   return [...published.filter(({ name }) => own.every((one) => one.name !== name)), ...merged];
 }
 
+/** A report from the future would otherwise stay current after its host has died. */
 function ageOf({ time, name }: MachineReport, { nowMs, own }: Reports): number {
-  return own.includes(name) ? 0 : nowMs - Date.parse(time);
+  return own.includes(name) ? 0 : Math.abs(nowMs - Date.parse(time));
 }
 
 function currentOf(reports: Reports): MachineReport[] {
@@ -134,7 +135,7 @@ export function findingsOfMachines(
   const missing = reports.all
     .filter((report) => !report.mayBeOffline && ageOf(report, reports) > overdueMs)
     .map((report): StatusFinding => {
-      const text = `${report.role} ${report.name} has not reported for ${duration(ageOf(report, reports) / 1000)}: its host is down or cannot log in to NATS, its clock is behind, or thsm-report.timer does not run. Run thsm doctor there`;
+      const text = `${report.role} ${report.name} has not reported for ${duration(ageOf(report, reports) / 1000)}: its host is down or cannot log in to NATS, its clock is off, or thsm-report.timer does not run. Run thsm doctor there`;
       return { code: "report-missing", machine: report.name, text };
     });
   return [...currentOf(reports).flatMap(findingsIn).filter(isNews), ...missing];

@@ -282,7 +282,8 @@ async function collectStatus(
   const nowMs = Date.now() + (commonOffsetMs(nodes) ?? 0);
   const all = withOwn(observed.machines, viewpoint.own, viewpoint.isOwnPartial, nowMs);
   const reports = { all, own, nowMs };
-  const lives = observed.keys && overviewOf(observed.keys, await KeyNames.of(all).update(dir));
+  const lives =
+    observed.keys && overviewOf(observed.keys, await KeyNames.of(all).update(dir), cluster);
   const {
     standing: ofCluster,
     margins,
@@ -362,13 +363,9 @@ function deadlinesIn(
   streams: readonly StreamStatus[],
   lives: KeyOverview | undefined,
 ): Deadline[] {
-  const at = (kind: string, subject: string, ms: number): Deadline[] =>
-    Number.isNaN(new Date(ms).getTime())
-      ? []
-      : [{ kind, subject, time: new Date(ms).toISOString() }];
   const all = [
     ...expiries.flatMap(({ kind, subject, endsMs }) =>
-      at(
+      deadlineAt(
         kind,
         kind === "ca" ? cluster.name : subject === tls?.certFile ? name : addressOf(subject),
         endsMs,
@@ -377,10 +374,10 @@ function deadlinesIn(
     ...deadlinesOf(reports),
     ...archiveDeadlines(cluster, receipts),
     ...(lives?.approvals.zones ?? []).flatMap(({ zone, renewBefore = "" }) =>
-      at("skr", zone, Date.parse(renewBefore)),
+      deadlineAt("skr", zone, Date.parse(renewBefore)),
     ),
     ...streams.flatMap(({ stream, unarchived, lastsMs = NaN }) =>
-      unarchived ? [] : at("stream", stream, Date.now() + lastsMs),
+      unarchived ? [] : deadlineAt("stream", stream, Date.now() + lastsMs),
     ),
   ];
   const distinct = new Map(all.map((one) => [`${one.kind} ${one.subject} ${one.time}`, one]));
@@ -389,4 +386,10 @@ function deadlinesIn(
 
 function isCulprit(node: string, blames: readonly BlameStatus[] = []): boolean {
   return blames.some((one) => one.node === node && one.verdict === "culprit");
+}
+
+function deadlineAt(kind: string, subject: string, ms: number): Deadline[] {
+  return Number.isNaN(new Date(ms).getTime())
+    ? []
+    : [{ kind, subject, time: new Date(ms).toISOString() }];
 }

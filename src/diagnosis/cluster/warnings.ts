@@ -107,8 +107,6 @@ export function findingsOfClocks(
     commonOffsetMs(nodes, limitMs),
     serverMs.filter((ms) => Math.abs(ms) > limitMs),
   ];
-  const side = (ms: number): string =>
-    `${Math.round(Math.abs(ms) / 1000)} s ${ms > 0 ? "behind" : "ahead of"}`;
   if (commonMs !== undefined) {
     const text = `this host's clock is ${side(commonMs)} those of the nodes, which agree with each other: correct it with timedatectl set-ntp true`;
     return [{ code, text }];
@@ -234,4 +232,8 @@ export function notesOf({
           `release 0.1.0, which runs on ${outdated.join(", ")}, does not support P-256, Ed25519 or imported keys: upgrade all nodes, clients and auditors before you create one (docs/upgrade.md)`,
         ]),
   ];
+}
+
+function side(ms: number): string {
+  return `${Math.round(Math.abs(ms) / 1000)} s ${ms > 0 ? "behind" : "ahead of"}`;
 }

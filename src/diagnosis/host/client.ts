@@ -64,7 +64,10 @@ export async function checkClient(
   };
   // With socket activation, systemd creates the directory when it starts the daemon.
   const isPending =
-    run.isLight && daemon?.running.length !== 1 && !existsSync(dirname(pinAttemptsFile));
+    run.isLight &&
+    daemon?.unit !== undefined &&
+    daemon.running.length === 0 &&
+    !existsSync(dirname(pinAttemptsFile));
   if (isPending) return undefined;
   const canCount = await run.about("login-impossible", () =>
     run.passes(pinAttemptsFile, checkCounter),

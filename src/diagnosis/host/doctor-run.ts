@@ -4,7 +4,7 @@ import { currentUser, type Owner } from "../../process/users.js";
 import type { DoctorCode } from "../doctor-codes.js";
 import type { WarningCode } from "../findings.js";
 import { remedy, type Fields, type RemedyName } from "../remedies.js";
-import { HostFacts } from "./facts.js";
+import { HostFacts, type HostWarning } from "./facts.js";
 import {
   chain,
   chmod,
@@ -21,11 +21,6 @@ export interface DoctorFinding {
   readonly text: string;
   /** The suggested command. */
   readonly command: string;
-}
-
-/** A finding as `thsm status` shows it. */
-export interface HostWarning extends Omit<DoctorFinding, "command"> {
-  readonly warning: WarningCode;
 }
 
 interface Entry extends HostWarning {
@@ -164,6 +159,12 @@ export class DoctorRun {
   #add(subject: string, entry: Entry): void {
     this.#count += 1;
     if (!this.has(entry.code, subject)) this.#entries.set(`${entry.code} ${subject}`, entry);
+  }
+
+  suggests(restart: Fix): boolean {
+    return [...this.#entries.values()].some(
+      (one) => one.restart === restart || one.fix === restart,
+    );
   }
 
   has(code: DoctorCode, subject: string): boolean {

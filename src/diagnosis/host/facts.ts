@@ -13,11 +13,18 @@ import {
 import { oneLine } from "../../util/one-line.js";
 import type { DoctorCode } from "../doctor-codes.js";
 import { formatZone, type Zone } from "../key-names.js";
-import type { HostWarning } from "./doctor-run.js";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { installedConfig, layouts, reportTimer } from "../../deployment/layouts.js";
 import { bundleName } from "../../deployment/bundle.js";
+import type { WarningCode } from "../findings.js";
+
+/** A finding as `thsm status` shows it. */
+export interface HostWarning {
+  readonly warning: WarningCode;
+  readonly code: DoctorCode;
+  readonly text: string;
+}
 
 /** A member or NATS server that is configured on this host. */
 export interface Resident extends Pick<MachineReport, "name" | "role"> {
@@ -83,7 +90,11 @@ export class HostFacts {
       mayBeOffline: !isJoined || role === "operator" || (isClient && !this.hasApplication),
       findings: warnings
         .slice(0, mostFindings)
-        .map(({ warning, code, text }) => shortened(`${warning} ${code} ${oneLine(text)}`)),
+        .map(({ warning, code, text }) =>
+          shortened(
+            `${warning} ${code} ${oneLine(quotesSecret(warning, code) ? `the DNS software's configuration, or a file that it names, has a fault (${code})` : text)}`,
+          ),
+        ),
       deadlines: linesOf(this.deadlines),
       jobs: linesOf(this.jobs),
       ...(isClient && {
@@ -97,6 +108,18 @@ export class HostFacts {
         }),
     };
   }
+}
+
+/** Whether the text may quote a mistyped line of a file that has a PIN or a TSIG key. */
+function quotesSecret(warning: WarningCode, code: DoctorCode): boolean {
+  const quoting: readonly DoctorCode[] = [
+    "SETTING_WRONG",
+    "TOKEN_WRONG",
+    "FILE_MISSING",
+    "MODULE",
+    "UNCHECKED",
+  ];
+  return (warning === "knot-fault" || warning === "knot-setup") && quoting.includes(code);
 }
 
 function shortened(line: string): string {

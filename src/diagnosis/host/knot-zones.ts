@@ -2,7 +2,7 @@
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { codeOf } from "../../errors.js";
-import { knotRestart, type Application } from "./applications.js";
+import type { Application } from "./applications.js";
 import { chain, chown, edit, runAs, shellQuote } from "./fix-commands.js";
 import { asOwner, type Owner } from "../../process/users.js";
 import { runProgram, type ProgramResult } from "./programs.js";
@@ -70,11 +70,7 @@ export async function checkZones(
     const why =
       status === undefined ? "knotc is not on the PATH" : `${status.error}${status.out}`.trim();
     run.note(`could not ask Knot for its zones: ${why}`);
-  } else if (
-    isBlocked &&
-    mayHaveFailed &&
-    !run.findings.some(({ command }) => command.includes(knotRestart))
-  ) {
+  } else if (isBlocked && mayHaveFailed && !run.suggests(restart)) {
     run.note(
       `after you have corrected the findings, run knotc zone-sign, so that Knot repeats what has failed; if that fails, run: ${restart}`,
     );

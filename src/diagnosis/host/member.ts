@@ -6,7 +6,7 @@
 import { existsSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { provisioner } from "../../deployment/nats-permissions.js";
-import { readCluster, type Cluster } from "../../identity/cluster.js";
+import { readCluster, type Cluster, roles } from "../../identity/cluster.js";
 import { readIdentityFile } from "../../identity/identity-file.js";
 import { LoginSettings } from "../../identity/login-settings.js";
 import { IsPath, readConfig, readText } from "../../identity/settings-file.js";
@@ -98,7 +98,14 @@ export async function readMember(
       await checkSettings(run, owner, one, copyCommand(run, member, one));
     }
   });
-  return { ...member, login: isReadable ? await readLoginOf(run, member) : undefined };
+  const login = isReadable ? await readLoginOf(run, member) : undefined;
+  // A member with a fault in its files may still be able to report it.
+  const role =
+    login?.role ??
+    (dataDir === undefined ? roles.find((one) => basename(path) === `${one}.toml`) : "node");
+  if (file.name !== undefined && role !== undefined && role !== "provisioner")
+    run.facts.add({ name: file.name, role, configFile: path, owner });
+  return { ...member, login };
 }
 
 /** Returns the command that copies a non-secret file from the admin workstation. */
@@ -128,7 +135,6 @@ async function readLoginOf(run: DoctorRun, member: Member): Promise<Login | unde
     });
   }
   const role = cluster.members.find((one) => one.name === name)?.role ?? "provisioner";
-  if (role !== "provisioner") run.facts.add({ name, role, configFile: path, owner });
   let login: Login | undefined;
   const isOwn = await run.passes(`the keys of ${name}`, () =>
     asOwner(owner, () => checkKeys(run, member, cluster)),

@@ -67,8 +67,6 @@ async function checkReaders(
   path: string,
   socket: string,
 ): Promise<void> {
-  const modeOf = async (file: string): Promise<number> =>
-    (await stat(file).catch(() => undefined))?.mode ?? 0;
   if (((await modeOf(socket)) & 0o066) === 0) return;
   const lack = "so other users' applications find no token";
   if (((await modeOf(path)) & 0o044) === 0)
@@ -85,4 +83,8 @@ async function checkReaders(
       chmod(owner, dirname(path), "o+x"),
       dirname(path),
     );
+}
+
+async function modeOf(file: string): Promise<number> {
+  return (await stat(file).catch(() => undefined))?.mode ?? 0;
 }

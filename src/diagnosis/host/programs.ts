@@ -19,7 +19,7 @@ import { edit, shellQuote, type Fix } from "./fix-commands.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { findProgram } from "../../process/find-program.js";
 import { hasAgent } from "../../deployment/layouts.js";
-import { harmlessEnvironment } from "../../process/users.js";
+import { harmlessEnvironment, isImpersonating } from "../../process/users.js";
 import type { DoctorCode } from "../doctor-codes.js";
 
 const childMs = 30_000;
@@ -252,12 +252,13 @@ export function runProgram(
   settings: Readonly<Record<string, string>> = {},
 ): Promise<ProgramResult> {
   const [uid = 0, gid = 0] = [process.geteuid?.(), process.getegid?.()];
-  const isImpersonating = process.getuid?.() === 0 && uid !== 0;
+  const isOthers = isImpersonating();
   const ids = [`--reuid=${uid}`, `--regid=${gid}`, "--keep-groups", "--no-new-privs"];
-  const [file, argv] = isImpersonating
-    ? ["/usr/bin/setpriv", [...ids, program, ...args]]
-    : [program, args];
-  const env = { ...(isImpersonating ? harmlessEnvironment() : process.env), ...settings };
+  const [file, argv] =
+    isOthers && process.getuid?.() === 0
+      ? ["/usr/bin/setpriv", [...ids, program, ...args]]
+      : [program, args];
+  const env = { ...(isOthers ? harmlessEnvironment() : process.env), ...settings };
   return new Promise((resolve) => {
     const stdio = ["ignore", "pipe", "pipe"] as const;
     const child = spawn(file, argv, {
@@ -265,7 +266,7 @@ export function runProgram(
       timeout: childMs,
       killSignal: "SIGKILL",
       // Detach from root's terminal, into which the owner could otherwise inject input.
-      detached: isImpersonating,
+      detached: isOthers,
       env,
     });
     let [out, error] = ["", ""];

@@ -120,6 +120,13 @@ needs(...machine).describe("the packages under systemd", function () {
     expect(await hosts.on("ns", "thsm key list")).to.match(/\(example.com KSK \d+\)/);
   });
 
+  slowStep("do not let a service keep root's rights through its configuration", async () => {
+    const script = `cp -p /etc/thsm/client.toml /etc/thsm/x.toml
+      sed -i -e 's|^loginFile.*|loginFile = "none"|' -e 's|^pinAttemptsFile.*|pinAttemptsFile = "/etc/attempts"|' /etc/thsm/x.toml
+      thsm --config /etc/thsm/x.toml pin unlock 2>&1 || :; rm /etc/thsm/x.toml`;
+    expect(await hosts.on("ns", script)).to.include("EACCES");
+  });
+
   slowStep("keep the data when they are purged, and let Debian's nats-server start", async () => {
     await hosts.on("nats", "apt-get purge -y threshold-hsm threshold-hsm-nats");
     expect(await hosts.on("nats", "pgrep -a -u nats || :")).to.equal("");

@@ -166,8 +166,6 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
         "23456": zsk,
         "example.org": zone,
         "008": String(algorithm).padStart(3, "0"),
-        // The client's files are this user's here.
-        "runuser -u thsm -w THSM_PIN -- ": "",
         "--expect-tag": `${bits < 2048 ? "--allow-short " : ""}${algorithm <= 7 ? "--allow-sha1 " : ""}--expect-tag`,
         "propagation-delay: 1h": policy.join("\n    "),
       });

@@ -1,0 +1,206 @@
+/** @module What status concludes from the machines' reports, their units, and Knot's signatures. */
+import { expect } from "chai";
+import { renderDashboard } from "../../src/cli/dashboard/page.js";
+import type { KeyOverview } from "../../src/diagnosis/cluster/key-overview.js";
+import {
+  findingsOfBackups,
+  findingsOfMachines,
+  findingsOfZones,
+  type Reports,
+} from "../../src/diagnosis/cluster/machines.js";
+import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
+import { HostFacts } from "../../src/diagnosis/host/facts.js";
+import { checkSignatures } from "../../src/diagnosis/host/knot-zones.js";
+import { judgeUnits, parseUnits } from "../../src/diagnosis/host/units.js";
+import { KeyNames } from "../../src/diagnosis/key-names.js";
+import { currentUser } from "../../src/process/users.js";
+import { keepNewest, MachineReport, type OpenedReport } from "../../src/streams/machine-report.js";
+import { dayMs } from "../../src/util/durations.js";
+import { validated } from "../../src/validation/validate.js";
+
+const nowMs = Date.parse("2027-01-10T00:00:00Z");
+const ago = (seconds: number): string => new Date(nowMs - 1000 * seconds).toISOString();
+const [keyId, id] = ["ab".repeat(16), "cd".repeat(20)];
+const zones = [`example.com. dns ${id.slice(0, 12)}:KSK:12345`];
+
+const resident = {
+  name: "ns",
+  role: "client",
+  configFile: "",
+  owner: currentUser(),
+  isJoined: true,
+} as const;
+
+function report(fields: Partial<MachineReport> = {}): MachineReport {
+  const usual = {
+    name: "ns",
+    role: "client",
+    time: ago(10),
+    zonesTime: ago(10),
+    mayBeOffline: false,
+    findings: [],
+  };
+  return Object.assign(new MachineReport(), usual, fields);
+}
+
+function reports(fields: Partial<MachineReport>): Reports {
+  return { all: [report(fields)], own: [], nowMs };
+}
+
+function codesOf(fields: Partial<MachineReport>): string[] {
+  return findingsOfMachines(reports(fields), []).map(({ code }) => code);
+}
+
+function keys(state: string, changedAt: string): KeyOverview {
+  const key = { keyId, id, token: "dns", state, letGo: [] };
+  const times = {
+    deleted: new Map([[keyId, changedAt]]),
+    backups: new Map([[keyId, { client: "ns", activeAt: changedAt }]]),
+  };
+  return { summaries: [key], records: [key], times } as unknown as KeyOverview;
+}
+
+function opened(seconds: number): OpenedReport {
+  return {
+    sender: "ns",
+    payload: ago(seconds),
+    signature: "",
+    report: report({ time: ago(seconds) }),
+  };
+}
+
+describe("a machine's report", () => {
+  it("is missed when it is overdue, unless the host may be offline", () => {
+    const findings = ["unit-fault UNIT it has failed"];
+    expect(codesOf({ findings })).to.deep.equal(["unit-fault"]);
+    expect(codesOf({ findings, time: ago(101) })).to.deep.equal(["report-missing"]);
+    expect(codesOf({ findings, time: ago(-86_400) })).to.deep.equal(["report-missing"]);
+    expect(codesOf({ findings, time: ago(101), mayBeOffline: true })).to.deep.equal([]);
+  });
+
+  it("cannot raise a warning about the cluster", () => {
+    expect(codesOf({ findings: ["key-needs-restore X restore it"] })).to.deep.equal([
+      "machine-fault",
+    ]);
+  });
+
+  it("stays within its limits, whatever the checks find", () => {
+    const warning = { warning: "machine-fault", code: "UNIT", text: "a\nb".repeat(1000) } as const;
+    const made = new HostFacts().reportOf(
+      resident,
+      Array.from({ length: 100 }, () => warning),
+    );
+    expect(validated(MachineReport, made, "ERR_INVALID_MESSAGE").findings).to.have.lengthOf(32);
+  });
+
+  it("does not quote Knot's configuration", () => {
+    const warning = {
+      warning: "knot-fault",
+      code: "SETTING_WRONG",
+      text: "item 'secrte', value 'U0VD'",
+    } as const;
+    expect(new HostFacts().reportOf(resident, [warning]).findings.join())
+      .to.include("SETTING_WRONG")
+      .and.not.include("U0VD");
+  });
+
+  it("is not displaced by a replay, or kept for good because of a wrong clock", () => {
+    const held = new Map<string, OpenedReport>();
+    const kept = [20, 10, 20, 10].map((seconds) => keepNewest(held, opened(seconds), nowMs));
+    expect(kept).to.deep.equal([true, true, false, false]);
+    expect(keepNewest(new Map([["ns", opened(-86_400)]]), opened(0), nowMs)).to.equal(true);
+  });
+
+  it("shows a destroyed key that a zone needs, but not one that Knot has deleted since", () => {
+    const found = (overview: KeyOverview): string =>
+      findingsOfZones(reports({ zones }), overview)
+        .map(({ text }) => text)
+        .join();
+    expect(found(keys("active", ago(60)))).to.equal("");
+    expect(found(keys("destroyed", ago(60))))
+      .to.include("example.com KSK 12345")
+      .and.include("was destroyed");
+    expect(found(keys("destroyed", ago(5)))).to.equal("");
+  });
+
+  it("shows a missing backup, but not that of a key that is newer than the report", () => {
+    expect(findingsOfBackups(reports({ backups: "" }), keys("active", ago(60)))).to.have.lengthOf(
+      1,
+    );
+    expect(
+      findingsOfBackups(reports({ backups: keyId.slice(0, 8) }), keys("active", ago(60))),
+    ).to.deep.equal([]);
+    expect(findingsOfBackups(reports({ backups: "" }), keys("active", ago(5)))).to.deep.equal([]);
+  });
+});
+
+describe("a key's name", () => {
+  const names = KeyNames.of([report({ zones })]);
+  const key = { id, isUser: (client: string) => client === "ns" };
+
+  it("is what the nodes enforce, if the name server says otherwise", () => {
+    expect(names.nameOf(key)).to.equal("example.com KSK 12345");
+    expect(names.nameOf({ ...key, zone: "example.com." })).to.equal("example.com KSK 12345");
+    expect(names.nameOf({ ...key, zone: "example.org." })).to.equal("example.org");
+    expect(names.nameOf({ ...key, guard: { zone: "cl.", key: { tag: 7 } } })).to.equal("cl KSK 7");
+  });
+
+  it("does not come from a client of another token", () => {
+    const foreign = report({ name: "eve", zones: [zones[0]!.replace("example", "old")] });
+    expect(KeyNames.of([foreign]).nameOf(key)).to.equal(undefined);
+    expect(KeyNames.of([foreign, report({ zones })]).nameOf(key)).to.equal("example.com KSK 12345");
+  });
+
+  it("is marked on an approval screen, if only a client asserts it", () => {
+    expect(names.claimOf(id)).to.include("unverified").and.include("client ns");
+    expect(names.claimOf("ksk")).to.equal("");
+  });
+});
+
+function unitFaults(timer: string, service = "", atMs = 0): string {
+  const run = new DoctorRun();
+  run.facts.units.set("thsm-archive.timer", "UNIT");
+  const text = `Id=thsm-archive.timer\nLoadState=loaded\nUnitFileState=enabled\nActiveState=active\nUnit=thsm-archive.service\n${timer}\n\nId=thsm-archive.service\nActiveState=inactive\n${service}\n`;
+  judgeUnits(run, parseUnits(text), atMs);
+  return run.warnings.map((one) => `${one.warning} ${one.text}`).join();
+}
+
+function signatureRun(day: number): DoctorRun {
+  const run = new DoctorRun();
+  const record = "[a.] a. 3600 RRSIG SOA 13 1 3600 20270115000000 20270101000000 1 a. c2ln";
+  checkSignatures(run, record, ["a."], Date.parse("2027-01-01") + day * dayMs);
+  return run;
+}
+
+describe("a recurring job", () => {
+  it("is a finding if its timer is disabled or stopped, or does not start it", () => {
+    expect(unitFaults("X=")).to.equal("");
+    expect(unitFaults("UnitFileState=disabled")).to.match(/^unit-fault .* is disabled/);
+    expect(unitFaults("ActiveState=inactive")).to.include("is stopped");
+    expect(unitFaults("X=", "LoadState=masked")).to.include("is masked");
+    expect(unitFaults("X=", "", 4 * dayMs)).to.include("has not run for 4 days");
+    expect(unitFaults("X=", `ExecMainExitTimestampMonotonic=${3000 * dayMs}`, 4 * dayMs)).to.equal(
+      "",
+    );
+  });
+
+  it("is a finding if Knot does not renew a zone's signatures", () => {
+    expect(signatureRun(12).findings).to.deep.equal([]);
+    expect(signatureRun(12).facts.deadlines).to.deep.equal([
+      { kind: "rrsig", subject: "a", timeMs: Date.parse("2027-01-15") },
+    ]);
+    expect(signatureRun(13.5).findings).to.have.lengthOf(1);
+  });
+});
+
+describe("the dashboard", () => {
+  it("omits the id of a guard that awaits approval", () => {
+    const findings = [
+      { code: "guard-pending", text: "first guard 0123456789ab awaits n1" },
+    ] as const;
+    const standing = { signing: "works", summary: "SIGNING WORKS" } as const;
+    expect(
+      renderDashboard({ standing, findings, timeMs: nowMs, freshMs: 1, samples: [] }),
+    ).to.include("first guard awaits n1");
+  });
+});
