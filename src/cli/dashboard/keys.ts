@@ -64,7 +64,9 @@ function listOf(keys: readonly KeyMargin[], index: number): Html {
   const items = keys.slice(0, mostListed).map((key) => markup`<li>${untrusted(keyText(key))}</li>`);
   const more =
     keys.length > mostListed ? markup`<li>and ${count(keys.length - mostListed)} more</li>` : "";
-  return markup`<details id="group-${index}"><summary>${counted(keys.length, "key")}</summary><ul>${items}${more}</ul></details>`;
+  // During an outage, the affected zones must be visible at once.
+  const [id, open] = keys.some(({ spare }) => spare < 0) ? ["failing", markup` open`] : ["working", ""];
+  return markup`<details id="${id}-${index}"${open}><summary>${counted(keys.length, "key")}</summary><ul>${items}${more}</ul></details>`;
 }
 
 function reserve(spare: number, otherwise: string): Content {

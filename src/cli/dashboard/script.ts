@@ -18,8 +18,12 @@ async function reload() {
   const reply = await fetch(location.href, { cache: "no-store", signal: AbortSignal.timeout(10000) });
   const next = new DOMParser().parseFromString(await reply.text(), "text/html").querySelector("main");
   if (next.dataset.time === main().dataset.time || !getSelection().isCollapsed) return;
-  for (const { id } of document.querySelectorAll("details[open]")) next.querySelector("#" + id)?.setAttribute("open", "");
+  const lists = [...document.querySelectorAll("details")].map((one) => [one.id, one.open, one.lastChild.scrollTop]);
   main().replaceWith(next);
+  for (const [id, isOpen, top] of lists) {
+    const list = document.getElementById(id);
+    if (list) [list.open, list.lastChild.scrollTop] = [isOpen, top];
+  }
   shownMs = Date.now();
   tick();
 }

@@ -54,8 +54,8 @@ export function machinesSection(
       role,
       stateOf(isDown, warnings, node?.alive === true ? "reporting" : state),
       report,
-      untrusted([...loadOf(node), ...done].join(", ")),
-      untrusted(node?.software ?? software ?? ""),
+      [...loadOf(node), ...done].join(", "),
+      node?.software ?? software,
     ];
   });
   return markup`<section id="machines"><h2>Machines</h2>
@@ -92,7 +92,7 @@ function spanOf(ms: number): string {
 
 export function deadlinesSection({ deadlines = [] }: ClusterStatus, nowMs: number): Html {
   const isShown = (one: Deadline): boolean =>
-    Date.parse(one.time) - nowMs < 3650 * dayMs &&
+    (one.kind !== "stream" || Date.parse(one.time) - nowMs < 3650 * dayMs) &&
     deadlines.filter(({ kind }) => kind === one.kind).indexOf(one) < mostPerKind;
   const rows = deadlines.filter(isShown).map(({ kind, subject, time }) => {
     const leftMs = Date.parse(time) - nowMs;
