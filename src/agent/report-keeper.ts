@@ -25,6 +25,8 @@ export class ReportKeeper {
   #authorities: Awaited<ReturnType<typeof readCertificates>> | undefined;
   #saved = { senders: "", atMs: -Infinity };
   #hasNews = false;
+  /** When each client's daemon was last heard. */
+  readonly #pulses = new Map<string, number>();
 
   constructor(files: LocalFiles) {
     this.#files = files;
@@ -40,15 +42,24 @@ export class ReportKeeper {
           const [, , , name = ""] = message.subject.split(".");
           // Any member can have NATS send a reply to any subject, but such a message has no reply subject.
           // A stored message that a member has redirected here keeps its own subject.
-          if (message.reply && message.subject === subject.replace("*", name))
-            this.#pace(message.subject, () => work(name, reportIn(message)));
+          if (!message.reply || message.subject !== subject.replace("*", name)) return;
+          const isPulse = subject === report && message.data.length === 0;
+          if (isPulse && this.#files.cluster.find("client", name))
+            this.#pulses.set(name, performance.now());
+          else this.#pace(message.subject, () => work(name, reportIn(message)));
         },
       });
     };
     on(report, (name, signed) => this.#take(signed, name));
     on(ask, (name) => {
       if (!connection.isClosed())
-        relayReports(connection, this.#files.config.name, name, this.#reports.values());
+        relayReports(
+          connection,
+          this.#files.config.name,
+          name,
+          this.#reports.values(),
+          new Map([...this.#pulses].map(([client, ms]) => [client, performance.now() - ms])),
+        );
     });
   }
 

@@ -76,6 +76,7 @@ import { track } from "./signing/session-record.js";
 import { objectOf, relabelObject, removeObject, storeObject } from "./token-objects.js";
 import { within } from "./deadline.js";
 import { Replacements } from "./redeal/replacements.js";
+import { sendPulses } from "../streams/report-relay.js";
 
 const keygenMs = 1_200_000;
 const connectMs = 10_000;
@@ -98,6 +99,7 @@ export class Client implements HsmClient {
   #overdue: OverdueKeys | undefined;
   #expiring: ExpiringKeys | undefined;
   #replacements: Replacements | undefined;
+  #stopPulses: (() => void) | undefined;
   #watcher: ChangeWatcher | undefined;
   /** Redeals, restores and refreshes in progress in this process. */
   readonly #changes = new Set<Promise<unknown>>();
@@ -517,6 +519,7 @@ export class Client implements HsmClient {
   async close(): Promise<void> {
     await Promise.all([...this.#sessions].map((session) => session.close()));
     this.#replacements?.close();
+    this.#stopPulses?.();
     this.#closing.abort();
     this.#dealers.close();
     // Let key generations and redeals record their cancellation before the connection closes.
@@ -590,6 +593,9 @@ export class Client implements HsmClient {
     this.#expiring = new ExpiringKeys(bus, this.name);
     this.#watcher = new ChangeWatcher(bus, this.name);
     if (followsReplacements) this.#replacements = new Replacements(bus, this);
+    // Only a daemon follows replacements.
+    if (followsReplacements && this.#cluster.roster)
+      this.#stopPulses = sendPulses(bus.connection, this.name);
     this.#bus = bus;
     bus.orphanedFiles.takeOver();
     return bus;

@@ -62,7 +62,7 @@ const remedies = {
   copyClusterFile:
     "cp cluster/NAME/cluster.toml /etc/thsm/    # on the outdated host, with the file from the admin workstation; then restart thsm-node@node or thsm-pkcs11d there",
   repairShares:
-    "thsm status    # If you still have the files, put them back and restart this node. Otherwise run thsm key redeal as docs/members.md, “Replace a lost share”, describes if the key can sign, or restore it (docs/backup.md) if too few shares are left",
+    "thsm status    # If you still have the files, put them back. Restart the node only if the status still warns then. Otherwise run thsm key redeal as docs/members.md, “Replace a lost share”, describes if the key can sign, or restore it (docs/backup.md) if too few shares are left",
   restoreKey:
     "thsm doctor    # on each of those nodes; only if their shares are gone, follow docs/backup.md",
   showKey: "thsm key show {KEY}    # on a name server",

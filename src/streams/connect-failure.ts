@@ -91,7 +91,7 @@ const failures: readonly (readonly [RegExp, FailureKind, cause: string, advice: 
     "stop the program that holds the connections or, without a roster, raise max_connections in server.conf",
   ],
   [
-    /timeout|ETIMEDOUT|EHOSTUNREACH|ENETUNREACH|no response/i,
+    /timeout|ETIMEDOUT|EHOSTUNREACH|ENETUNREACH|connect EINVAL|no response/i,
     "silent",
     "no response",
     "check the firewall, the route, and whether nats-server is frozen or overloaded",

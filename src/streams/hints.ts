@@ -12,7 +12,7 @@ export function hintFor(subject: string): string | undefined {
   return awaited.test(subject) ? storedSubject(subject) : undefined;
 }
 
-/** The server.conf of an earlier release permits no hints, and its streams need none. */
+/** The server.conf of an earlier release permits no hints, and its streams need none. Nor does it permit a daemon's pulses. */
 export function isHint(subject: string): boolean {
-  return subject.startsWith(storedSubject("thsm.v1."));
+  return subject.startsWith(storedSubject("thsm.v1.")) || subject.startsWith("thsm.v1.report.");
 }

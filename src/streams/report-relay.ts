@@ -5,9 +5,13 @@
 import { headers, RequestError, type Msg, type NatsConnection } from "nats";
 import { agentMark } from "./agent-beats.js";
 import type { SignedReport } from "./machine-report.js";
+import { isConnected, onPublishDenied } from "./connection.js";
 
 const signatureHeader = "Thsm-Report-Sig";
 const serverHeader = "Thsm-Server";
+const pulsesHeader = "Thsm-Pulses";
+const pulseMs = 1000;
+const deniedPauseMs = 600_000;
 
 /** `name` is that of the reporting or asking machine. */
 export function reportSubjects(name: string): Record<"report" | "ask" | "relay", string> {
@@ -34,16 +38,37 @@ export function reportIn(message: Msg): SignedReport | undefined {
   return { payload: message.string(), signature: message.headers?.get(signatureHeader) ?? "" };
 }
 
+/**
+ * A daemon sends an empty report every second, so that its loss shows long before its host's next report. Only the
+ * permissions of NATS protect such a pulse. Returns the function that stops the pulses.
+ */
+export function sendPulses(connection: NatsConnection, name: string): () => void {
+  const { report } = reportSubjects(name);
+  let nextMs = 0;
+  // The server.conf of release 0.3.0 denies them, and the server would log each one.
+  onPublishDenied(connection, (subject) => {
+    if (subject === report) nextMs = performance.now() + deniedPauseMs;
+  });
+  const timer = setInterval(() => {
+    if (isConnected(connection) && !connection.isDraining() && performance.now() >= nextMs)
+      connection.publish(report, "", { reply: agentMark });
+  }, pulseMs).unref();
+  return () => clearInterval(timer);
+}
+
+/** `silences`: for how many milliseconds each daemon has sent no pulse. */
 export function relayReports(
   connection: NatsConnection,
   server: string,
   asker: string,
   reports: Iterable<SignedReport>,
+  silences: ReadonlyMap<string, number>,
 ): void {
   const { relay } = reportSubjects(asker);
   for (const report of reports) publishReport(connection, relay, report);
   const end = headers();
   end.set(serverHeader, server);
+  for (const [name, ms] of silences) end.append(pulsesHeader, `${name} ${Math.round(ms)}`);
   connection.publish(relay, "", { headers: end, reply: agentMark });
 }
 
@@ -60,6 +85,7 @@ export function askForReports(
   name: string,
   agents: number,
   take: (report: SignedReport) => void,
+  takeSilence: (client: string, ms: number) => void,
 ): Promise<RelayOutcome> {
   const { ask, relay } = reportSubjects(name);
   const answered = new Set<string>();
@@ -76,6 +102,10 @@ export function askForReports(
         const report = reportIn(message);
         if (report !== undefined) return take(report);
         if (message.reply !== agentMark) return;
+        for (const line of message.headers?.values(pulsesHeader) ?? []) {
+          const [, client, ms] = /^([\w-]{1,64}) (\d{1,15})$/.exec(line) ?? [];
+          if (client !== undefined) takeSilence(client, Number(ms));
+        }
         if (answered.size === 0) {
           clearTimeout(timer);
           timer = setTimeout(end, othersMs);

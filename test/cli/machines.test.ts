@@ -7,6 +7,7 @@ import {
   findingsOfMachines,
   findingsOfZones,
   type Reports,
+  findingsOfPulses,
 } from "../../src/diagnosis/cluster/machines.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { HostFacts } from "../../src/diagnosis/host/facts.js";
@@ -76,6 +77,14 @@ describe("a machine's report", () => {
     expect(codesOf({ findings, time: ago(101) })).to.deep.equal(["report-missing"]);
     expect(codesOf({ findings, time: ago(-86_400) })).to.deep.equal(["report-missing"]);
     expect(codesOf({ findings, time: ago(101), mayBeOffline: true })).to.deep.equal([]);
+  });
+
+  it("is overruled within seconds if its daemon falls silent", () => {
+    const found = (ms: number, fields = {}) =>
+      findingsOfPulses(reports(fields), new Map([["ns", ms]]));
+    expect(found(2000)).to.deep.equal([]);
+    expect(found(6000, { mayBeOffline: true })).to.deep.equal([]);
+    expect(found(6000)[0]).to.include({ code: "daemon-away", machine: "ns" });
   });
 
   it("cannot raise a warning about the cluster", () => {

@@ -1,5 +1,5 @@
 /** @module Audits an archive, daily in part and weekly as a whole, and remembers the outcome until the next audit. */
-import { appendFile, rm, stat } from "node:fs/promises";
+import { appendFile, rm, stat, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError, unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
@@ -49,6 +49,28 @@ export async function readLastAudit(directory: string): Promise<LastAudit | unde
 /** Makes an audit due, also for the next run if this one is killed. */
 export async function forgetLastAudit(directory: string): Promise<void> {
   await rm(outcomeFile(directory), { force: true });
+}
+
+/**
+ * Whether a segment that the last audit has covered was written to since, which the auditor never does. After findings, a
+ * restored file counts too, although it may have its old modification time.
+ */
+export async function hasChanged({ directory, segments }: Archiver["archive"]): Promise<boolean> {
+  const last = await readLastAudit(directory);
+  if (last === undefined) return false;
+  const { mtimeMs: auditedMs } = await stat(outcomeFile(directory));
+  for (const { directory: segment, receipt } of segments) {
+    if (receipt.segment > (last.segment ?? 0)) continue;
+    for (const name of [".", ...(await readdir(segment).catch(() => []))]) {
+      const found = await stat(join(segment, name)).catch(() => undefined);
+      if (
+        (found?.[last.findings > 0 ? "ctimeMs" : "mtimeMs"] ?? 0) > auditedMs &&
+        (found?.mtimeMs ?? 0) <= Date.now()
+      )
+        return true;
+    }
+  }
+  return false;
 }
 
 /** Has one byte for each audit that has begun since the last one that finished. */

@@ -24,6 +24,7 @@ import {
   forgetLastAudit,
   readLastAudit,
   type ArchiveAudit,
+  hasChanged,
 } from "./archive-audit.js";
 import { handOver, type HandOver } from "./hand-over.js";
 
@@ -105,7 +106,7 @@ async function run(archiver: Archiver, options: ArchiveRunOptions): Promise<Arch
   const { archive } = archiver;
   const time = new Date().toISOString();
   const diverged = await hasDiverged(archiver);
-  if (diverged || isForced) await forgetLastAudit(archive.directory);
+  if (diverged || isForced || (await hasChanged(archive))) await forgetLastAudit(archive.directory);
   const last = await readLastAudit(archive.directory);
   const writer = { ...archiver, intactUpTo: last?.faults === 0 ? last.segment : 0 };
   const pause = isForced ? undefined : await auditPause(archive.directory);

@@ -4,7 +4,7 @@ import { groupKeys, keyText, titleOf } from "../../util/key-groups.js";
 import { count, counted, day } from "../report/format.js";
 import { markup, untrusted, type Content, type Html } from "../report/markup.js";
 import { table } from "../report/table.js";
-import { isLoss } from "../../diagnosis/index.js";
+import { isLoss, signersOf } from "../../diagnosis/index.js";
 
 /** With more keys, those in the same state share a row. */
 const mostRows = 16;
@@ -54,7 +54,7 @@ function rowOf(first: KeyMargin, keys: readonly KeyMargin[], index: number): Con
       : listOf(keys, index),
     nodes,
     threshold,
-    reserve(spare, "cannot sign"),
+    reserve(spare, signersOf(first).length < threshold ? "cannot sign" : "signs from memory"),
     reserve(spareShares, "needs a restore"),
     hasBackup ? backup : markup`<span class="quiet">none</span>`,
   ];
@@ -65,7 +65,9 @@ function listOf(keys: readonly KeyMargin[], index: number): Html {
   const more =
     keys.length > mostListed ? markup`<li>and ${count(keys.length - mostListed)} more</li>` : "";
   // During an outage, the affected zones must be visible at once.
-  const [id, open] = keys.some(({ spare }) => spare < 0) ? ["failing", markup` open`] : ["working", ""];
+  const [id, open] = keys.some(({ spare }) => spare < 0)
+    ? ["failing", markup` open`]
+    : ["working", ""];
   return markup`<details id="${id}-${index}"${open}><summary>${counted(keys.length, "key")}</summary><ul>${items}${more}</ul></details>`;
 }
 

@@ -3,7 +3,12 @@ import { oneLine, type KeyMargin } from "../../client/index.js";
 import { groupKeys, keysText, listText, titleOf } from "../../util/key-groups.js";
 import { alignColumns } from "../columns.js";
 import { dayMs } from "../../util/durations.js";
-import type { ClusterStatus, NodeStatus, StreamStatus } from "../../diagnosis/index.js";
+import {
+  type ClusterStatus,
+  type NodeStatus,
+  type StreamStatus,
+  signersOf,
+} from "../../diagnosis/index.js";
 
 export function formatStatus(status: ClusterStatus, isTerminal: boolean): string {
   const { standing, nodes, blames, keys, backups, server, seenBy, role, time } = status;
@@ -53,8 +58,9 @@ function machineLines({ machines = [] }: ClusterStatus): string[] {
 function marginLines(margins: readonly KeyMargin[]): string[] {
   const groups = groupKeys(
     margins.toSorted((a, b) => a.spare - b.spare),
-    ({ threshold, usable, spare }) => {
-      const reserve = spare < 0 ? `${-spare} missing` : `${spare || "none"} may fail`;
+    ({ threshold, usable, lacking, spare }) => {
+      const after = signersOf({ usable, lacking }).length >= threshold ? " after a restart" : "";
+      const reserve = spare < 0 ? `${-spare} missing${after}` : `${spare || "none"} may fail`;
       return `${reserve} (${threshold} needed, usable: ${usable.join(" ") || "none"})`;
     },
   );

@@ -86,6 +86,11 @@ export interface MarginView {
 
 const losses: ReadonlySet<LackCause> = new Set(["retired", "missing", "damaged", "in-memory"]);
 
+/** The nodes that can sign with the key now, even if a restart would end that. */
+export function signersOf({ usable, lacking }: Pick<KeyMargin, "usable" | "lacking">): string[] {
+  return [...usable, ...lacking.flatMap(({ node, cause }) => (cause === "in-memory" ? node : []))];
+}
+
 /** Whether the node's share is gone, as opposed to out of use for the moment. */
 export function isLoss(cause: LackCause): boolean {
   return losses.has(cause);

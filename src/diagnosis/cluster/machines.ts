@@ -12,7 +12,7 @@ import { parseZone, zoneKeyName } from "../key-names.js";
 import { duration } from "./deletions.js";
 import { withVerdict, type Standing } from "./health.js";
 import type { KeyOverview } from "./key-overview.js";
-import type { Deadline, MachineStatus } from "./types.js";
+import { type Deadline, type MachineStatus, type NodeStatus } from "./types.js";
 import { listText } from "../../util/key-groups.js";
 
 /** A timer reports every 30 seconds, and a check can take longer than that. */
@@ -121,6 +121,7 @@ export function findingsIn({
 export function findingsOfMachines(
   reports: Reports,
   known: readonly StatusFinding[],
+  nodes: readonly Pick<NodeStatus, "node" | "alive">[] = [],
 ): StatusFinding[] {
   const has = (code: string, node?: string): boolean =>
     known.some((one) => one.code === code && (node === undefined || one.node === node));
@@ -135,10 +136,29 @@ export function findingsOfMachines(
   const missing = reports.all
     .filter((report) => !report.mayBeOffline && ageOf(report, reports) > overdueMs)
     .map((report): StatusFinding => {
-      const text = `${report.role} ${report.name} has not reported for ${duration(ageOf(report, reports) / 1000)}: its host is down or cannot log in to NATS, its clock is off, or thsm-report.timer does not run. Run thsm doctor there`;
+      const cause = nodes.some(({ node, alive }) => alive && node === report.name)
+        ? "the node runs, but may be unable to start again, because a new process cannot log in to NATS with its files. Otherwise"
+        : "its host is down or cannot log in to NATS,";
+      const text = `${report.role} ${report.name} has not reported for ${duration(ageOf(report, reports) / 1000)}: ${cause} its clock is off, or thsm-report.timer does not run. Run thsm doctor there`;
       return { code: "report-missing", machine: report.name, text };
     });
   return [...currentOf(reports).flatMap(findingsIn).filter(isNews), ...missing];
+}
+
+/** Longer than a restart of the daemon, or its change to another NATS server. */
+const silentMs = 5000;
+
+/** The name servers whose daemon has fallen silent. This host has tried its own daemon. */
+export function findingsOfPulses(
+  { all, own }: Reports,
+  silences: ReadonlyMap<string, number>,
+): StatusFinding[] {
+  return all.flatMap(({ name, mayBeOffline }) => {
+    const ms = silences.get(name) ?? 0;
+    if (mayBeOffline || own.includes(name) || ms <= silentMs) return [];
+    const text = `NATS has not heard the daemon of client ${name} for ${duration(ms / 1000)}, so its applications may be unable to sign: the daemon is stopped or frozen, or its host is down or cut off. Run thsm doctor there`;
+    return { code: "daemon-away", machine: name, cause: "silent", text };
+  });
 }
 
 /** The keys that a name server's zones need and its token lacks. */
@@ -167,7 +187,7 @@ export function findingsOfZones(
       const start = `Knot on ${machine} needs the key ${zoneKeyName(zone, key)} (${key.id}), which`;
       const text =
         deleted === undefined
-          ? `${start} is not on the token ${token}. Knot cannot sign the zone while that key is active. To change the keystore, see docs/guides/move.md`
+          ? `${start} is not on the token ${token}. Knot cannot sign the zone while that key is active. If the token had it, see the other warnings first: NATS may have lost THSM_KEY. To change the keystore, see docs/guides/move.md`
           : `${start} was destroyed: run thsm key keep ${deleted.keyId} there, and restart Knot. After the deletion delay, restore the key (docs/backup.md), or roll it over`;
       return [
         {

@@ -36,6 +36,8 @@ import { authoritiesOf, type Viewer } from "./viewer.js";
 
 export interface Relayed {
   readonly outcome: RelayOutcome;
+  /** By client: for how many milliseconds no agent has heard its daemon. Lacks the daemons that none has ever heard. */
+  readonly silences: ReadonlyMap<string, number>;
   readonly reports: readonly MachineReport[];
 }
 
@@ -65,13 +67,20 @@ export interface Observed {
 /** The newest verified report of each machine. `agents` is the number of agents that may answer. */
 export async function fetchReports(viewer: Viewer, agents: number): Promise<Relayed> {
   const { cluster, connection, name } = viewer;
-  if (cluster.roster === undefined) return { outcome: "denied", reports: [] };
+  const silences = new Map<string, number>();
+  if (cluster.roster === undefined) return { outcome: "denied", reports: [], silences };
   const [authorities, newest] = [await authoritiesOf(viewer), new Map<string, OpenedReport>()];
-  const outcome = await askForReports(connection, name, agents, (signed) => {
-    const opened = unlessRefused(() => openReport(signed, cluster, authorities));
-    if (opened !== undefined) keepNewest(newest, opened);
-  });
-  return { outcome, reports: Array.from(newest.values(), ({ report }) => report) };
+  const outcome = await askForReports(
+    connection,
+    name,
+    agents,
+    (signed) => {
+      const opened = unlessRefused(() => openReport(signed, cluster, authorities));
+      if (opened !== undefined) keepNewest(newest, opened);
+    },
+    (client, ms) => silences.set(client, Math.min(ms, silences.get(client) ?? ms)),
+  );
+  return { outcome, silences, reports: Array.from(newest.values(), ({ report }) => report) };
 }
 
 export async function observe(

@@ -14,6 +14,7 @@ import {
   type KeyMargin,
   type LackCause,
   type MarginView,
+  signersOf,
 } from "../../client/keys/margins.js";
 import { confirmCommand } from "../../identity/confirmation-console.js";
 import { canBeRevived } from "./deletions.js";
@@ -38,7 +39,7 @@ const replace = "thsm cluster change --replace NODE --lost (docs/members.md, “
 
 export function sharesOf(records: readonly KeyRecord[], view: MarginView): Shares {
   const margins = marginsOf(records, view);
-  const needs = margins.map(({ threshold, usable }) => ({ threshold, holders: usable }));
+  const needs = margins.map((one) => ({ threshold: one.threshold, holders: signersOf(one) }));
   const replacements = new Map(
     records.map((one) => [one.keyId, replacementText(view.cluster, one)]),
   );
@@ -126,17 +127,12 @@ function lossText({
   return `${start}. First run thsm doctor on ${nodes.join(", ")}: a share file that is only inaccessible is not lost. If the files are lost, ${remedy}`;
 }
 
-function quorumText({
-  needsRestore,
-  spare,
-  hasBackup,
-  threshold,
-  sharesNeeded,
-  usable,
-  lacking,
-}: KeyMargin): string | undefined {
+function quorumText(margin: KeyMargin): string | undefined {
+  const { needsRestore, spare, hasBackup, threshold, sharesNeeded, usable, lacking } = margin;
   if (needsRestore || spare >= 0 || lacking.some(({ cause }) => cause === "no-client"))
     return undefined;
+  if (signersOf(margin).length >= threshold)
+    return ` signs only as long as the nodes that have their shares in memory keep running (${lackingText(lacking)})`;
   const limited = lacking.filter(({ cause }) => cause === "rate-limited");
   if (spare + limited.length >= 0) {
     return " cannot sign for now, because the rate limit is reached. If you do not expect so many signatures, run thsm audit list";

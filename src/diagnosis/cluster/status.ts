@@ -41,6 +41,7 @@ import {
   withHostFaults,
   type Reports,
   withOwn,
+  findingsOfPulses,
 } from "./machines.js";
 import { KeyNames } from "../key-names.js";
 import type { MachineReport } from "../../streams/machine-report.js";
@@ -301,7 +302,8 @@ async function collectStatus(
   ];
   const findings = [
     ...direct,
-    ...findingsOfMachines(reports, direct),
+    ...findingsOfMachines(reports, direct, nodes),
+    ...findingsOfPulses(reports, (await relayed).silences),
     ...(lives ? [...findingsOfZones(reports, lives), ...findingsOfBackups(reports, lives)] : []),
   ];
   const standing = withHostFaults(ofCluster, cluster, reports, findings);

@@ -29,6 +29,8 @@ export interface Application {
   readonly module?: string;
   /** Knot only: the zones that it signs with this keystore, each with its final dot. */
   readonly zones?: readonly string[];
+  /** Knot only: the zones whose policy uses this keystore, but that it does not sign. */
+  readonly unsigned?: readonly string[];
   /** Knot only: a policy lists another keystore beside this one, as Knot 3.5 allows. */
   readonly hasOtherKeystore?: boolean;
   /** Knot only: the directories of its databases. */
@@ -142,14 +144,16 @@ export async function knotOf(
     if (pin === undefined)
       find(`the config of keystore ${id} has neither pin-source nor pin-value`);
     const token = attribute("token");
-    const zones = section("zone").flatMap((zone) => {
+    const configured = section("zone").flatMap((zone) => {
       const wanted = zone.get("template") ?? "default";
       const template = section("template").find((one) => one.get("id") === wanted);
       const setting = (name: string): string | undefined => zone.get(name) ?? template?.get(name);
       const isOurs = policies.some((one) => one.get("id") === setting("dnssec-policy"));
-      const isSigned = isOurs && /^(on|true)$/.test(setting("dnssec-signing") ?? "");
+      const isSigned = /^(on|true)$/.test(setting("dnssec-signing") ?? "");
       const domain = zone.get("domain")?.toLowerCase() ?? "";
-      return isSigned && /^(\w[\w./-]*|\.)$/.test(domain) ? [domain.replace(/\.?$/, ".")] : [];
+      return isOurs && /^(\w[\w./-]*|\.)$/.test(domain)
+        ? { name: domain.replace(/\.?$/, "."), isSigned }
+        : [];
     });
     return [
       {
@@ -159,7 +163,8 @@ export async function knotOf(
         running,
         restart,
         module,
-        zones,
+        zones: configured.flatMap(({ name, isSigned }) => (isSigned ? name : [])),
+        unsigned: configured.flatMap(({ name, isSigned }) => (isSigned ? [] : name)),
         hasOtherKeystore: policies.some((one) => one.get("keystore")?.includes(",")),
         databases,
         token,

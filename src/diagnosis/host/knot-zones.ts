@@ -2,9 +2,9 @@
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { codeOf } from "../../errors.js";
-import type { Application } from "./applications.js";
-import { chain, chown, edit, runAs, shellQuote } from "./fix-commands.js";
-import { asOwner, type Owner } from "../../process/users.js";
+import { type Application, knotConfig } from "./applications.js";
+import { chain, chown, edit, runAs, shellQuote, restore } from "./fix-commands.js";
+import { asOwner, type Owner, canBecome } from "../../process/users.js";
 import { runProgram, type ProgramResult } from "./programs.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { statOf } from "../../process/trust.js";
@@ -28,6 +28,8 @@ export async function checkZones(
 ): Promise<void> {
   const { configFile, user, running, zones = [], databases = [], restart = "" } = application;
   if (configFile === undefined || databases.length === 0) return;
+  if (configFile === knotConfig && running !== undefined)
+    run.facts.units.set("knot.service", "UNIT");
   if (zones.length === 0) return await listKeys(run, application, []);
   const syntax = await runKnotTool(user, "knotc", ["-c", configFile, "conf-check"]);
   if (syntax?.code === 1 && /^error: config/m.test(syntax.out + syntax.error)) {
@@ -62,6 +64,15 @@ export async function checkZones(
     "RRSIG",
   ]);
   if (stuck.length === 0) checkSignatures(run, signatures?.out ?? "", zones);
+  const [database = ""] = databases;
+  if (
+    signatures?.out.includes(" RRSIG ") === true &&
+    canBecome(user) &&
+    statOf(join(database, "data.mdb")) === undefined
+  ) {
+    const text = `Knot's key database in ${database} is gone. Do not restart Knot, which would generate keys that match no DS record: put the directory back`;
+    run.report("KNOT_ZONE", text, restore(user, database));
+  }
   if (stuck.length > 0) {
     const more = stuck.length > maxZonesNamed ? ` and ${stuck.length - maxZonesNamed} more` : "";
     const text = `these zones are not loaded in Knot, or are no longer being signed (${stuck.slice(0, maxZonesNamed).join(", ")}${more}). Correct any other findings first. Knot must then be restarted; if the zone fails again, its log says why`;
@@ -163,7 +174,15 @@ export function privateKeysOf(list: string, now: number = Date.now() / 1000): Zo
 /** Reads Knot's database without its configuration, so keymgr does not log in. The status compares the keys with the token's. */
 async function listKeys(
   run: DoctorRun,
-  { user, token, zones = [], hasOtherKeystore, databases: [database = ""] = [] }: Application,
+  {
+    configFile = "",
+    unsigned = [],
+    user,
+    token,
+    zones = [],
+    hasOtherKeystore,
+    databases: [database = ""] = [],
+  }: Application,
   stuck: readonly string[],
 ): Promise<void> {
   // keymgr would create the database.
@@ -193,6 +212,11 @@ async function listKeys(
         keys: privateKeysOf(list),
         listedMs,
       });
+  }
+  const idle = unsigned.filter((zone) => all.has(zone) && known.get(zone)?.keys.length);
+  if (idle.length > 0) {
+    const text = `Knot has keys for ${listText(idle)}, but dnssec-signing is off, so it renews no signature. If that is intended, remove the zone's dnssec-policy too`;
+    run.report("KNOT_ZONE", text, edit(configFile));
   }
   run.facts.zones = [
     ...others.filter(({ zone }) => !ours.has(zone)),

@@ -8,11 +8,12 @@ import type { DoctorRun } from "./doctor-run.js";
 import { shellQuote } from "./fix-commands.js";
 import { runProgram } from "./programs.js";
 import { readLog } from "./service-log.js";
+import { changedSince } from "./service.js";
 
 export type Unit = ReadonlyMap<string, string>;
 
 const properties =
-  "Id,LoadState,ActiveState,UnitFileState,Result,Unit,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic";
+  "Id,DropInPaths,FragmentPath,LoadState,ActiveState,UnitFileState,Result,Unit,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic";
 /** The longest period of a timer is a day. */
 const overdueMs = 3 * dayMs;
 /** Other checks find out why these are down. */
@@ -33,13 +34,16 @@ export async function checkUnits(run: DoctorRun): Promise<void> {
   const { code, out, error } = await runProgram(systemctl, args);
   if (code !== 0) return run.note(`did not check the systemd units: ${error.trim()}`);
   const units = parseUnits(out);
-  judgeUnits(run, units, Number(process.hrtime.bigint() / 1_000_000n));
+  const nowMs = Number(process.hrtime.bigint() / 1_000_000n);
+  judgeUnits(run, units, nowMs);
   for (const [name, unit] of units) {
+    if (watched.test(name) && unit.get("ActiveState") === "active")
+      await checkOverrides(run, name, unit, nowMs);
     if (unit.get("ActiveState") !== "failed" || watched.test(name)) continue;
     const lines = (await readLog(name, undefined)).filter(
       (line) => !line.includes(name) && line !== "",
     );
-    const last = lines.findLast((line) => line.startsWith("thsm: ")) ?? lines.at(-1);
+    const last = lines.at(-1);
     const text = `${name} has failed (${unit.get("Result")})${last ? `; its log ends with: ${last}` : ""}`;
     run.report(
       "UNIT",
@@ -48,6 +52,23 @@ export async function checkUnits(run: DoctorRun): Promise<void> {
       name,
     );
   }
+}
+
+/** Only a start shows whether a service can run with settings that are not the package's. */
+async function checkOverrides(
+  run: DoctorRun,
+  name: string,
+  unit: Unit,
+  nowMs: number,
+): Promise<void> {
+  const files = `${unit.get("FragmentPath")} ${unit.get("DropInPaths")}`
+    .split(" ")
+    .filter((file) => /^\/(etc|run)\//.test(file));
+  const startedMs = Date.now() - nowMs + Number(unit.get("ActiveEnterTimestampMonotonic")) / 1000;
+  const changed = await changedSince(files, startedMs);
+  if (changed.length === 0) return;
+  const text = `${changed.join(", ")} changed after ${name} started, so nobody knows whether it can start again: restart it while you watch, and while the status has no other warning`;
+  run.report("UNIT", text, `systemctl daemon-reload && systemctl restart ${shellQuote(name)}`);
 }
 
 function checkRenewedDirectory(run: DoctorRun, unit: string, dir: string): void {

@@ -73,7 +73,7 @@ describe("three years of certificates", function () {
         keyFile: site.at("op/key.pem"),
       },
       30_000,
-    );
+    ).then((all) => all.filter(({ warning }) => warning !== undefined));
   const asAlice = async (...args: string[]): Promise<void> => {
     const { code, text } = await site.thsm("alice/client.toml", ...args);
     expect(code, text).to.equal(0);

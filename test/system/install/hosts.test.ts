@@ -120,6 +120,30 @@ needs(...machine).describe("the packages under systemd", function () {
     expect(await hosts.on("ns", "thsm key list")).to.match(/\(example.com KSK \d+\)/);
   });
 
+  slowStep(
+    "show a frozen daemon, an untried unit, a damaged archive and an unsigned zone",
+    async () => {
+      const warns = (text: string) =>
+        hosts.until("admin", `cd ~ada; sudo -u ada thsm status | grep "${text}"`);
+      await hosts.on("ns", "systemctl kill -s STOP thsm-pkcs11d.service");
+      await warns("has not heard the daemon of client ns");
+      await hosts.on(
+        "ns",
+        `systemctl kill -s CONT thsm-pkcs11d.service
+      sed -i 's/dnssec-signing: on/dnssec-signing: off/' /etc/knot/knot.conf`,
+      );
+      await hosts.on(
+        "n1",
+        `mkdir /etc/systemd/system/thsm-node@node.service.d; cd $_
+      printf '[Service]\\nMemoryDenyWriteExecute=yes\\n' >more.conf; systemctl daemon-reload`,
+      );
+      await hosts.on("aud", "truncate -s 100 /var/lib/thsm-archive/000001/THSM_REQ.ndjson.gz");
+      await warns("dnssec-signing is off");
+      await warns("more.conf changed after");
+      await warns("thsm-archive.service has failed");
+    },
+  );
+
   slowStep("do not let a service keep root's rights through its configuration", async () => {
     const script = `cp -p /etc/thsm/client.toml /etc/thsm/x.toml
       sed -i -e 's|^loginFile.*|loginFile = "none"|' -e 's|^pinAttemptsFile.*|pinAttemptsFile = "/etc/attempts"|' /etc/thsm/x.toml
