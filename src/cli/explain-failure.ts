@@ -26,7 +26,7 @@ export async function explainFailure(code: string): Promise<boolean> {
   const checks = examine([file], {}, "failure").catch(() => ({ findings: [] }));
   const run = await Promise.race([checks, delay(limitMs, undefined, { ref: false })]);
   const causes = (run?.findings ?? []).filter(
-    ({ code }) => code !== "UNCHECKED" && !hardeningCodes.has(code),
+    (one) => one.code !== "UNCHECKED" && !hardeningCodes.has(one.code),
   );
   for (const cause of causes.slice(0, mostCauses)) printMessage(formatDoctorFinding(cause));
   if (causes.length === 0 || causes.length > mostCauses)

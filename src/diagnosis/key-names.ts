@@ -118,8 +118,10 @@ export class KeyNames {
 
   /** For a key whose label is its id, as Knot's are. An approver must not mistake the name for a fact. */
   claimOf(label: string | undefined): string {
-    const found = this.get(label);
-    return found === undefined ? "" : ` (unverified: client ${found.by} calls it ${found.name})`;
+    const claims = [...(this.#names.get(label?.slice(0, idDigits) ?? "") ?? [])].map(
+      ([by, name]) => `client ${by} calls it ${name}`,
+    );
+    return claims.length === 0 ? "" : ` (unverified: ${claims.join("; ")})`;
   }
 
   get #rows(): Row[] {

@@ -37,8 +37,8 @@ export function userFor(configFile: string): Owner {
 export function ownerOfMember(configFile: string): Owner | undefined {
   if (process.geteuid?.() !== 0) return undefined;
   // A service must not be able to keep root's rights by what it writes in its own configuration.
-  const isService = authorsOf(resolve(configFile)).some((uid) =>
-    serviceUsers.has(userWith(uid, uid).name),
+  const isService = authorsOf(resolve(configFile)).some(
+    (uid) => uid === anybody || serviceUsers.has(userWith(uid, uid).name),
   );
   if (isService) return userFor(configFile);
   const { loginFile } = filesIn(resolve(configFile));

@@ -44,13 +44,15 @@ export function reportIn(message: Msg): SignedReport | undefined {
  */
 export function sendPulses(connection: NatsConnection, name: string): () => void {
   const { report } = reportSubjects(name);
-  let nextMs = 0;
+  let denial = { server: "", untilMs: 0 };
   // The server.conf of release 0.3.0 denies them, and the server would log each one.
   onPublishDenied(connection, (subject) => {
-    if (subject === report) nextMs = performance.now() + deniedPauseMs;
+    if (subject === report)
+      denial = { server: connection.getServer(), untilMs: performance.now() + deniedPauseMs };
   });
   const timer = setInterval(() => {
-    if (isConnected(connection) && !connection.isDraining() && performance.now() >= nextMs)
+    if (!isConnected(connection) || connection.isDraining()) return;
+    if (connection.getServer() !== denial.server || performance.now() >= denial.untilMs)
       connection.publish(report, "", { reply: agentMark });
   }, pulseMs).unref();
   return () => clearInterval(timer);

@@ -165,6 +165,15 @@ describe("the margin of a key", () => {
     });
   }
 
+  it("does not say that a key cannot sign while a node has its share in memory", () => {
+    const view = {
+      ...viewOf(["n1"], lacks("in-memory")),
+      isWorking: (node: string) => node !== "n3",
+    };
+    expect(sharesOf(records, view).needs[0]?.holders).to.have.members(["n1", "n2"]);
+    expect(judge(view)[2]).to.include("can sign at most as long as").and.not.include("cannot sign");
+  });
+
   for (const cause of ["stopped", "rate-limited", "inactive", "of-a-later-release"]) {
     it(`does not call a share lost that is ${cause}`, () => {
       const [spare, codes] = judge(viewOf(["n1", "n2"], lacks(cause)));

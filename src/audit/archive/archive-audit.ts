@@ -63,11 +63,8 @@ export async function hasChanged({ directory, segments }: Archiver["archive"]): 
     if (receipt.segment > (last.segment ?? 0)) continue;
     for (const name of [".", ...(await readdir(segment).catch(() => []))]) {
       const found = await stat(join(segment, name)).catch(() => undefined);
-      if (
-        (found?.[last.findings > 0 ? "ctimeMs" : "mtimeMs"] ?? 0) > auditedMs &&
-        (found?.mtimeMs ?? 0) <= Date.now()
-      )
-        return true;
+      const changedMs = found?.[last.findings > 0 ? "ctimeMs" : "mtimeMs"] ?? 0;
+      if (changedMs > auditedMs && changedMs <= Date.now()) return true;
     }
   }
   return false;

@@ -10,6 +10,7 @@ import type { PublicRecord } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/deals.js";
 import type { Addressee } from "../../streams/sealing.js";
 import type { FromDealer, ToDealer } from "./protocol.js";
+import { isImpersonating } from "../../process/users.js";
 
 /** The library also uses the bundled program, which starts ten times as fast as the separate modules. */
 const childFile = join(packageFolder, "dist/programs/dealer-child.js");
@@ -25,6 +26,8 @@ export class DealingProcess {
       // The child needs no other environment variable, and communicates only over IPC.
       env: { THSM_ARITHMETIC: process.env["THSM_ARITHMETIC"] },
       execArgv: [],
+      // The client's user must not reach root's terminal through the child.
+      detached: isImpersonating(),
       stdio: ["ignore", "ignore", "ignore", "ipc", ...descriptors],
     });
     for (const [index, file] of files.entries()) {

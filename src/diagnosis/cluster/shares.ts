@@ -132,7 +132,7 @@ function quorumText(margin: KeyMargin): string | undefined {
   if (needsRestore || spare >= 0 || lacking.some(({ cause }) => cause === "no-client"))
     return undefined;
   if (signersOf(margin).length >= threshold)
-    return ` signs only as long as the nodes that have their shares in memory keep running (${lackingText(lacking)})`;
+    return ` can sign at most as long as the nodes that have their shares in memory keep running (${lackingText(lacking)})`;
   const limited = lacking.filter(({ cause }) => cause === "rate-limited");
   if (spare + limited.length >= 0) {
     return " cannot sign for now, because the rate limit is reached. If you do not expect so many signatures, run thsm audit list";

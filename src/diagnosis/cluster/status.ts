@@ -15,6 +15,7 @@ import {
   isUsable,
   type NodeFacts,
   leavingNodes,
+  signersOf,
 } from "../../client/keys/margins.js";
 import { healthOf, type Standing } from "./health.js";
 import { notesOnBackups } from "./backups.js";
@@ -217,7 +218,11 @@ function judge(
     leaving,
     greetings: greeted,
     isConnected: true,
-    isDoubtful: observed.isLimited,
+    // A node that has a share only in memory does not report whether anything else keeps it from signing.
+    isDoubtful:
+      observed.isLimited ||
+      shares?.margins.some((one) => one.spare < 0 && signersOf(one).length >= one.threshold) ===
+        true,
     keys: shares?.needs,
     streams: streams.views.map((one) => copiesOf(one, faults)),
     isUnheard: nodes.some(({ node, lacks }) => lacks === "streams" && !isDenied(node)),
@@ -296,6 +301,8 @@ async function collectStatus(
   const server = connection.info?.version ?? "unknown";
   const found = { nodes, blames, server, ...(role === "client" ? {} : { streams }) };
   const olderShares = lives?.older ?? [];
+  // A daemon that uses such an agent's server cannot send pulses.
+  const hasOldAgent = observed.agents.agents?.some(({ software }) => software === "0.3.0") === true;
   const direct = [
     ...findingsOf({ ...found, olderShares, standing: ofCluster, greetings: greeted }),
     ...judged,
@@ -303,7 +310,7 @@ async function collectStatus(
   const findings = [
     ...direct,
     ...findingsOfMachines(reports, direct, nodes),
-    ...findingsOfPulses(reports, (await relayed).silences),
+    ...(hasOldAgent ? [] : findingsOfPulses(reports, (await relayed).silences)),
     ...(lives ? [...findingsOfZones(reports, lives), ...findingsOfBackups(reports, lives)] : []),
   ];
   const standing = withHostFaults(ofCluster, cluster, reports, findings);

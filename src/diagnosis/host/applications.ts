@@ -33,6 +33,8 @@ export interface Application {
   readonly unsigned?: readonly string[];
   /** Knot only: a policy lists another keystore beside this one, as Knot 3.5 allows. */
   readonly hasOtherKeystore?: boolean;
+  /** Knot only: other files may have further settings. */
+  readonly hasIncludes?: boolean;
   /** Knot only: the directories of its databases. */
   readonly databases?: readonly string[];
   /** If undefined, the first token in pkcs11.conf is used. */
@@ -167,6 +169,7 @@ export async function knotOf(
         unsigned: configured.flatMap(({ name, isSigned }) => (isSigned ? [] : name)),
         hasOtherKeystore: policies.some((one) => one.get("keystore")?.includes(",")),
         databases,
+        hasIncludes: /^include:/m.test(text),
         token,
         pin,
       },

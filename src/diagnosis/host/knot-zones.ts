@@ -68,6 +68,7 @@ export async function checkZones(
   if (
     signatures?.out.includes(" RRSIG ") === true &&
     canBecome(user) &&
+    application.hasIncludes !== true &&
     statOf(join(database, "data.mdb")) === undefined
   ) {
     const text = `Knot's key database in ${database} is gone. Do not restart Knot, which would generate keys that match no DS record: put the directory back`;

@@ -147,8 +147,12 @@ needs(...machine).describe("the packages under systemd", function () {
   slowStep("do not let a service keep root's rights through its configuration", async () => {
     const script = `cp -p /etc/thsm/client.toml /etc/thsm/x.toml
       sed -i -e 's|^loginFile.*|loginFile = "none"|' -e 's|^pinAttemptsFile.*|pinAttemptsFile = "/etc/attempts"|' /etc/thsm/x.toml
-      thsm --config /etc/thsm/x.toml pin unlock 2>&1 || :; rm /etc/thsm/x.toml`;
-    expect(await hosts.on("ns", script)).to.include("EACCES");
+      thsm --config /etc/thsm/x.toml pin unlock 2>&1 || :
+      chmod o+w /etc/thsm /etc/thsm/x.toml; thsm --config /etc/thsm/x.toml pin unlock 2>&1 || :
+      chmod o-w /etc/thsm; rm /etc/thsm/x.toml`;
+    expect(await hosts.on("ns", script))
+      .to.include("Root runs this command as thsm")
+      .and.include("root does not use it");
   });
 
   slowStep("keep the data when they are purged, and let Debian's nats-server start", async () => {
