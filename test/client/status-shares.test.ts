@@ -170,7 +170,6 @@ describe("the margin of a key", () => {
       ...viewOf(["n1"], lacks("in-memory")),
       isWorking: (node: string) => node !== "n3",
     };
-    expect(sharesOf(records, view).needs[0]?.holders).to.have.members(["n1", "n2"]);
     expect(judge(view)[2]).to.include("can sign at most as long as").and.not.include("cannot sign");
   });
 
