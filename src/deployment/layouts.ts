@@ -1,6 +1,6 @@
 /** @module Where the packages expect each role's files, and which user and units belong to it. */
 import { existsSync, readdirSync } from "node:fs";
-import { join, dirname } from "node:path";
+import { dirname, join } from "node:path";
 import { agentFiles } from "./agent-config.js";
 import type { PartRole } from "./public-part.js";
 
@@ -51,18 +51,27 @@ export function installedConfig(role: HostRole): string | undefined {
   return existsSync(file) ? file : undefined;
 }
 
-/** The enabled instances of thsm-renew@.timer. Each names the directory of an admin workstation. */
-export function renewalTimers(
-  wants: string = "/etc/systemd/system/timers.target.wants",
-): { unit: string; dir: string }[] {
-  return (existsSync(wants) ? readdirSync(wants) : []).flatMap((unit) => {
-    const [, instance] = /^thsm-renew@(.+)\.timer$/.exec(unit) ?? [];
-    if (instance === undefined) return [];
+function timersIn(directory: string): { unit: string; dir: string }[] {
+  return (existsSync(directory) ? readdirSync(directory) : []).flatMap((name) => {
+    const [, unit, instance] = /^(?:stamp-)?(thsm-renew@(.+)\.timer)$/.exec(name) ?? [];
+    if (unit === undefined || instance === undefined) return [];
     const bytes = `/${instance.replaceAll("-", "/")}`.replaceAll(/\\x(\w\w)/g, (_, hex: string) =>
       String.fromCharCode(Number.parseInt(hex, 16)),
     );
     return { unit, dir: Buffer.from(bytes, "latin1").toString("utf8") };
   });
+}
+
+/**
+ * The instances of thsm-renew@.timer, each of which names the directory of an admin workstation. One that was disabled
+ * counts while none is enabled, its directory exists, and systemd keeps its stamp.
+ */
+export function renewalTimers(): { unit: string; dir: string }[] {
+  const enabled = timersIn("/etc/systemd/system/timers.target.wants");
+  const former = timersIn("/var/lib/systemd/timers").filter(({ dir }) =>
+    existsSync(join(dir, "plan.toml")),
+  );
+  return enabled.length > 0 ? enabled : former;
 }
 
 export function hasAgent(serverConf: string): boolean {

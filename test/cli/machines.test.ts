@@ -186,6 +186,9 @@ describe("a recurring job", () => {
     expect(unitFaults("X=")).to.equal("");
     expect(unitFaults("UnitFileState=disabled")).to.match(/^unit-fault .* is disabled/);
     expect(unitFaults("ActiveState=inactive")).to.include("is stopped");
+    expect(unitFaults("NextElapseUSecRealtime=Sun 2999-06-06 00:00:00 UTC")).to.include(
+      "at least daily",
+    );
     expect(unitFaults("X=", "LoadState=masked")).to.include("is masked");
     expect(unitFaults("X=", "", 4 * dayMs)).to.include("has not run for 4 days");
     expect(unitFaults("X=", `ExecMainExitTimestampMonotonic=${3000 * dayMs}`, 4 * dayMs)).to.equal(

@@ -139,7 +139,7 @@ export function findingsOfMachines(
       const cause = nodes.some(({ node, alive }) => alive && node === report.name)
         ? "the node runs, but may be unable to start again, because a new process cannot log in to NATS with its files. Otherwise"
         : "its host is down or cannot log in to NATS,";
-      const text = `${report.role} ${report.name} has not reported for ${duration(ageOf(report, reports) / 1000)}: ${cause} its clock is off, or thsm-report.timer does not run. Run thsm doctor there`;
+      const text = `${report.role} ${report.name} has not reported for ${duration(ageOf(report, reports) / 1000)}: ${cause} its clock is off, or thsm-report.timer does not run. Run thsm doctor there before you restart anything`;
       return { code: "report-missing", machine: report.name, text };
     });
   return [...currentOf(reports).flatMap(findingsIn).filter(isNews), ...missing];
@@ -171,7 +171,10 @@ export function findingsOfZones(
     const name = `${key.token} ${key.id.slice(0, idDigits)}`;
     byId.set(name, [...(byId.get(name) ?? []), key]);
   }
-  return currentOf(reports).flatMap(({ name: machine, zones = [], zonesTime = "" }) => {
+  return currentOf(reports).flatMap((report) => {
+    const { name: machine, zones = [], zonesTime = "" } = report;
+    // A mistyped token lacks every key.
+    if (findingsIn(report).some(({ cause }) => cause === "TOKEN_WRONG")) return [];
     const needed = zones
       .map(parseZone)
       .flatMap(({ zone, token, keys }) =>

@@ -22,9 +22,14 @@ import {
   needsCheck,
 } from "./service.js";
 import { reportHalted } from "./cluster-view.js";
+import { join } from "node:path";
+import { listSegments } from "../../streams/journal-segments.js";
+import { isMissing } from "../../identity/secret-file.js";
 
 /** The default of `timeoutMs` in client.toml. */
 const clientTimeoutMs = 25_000;
+/** By then, a new node has created its journal. */
+const journalMs = 60_000;
 
 export async function checkNode(
   run: DoctorRun,
@@ -104,6 +109,17 @@ async function checkProcess(
     run.isLight && isHeld !== false ? [] : eventsOf(await readLog(service.unit, pid), startedMs);
   noteProblems(run, service.program, events);
   const history = events.findLast(({ event }) => /^history-(broken|is-whole)/.test(event));
+  const journal = join(dataDir, "journal");
+  const isEmpty =
+    (
+      await asOwner(owner, () => listSegments(journal)).catch((error: unknown) =>
+        isMissing(error) ? [] : undefined,
+      )
+    )?.length === 0;
+  if (isEmpty && isHeld === true && Date.now() - startedMs > journalMs) {
+    const text = `node ${file.name} runs, but its files in ${journal} are gone: put them back before you restart it (docs/troubleshooting.md, “A node has lost files”)`;
+    run.report("NODE_DATA", text, `ls -la ${shellQuote(journal)}`, journal);
+  }
   // The node's heartbeats tell the status.
   if (history?.event === "history-broken" && !run.isLight)
     reportHalted(run, file.name ?? "", `node ${file.name} refuses to sign: ${history.text}`);

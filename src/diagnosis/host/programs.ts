@@ -203,7 +203,9 @@ export async function loadModule(
     "try { process.dlopen({ exports: {} }, process.argv[1]) } catch (error) { console.log(error.message) }";
   const { code, out } = await runProgram(process.execPath, ["-e", script, file]);
   const isLoaded = code === 0 && (out === "" || out.includes("did not self-register"));
-  const why = out.trim() || `a process that loads it exits with code ${code}`;
+  const why =
+    out.trim() ||
+    `a process that loads it ${code === null ? "crashes" : `exits with code ${code}`}`;
   if (!isLoaded)
     run.report("MODULE", `applications cannot load ${file}: ${why}`, run.remedy("reinstallModule"));
   return isLoaded;

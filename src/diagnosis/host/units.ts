@@ -1,21 +1,23 @@
 /** @module The systemd units of this host: whether they start at boot, have failed, and when each timer's job last succeeded. */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { renewalTimers, reportTimer } from "../../deployment/layouts.js";
+import { renewalTimers, reportTimer, layouts } from "../../deployment/layouts.js";
 import { findProgram } from "../../process/find-program.js";
 import { dayMs } from "../../util/durations.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { shellQuote } from "./fix-commands.js";
 import { runProgram } from "./programs.js";
 import { readLog } from "./service-log.js";
-import { changedSince } from "./service.js";
+import { checkNextStart } from "./next-start.js";
+import { statfs } from "node:fs/promises";
 
 export type Unit = ReadonlyMap<string, string>;
 
 const properties =
-  "Id,DropInPaths,FragmentPath,LoadState,ActiveState,UnitFileState,Result,Unit,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic";
+  "Id,ExecStart,User,Group,NextElapseUSecRealtime,DropInPaths,FragmentPath,LoadState,ActiveState,UnitFileState,Result,Unit,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic";
 /** The longest period of a timer is a day. */
 const overdueMs = 3 * dayMs;
+const tmpfsMagic = 0x01_02_19_94;
 /** Other checks find out why these are down. */
 const watched = /^thsm-(node@.*|pkcs11d|nats|agent|report)\.service$/;
 
@@ -29,6 +31,8 @@ export async function checkUnits(run: DoctorRun): Promise<void> {
       checkRenewedDirectory(run, unit, dir);
   }
   if (run.facts.units.size === 0) return;
+  for (const { role, isJoined } of run.facts.residents)
+    if (isJoined) await checkPersistence(run, layouts[role].state);
   run.recordCheck("the systemd units");
   const args = ["show", "--all", "-p", properties, "--", "thsm-*", ...run.facts.units.keys()];
   const { code, out, error } = await runProgram(systemctl, args);
@@ -38,7 +42,7 @@ export async function checkUnits(run: DoctorRun): Promise<void> {
   judgeUnits(run, units, nowMs);
   for (const [name, unit] of units) {
     if (watched.test(name) && unit.get("ActiveState") === "active")
-      await checkOverrides(run, name, unit, nowMs);
+      await checkNextStart(run, name, unit, nowMs);
     if (unit.get("ActiveState") !== "failed" || watched.test(name)) continue;
     const lines = (await readLog(name, undefined)).filter(
       (line) => !line.includes(name) && line !== "",
@@ -54,21 +58,10 @@ export async function checkUnits(run: DoctorRun): Promise<void> {
   }
 }
 
-/** Only a start shows whether a service can run with settings that are not the package's. */
-async function checkOverrides(
-  run: DoctorRun,
-  name: string,
-  unit: Unit,
-  nowMs: number,
-): Promise<void> {
-  const files = `${unit.get("FragmentPath")} ${unit.get("DropInPaths")}`
-    .split(" ")
-    .filter((file) => /^\/(etc|run)\//.test(file));
-  const startedMs = Date.now() - nowMs + Number(unit.get("ActiveEnterTimestampMonotonic")) / 1000;
-  const changed = await changedSince(files, startedMs);
-  if (changed.length === 0) return;
-  const text = `${changed.join(", ")} changed after ${name} started, so nobody knows whether it can start again: restart it while you watch, and while the status has no other warning`;
-  run.report("UNIT", text, `systemctl daemon-reload && systemctl restart ${shellQuote(name)}`);
+async function checkPersistence(run: DoctorRun, dir: string): Promise<void> {
+  if ((await statfs(dir).catch(() => undefined))?.type !== tmpfsMagic) return;
+  const text = `${dir} is on a tmpfs, so its contents are lost at the next reboot: move them to a disk`;
+  run.report("UNIT", text, `findmnt -T ${dir}`);
 }
 
 function checkRenewedDirectory(run: DoctorRun, unit: string, dir: string): void {
@@ -134,6 +127,11 @@ function judgeJob(run: DoctorRun, timer: Unit, service: Unit | undefined, nowMs:
       `systemctl unmask ${shellQuote(name)}`,
       name,
     );
+  }
+  const [next] = /\d{4}-\d\d-\d\d/.exec(timer.get("NextElapseUSecRealtime") ?? "") ?? [];
+  if (Date.parse(next ?? "") - Date.now() > overdueMs) {
+    const text = `${name} must run at least daily, but its timer starts it next on ${next}`;
+    run.report("UNIT", text, `systemctl cat ${shellQuote(timer.get("Id") ?? "")}`, name);
   }
   // A failure has a finding of its own.
   if (service?.get("ActiveState") !== "inactive") return;

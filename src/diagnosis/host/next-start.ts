@@ -1,0 +1,68 @@
+/** @module Whether a running systemd service could start again: its program, its user, and its unit's overrides. */
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+import { findProgram } from "../../process/find-program.js";
+import { authorsOf } from "../../process/trust.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { shellQuote } from "./fix-commands.js";
+import { runProgram } from "./programs.js";
+import { changedSince } from "./service.js";
+
+/** `unit` has the properties from `systemctl show`. `nowMs` is by the monotonic clock. */
+export async function checkNextStart(
+  run: DoctorRun,
+  name: string,
+  unit: ReadonlyMap<string, string>,
+  nowMs: number,
+): Promise<void> {
+  const fail = (fault: string, command: string): void =>
+    run.report("UNIT", `${name} could not start again, because ${fault}`, command);
+  const [, program] =
+    /path=(\/\S+\/(?:thsm-[\w-]+|nats-server)) /.exec(unit.get("ExecStart") ?? "") ?? [];
+  if (program !== undefined && authorsOf(program).length === 0) {
+    const { code, error } = await runProgram(program, ["--version"]);
+    const owner = program.endsWith("nats-server") ? "threshold-hsm-nats" : "threshold-hsm";
+    if (code !== 0)
+      fail(
+        `${program} does not run (${error.trim().split("\n")[0] || "it crashes"})`,
+        `apt-get install --reinstall ${owner}`,
+      );
+  }
+  const getent = findProgram("getent");
+  for (const [kind, database] of [
+    ["User", "passwd"],
+    ["Group", "group"],
+  ] as const) {
+    const wanted = unit.get(kind);
+    if (
+      !wanted ||
+      getent === undefined ||
+      (await runProgram(getent, [database, wanted])).code !== 2
+    )
+      continue;
+    fail(
+      `${wanted} is no longer in the ${database} database`,
+      `diff /etc/${database}- /etc/${database}    # put the line back, with the id that the service's files have`,
+    );
+  }
+  // Only a start shows whether a service can run with settings that are not the package's.
+  const startedMs = Date.now() - nowMs + Number(unit.get("ActiveEnterTimestampMonotonic")) / 1000;
+  const changed = await changedSince(await overridesOf(name, unit), startedMs);
+  if (changed.length === 0) return;
+  const text = `${changed.join(", ")} changed after ${name} started, so nobody knows whether it can start again: restart it while you watch, and while the status has no other warning`;
+  run.report("UNIT", text, `systemctl daemon-reload && systemctl restart ${shellQuote(name)}`);
+}
+
+/** Includes the files that systemd has not loaded yet. */
+async function overridesOf(name: string, unit: ReadonlyMap<string, string>): Promise<string[]> {
+  const files = `${unit.get("FragmentPath")} ${unit.get("DropInPaths")}`.split(" ");
+  for (const one of [name, name.replace(/@.*\./, "@.")]) {
+    const path = `/etc/systemd/system/${one}`;
+    const entries = await readdir(`${path}.d`).catch(() => []);
+    files.push(
+      path,
+      ...entries.flatMap((entry) => (entry.endsWith(".conf") ? join(`${path}.d`, entry) : [])),
+    );
+  }
+  return [...new Set(files)].filter((file) => /^\/(etc|run)\//.test(file));
+}
