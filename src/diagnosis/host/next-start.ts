@@ -1,4 +1,4 @@
-/** @module Whether a running systemd service could start again: its program, its user, and its unit's overrides. */
+/** @module Whether a systemd service could start again: its program, its user, and its unit's overrides. */
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { findProgram } from "../../process/find-program.js";
@@ -45,6 +45,7 @@ export async function checkNextStart(
       `diff /etc/${database}- /etc/${database}    # put the line back, with the id that the service's files have`,
     );
   }
+  if (unit.get("ActiveState") !== "active") return;
   // Only a start shows whether a service can run with settings that are not the package's.
   const startedMs = Date.now() - nowMs + Number(unit.get("ActiveEnterTimestampMonotonic")) / 1000;
   const changed = await changedSince(await overridesOf(name, unit), startedMs);

@@ -30,6 +30,23 @@ export async function readLog(
   return (await runProgram(journalctl, args)).out.split("\n");
 }
 
+/** The first line of one run of a unit that has an error code or an audit finding, or else its last line. */
+export async function failureLineOf(invocation: string): Promise<string | undefined> {
+  const journalctl = findProgram("journalctl");
+  if (journalctl === undefined || invocation === "") return undefined;
+  const args = [
+    `_SYSTEMD_INVOCATION_ID=${invocation}`,
+    "-n",
+    String(maxLines),
+    "-o",
+    "cat",
+    "--no-pager",
+    "-q",
+  ];
+  const lines = (await runProgram(journalctl, args)).out.trim().split("\n");
+  return lines.find((line) => /\b(ERR|AUDIT)_[A-Z]/.test(line)) ?? lines.at(-1);
+}
+
 /**
  * A process can point its descriptor 2 at any file that it can name, even without access to it. The file is
  * therefore read only if the process has it open for writing.

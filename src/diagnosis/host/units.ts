@@ -7,14 +7,14 @@ import { dayMs } from "../../util/durations.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { shellQuote } from "./fix-commands.js";
 import { runProgram } from "./programs.js";
-import { readLog } from "./service-log.js";
 import { checkNextStart } from "./next-start.js";
 import { statfs } from "node:fs/promises";
+import { failureLineOf } from "./service-log.js";
 
 export type Unit = ReadonlyMap<string, string>;
 
 const properties =
-  "Id,ExecStart,User,Group,NextElapseUSecRealtime,DropInPaths,FragmentPath,LoadState,ActiveState,UnitFileState,Result,Unit,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic";
+  "Id,InvocationID,ExecStart,User,Group,NextElapseUSecRealtime,DropInPaths,FragmentPath,LoadState,ActiveState,UnitFileState,Result,Unit,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic";
 /** The longest period of a timer is a day. */
 const overdueMs = 3 * dayMs;
 const tmpfsMagic = 0x01_02_19_94;
@@ -41,14 +41,11 @@ export async function checkUnits(run: DoctorRun): Promise<void> {
   const nowMs = Number(process.hrtime.bigint() / 1_000_000n);
   judgeUnits(run, units, nowMs);
   for (const [name, unit] of units) {
-    if (watched.test(name) && unit.get("ActiveState") === "active")
-      await checkNextStart(run, name, unit, nowMs);
-    if (unit.get("ActiveState") !== "failed" || watched.test(name)) continue;
-    const lines = (await readLog(name, undefined)).filter(
-      (line) => !line.includes(name) && line !== "",
-    );
-    const last = lines.at(-1);
-    const text = `${name} has failed (${unit.get("Result")})${last ? `; its log ends with: ${last}` : ""}`;
+    const state = unit.get("ActiveState");
+    if (watched.test(name) && state !== "inactive") await checkNextStart(run, name, unit, nowMs);
+    if (state !== "failed" || watched.test(name)) continue;
+    const line = await failureLineOf(unit.get("InvocationID") ?? "");
+    const text = `${name} has failed (${unit.get("Result")})${line ? `; it logged: ${line}` : ""}`;
     run.report(
       "UNIT",
       text,

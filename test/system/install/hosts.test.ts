@@ -144,6 +144,13 @@ needs(...machine).describe("the packages under systemd", function () {
     },
   );
 
+  slowStep("name the cause of a failed signature", async () => {
+    await hosts.on("n2", "systemctl stop thsm-node@node");
+    const script = `key=$(thsm key list | head -1 | cut -c 1-32)
+      THSM_PIN=12345678 thsm sign --key $key -o /dev/null /etc/hostname 2>&1 || :`;
+    expect(await hosts.on("ns", script)).to.match(/^NODE_AWAY +node n2 /m);
+  });
+
   slowStep("do not let a service keep root's rights through its configuration", async () => {
     const script = `cp -p /etc/thsm/client.toml /etc/thsm/x.toml
       sed -i -e 's|^loginFile.*|loginFile = "none"|' -e 's|^pinAttemptsFile.*|pinAttemptsFile = "/etc/attempts"|' /etc/thsm/x.toml
