@@ -67,8 +67,8 @@ const remedies = {
     "thsm doctor    # on each of those nodes; only if their shares are gone, follow docs/backup.md",
   showKey: "thsm key show {KEY}    # on a name server",
   keepKey: "thsm key keep {KEY}    # on a name server",
-  keepZoneKey:
-    "thsm key keep {KEY} && systemctl restart knot    # on {HOST}; see also: thsm key list --destroyed",
+  keepZoneKey: "thsm key keep {KEY} && systemctl restart knot    # on {HOST}",
+  listDestroyed: "thsm key list --destroyed    # on {HOST}",
   redealHelp: "thsm key redeal --help    # on a name server",
   redealAll: "thsm key redeal --all    # on a name server",
   redealByDealer: "thsm key redeal {KEY} --dealer    # on a name server",
@@ -168,6 +168,7 @@ export const remediesOfWarnings: Partial<
   "key-not-moved": ["KEY_SHARES", "redealAll"],
   "key-unconfirmed": ["KEY_SHARES", "onThoseNodes"],
   "knot-fault zone-key": ["KNOT_ZONE", "keepZoneKey"],
+  "knot-fault foreign-key": ["KNOT_ZONE", "listDestroyed"],
   "backup-missing": ["BACKUP_DAMAGED", "verifyBackups"],
   "redeal-unfinished": ["STATUS", "reviewRedeal"],
   "refresh-unfinished": ["STATUS", "refresh"],

@@ -196,7 +196,7 @@ export function findingsOfZones(
         {
           code: "knot-fault",
           machine,
-          cause: "zone-key",
+          cause: deleted ? "zone-key" : "foreign-key",
           text,
           ...(deleted && { keys: [deleted.keyId] }),
         },

@@ -106,9 +106,9 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     const { findings } = JSON.parse(stdout.toString("utf8")) as { findings: DoctorFinding[] };
     const missing = findings
       .filter(({ code }) => code === "KNOT_ZONE")
-      .map(({ text }) => /needs the key (\w+)/.exec(text)?.[1]);
+      .map(({ text }) => /needs the key .*? \((\w+)\)/.exec(text)?.[1]);
     const ids = ["new-zsk.id", "new-ksk.id"].map(async (name) =>
-      (await readFile(zone.path(name), "utf8")).trim(),
+      (await readFile(zone.path(name), "utf8")).slice(0, 12),
     );
     expect(missing, JSON.stringify(findings)).to.have.members(await Promise.all(ids));
     await zone.server.stop();
