@@ -105,7 +105,7 @@ describe("the daemon under systemd", function () {
 
   it("has its memory neither swapped nor dumped, nor have a node and the containers", () => {
     const services = readdirSync(units).filter((name) => name.endsWith(".service"));
-    expect(services).to.have.lengthOf(7);
+    expect(services).to.have.lengthOf(8);
     for (const name of services) {
       expect(readFileSync(join(units, name), "utf8"), name)
         .to.match(/^MemorySwapMax=0$/m)
@@ -140,7 +140,9 @@ describe("the daemon under systemd", function () {
     expect(verified.text).not.to.match(new RegExp(`${directory}|thsm`));
     expect(verified.code).to.equal(0);
     for (const unit of instances.filter((name) => name.endsWith(".service"))) {
-      const parameters = ["security", "--offline=true", "--threshold=20", unit];
+      // The report runs as root, to check each service as that service's user.
+      const threshold = unit.endsWith("thsm-report.service") ? 40 : 20;
+      const parameters = ["security", "--offline=true", `--threshold=${threshold}`, unit];
       const { code, text } = await run("systemd-analyze", parameters);
       expect(code, text).to.equal(0);
     }
