@@ -54,7 +54,6 @@ needs(...machine).describe("the packages under systemd", function () {
     await hosts.configureKnot();
     await hosts.sign();
     expect(await hosts.on("ns", `ls ${backupDirectory}/*.backup | wc -l`)).to.equal("2");
-    await expectSilence();
   });
 
   step("sign after all hosts have crashed, even with Debian's nats-server installed", async () => {

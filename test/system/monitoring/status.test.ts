@@ -196,9 +196,14 @@ describe("thsm status", function () {
         return { path, bytes: await readFile(path) };
       }),
     );
+    const sign = async (): Promise<unknown> =>
+      (await cluster.thsm("sign", "--key", key.keyId, "-o", "/dev/null", thsmProgram)).code;
+    // From now on, at least one of the two has its share in memory.
+    expect(await sign()).to.equal(0);
     try {
       for (const { path } of files) await rm(path);
-      await comesTo("fails key-needs-restore share-unusable");
+      await comesTo("unknown key-needs-restore share-unusable");
+      expect(await sign()).to.equal(0);
       expect(await cluster.log("n1")).to.include('"event":"share-damaged"');
       expect(await metrics()).to.match(
         /^thsm_node_unusable_shares\{cause="(damaged|in-memory)"\} 1$/m,
