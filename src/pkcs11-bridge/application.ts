@@ -161,8 +161,8 @@ export class Applications {
     application.sockets++;
     user.sockets++;
     this.#sockets++;
-    if (application.sockets === 1)
-      application.log[levelOf(hello)]({ event: "application-connected" }, "application connected");
+    if (application.sockets === 1 && !isProbe(hello))
+      application.log.info({ event: "application-connected" }, "application connected");
     return application;
   }
 
@@ -180,10 +180,8 @@ export class Applications {
     void this.#finish(application, client, (open) =>
       endSessionKeysAfterDisconnect(open, application, () => this.#isStopping),
     );
-    application.log[levelOf(hello)](
-      { event: "application-disconnected" },
-      "application disconnected",
-    );
+    if (!isProbe(hello))
+      application.log.info({ event: "application-disconnected" }, "application disconnected");
     const forget = (): void => {
       clearTimeout(this.#lingering.get(application)?.timer);
       this.#byUserAndId.delete(keyOf(hello, user));
@@ -277,6 +275,6 @@ function effectiveLimit(limit: number, own: number): number {
 }
 
 /** A timer runs the doctor twice a minute. Its logins would still be logged. */
-function levelOf({ program }: Hello): "debug" | "info" {
-  return program === "thsm-doctor" ? "debug" : "info";
+function isProbe({ program }: Hello): boolean {
+  return program === "thsm-doctor";
 }

@@ -302,7 +302,16 @@ export function statusOf(
   const mode = evicts(config) ? { evicts: true } : {};
   const lasts = forecastMs ?? lastsMs({ stream, bytes, maxBytes, since, ...mode }, Date.now());
   const lasting = lasts === undefined ? {} : { lastsMs: lasts };
-  return { stream, messages, bytes, maxBytes, ...mode, ...lasting, away };
+  return {
+    stream,
+    messages,
+    bytes,
+    maxBytes,
+    ...mode,
+    ...lasting,
+    away,
+    ...(config.republish && { republishes: true }),
+  };
 }
 
 /** The consumer of a retired node looks like a node that falls ever further behind. */

@@ -76,6 +76,8 @@ export interface StreamStatus {
   readonly maxBytes: number;
   /** True if the stream evicts its oldest entries when it is full. */
   readonly evicts?: boolean;
+  /** True if it republishes its messages, as members of release 0.3.0 need. */
+  readonly republishes?: boolean;
   /** The time until the stream is full at its average growth rate. Absent if unknown. */
   readonly lastsMs?: number;
   /** The entries that an archiving auditor lacks, and an estimate of their fraction of the capacity. Only for trimmed streams. */

@@ -13,9 +13,13 @@ export const clockLimitMs = 1000;
 const putBack =
   "mount or put back the original store on the NATS servers, and restart them. Do not create the streams again, which makes matters worse. Only if the store is lost, follow docs/recovery.md";
 
+const republishing =
+  "the streams still republish, so one malformed message can crash a NATS server: upgrade and start all nodes and agents, with nats-server 2.10 or later. The agents then remove that setting (docs/upgrade.md)";
+
 type View = Pick<ClusterStatus, "findings"> & Partial<ClusterStatus>;
 
 export function reportWarnings(run: DoctorRun, view: View): void {
+  if (run.hasRoster && view.streams?.some(({ republishes }) => republishes)) run.note(republishing);
   for (const finding of view.findings) {
     if (isExplained(run, finding, view)) continue;
     if (finding.code === "stream-missing") reportMissing(run, finding, view);
