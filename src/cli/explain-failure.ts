@@ -1,7 +1,6 @@
 /** @module After a command has failed to reach the cluster, the doctor's checks name the cause. */
 import { setTimeout as delay } from "node:timers/promises";
-import { resolve } from "node:path";
-import { installedConfig } from "../deployment/layouts.js";
+import { installedRoleOf } from "../deployment/layouts.js";
 import { printMessage } from "./context.js";
 import { usedConfig } from "./own-user.js";
 
@@ -13,9 +12,8 @@ const mostCauses = 5;
 export async function explainFailure(code: string): Promise<boolean> {
   const file = usedConfig();
   if (file === undefined || !symptoms.test(code)) return true;
-  const isInstalled = (["client", "operator", "auditor"] as const).some(
-    (role) => installedConfig(role) === resolve(file),
-  );
+  const role = installedRoleOf(file);
+  const isInstalled = role === "client" || role === "operator" || role === "auditor";
   if (!isInstalled && !process.stderr.isTTY) return true;
   if (process.stderr.isTTY) printMessage("looking for the cause…");
   const [{ examine }, { hardeningCodes }, { formatDoctorFinding }] = await Promise.all([

@@ -1,6 +1,6 @@
 /** @module Where the packages expect each role's files, and which user and units belong to it. */
 import { existsSync, readdirSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { agentFiles } from "./agent-config.js";
 import type { PartRole } from "./public-part.js";
 
@@ -42,6 +42,9 @@ export const layouts: Readonly<Record<HostRole, Layout>> = {
   operator: { dir: "/etc/thsm", state: "", units: [] },
 };
 
+/** All roles. A host with several looks at the cluster as the first. */
+export const viewerRoles: readonly HostRole[] = ["client", "operator", "auditor", "node", "server"];
+
 /** Runs on every host that has joined. */
 export const reportTimer = "thsm-report.timer";
 
@@ -49,6 +52,11 @@ export const reportTimer = "thsm-report.timer";
 export function installedConfig(role: HostRole): string | undefined {
   const file = join(layouts[role].dir, role === "server" ? agentFiles.config : `${role}.toml`);
   return existsSync(file) ? file : undefined;
+}
+
+/** The role whose installed configuration this file is. */
+export function installedRoleOf(file: string): HostRole | undefined {
+  return viewerRoles.find((role) => installedConfig(role) === resolve(file));
 }
 
 function timersIn(directory: string): { unit: string; dir: string }[] {

@@ -1,7 +1,7 @@
 /** @module The status of a cluster, together with what this host finds in itself just now. */
 import { existsSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { installedConfig } from "../deployment/layouts.js";
+import { installedConfig, installedRoleOf, viewerRoles } from "../deployment/layouts.js";
 import { userFor } from "../process/config-user.js";
 import type { MachineReport } from "../streams/machine-report.js";
 import type { ClusterStatus } from "./cluster/types.js";
@@ -10,18 +10,17 @@ import { examine } from "./host/examine.js";
 import { runJob } from "./jobs/run-job.js";
 import { ownOperator } from "../deployment/find-workstation.js";
 
-const roles = ["client", "operator", "auditor", "node", "server"] as const;
 const signingCodes = new Set([...stoppingCodes, ...doubtfulCodes, "knot-setup"]);
 
 /** The configuration with which this host sees most of the cluster. */
 export function ownViewer(): string | undefined {
-  return roles.flatMap((role) => installedConfig(role) ?? [])[0] ?? ownOperator();
+  return viewerRoles.flatMap((role) => installedConfig(role) ?? [])[0] ?? ownOperator();
 }
 
 /** Checks the whole host if the packages use `configFile`, and otherwise only a client and the daemon beside it. */
 export async function checkOwnHost(configFile: string): Promise<MachineReport[]> {
   const file = resolve(configFile);
-  const isInstalled = roles.some((role) => installedConfig(role) === file);
+  const isInstalled = installedRoleOf(file) !== undefined;
   const beside = [join(dirname(file), "pkcs11d.toml")].filter((one) => existsSync(one));
   if (
     !isInstalled &&
@@ -50,8 +49,6 @@ export async function statusOnHost(
   own: readonly MachineReport[],
   isQuick: boolean,
 ): Promise<ClusterStatus> {
-  const isOwnPartial =
-    process.geteuid?.() !== 0 ||
-    roles.every((role) => installedConfig(role) !== resolve(configFile));
+  const isOwnPartial = process.geteuid?.() !== 0 || installedRoleOf(configFile) === undefined;
   return await runJob(userFor(configFile), "status", { configFile, own, isOwnPartial, isQuick });
 }

@@ -1,8 +1,6 @@
 /** @module The auditor.toml that a command uses if no flag names one. */
-import { existsSync } from "node:fs";
-
-const installed = "/etc/thsm-auditor/auditor.toml";
+import { installedConfig } from "../../deployment/layouts.js";
 
 export function defaultAuditorConfig(): string | undefined {
-  return process.env["THSM_AUDITOR_CONFIG"] ?? (existsSync(installed) ? installed : undefined);
+  return process.env["THSM_AUDITOR_CONFIG"] ?? installedConfig("auditor");
 }

@@ -1,5 +1,4 @@
 /** @module Renders the status as one HTML page that loads nothing from elsewhere, and escapes all text from the cluster. */
-import { hash } from "node:crypto";
 import type { ClusterStatus, Reserve, Standing, StatusFinding } from "../../diagnosis/index.js";
 import { sparkline } from "../report/charts.js";
 import { count, counted, duration } from "../report/format.js";
@@ -8,6 +7,7 @@ import { style as sharedStyle } from "../report/style.js";
 import { keysSection } from "./keys.js";
 import { script } from "./script.js";
 import { approvalsSection, deadlinesSection, eventsSection, machinesSection } from "./sections.js";
+import { pageHead, policyFor } from "../report/head.js";
 
 interface Sample {
   /** The signature shares per second of the busiest node. */
@@ -36,8 +36,7 @@ const style = `${sharedStyle}
 th details ul { max-height: 18rem; overflow-y: auto; margin: .3rem 0; font-weight: 400; font-size: .88rem; } th summary { color: inherit; }
 #warnings li { margin: .3rem 0; }
 `;
-const digestOf = (text: string): string => `'sha256-${hash("sha256", text, "base64")}'`;
-export const contentPolicy: string = `default-src 'none'; style-src ${digestOf(style)}; script-src ${digestOf(script)}; connect-src 'self'; base-uri 'none'; form-action 'none'`;
+export const contentPolicy: string = policyFor(style, script);
 
 export function withSample(next: Snapshot, { samples }: Snapshot): Snapshot {
   return {
@@ -68,16 +67,7 @@ export function renderDashboard(snapshot: Snapshot): string {
       : ["warn", "!"];
   const title = `${verdict}${findings.length === 0 ? "" : `, ${counted(findings.length, "warning")}`}`;
   const time = new Date(timeMs).toISOString().slice(0, 19).replace("T", " ");
-  return String(markup`<!doctype html>
-<html lang="en" dir="ltr">
-<head>
-<meta charset="utf-8">
-<meta http-equiv="Content-Security-Policy" content="${contentPolicy}">
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<meta name="referrer" content="no-referrer">
-<title>${title}</title>
-<style>${Html.constant(style)}</style>
-</head>
+  return String(markup`${pageHead(title, style, contentPolicy)}
 <body>
 <main data-time="${timeMs}" data-fresh="${Math.round(freshMs)}" data-title="${title}">
 <h1>Threshold HSM</h1>

@@ -4,18 +4,18 @@
  *
  * @module
  */
-import { createHash } from "node:crypto";
 import { softwareVersion } from "../../package.js";
 import { hourMs } from "../../util/durations.js";
 import { ceremonySections } from "./ceremonies.js";
 import { counted, minute } from "./format.js";
-import { untrusted, Html, markup } from "./markup.js";
+import { untrusted, markup } from "./markup.js";
 import { findingsSection, verdict } from "./findings.js";
 import { keysSection, latencySection, nodesSection, tiles, usersSection } from "./activity.js";
 import { gravestSection, operationsSection } from "./operations.js";
 import { streamsSection, failuresSection, verifiedSection } from "./record.js";
 import type { Report } from "./report.js";
 import { style } from "./style.js";
+import { pageHead, policyFor } from "./head.js";
 
 /** The period from the first hour with an entry to the end of the last one, unless that hour has not ended yet. */
 function period({ statistics, madeAt }: Report): string {
@@ -28,22 +28,12 @@ function period({ statistics, madeAt }: Report): string {
 
 export function renderPage(report: Report): string {
   const { cluster, madeAt, scope, summary } = report;
-  const hash = createHash("sha256").update(style).digest("base64");
-  const policy = `default-src 'none'; style-src 'sha256-${hash}'; base-uri 'none'; form-action 'none'`;
   const asked =
     scope.length === 0
       ? markup`the whole audit log`
       : markup`the audit log (filters:${scope.map((one) => markup` <code>${one}</code>`)})`;
-  return String(markup`<!doctype html>
-<html lang="en" dir="ltr">
-<head>
-<meta charset="utf-8">
-<meta http-equiv="Content-Security-Policy" content="${policy}">
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<meta name="referrer" content="no-referrer">
-<title>${summary.findings === 0 ? "Clean" : counted(summary.findings, "finding")} – audit of ${cluster}</title>
-<style>${Html.constant(style)}</style>
-</head>
+  const title = `${summary.findings === 0 ? "Clean" : counted(summary.findings, "finding")} – audit of ${cluster}`;
+  return String(markup`${pageHead(title, style, policyFor(style))}
 <body>
 <header>
 <h1>Audit of ${untrusted(cluster)}</h1>

@@ -75,8 +75,7 @@ export async function checkZones(
     run.report("KNOT_ZONE", text, restore(user, database));
   }
   if (stuck.length > 0) {
-    const more = stuck.length > maxZonesNamed ? ` and ${stuck.length - maxZonesNamed} more` : "";
-    const text = `these zones are not loaded in Knot, or are no longer being signed (${stuck.slice(0, maxZonesNamed).join(", ")}${more}). Correct any other findings first. Knot must then be restarted; if the zone fails again, its log says why`;
+    const text = `these zones are not loaded in Knot, or are no longer being signed (${listText(stuck, maxZonesNamed)}). Correct any other findings first. Knot must then be restarted; if the zone fails again, its log says why`;
     run.report("KNOT_ZONE", text, restart);
   } else if (status?.code !== 0) {
     const why =
