@@ -59,7 +59,7 @@ endif
 	install -D -m 644 packaging/sysusers.conf "$(DESTDIR)$(PREFIX)/lib/sysusers.d/threshold-hsm.conf"
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/examples" packaging/examples/pkcs11d.toml examples/*
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/monitoring" packaging/monitoring/*
-	for page in *.md docs/*.md docs/guides/*.md docs/images/* nats/* compose/README.md; do \
+	for page in *.md docs/*.md docs/*/* nats/* compose/README.md; do \
 	  install -D -m 644 "$$page" "$(DESTDIR)$(DOC)/$$page" || exit 1; \
 	done
 

@@ -1,4 +1,4 @@
-/** The linter's rules. They hold the layers of docs/architecture.md, and the boundary of docs/audit-scope.md. */
+/** The linter's rules. They hold the layers of docs/reference/architecture.md, and the boundary of docs/security/audit-scope.md. */
 import { readdirSync } from "node:fs";
 
 const base = "util process native validation metrics";
@@ -47,7 +47,7 @@ const unlisted = folders.filter((name) => !(name in layers));
 if (unlisted.length > 0)
   throw new Error(`add src/${unlisted[0]} to the layers of oxlint.config.js`);
 
-const message = "see the layers in docs/architecture.md";
+const message = "see the layers in docs/reference/architecture.md";
 
 /** The patterns that keep the files of `folder` to its layer. */
 function layerOf(folder) {
@@ -65,7 +65,8 @@ function layerOf(folder) {
 
 const noNats = { group: ["nats", "@nats-io/jetstream"], message: "this folder has no transport" };
 
-const inVault = "only node/vault/ handles shares: add an operation to it (docs/audit-scope.md)";
+const inVault =
+  "only node/vault/ handles shares: add an operation to it (docs/security/audit-scope.md)";
 /** Every function that reads, decrypts or encrypts a share. */
 const noShares = [
   { group: ["**/vault/*", "!**/vault/index.js"], message: inVault },

@@ -98,7 +98,7 @@ const inputsOf = (names) =>
     .flatMap(({ metafile }) => Object.values(metafile.outputs))
     .flatMap(({ inputs }) => Object.entries(inputs))
     .flatMap(([file, { bytesInOutput }]) => (bytesInOutput > 0 ? file : []));
-// A test compares this list with docs/audit-scope.md.
+// A test compares this list with docs/security/audit-scope.md.
 await writeFile(
   "dist/node-inputs.json",
   JSON.stringify(inputsOf(["thsm-node", "signing-worker", "worker"])),

@@ -1,6 +1,6 @@
 # Three NATS servers with their agents, five nodes, an archiving auditor, the PKCS#11 daemon and Knot. Each node has its
 # own network, which it shares only with the NATS servers, so members can communicate only through NATS. Each container
-# sees only its own directory of the deployment and its own volume. See docs/deployment.md, “Container directories”.
+# sees only its own directory of the deployment and its own volume. See docs/install/containers.md, “Container directories”.
 #
 # The conditions in the commands are for a directory from `thsm init`, which has no roster, agents or archive.
 name: threshold-hsm

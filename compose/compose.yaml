@@ -1,5 +1,5 @@
 # One NATS server with its agent, five nodes, an archiving auditor, the PKCS#11 daemon and Knot, for `compose/up --single`.
-# Each container sees only its own directory of the deployment and its own volume. See docs/deployment.md, “Container directories”.
+# Each container sees only its own directory of the deployment and its own volume. See docs/install/containers.md, “Container directories”.
 #
 # The conditions in the commands are for a directory from `thsm init`, which has no roster, agent or archive.
 name: threshold-hsm

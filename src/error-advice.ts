@@ -1,5 +1,5 @@
 /**
- * @module What each error code means, what usually causes it, and what to do. docs/errors.md is generated from these
+ * @module What each error code means, what usually causes it, and what to do. docs/reference/errors.md is generated from these
  * texts. Backticks mark commands and names.
  */
 import type { HsmErrorCode } from "./errors.js";
@@ -23,7 +23,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     causes:
       "A wrong path or setting, an outdated `cluster.toml`, or an identity that does not match `cluster.toml`.",
     advice:
-      "Correct the file and setting that the message names: see docs/configuration.md. `thsm doctor` checks every configuration on the machine.",
+      "Correct the file and setting that the message names: see docs/reference/configuration.md. `thsm doctor` checks every configuration on the machine.",
   },
   ERR_UNTRUSTED_FILE: {
     meaning: "A file has an unsafe owner or mode, or a bookmark is not signed by this auditor.",
@@ -36,13 +36,13 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     meaning: "A message from NATS or from the daemon's socket is malformed.",
     causes: "The sender runs an incompatible version or is faulty, or the data is damaged.",
     advice:
-      "Compare the members' versions: see docs/upgrade.md. Run `thsm audit verify` to find malformed messages in the streams.",
+      "Compare the members' versions: see docs/install/upgrade.md. Run `thsm audit verify` to find malformed messages in the streams.",
   },
   ERR_INVALID_SIGNATURE: {
     meaning: "A message is not signed by the member that it claims to come from.",
     causes: "The message was forged, or altered in transit or in the NATS store.",
     advice:
-      "Run `thsm audit verify`. If it reports findings, follow docs/incidents.md, “The audit log was altered”.",
+      "Run `thsm audit verify`. If it reports findings, follow docs/repair/incidents.md, “The audit log was altered”.",
   },
   ERR_UNKNOWN_SENDER: {
     meaning:
@@ -56,26 +56,26 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     meaning: "A key share does not match the key's public record, or cannot be decrypted.",
     causes: "A share file or backup is damaged, or a dealer sent an invalid share.",
     advice:
-      "For a new key, generate it again. For a backup, use another copy. If a node's stored share is damaged, redeal the key: see docs/members.md.",
+      "For a new key, generate it again. For a backup, use another copy. If a node's stored share is damaged, redeal the key: see docs/operate/members.md.",
   },
   ERR_INVALID_SIGNATURE_SHARE: {
     meaning: "A node sent a signature share that is out of range or proven invalid.",
     causes: "The node has faulty hardware or a damaged key share, or it is compromised.",
     advice:
-      "The client asks other nodes automatically. Follow docs/incidents.md, “A misbehaving node”.",
+      "The client asks other nodes automatically. Follow docs/repair/incidents.md, “A misbehaving node”.",
   },
   ERR_COMBINE_FAILED: {
     meaning: "Enough shares arrived, but no k of them combine to a valid signature.",
     causes: "Too many nodes sent invalid shares.",
     advice:
-      "Run `thsm status` and `thsm audit verify` to identify the nodes. Follow docs/incidents.md, “A misbehaving node”.",
+      "Run `thsm status` and `thsm audit verify` to identify the nodes. Follow docs/repair/incidents.md, “A misbehaving node”.",
   },
   ERR_QUORUM_NOT_REACHED: {
     meaning:
       "Fewer than k nodes sent a valid share before the timeout. From `thsm audit checkpoint`: too few nodes have signed a checkpoint.",
     causes: "Nodes are down, unreachable, overloaded or refusing, or `THSM_SHARE` is full.",
     advice:
-      "The message lists what each node did. Run `thsm status`, and see docs/troubleshooting.md, “A node is down”.",
+      "The message lists what each node did. Run `thsm status`, and see docs/repair/troubleshooting.md, “A node is down”.",
   },
   ERR_ROUND_FAILED: {
     meaning:
@@ -88,7 +88,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     meaning: "An operation timed out for a reason other than missing shares.",
     causes: "The cluster is overloaded, NATS is slow, or a node did not confirm a change to a key.",
     advice:
-      "Run `thsm status`, then repeat the operation. If the cluster is overloaded, raise `timeoutMs` in `client.toml` or add capacity: see docs/performance.md.",
+      "Run `thsm status`, then repeat the operation. If the cluster is overloaded, raise `timeoutMs` in `client.toml` or add capacity: see docs/reference/performance.md.",
   },
   ERR_ABORTED: {
     meaning: "The caller cancelled the operation.",
@@ -101,14 +101,14 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     meaning: "The key or object does not exist, or this client cannot see it.",
     causes: "A wrong label or id, or a key of a token that the client does not belong to.",
     advice:
-      "Run `thsm key list`. If keys disappeared after the loss of the NATS store, see docs/recovery.md.",
+      "Run `thsm key list`. If keys disappeared after the loss of the NATS store, see docs/repair/recovery.md.",
   },
   ERR_KEY_NOT_ACTIVE: {
     meaning: "The key exists but cannot sign.",
     causes:
       "The key is still being generated, was abandoned or was destroyed, or the node has no share of it.",
     advice:
-      "Run `thsm key list --destroyed`. During the deletion delay, `thsm key keep` revives a destroyed key: see docs/keys.md.",
+      "Run `thsm key list --destroyed`. During the deletion delay, `thsm key keep` revives a destroyed key: see docs/keys/keys.md.",
   },
   ERR_KEY_ABANDONED: {
     meaning:
@@ -121,7 +121,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     causes:
       "The key does not allow this hash, encoding, client, zone, record type or validity, or a node holds too many keys of the token.",
     advice:
-      "Compare the request with `thsm key show`. If the key's hashes, encodings or limits are too narrow, generate another key: see docs/keys.md.",
+      "Compare the request with `thsm key show`. If the key's hashes, encodings or limits are too narrow, generate another key: see docs/keys/keys.md.",
   },
   ERR_RATE_LIMITED: {
     meaning: "The key has reached its rate limit.",
@@ -134,7 +134,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     causes:
       "The mechanism does not fit the key's algorithm, or a member runs a version that lacks the algorithm.",
     advice:
-      "Choose a supported mechanism (see docs/pkcs11.md), or upgrade the member (see docs/upgrade.md).",
+      "Choose a supported mechanism (see docs/reference/pkcs11.md), or upgrade the member (see docs/install/upgrade.md).",
   },
   ERR_DECRYPT_FAILED: {
     meaning:
@@ -147,7 +147,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     causes:
       "The clocks of two machines differ by more than `clockToleranceMs`, or the request was delayed by an outage.",
     advice:
-      "The message indicates which clock is wrong. Run NTP on every machine: see docs/monitoring.md, “Clocks”.",
+      "The message indicates which clock is wrong. Run NTP on every machine: see docs/operate/monitoring.md, “Clocks”.",
   },
   ERR_CONFLICT: {
     meaning: "The operation conflicts with existing state, or with another operation in progress.",
@@ -165,22 +165,22 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
   },
   ERR_WRONG_PIN: {
     meaning:
-      "A PIN, recovery code, custodian's code or passphrase is wrong, or the PIN has changed since the application logged in.",
+      "A PIN, recovery passphrase, custodian's code or passphrase is wrong, or the PIN has changed since the application logged in.",
     causes: "The PIN was changed, and an application still has the old one.",
     advice:
-      "Update the PIN in the application before repeated failures lock it. `thsm pin status` shows the count: see docs/pins.md.",
+      "Update the PIN in the application before repeated failures lock it. `thsm pin status` shows the count: see docs/operate/credentials.md.",
   },
   ERR_PIN_LOCKED: {
     meaning: "The PIN is locked. Even the correct PIN is rejected.",
     causes: "There were `pinAttemptsMax` different wrong PINs in a row.",
     advice:
-      "Find the application that tried them in the daemon's log, then run `thsm pin unlock`: see docs/pins.md.",
+      "Find the application that tried them in the daemon's log, then run `thsm pin unlock`: see docs/operate/credentials.md.",
   },
   ERR_BROKER_UNREACHABLE: {
     meaning: "NATS is unreachable or does not answer in time. The same call may succeed later.",
     causes:
       "nats-server is down, a firewall blocks its port, TLS or the login fails, or JetStream has no quorum or no disk space.",
-    advice: "Run `thsm doctor`, and see docs/troubleshooting.md, “NATS is unreachable”.",
+    advice: "Run `thsm doctor`, and see docs/repair/troubleshooting.md, “NATS is unreachable”.",
   },
   ERR_BROKER: {
     meaning: "NATS refused the operation, or gave an unexpected answer.",
@@ -193,7 +193,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     causes:
       "The audit log has not been trimmed or rotated, for example because an archiving auditor is away. Key generation, import and refresh also leave a tenth of `THSM_KEY` free.",
     advice:
-      "Rotate the audit log or raise the limit: see docs/troubleshooting.md, “A full stream”. On a full token, delete unused certificates and data objects.",
+      "Rotate the audit log or raise the limit: see docs/repair/troubleshooting.md, “A full stream”. On a full token, delete unused certificates and data objects.",
   },
   ERR_JOURNAL: {
     meaning:
@@ -201,13 +201,13 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     causes:
       "The data directory is empty, copied or restored from a backup, the disk is failing, or the streams lost the node's messages.",
     advice:
-      "Put the current data back if it exists. Otherwise run `thsm node confirm` on the node. See docs/troubleshooting.md, “A node has lost files”.",
+      "Put the current data back if it exists. Otherwise run `thsm node confirm` on the node. See docs/repair/troubleshooting.md, “A node has lost files”.",
   },
   ERR_AUDIT_MISMATCH: {
     meaning: "The audit log does not match what was read, exported or signed earlier.",
     causes: "A stream was deleted, truncated or restored from a backup, or an export is damaged.",
     advice:
-      "For an export, use another copy. Otherwise follow docs/incidents.md, “The audit log was altered”.",
+      "For an export, use another copy. Otherwise follow docs/repair/incidents.md, “The audit log was altered”.",
   },
   ERR_INTERNAL: {
     meaning: "An unexpected failure occurred inside Threshold HSM.",

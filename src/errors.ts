@@ -5,7 +5,7 @@
 
 /**
  * The stable codes. A code is never renamed: programs and runbooks match on it.
- * `error-advice.ts` defines what each one means, and docs/errors.md lists them.
+ * `error-advice.ts` defines what each one means, and docs/reference/errors.md lists them.
  */
 export type HsmErrorCode =
   | "ERR_INVALID_ARGUMENT"

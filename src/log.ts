@@ -1,5 +1,5 @@
 /**
- * @module Structured logging: one JSON line per event, on standard error. docs/log-events.md lists the events.
+ * @module Structured logging: one JSON line per event, on standard error. docs/reference/log-events.md lists the events.
  * Callers must pass no secret. The redaction below is only a second line of defence.
  */
 import { pino } from "pino";

@@ -1,4 +1,4 @@
-# One site of a cluster on Kubernetes: a NATS server with its agent, and two nodes. See docs/deployment.md, “Kubernetes”.
+# One site of a cluster on Kubernetes: a NATS server with its agent, and two nodes. See docs/install/containers.md, “Kubernetes”.
 # For another site, run: sed 's/site-a/site-b/g; s/nats-a/nats-b/g' site.yaml
 #
 # Replace THSM_DIGEST and NATS_DIGEST. With a tag instead of a digest, a compromised registry could run its own

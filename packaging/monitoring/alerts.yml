@@ -1,4 +1,4 @@
-# Prometheus alerting rules for Threshold HSM. Add this file to rule_files. docs/metrics.md describes the metrics.
+# Prometheus alerting rules for Threshold HSM. Add this file to rule_files. docs/reference/metrics.md describes the metrics.
 # Severity "page": signing is about to stop, has stopped, or cannot be trusted. Severity "ticket": act within days.
 groups:
   - name: threshold-hsm
@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has too few nodes to sign with at least one key (spare nodes: {{ $value }})"
           command: thsm status
-          manual: docs/monitoring.md#status
+          manual: docs/operate/monitoring.md#status
       - alert: ThsmNoReserve
         expr: min by (instance) (thsm_client_spare_nodes) == 0
         for: 15m
@@ -18,7 +18,7 @@ groups:
         annotations:
           summary: "If one more node fails, {{ $labels.instance }} cannot sign with at least one key"
           command: thsm status
-          manual: docs/troubleshooting.md#a-node-is-down
+          manual: docs/repair/troubleshooting.md#a-node-is-down
       - alert: ThsmCallsFail
         # Knot ends a signing run at its first error and tries again an hour later, so one failure must be enough.
         expr: >
@@ -27,7 +27,7 @@ groups:
         annotations:
           summary: "A signing call has failed with {{ $labels.code }} on {{ $labels.instance }} in the last 90 minutes"
           command: thsm doctor
-          manual: docs/errors.md#error-codes
+          manual: docs/reference/errors.md#error-codes
       - alert: ThsmStatusFails
         expr: thsm_cluster_signing == 0
         for: 1m
@@ -35,7 +35,7 @@ groups:
         annotations:
           summary: "The last status check on {{ $labels.instance }} found that at least one key cannot sign"
           command: thsm status
-          manual: docs/monitoring.md#status
+          manual: docs/operate/monitoring.md#status
       - alert: ThsmStatusWarns
         expr: max by (code) (thsm_cluster_warnings{code!~"archive-overdue|archive-behind|approvals-end"}) > 0
         for: 2h
@@ -43,7 +43,7 @@ groups:
         annotations:
           summary: "thsm status has reported the warning {{ $labels.code }} for two hours"
           command: thsm status
-          manual: docs/monitoring.md#status
+          manual: docs/operate/monitoring.md#status
       - alert: ThsmNatsServerDown
         expr: max(thsm_node_nats_servers_away) > 0 or max(thsm_cluster_servers_away) > 0
         for: 10m
@@ -51,7 +51,7 @@ groups:
         annotations:
           summary: "A NATS server is down or stores nothing; signing stops without a majority of the servers"
           command: thsm status
-          manual: docs/troubleshooting.md#nats-is-unreachable
+          manual: docs/repair/troubleshooting.md#nats-is-unreachable
       - alert: ThsmShareUnusable
         expr: sum by (instance, cause) (thsm_node_unusable_shares{cause!="rate-limited"}) > 0
         for: 1m
@@ -59,7 +59,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use {{ $value }} of its key shares ({{ $labels.cause }}); do not restart it before you have run thsm status"
           command: thsm status
-          manual: docs/monitoring.md#margins
+          manual: docs/operate/monitoring.md#margins
       - alert: ThsmNodeFault
         expr: max by (instance, code) (thsm_node_faults{code!="server-away"}) > 0
         for: 5m
@@ -67,7 +67,7 @@ groups:
         annotations:
           summary: "The self-check of {{ $labels.instance }} reports {{ $labels.code }}"
           command: thsm status
-          manual: docs/monitoring.md#margins
+          manual: docs/operate/monitoring.md#margins
       - alert: ThsmClusterFileDiffers
         expr: max by (node) (thsm_client_node_cluster_file_differs) == 1
         for: 1h
@@ -75,7 +75,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} and a name server use different versions of cluster.toml"
           command: thsm status
-          manual: docs/upgrade.md#clusters-without-a-roster
+          manual: docs/install/older-clusters.md#clusters-without-a-roster
       - alert: ThsmKeysNotMoved
         expr: max(thsm_client_keys_on_retired_nodes) > 0
         for: 2h
@@ -83,28 +83,28 @@ groups:
         annotations:
           summary: "Retired nodes still hold valid shares of {{ $value }} keys"
           command: thsm key redeal --all
-          manual: docs/members.md#replace-a-node
+          manual: docs/operate/members.md#replace-a-node
       - alert: ThsmKeyDestroyed
         expr: max(thsm_client_destroyed_keys - min_over_time(thsm_client_destroyed_keys[1d])) > 0
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} keys were destroyed in the last day; if that was not intended, revive them within the deletion delay"
           command: thsm key list --destroyed
-          manual: docs/keys.md#revive-a-destroyed-key
+          manual: docs/keys/keys.md#revive-a-destroyed-key
       - alert: ThsmGuardPending
         expr: max by (authority) (thsm_node_pending_guards) > 0
         labels: { severity: page }
         annotations:
           summary: "A node has seen a new guard on the authority of the {{ $labels.authority }}; if nobody ordered it, veto and reject it within the delay"
           command: thsm node approve
-          manual: docs/monitoring.md#guarded-keys
+          manual: docs/operate/monitoring.md#guarded-keys
       - alert: ThsmApprovalsEnd
         expr: max(thsm_cluster_warnings{code="approvals-end"}) > 0
         labels: { severity: ticket }
         annotations:
           summary: "A zone needs its next SKR within 21 days; hold the next ceremony"
           command: thsm status
-          manual: docs/monitoring.md#guarded-keys
+          manual: docs/operate/monitoring.md#guarded-keys
       - alert: ThsmApprovalsEndSoon
         # Release 0.3.0 writes only the second metric.
         expr: >
@@ -114,7 +114,7 @@ groups:
         annotations:
           summary: "{{ $labels.zone }} needs its next SKR within 7 days, or is overdue"
           command: thsm status
-          manual: docs/monitoring.md#guarded-keys
+          manual: docs/operate/monitoring.md#guarded-keys
       - alert: ThsmSlow
         expr: >
           histogram_quantile(0.95, sum by (instance, le) (rate(thsm_client_call_duration_seconds_bucket[10m]))) > 5
@@ -123,7 +123,7 @@ groups:
         annotations:
           summary: "The 95th percentile of signing latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           command: thsm status
-          manual: docs/monitoring.md#status
+          manual: docs/operate/monitoring.md#status
       - alert: ThsmDown
         expr: up{job=~"thsm-.*"} == 0
         for: 5m
@@ -131,7 +131,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} on {{ $labels.instance }} is down or unreachable"
           command: thsm doctor
-          manual: docs/troubleshooting.md#a-node-that-does-not-start
+          manual: docs/repair/troubleshooting.md#a-node-that-does-not-start
       - alert: ThsmNodeNotServing
         expr: thsm_node_serving == 0
         for: 10m
@@ -139,21 +139,21 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} is running but not serving requests: it is waiting for NATS or for free disk space"
           command: thsm doctor
-          manual: docs/troubleshooting.md#a-node-that-does-not-start
+          manual: docs/repair/troubleshooting.md#a-node-that-does-not-start
       - alert: ThsmHistoryBroken
         expr: thsm_node_halted == 1
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} refuses to sign because the streams differ from what it read earlier"
           command: thsm status
-          manual: docs/incidents.md#the-audit-log-was-altered
+          manual: docs/repair/incidents.md#the-audit-log-was-altered
       - alert: ThsmCulprit
         expr: max by (node) (thsm_client_node_culprit) == 1
         labels: { severity: page }
         annotations:
           summary: "Signed messages prove that node {{ $labels.node }} misbehaved"
           command: thsm status
-          manual: docs/incidents.md#a-misbehaving-node
+          manual: docs/repair/incidents.md#a-misbehaving-node
       - alert: ThsmNatsLost
         expr: thsm_client_connected == 0 or thsm_node_connected == 0
         for: 2m
@@ -161,7 +161,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reach any NATS server"
           command: thsm doctor
-          manual: docs/troubleshooting.md#nats-is-unreachable
+          manual: docs/repair/troubleshooting.md#nats-is-unreachable
       - alert: ThsmClockOff
         expr: max by (node) (abs(thsm_client_node_clock_offset_seconds)) > 1
         for: 5m
@@ -169,7 +169,7 @@ groups:
         annotations:
           summary: "The clock of node {{ $labels.node }} is off by {{ $value | humanizeDuration }}; signing stops at 30 s"
           command: thsm doctor
-          manual: docs/monitoring.md#clocks
+          manual: docs/operate/monitoring.md#clocks
       - alert: ThsmStreamFills
         expr: >
           min by (stream) (thsm_stream_room_seconds) < 14 * 86400
@@ -179,14 +179,14 @@ groups:
         annotations:
           summary: "{{ $labels.stream }} is over 80 % full or will be full within 14 days; a full stream can stop signing"
           command: thsm status
-          manual: docs/storage.md#stream-capacity
+          manual: docs/operate/storage.md#stream-capacity
       - alert: ThsmStreamFull
         expr: max by (stream) (thsm_stream_size_bytes / thsm_stream_limit_bytes unless thsm_stream_evicts == 1) > 0.95
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.stream }} is {{ $value | humanizePercentage }} full"
           command: thsm status
-          manual: docs/troubleshooting.md#a-full-stream
+          manual: docs/repair/troubleshooting.md#a-full-stream
       - alert: ThsmArchiveBehind
         expr: max by (stream) (thsm_stream_unarchived_ratio) >= 0.5
         for: 15m
@@ -194,7 +194,7 @@ groups:
         annotations:
           summary: "Entries that are not archived take {{ $value | humanizePercentage }} of {{ $labels.stream }}"
           command: thsm audit archive --now
-          manual: docs/storage.md#what-is-not-yet-archived
+          manual: docs/operate/storage.md#what-is-not-yet-archived
       - alert: ThsmArchiveOverdue
         expr: max(thsm_cluster_warnings{code="archive-overdue"}) > 0
         for: 2h
@@ -202,7 +202,7 @@ groups:
         annotations:
           summary: "An archiving auditor has no recent receipt, so the streams are not trimmed"
           command: thsm status
-          manual: docs/storage.md#archiving-auditors
+          manual: docs/operate/storage.md#archiving-auditors
       - alert: ThsmCertificateEnds
         expr: min by (instance, certificate) (thsm_certificate_end_timestamp_seconds - time()) < 30 * 86400
         for: 1h
@@ -210,25 +210,25 @@ groups:
         annotations:
           summary: '{{ if eq $labels.certificate "ca" }}The CA{{ else }}A certificate{{ end }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
           command: thsm cluster {{ if eq $labels.certificate "ca" }}change --new-ca{{ else }}renew{{ end }}
-          manual: docs/certificates.md#warnings
+          manual: docs/operate/credentials.md#warnings
       - alert: ThsmRecordWaits
         expr: min_over_time(thsm_client_unstored_messages[15m]) > 0 or min_over_time(thsm_node_unpublished_messages[15m]) > 100
         labels: { severity: ticket }
         annotations:
           summary: "Messages from {{ $labels.instance }} have been waiting for 15 minutes to be stored in NATS"
           command: thsm status
-          manual: docs/troubleshooting.md#a-full-stream
+          manual: docs/repair/troubleshooting.md#a-full-stream
       - alert: ThsmAuditFinding
         expr: thsm_audit_findings > 0
         labels: { severity: page }
         annotations:
           summary: "The last audit reported {{ $value }} findings"
           command: thsm audit verify
-          manual: docs/errors.md#audit-findings
+          manual: docs/reference/errors.md#audit-findings
       - alert: ThsmAuditOld
         expr: time() - thsm_audit_end_timestamp_seconds > 2 * 86400
         labels: { severity: ticket }
         annotations:
           summary: "The audit log has not been verified for {{ $value | humanizeDuration }}"
           command: thsm audit verify
-          manual: docs/monitoring.md#daily-checks
+          manual: docs/operate/monitoring.md#daily-checks

@@ -73,7 +73,7 @@ export class StreamKeeper {
     if (missing.length > 0) {
       throw new HsmError(
         "ERR_BROKER",
-        `NATS has no ${missing.join(", ")}. A new cluster gets its streams once all servers have joined; for lost streams, see docs/recovery.md`,
+        `NATS has no ${missing.join(", ")}. A new cluster gets its streams once all servers have joined; for lost streams, see docs/repair/recovery.md`,
       );
     }
     this.capacity = [...streams.values()].reduce((sum, { config }) => sum + config.max_bytes, 0);

@@ -226,7 +226,7 @@ export class Trimmer {
     if (usageOf(info) >= critical) {
       log.error(
         { event: "trimmed-without-a-server", stream, servers },
-        "trimming an almost full stream without a server, whose store must be emptied: see docs/storage.md, “A server that missed a trim”",
+        "trimming an almost full stream without a server, whose store must be emptied: see docs/install/older-clusters.md, “A server that missed a trim”",
       );
       return true;
     }

@@ -52,7 +52,7 @@ export function signedDataOf(
 }
 
 /**
- * The bundle that has exactly this RRset and these RRSIG fields. The data is rebuilt from the statement and compared, so no
+ * The key set that has exactly this RRset and these RRSIG fields. The data is rebuilt from the statement and compared, so no
  * byte escapes the check.
  */
 export function coveringBundle(statement: SignStatement, data: Buffer): Bundle | undefined {

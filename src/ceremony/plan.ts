@@ -1,4 +1,4 @@
-/** @module Turns a KSR and the roles of the KSKs into bundles, and refuses a schedule that would break the zone. */
+/** @module Turns a KSR and the roles of the KSKs into key sets, and refuses a schedule that would break the zone. */
 import { isDeepStrictEqual } from "node:util";
 import { dataOf, type Dnskey } from "../dns/dnskey.js";
 import { HsmError } from "../errors.js";
@@ -31,7 +31,7 @@ export interface Schedule {
   readonly cds: readonly Role<Dnskey | "delete">[];
   readonly every: number;
   readonly validity: number;
-  /** When the last bundle begins. */
+  /** When the last key set begins. */
   readonly until?: number | undefined;
   /** The SKR in use. */
   readonly previous?: KeyFile | undefined;
@@ -91,7 +91,7 @@ export function requireSoundPlan(plan: KeyFile, previous?: KeyFile): void {
     );
   for (const block of blocks) {
     const fault = formFault(zone, block);
-    if (fault !== undefined) throw refusal(`the bundle of ${statementTime(block.time)} ${fault}`);
+    if (fault !== undefined) throw refusal(`the key set of ${statementTime(block.time)} ${fault}`);
   }
   const fault = breakOf(plan, previous);
   if (fault !== undefined) throw refusal(fault);
@@ -162,7 +162,7 @@ function startTimes(
   for (let time = start; time < end; times.push(time)) {
     if (times.length === maxBundles)
       throw refusal(
-        `the plan has more than ${maxBundles} bundles: increase --every, or shorten the period with --until`,
+        `the plan has more than ${maxBundles} key sets: increase --every, or shorten the period with --until`,
       );
     time = Math.min(end, time + every, ...changes.filter((change) => change > time));
   }

@@ -1,5 +1,5 @@
 /**
- * @module The text of a statement (docs/formats.md). Each statement has exactly one text, so that approvers and nodes
+ * @module The text of a statement (docs/reference/formats.md). Each statement has exactly one text, so that approvers and nodes
  * cannot read the same bytes differently.
  */
 import { hash as digestOf } from "node:crypto";

@@ -148,22 +148,22 @@ function keyFault(
 function signFault({ key, dnskeys, bundles }: SignStatement): string | undefined {
   if (dnskeys.length > maxStatementKeys) return `it has more than ${maxStatementKeys} keys`;
   if (bundles.length < 1 || bundles.length > maxBundles)
-    return `it must have 1 to ${maxBundles} bundles`;
+    return `it must have 1 to ${maxBundles} key sets`;
   const byTag = new Map(dnskeys.map((one) => [one.tag, one]));
   if (byTag.size < dnskeys.length) return "two keys have the same tag";
   if (!isSameKey(key, byTag.get(key.tag)))
     return `it has no dnskey line for its own key ${key.tag}`;
   if (hasRepeats(bundles.map(({ inception }) => inception)))
-    return "two bundles have the same inception";
+    return "two key sets have the same inception";
   for (const { inception, expiration, ttl, keys, cds } of bundles) {
     // Written so that an invalid date (NaN) fails too.
     const isPeriod = inception >= 0 && inception < expiration && expiration < Date.UTC(2106) / 1000;
-    if (!isPeriod) return "a bundle must expire after its inception, and before the year 2106";
+    if (!isPeriod) return "a key set must expire after its inception, and before the year 2106";
     if (ttl >= 2 ** 31) return `${ttl} is not a TTL`;
-    if (!keys.includes(key.tag)) return `a bundle lacks the signing key ${key.tag}`;
-    if (keys.some((tag) => !byTag.has(tag))) return "a bundle names a key that has no dnskey line";
+    if (!keys.includes(key.tag)) return `a key set lacks the signing key ${key.tag}`;
+    if (keys.some((tag) => !byTag.has(tag))) return "a key set names a key that has no dnskey line";
     if (cds !== "delete" && cds.some((tag) => byTag.get(tag)?.flags !== 257)) {
-      return "a bundle has a CDS record for a key that is not a listed KSK";
+      return "a key set has a CDS record for a key that is not a listed KSK";
     }
   }
   return dnskeys.map((one) => keyFault(one, listedAlgorithms)).find((fault) => fault !== undefined);

@@ -10,7 +10,7 @@ import { isSameKey, type StatementKey } from "./statement.js";
 
 type Keys = readonly StatementKey[];
 
-/** A bundle, and the period in which the name server publishes it. Times are Unix seconds. */
+/** A key set, and the period in which the name server publishes it. Times are Unix seconds. */
 interface Stage {
   readonly time: number;
   readonly end: number;
@@ -23,7 +23,7 @@ interface Stage {
   readonly isPrevious: boolean;
 }
 
-/** What resolvers can have when a bundle begins. Until the next one begins, RRsets only leave their caches. */
+/** What resolvers can have when a key set begins. Until the next one begins, RRsets only leave their caches. */
 interface Moment {
   readonly served: Stage;
   /** Includes `served`, as the last. */
@@ -51,7 +51,7 @@ export function breakOf(plan: KeyFile, previous?: KeyFile): string | undefined {
         ]),
     ];
     const fault = faults.find((one) => one !== undefined);
-    if (fault !== undefined) return `the bundle of ${statementTime(served.time)} ${fault}`;
+    if (fault !== undefined) return `the key set of ${statementTime(served.time)} ${fault}`;
   }
   return undefined;
 }
@@ -80,7 +80,7 @@ export function isDeletion({ flags, algorithm }: StatementKey): boolean {
   return flags === 0 && algorithm === 0;
 }
 
-/** An import replaces the previous SKR from the plan's first bundle on. */
+/** An import replaces the previous SKR from the plan's first key set on. */
 function stagesOf({ zone, blocks }: KeyFile, previous: KeyFile | undefined): Stage[] {
   const earlier = previous?.blocks.filter(({ time }) => time <= (blocks[0]?.time ?? 0)) ?? [];
   return [...earlier, ...blocks].map((block, i, all) => {
@@ -124,7 +124,7 @@ function expiryFault({ end, ttl, expiry, isPrevious }: Stage): string | undefine
   if (end + ttl <= expiry) return undefined;
   return isPrevious
     ? `does not begin a TTL before the signatures of --previous expire, at ${statementTime(expiry)}: start the KSR earlier, or omit --previous if that time has passed`
-    : "expires less than a TTL after the next bundle begins: increase --validity, or decrease --every";
+    : "expires less than a TTL after the next key set begins: increase --validity, or decrease --every";
 }
 
 /**

@@ -59,7 +59,7 @@ the old workstation's operator in a change by hand. Every machine must then run
 
 The roster in --cluster decides who is a member. The command names the members
 for which it has no certificate request. Add those with 'thsm cluster bundle',
-or retire them. See docs/members.md.
+or retire them. See docs/operate/members.md.
 
 Example:
   thsm cluster rebuild --out ./cluster --cluster n1/cluster.toml \\

@@ -78,7 +78,7 @@ export function addChangeCommand(program: Command, cluster: Command): void {
 Run this on the admin workstation. The command proposes a roster, writes the
 bundle for a new host, and waits until enough node administrators have run
 'thsm node approve'. If it is interrupted, repeat it: the approvals stay valid.
-See docs/members.md.
+See docs/operate/members.md.
 
 --threshold, --destroy-delay and --dealerless change settings that each host
 controls. They take effect where an administrator runs 'thsm join --settings'.
@@ -89,7 +89,7 @@ the change to all members' folders at once.
 
 In a cluster without a roster, the command prints which files to copy to which
 host. Upgrade all members before you retire a client or specify --dealerless
-there. See docs/upgrade.md.
+there. See docs/install/upgrade.md.
 
 Examples:
   # Replace the dead node n2 with n6

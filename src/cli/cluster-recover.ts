@@ -37,10 +37,10 @@ export function addRecoverCommand(program: Command, cluster: Command): void {
     .addHelpText(
       "after",
       `
-Stop all nodes and clients first. If the store is empty, run 'thsm provision'
+Stop all nodes and clients first. If the store is empty, run 'thsm cluster provision'
 before this command. Specify the key logs of all nodes, so that the command can
 check them against each other. Key logs contain no secrets. The command only
-appends to THSM_KEY, and you can safely repeat it. See docs/recovery.md.
+appends to THSM_KEY, and you can safely repeat it. See docs/repair/recovery.md.
 
 Use --omit if a compromised client has created so many keys or objects that the
 members cannot replay THSM_KEY. The client may also have flooded older keys with

@@ -29,9 +29,9 @@ import { destroyDelayOption, integerBetween, parseName, parseToken } from "./par
 
 const whenFullTexts: Readonly<Record<WhenFull, string>> = {
   evict:
-    "If a stream fills up, signing continues: the stream evicts its oldest entries, and the audit reports those that no auditor had archived. See docs/storage.md.",
+    "If a stream fills up, signing continues: the stream evicts its oldest entries, and the audit reports those that no auditor had archived. See docs/operate/storage.md.",
   refuse:
-    "If a stream fills up, signing stops, and no entry of the audit log is lost. See docs/storage.md.",
+    "If a stream fills up, signing stops, and no entry of the audit log is lost. See docs/operate/storage.md.",
 };
 
 export function addClusterCommands(program: Command): void {
@@ -93,7 +93,7 @@ export function addClusterCommands(program: Command): void {
 Run this on the admin workstation. With --bundles, it writes cluster.bundle,
 which has no secrets. The CAs, the provisioner and the workstation's own
 operator stay in the output directory. If you add --custodians, every key gets a
-backup. See docs/install.md.
+backup. See docs/install/install.md.
 
 Without --bundles, the cluster has no roster. You then copy a directory to each
 host, and new files to all hosts after every change.

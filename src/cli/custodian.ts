@@ -86,7 +86,7 @@ code is shown only once: write it down, and store it separately from the key
 file. You need both to decrypt your part of a backup.
 
 NAME.custodian.toml is public. Send it to the person who backs up the keys, and
-read them its fingerprint. See docs/backup.md.
+read them its fingerprint. See docs/keys/backup.md.
 
 Example:
   thsm custodian create --name anna --out /media/anna
@@ -127,7 +127,7 @@ function addCheck(command: Command, options: () => GlobalOptions): void {
 Each custodian should run this after every new backup, and once a year. The
 command decrypts only this custodian's parts, and does not reconstruct any key.
 It identifies each backup by the start of its SHA-256 hash, as
-'thsm key backup verify' does.
+'thsm backup verify' does.
 
 Example:
   thsm custodian check --key /media/anna/anna.custodian.key /media/backups
@@ -155,7 +155,7 @@ backup has a part for this custodian.`,
 function addApprove(command: Command, options: () => GlobalOptions): void {
   withKeyFlags(command.command("approve"))
     .description("review a restore request, and answer it with this custodian's parts of the keys")
-    .argument("<request>", "the request file that 'thsm key restore' wrote")
+    .argument("<request>", "the request file that 'thsm backup restore' wrote")
     .option(
       "--fingerprint <text>",
       "the fingerprint that the requester read to you; accepted only if standard input is not a terminal",
@@ -171,7 +171,7 @@ that you already know, and ask them to read out the request's fingerprint. You
 must type it in: this command does not show it.
 
 With --zone, compare the DS records shown with those in the parent zone
-('dig DS example.com'). Only the waiting 'thsm key restore' can decrypt the
+('dig DS example.com'). Only the waiting 'thsm backup restore' can decrypt the
 answer file, so you can send it over any channel.
 
 Example:
@@ -188,7 +188,7 @@ ${exitCodes}`,
       print(
         options(),
         { answer: out },
-        `answer: ${out}\nCopy this file to the --exchange directory of the waiting thsm key restore.`,
+        `answer: ${out}\nCopy this file to the --exchange directory of the waiting thsm backup restore.`,
       );
     });
 }

@@ -53,7 +53,7 @@ the members need. Where a client, an operator or an auditor is configured, it
 also reports every warning of 'thsm status'.
 
 Each finding has a code, a description and a suggested command: see
-docs/errors.md, “Doctor findings”. A note names a check that was skipped, or an
+docs/reference/errors.md, “Doctor findings”. A note names a check that was skipped, or an
 unexplained error that a service logged in the last five minutes.
 
 Run it as root. It repairs nothing, and connects only to the cluster's own

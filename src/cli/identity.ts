@@ -45,7 +45,7 @@ export function addIdentityCommands(program: Command): void {
     .option("--pin-source <file>", "clients only: read the PIN from this file (default: prompt)")
     .option(
       "--recovery-out <file>",
-      "clients only: write the recovery code to this file (default: print it)",
+      "clients only: write the recovery passphrase to this file (default: print it)",
     )
     .option(
       "--host <hosts...>",
@@ -57,7 +57,7 @@ export function addIdentityCommands(program: Command): void {
 Run this on the host that will use the keys. A member gets an identity key,
 which signs its messages, a NATS login key, and a TLS key with a certificate
 request. A NATS server gets only TLS keys. A client's identity key is encrypted
-with the PIN, and also with a recovery code in case the PIN is forgotten.
+with the PIN, and also with a recovery passphrase in case the PIN is forgotten.
 
 Only the public part leaves this host, as a line or as NAME.public.toml. Send it
 to the person at the admin workstation, and run 'thsm join' with the bundle that
@@ -66,9 +66,9 @@ separate channel instead. For a member, also note the identity: 'thsm node
 approve' shows that value to the other nodes' administrators.
 
 Examples:
-  thsm identity create --role node --name n1 --line
-  thsm identity create --role client --name alice --line --pin-source pin.txt
-  thsm identity create --role server --name nats-1 --line \\
+  thsm enroll node n1
+  thsm enroll client alice --pin-source pin.txt
+  thsm enroll server nats-1 \\
     --host nats1.example.net
 
 ${exitCodes}`,
@@ -76,7 +76,7 @@ ${exitCodes}`,
     .action(async (flags: IdentityOptions & { line?: boolean }) => {
       if (flags.role === "client" && flags.recoveryOut === undefined && options().quiet === true) {
         printMessage(
-          "warning: --quiet hides the recovery code, which is needed to reset a forgotten PIN. To keep the code, specify --recovery-out",
+          "warning: --quiet hides the recovery passphrase, which is needed to reset a forgotten PIN. To keep the code, specify --recovery-out",
         );
       }
       const existing = flags.line === true ? await existingIdentity(flags) : undefined;
@@ -85,14 +85,14 @@ ${exitCodes}`,
         created.recoveryCode === undefined
           ? ""
           : `
-recovery code (shown only once; do not store it on this host): ${created.recoveryCode}`;
+recovery passphrase (shown only once; do not store it on this host): ${created.recoveryCode}`;
       const approvals =
         created.identity === undefined
           ? ""
           : `\nidentity, as approvals and restore requests show it: ${created.identity}`;
       const text = `public part: ${created.publicPart}\nfingerprint: ${created.fingerprint}${approvals}${code}`;
       if (flags.line !== true) return print(options(), created, text);
-      // Only the line goes to stdout, so that the recovery code is not sent along with it.
+      // Only the line goes to stdout, so that the recovery passphrase is not sent along with it.
       const line = partLine(await readPart(created.publicPart));
       if (options().json !== true && options().quiet !== true)
         printMessage(`${text}\nSend this line to the admin workstation:`);

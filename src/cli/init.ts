@@ -55,7 +55,7 @@ export function addInitCommand(program: Command): void {
 Warning: this command generates every member's private keys on this machine.
 Copy each directory to its host over a secure channel, and then delete it here.
 To generate the keys on the hosts that use them, use 'thsm identity create' and
-'thsm cluster create' instead. See docs/install.md.
+'thsm cluster create' instead. See docs/install/install.md.
 
 The cluster has no roster, agent or archive. For containers that have them, run
 compose/up instead.

@@ -46,27 +46,27 @@ export function addSealCommand(node: Command, program: Command): void {
     .addOption(way("--check", "only test that the secret can be unsealed"))
     .option(
       "--recover",
-      "open the present secret with the recovery code; with --check, test that code",
+      "open the present secret with the recovery passphrase; with --check, test that code",
     )
     .option("--recovery-source <file>", "as --recover, with the code from this file")
     .option(
       "--recovery-out <file>",
-      "write the new recovery code to this file in /dev/shm, instead of showing it",
+      "write the new recovery passphrase to this file in /dev/shm, instead of showing it",
     )
     .addHelpText(
       "after",
       `
 Run this as root on one node at a time. --config defaults to
-${defaultNodeConfig}. The command shows a new recovery code, stops the node,
+${defaultNodeConfig}. The command shows a new recovery passphrase, stops the node,
 moves its shares to a new secret, and starts it again. If the command is
 interrupted, repeat it. Afterwards, refresh all keys.
 
 Sealing does not protect earlier copies of the disk, or a machine that is stolen
-whole. See docs/sealing.md.
+whole. See docs/operate/sealing.md.
 
 Examples:
   thsm node seal                    use the machine's TPM
-  thsm node seal --check --recover  test the recovery code
+  thsm node seal --check --recover  test the recovery passphrase
   thsm node seal --recover          after the TPM was cleared or replaced
 
 ${exitCodes}`,
@@ -99,8 +99,8 @@ async function givenCode(
     );
   if (!isAsked) return undefined;
   const otherwise =
-    "the recovery code is needed: specify --recovery-source, or run this on a terminal";
-  return await readSecretText(recoverySource, "recovery code", otherwise);
+    "the recovery passphrase is needed: specify --recovery-source, or run this on a terminal";
+  return await readSecretText(recoverySource, "recovery passphrase", otherwise);
 }
 
 async function test(
@@ -109,7 +109,7 @@ async function test(
   code: string | undefined,
 ): Promise<void> {
   await (code === undefined ? sealer.check() : sealer.unlock(code));
-  const tested = code === undefined ? "sealing key" : "recovery code";
+  const tested = code === undefined ? "sealing key" : "recovery passphrase";
   print(
     options,
     { node: sealer.node, tested },
@@ -129,7 +129,7 @@ async function seal(
   if (off !== true && recoveryOut === undefined && !(process.stdin.isTTY && process.stderr.isTTY))
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      "the new recovery code needs a terminal, or --recovery-out",
+      "the new recovery passphrase needs a terminal, or --recovery-out",
     );
   await sealer.unlock(code);
   const progress = showProgress();
@@ -166,7 +166,7 @@ async function seal(
 async function showCode(node: string, code: string, wasSealed: boolean): Promise<void> {
   const earlier = wasSealed ? " Keep the earlier code until this command has succeeded." : "";
   printMessage(
-    `recovery code of node ${node}: ${code}\nWrite it on paper, and keep it away from this machine.${earlier}`,
+    `recovery passphrase of node ${node}: ${code}\nWrite it on paper, and keep it away from this machine.${earlier}`,
   );
   const typed = await readSecretText(undefined, "Type the code from your paper", "");
   if (normalizedRecoveryCode(typed) !== normalizedRecoveryCode(code))

@@ -46,7 +46,7 @@ export function addNodeCommands(program: Command): void {
 First examine the evidence with 'thsm status' and 'thsm audit evidence', and
 repair or replace the node. Once the node is cleared, all clients send it
 requests again. If it misbehaves again, it is reported again. See
-docs/incidents.md, “A misbehaving node”.
+docs/repair/incidents.md, “A misbehaving node”.
 
 Example:
   thsm node clear n2 --reason "memory replaced"

@@ -38,9 +38,9 @@ export function addPinCommands(program: Command): void {
     .addHelpText(
       "after",
       `
-The identity key and the recovery code do not change. Applications that are
+The identity key and the recovery passphrase do not change. Applications that are
 logged in can still sign until the daemon restarts, and need the new PIN after
-that. Update each application's PIN file at once. See docs/pins.md.
+that. Update each application's PIN file at once. See docs/operate/credentials.md.
 
 A file given to this command must have mode 0600, and must belong to the user
 who runs the command.
@@ -67,14 +67,17 @@ ${exitCodes}`,
 
   pin
     .command("unlock")
-    .description("reset the count of wrong PINs, or set a new PIN with the recovery code")
-    .option("--recovery-source <file>", "read the recovery code from this file, and set a new PIN")
+    .description("reset the count of wrong PINs, or set a new PIN with the recovery passphrase")
+    .option(
+      "--recovery-source <file>",
+      "read the recovery passphrase from this file, and set a new PIN",
+    )
     .option("--new-pin-source <file>", "read the new PIN from this file (default: prompt)")
     .addHelpText(
       "after",
       `
 Wrong PINs are counted in a file on this host (pinAttemptsFile in client.toml),
-so anyone who can write that file can unlock the PIN. The recovery code was
+so anyone who can write that file can unlock the PIN. The recovery passphrase was
 shown when the client's identity was created. It can be used any number of
 times.
 
@@ -96,7 +99,7 @@ ${exitCodes}`,
       if (recoverySource === undefined) {
         await lock.forgiveWrongPins();
       } else {
-        const code = await readSecretText(recoverySource, "recovery code", "");
+        const code = await readSecretText(recoverySource, "recovery passphrase", "");
         const ticket = await lock.resetPin(code, await readNewPin(newPinSource, newPinMissing));
         ticket.fill(0);
       }

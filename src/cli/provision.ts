@@ -1,5 +1,5 @@
 /**
- * `thsm provision`: creates the streams and each node's consumers, with a login that can do nothing else. Nodes
+ * `thsm cluster provision`: creates the streams and each node's consumers, with a login that can do nothing else. Nodes
  * and clients wait until it has run.
  *
  * @module
@@ -58,11 +58,11 @@ Existing streams keep their capacity unless you specify --grow, which needs a
 temporary permission (thsm agent set --unlock).
 
 Warning: a full stream can stop signing. To choose and change the sizes,
-see docs/storage.md, “Stream capacity”.
+see docs/operate/storage.md, “Stream capacity”.
 
 Examples:
-  thsm provision --dir ./cluster
-  thsm provision --dir ./cluster --grow --requests 20GiB
+  thsm cluster provision --dir ./cluster
+  thsm cluster provision --dir ./cluster --grow --requests 20GiB
 
 ${exitCodes}`,
     )
@@ -99,7 +99,7 @@ function describe({ streams, nodes }: Provisioned): string {
       ? []
       : [
           `${outgrown.join(", ")}: created by an earlier release, with a lower message size limit or a higher memory use per ` +
-            "request. Once all members run this release, run thsm provision --grow (docs/upgrade.md)",
+            "request. Once all members run this release, run thsm cluster provision --grow (docs/install/upgrade.md)",
         ];
   return [...lines, `consumers of ${nodes.join(", ")}`, ...advice].join("\n");
 }

@@ -1,6 +1,6 @@
 /**
  * @module The types of the client's public API, which applications, the command line and the PKCS#11
- * daemon use. docs/api.md is generated from these declarations and their comments.
+ * daemon use. docs/reference/api.md is generated from these declarations and their comments.
  */
 import type {
   Approver,
@@ -826,13 +826,13 @@ export interface HsmClient {
    */
   changePin(oldPin: string, newPin: string, signal?: AbortSignal): Promise<Uint8Array>;
   /**
-   * Checks the recovery code (the PKCS#11 SO PIN).
+   * Checks the recovery passphrase (the PKCS#11 SO PIN).
    * @throws HsmError `ERR_WRONG_PIN` if the code is wrong; `ERR_INVALID_ARGUMENT` if the identity
-   *   has no recovery code
+   *   has no recovery passphrase
    */
   checkRecoveryCode(recoveryCode: string): Promise<void>;
   /**
-   * Replaces a forgotten or locked PIN, using the recovery code. Otherwise like `changePin`.
+   * Replaces a forgotten or locked PIN, using the recovery passphrase. Otherwise like `changePin`.
    * @throws HsmError `ERR_WRONG_PIN` if the code is wrong; `ERR_INVALID_ARGUMENT`
    */
   resetPin(recoveryCode: string, newPin: string): Promise<Uint8Array>;
@@ -920,7 +920,7 @@ export interface HsmClient {
    */
   vetoStatement(vetoed: VetoedStatement, options?: StatementOptions): Promise<StatementProgress>;
   /**
-   * Reports that the bundles of the statement `text` are signed and saved, as far as they expire by
+   * Reports that the key sets of the statement `text` are signed and saved, as far as they expire by
    * `expires`. See `StatementOptions.reportsSkr`.
    * @throws HsmError `ERR_CONFLICT` if no such statement approves signatures
    */

@@ -24,7 +24,7 @@ export class IdentityLock {
   /** The file as read at startup. Its key remains this process's identity, even if the file is replaced. */
   readonly #file: IdentityFile;
   readonly #attempts: PinAttempts;
-  /** The tail of the queue of recovery code checks. */
+  /** The tail of the queue of recovery passphrase checks. */
   #recoveryQueue: Promise<unknown> = Promise.resolve();
   #key: IdentityKey | undefined;
   #collecting: NodeJS.Timeout | undefined;
@@ -93,7 +93,7 @@ export class IdentityLock {
   /**
    * Wrong codes are not counted, because 150 random bits cannot be guessed. Checks run one at a time, as each
    * is as expensive as a PIN check. They have their own queue, so that a flood of them cannot delay a login.
-   * @throws HsmError `ERR_WRONG_PIN`; `ERR_INVALID_ARGUMENT` if the identity has no recovery code
+   * @throws HsmError `ERR_WRONG_PIN`; `ERR_INVALID_ARGUMENT` if the identity has no recovery passphrase
    */
   async checkRecoveryCode(recoveryCode: string): Promise<void> {
     const trying = this.#recoveryQueue.then(async () =>

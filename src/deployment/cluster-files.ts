@@ -28,7 +28,7 @@ export function requireDistinctNames(parts: readonly PublicPart[]): void {
   if (ofRole(parts, "server").length === 0) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      "the cluster has no NATS server: create one with thsm identity create --role server, and specify its NAME.public.toml",
+      "the cluster has no NATS server: create one with thsm enroll server NAME, and specify its NAME.public.toml",
     );
   }
 }

@@ -178,8 +178,8 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
   if (!existsSync(file)) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${file} does not exist: --dir must be the directory that thsm cluster create or thsm init created. If the file is lost, run ` +
-        "thsm cluster rebuild. Without a roster, run thsm cluster create --out ./next and complete all steps in docs/upgrade.md, “If plan.toml is lost”. Otherwise retired members get their logins back, and [keys] may change",
+      `${file} does not exist: --dir must be the directory that thsm cluster new created. If the file is lost, run ` +
+        "thsm cluster rebuild. Without a roster, run thsm cluster create --out ./next and complete all steps in docs/install/older-clusters.md, “If plan.toml is lost”. Otherwise retired members get their logins back, and [keys] may change",
     );
   }
   try {
@@ -198,7 +198,7 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
   } catch (cause) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${fileProblem(file, cause)}; --dir must be the directory that thsm cluster create or thsm init created`,
+      `${fileProblem(file, cause)}; --dir must be the directory that thsm cluster new created`,
       { cause },
     );
   }

@@ -1,6 +1,6 @@
 /**
- * @module The public part of a member or server, NAME.public.toml. `thsm identity create` writes it on the
- * participant's host, and `thsm cluster create` reads it. It holds no secret.
+ * @module The public part of a member or server, NAME.public.toml. `thsm enroll` writes it on the
+ * participant's host, and `thsm cluster new` reads it. It holds no secret.
  */
 import { createHash } from "node:crypto";
 import { deflateSync, inflateSync } from "node:zlib";
@@ -88,7 +88,7 @@ export function renderPart(part: PublicPart, directory?: string): string {
   const { role, name } = part;
   const isNamed = directory !== undefined && !/\p{Cc}/u.test(directory);
   const place = isNamed ? `${directoryComment}${directory}\n` : "";
-  return `# ${role} ${name} of a Threshold HSM cluster: public, for thsm cluster create\n${place}${stringify(part)}`;
+  return `# ${role} ${name} of a Threshold HSM cluster: public, for thsm cluster new\n${place}${stringify(part)}`;
 }
 
 /** A truncated SHA-256 of the part's text, grouped so that two people can compare it by telephone. */

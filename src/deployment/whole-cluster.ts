@@ -1,6 +1,6 @@
 /**
  * @module Generates the keys of a whole cluster on one machine, for `thsm init` and `thsm dev`. In production,
- * each participant generates its own with `thsm identity create`.
+ * each participant generates its own with `thsm enroll`.
  */
 import { randomInt } from "node:crypto";
 import { join } from "node:path";
@@ -23,7 +23,7 @@ const clientName = "c1";
 export interface AllMembers {
   readonly plan: ClusterPlan;
   readonly parts: readonly PublicPart[];
-  /** The only copy of the client's PIN and recovery code. */
+  /** The only copy of the client's PIN and recovery passphrase. */
   readonly protection: Required<Protection>;
 }
 

@@ -1,5 +1,5 @@
 /**
- * @module The stable codes of `thsm doctor`, with what each means and what to do. docs/errors.md is generated from
+ * @module The stable codes of `thsm doctor`, with what each means and what to do. docs/reference/errors.md is generated from
  * these texts. Backticks mark commands and names.
  */
 
@@ -7,7 +7,7 @@ export const doctorCodes = {
   FILE_MISSING: {
     meaning: "A file that a configuration names does not exist.",
     advice:
-      "Correct the path, or restore the file from a backup. If a node has lost its identity or login key, replace the node instead: see docs/members.md, “Replace a node”.",
+      "Correct the path, or restore the file from a backup. If a node has lost its identity or login key, replace the node instead: see docs/operate/members.md, “Replace a node”.",
   },
   FILE_OWNER: {
     meaning:
@@ -26,13 +26,13 @@ export const doctorCodes = {
   },
   SETTING_WRONG: {
     meaning: "A program rejects its configuration file, or a setting keeps it from working.",
-    advice: "Correct the setting: see docs/configuration.md.",
+    advice: "Correct the setting: see docs/reference/configuration.md.",
   },
   KEY_WRONG: {
     meaning:
       "A member's identity or login key is damaged, retired, or not the one in `cluster.toml`.",
     advice:
-      "If the member is a node, replace it: see docs/members.md, “Replace a node”. For any other member, restore the file from a backup, or replace the member.",
+      "If the member is a node, replace it: see docs/operate/members.md, “Replace a node”. For any other member, restore the file from a backup, or replace the member.",
   },
   RESTART_NEEDED: {
     meaning: "A service still uses files or groups that have changed since it started.",
@@ -41,7 +41,7 @@ export const doctorCodes = {
   DISK_FULL: {
     meaning:
       "A disk of a node, client or NATS server is full or nearly full. A full disk stops that member from signing or storing.",
-    advice: "See docs/troubleshooting.md, “A full disk”.",
+    advice: "See docs/repair/troubleshooting.md, “A full disk”.",
   },
   DISK_READ_ONLY: {
     meaning: "A directory that a service must write is read-only.",
@@ -49,7 +49,7 @@ export const doctorCodes = {
   },
   DISK_SMALL: {
     meaning: "A NATS server may store more than its disk can hold.",
-    advice: "See docs/storage.md, “Stream capacity”.",
+    advice: "See docs/operate/storage.md, “Stream capacity”.",
   },
   LOCK_HELD: {
     meaning: "A foreign or frozen process holds the lock of a node's data or of the PIN attempts.",
@@ -65,12 +65,12 @@ export const doctorCodes = {
   },
   CLOCK_OFF: {
     meaning: "Two clocks differ by more than one second. By default, signing stops at 30 seconds.",
-    advice: "Enable NTP: see docs/monitoring.md, “Clocks”.",
+    advice: "Enable NTP: see docs/operate/monitoring.md, “Clocks”.",
   },
   CERTIFICATE_ENDS: {
     meaning:
       "A TLS certificate has expired, expires within 30 days, or is overdue for renewal. Connections to NATS fail once it has expired.",
-    advice: "Run `thsm cluster renew`: see docs/certificates.md.",
+    advice: "Run `thsm cluster renew`: see docs/operate/credentials.md.",
   },
   CERTIFICATE_CA: {
     meaning: "A member's certificate was not issued by the CA that the member trusts.",
@@ -83,20 +83,20 @@ export const doctorCodes = {
   },
   SERVER_AWAY: {
     meaning: "A NATS server is down or unreachable, or the network to it is slow or loses packets.",
-    advice: "See docs/troubleshooting.md, “NATS is unreachable”.",
+    advice: "See docs/repair/troubleshooting.md, “NATS is unreachable”.",
   },
   AGENT: {
     meaning:
       "The agent of a NATS server is down, has not applied the newest roster, or has a warning.",
-    advice: "See docs/troubleshooting.md, “An agent is down or behind”.",
+    advice: "See docs/repair/troubleshooting.md, “An agent is down or behind”.",
   },
   SERVER_OLD: {
     meaning: "A NATS server runs a version with published vulnerabilities.",
-    advice: "Upgrade it: see docs/upgrade.md, “nats-server”.",
+    advice: "Upgrade it: see docs/install/upgrade.md, “nats-server”.",
   },
   SERVER_UNSYNCED: {
     meaning: "A NATS server acknowledges messages before they are on its disk.",
-    advice: "Turn syncing on: see docs/troubleshooting.md, “A NATS server does not sync”.",
+    advice: "Turn syncing on: see docs/repair/troubleshooting.md, “A NATS server does not sync”.",
   },
   SERVER_REFUSES: {
     meaning: "NATS rejects a member's connection or login.",
@@ -119,46 +119,46 @@ export const doctorCodes = {
   STREAM_MISSING: {
     meaning: "A stream was never created, or NATS runs on an empty or foreign store.",
     advice:
-      "Mount or put back the store. If it is lost, see docs/recovery.md. For a new cluster, run `thsm provision`.",
+      "Mount or put back the store. If it is lost, see docs/repair/recovery.md. For a new cluster, run `thsm cluster provision`.",
   },
   STREAM_ALTERED: {
-    meaning: "A stream's settings differ from those that `thsm provision` gave it.",
+    meaning: "A stream's settings differ from those that `thsm cluster provision` gave it.",
     advice:
-      "Give the provisioner a temporary permission: see docs/storage.md, “Allow stream changes temporarily”. Then restore the settings with `nats stream edit`.",
+      "Give the provisioner a temporary permission: see docs/operate/storage.md, “Allow stream changes temporarily”. Then restore the settings with `nats stream edit`.",
   },
   CONSUMER_WRONG: {
     meaning: "A node's consumer is missing, paused or altered.",
-    advice: "See docs/troubleshooting.md, “Recreate a node's consumer”.",
+    advice: "See docs/repair/troubleshooting.md, “Recreate a node's consumer”.",
   },
   STREAM_FILLS: {
     meaning:
       "A stream is at least 80 % full, or will be full within 14 days. A full stream can stop signing.",
     advice:
-      "Raise the limit, or rotate a stream other than THSM_KEY: see docs/storage.md, “Stream capacity”.",
+      "Raise the limit, or rotate a stream other than THSM_KEY: see docs/operate/storage.md, “Stream capacity”.",
   },
   NODE_AWAY: {
     meaning: "A node is not running, or sends no heartbeats.",
-    advice: "See docs/troubleshooting.md, “A node is down”.",
+    advice: "See docs/repair/troubleshooting.md, “A node is down”.",
   },
   NODE_DATA: {
     meaning: "A node's data directory is empty, damaged or restored from a copy.",
-    advice: "See docs/troubleshooting.md, “A node has lost files”.",
+    advice: "See docs/repair/troubleshooting.md, “A node has lost files”.",
   },
   KEY_SHARES: {
     meaning: "Nodes lack usable shares of a key, or all keys of a token are destroyed.",
     advice:
-      "Run `thsm doctor` on those nodes. If a share is lost, replace it: see docs/members.md. If fewer than k shares remain, restore it: see docs/backup.md.",
+      "Run `thsm doctor` on those nodes. If a share is lost, replace it: see docs/operate/members.md. If fewer than k shares remain, restore it: see docs/keys/backup.md.",
   },
   NODE_TWICE: {
     meaning:
       "Two processes run with the same node identity. They sign conflicting messages, which makes the node a culprit.",
-    advice: "Stop the copy. Then follow docs/incidents.md, “A compromised node”.",
+    advice: "Stop the copy. Then follow docs/repair/incidents.md, “A compromised node”.",
   },
   NODE_REFUSES: {
     meaning:
       "A node refuses to sign because the streams have changed, or a client has reported the node as a culprit or suspect.",
     advice:
-      "Follow docs/incidents.md, “The audit log was altered” or docs/incidents.md, “A misbehaving node”.",
+      "Follow docs/repair/incidents.md, “The audit log was altered” or docs/repair/incidents.md, “A misbehaving node”.",
   },
   SOCKET_WRONG: {
     meaning: "`pkcs11.conf` names a different socket than the one that the daemon listens on.",
@@ -184,15 +184,15 @@ export const doctorCodes = {
   },
   PIN_WRONG: {
     meaning: "The PIN in the PIN file does not unlock the client's identity.",
-    advice: "Write the current PIN to the file: see docs/pins.md.",
+    advice: "Write the current PIN to the file: see docs/operate/credentials.md.",
   },
   PIN_LOCKED: {
     meaning: "The PIN is locked after too many wrong attempts.",
-    advice: "Run `thsm pin unlock`: see docs/pins.md.",
+    advice: "Run `thsm pin unlock`: see docs/operate/credentials.md.",
   },
   BACKUP_DAMAGED: {
     meaning: "A key backup in `backupDirectory` is missing, or cannot be read.",
-    advice: "Put back a copy, or create a new backup: see docs/backup.md.",
+    advice: "Put back a copy, or create a new backup: see docs/keys/backup.md.",
   },
   KNOT_ZONE: {
     meaning:
@@ -210,7 +210,7 @@ export const doctorCodes = {
   },
   STATUS: {
     meaning: "`thsm status` has a warning that no other code covers.",
-    advice: "Follow the warning: see docs/monitoring.md.",
+    advice: "Follow the warning: see docs/operate/monitoring.md.",
   },
   UNCHECKED: {
     meaning: "The doctor could not make a check.",

@@ -9,8 +9,8 @@ import { editor, shellQuote } from "./host/fix-commands.js";
 const onServers = "thsm doctor    # on each NATS server";
 const serverConf = "/etc/nats/server.conf";
 const editServer = `${editor} ${serverConf} && nats-server -t -c ${serverConf} && systemctl restart nats-server`;
-const permitted = "after docs/storage.md, “Allow stream changes temporarily”";
-const provision = "thsm provision --dir ./cluster";
+const permitted = "after docs/operate/storage.md, “Allow stream changes temporarily”";
+const provision = "thsm cluster provision --dir ./cluster";
 const renew = "thsm cluster renew --dir ./cluster    # on the admin workstation";
 const install = "; then install the files that it names, and restart the services that use them";
 
@@ -37,14 +37,14 @@ const remedies = {
   onAgents: `${onServers}, whose agent maintains its configuration`,
   lockServer: `${editor} ${serverConf} && nats-server --signal reload    # on that NATS server`,
   renew: `${renew}${install}`,
-  replaceCa: "less /usr/share/doc/threshold-hsm/docs/members.md    # “Replace the CA”",
+  replaceCa: "less /usr/share/doc/threshold-hsm/docs/operate/members.md    # “Replace the CA”",
   addClient: `${change} --token {TOKEN}    # on the admin workstation${install}`,
   replaceNode:
-    "thsm cluster change --dir ./cluster --retire {NODE} NEW.public.toml    # on the admin workstation, and only if the original data is lost; then follow docs/members.md, “Replace a node”",
+    "thsm cluster change --dir ./cluster --retire {NODE} NEW.public.toml    # on the admin workstation, and only if the original data is lost; then follow docs/operate/members.md, “Replace a node”",
   findStore: `${onServers}, to find the store that must be mounted or put back`,
-  createStreams: "thsm provision --dir ./cluster",
+  createStreams: "thsm cluster provision --dir ./cluster",
   createConsumer: `${provision}    # on the admin workstation`,
-  recreateConsumer: `less /usr/share/doc/threshold-hsm/docs/troubleshooting.md    # “Recreate a node's consumer”`,
+  recreateConsumer: `less /usr/share/doc/threshold-hsm/docs/repair/troubleshooting.md    # “Recreate a node's consumer”`,
   editStream: `nats stream edit {STREAM} --interactive    # as the provisioner, ${permitted}`,
   growKeys: `${provision} --grow --keys SIZE    # on the admin workstation, ${permitted}`,
   growStream: `thsm audit rotate /archive/$(date +%F)    # as the auditor; or on the admin workstation: ${provision} --grow --{KIND} SIZE; either ${permitted}`,
@@ -53,18 +53,18 @@ const remedies = {
   startNode:
     "thsm doctor    # on its host, for the cause; if it was only stopped: systemctl start thsm-node@node",
   stopCopy:
-    "systemctl disable --now thsm-node@node    # on the copy's host; then replace the node before you restart the original, whose journal lacks the copy's messages (docs/members.md, “Replace a node”)",
-  audit: "thsm audit verify    # as the auditor; see docs/incidents.md",
+    "systemctl disable --now thsm-node@node    # on the copy's host; then replace the node before you restart the original, whose journal lacks the copy's messages (docs/operate/members.md, “Replace a node”)",
+  audit: "thsm audit verify    # as the auditor; see docs/repair/incidents.md",
   auditFirst: "thsm audit verify    # erase nothing before you know the cause",
   clearNode:
-    'thsm node clear {NODE} --reason "memory replaced"    # as the operator, after you have repaired or replaced the node (docs/incidents.md, “A misbehaving node”)',
+    'thsm node clear {NODE} --reason "memory replaced"    # as the operator, after you have repaired or replaced the node (docs/repair/incidents.md, “A misbehaving node”)',
   editNode: `${editor} /etc/thsm/node.toml && systemctl restart thsm-node@node    # on {NODE}`,
   copyClusterFile:
     "cp cluster/NAME/cluster.toml /etc/thsm/    # on the outdated host, with the file from the admin workstation; then restart thsm-node@node or thsm-pkcs11d there",
   repairShares:
-    "thsm status    # If you still have the files, put them back. Restart the node only if the status still warns then. Otherwise run thsm key redeal as docs/members.md, “Replace a lost share”, describes if the key can sign, or restore it (docs/backup.md) if too few shares are left",
+    "thsm status    # If you still have the files, put them back. Restart the node only if the status still warns then. Otherwise run thsm key redeal as docs/keys/keys.md, “Replace a lost share”, describes if the key can sign, or restore it (docs/keys/backup.md) if too few shares are left",
   restoreKey:
-    "thsm doctor    # on each of those nodes; only if their shares are gone, follow docs/backup.md",
+    "thsm doctor    # on each of those nodes; only if their shares are gone, follow docs/keys/backup.md",
   showKey: "thsm key show {KEY}    # on a name server",
   keepKey: "thsm key keep {KEY}    # on a name server",
   keepZoneKey: "thsm key keep {KEY} && systemctl restart knot    # on {HOST}",
@@ -75,10 +75,10 @@ const remedies = {
   reviewRedeal:
     "thsm key show {KEY}    # if nobody ordered this redeal, veto it on a node with thsm node reject, and treat the client as compromised",
   refresh: "thsm key refresh {KEY}    # on a name server",
-  verifyBackups: "thsm key backup verify /var/lib/thsm-pkcs11d/backup    # on that client",
-  guardHelp: "thsm key guard --help    # on the ceremony host",
+  verifyBackups: "thsm backup verify /var/lib/thsm-pkcs11d/backup    # on that client",
+  guardHelp: "thsm ceremony guard --help    # on the ceremony host",
   approveGuard: "thsm node approve    # on each node; get the id from an approver",
-  listStatements: "thsm statement list    # on the ceremony host",
+  listStatements: "thsm ceremony list    # on the ceremony host",
   planCeremony: "thsm ceremony plan --help    # on the ceremony host",
   unlockPin: "thsm pin unlock",
   restartDaemon: "systemctl restart thsm-pkcs11d.socket thsm-pkcs11d",
@@ -95,10 +95,10 @@ const withRoster: Partial<Record<RemedyName, string>> = {
   editServers: remedies.onAgents,
   restorePermissions: remedies.onAgents,
   lockServer: "thsm agent set --lock    # on that NATS server",
-  renew: `${renew}; a machine whose certificate has expired needs thsm join (docs/certificates.md)`,
+  renew: `${renew}; a machine whose certificate has expired needs thsm join (docs/operate/credentials.md)`,
   addClient: `${change} --token {TOKEN}    # on the admin workstation`,
   replaceNode:
-    "thsm cluster change --dir ./cluster --replace {NODE} --lost PART    # on the admin workstation, and only if the original data is lost; then follow docs/members.md, “Replace a node”",
+    "thsm cluster change --dir ./cluster --replace {NODE} --lost PART    # on the admin workstation, and only if the original data is lost; then follow docs/operate/members.md, “Replace a node”",
   createConsumer: remedies.onAgents,
   growKeys: "thsm agent set --key-storage SIZE    # on each NATS server",
   growStream:

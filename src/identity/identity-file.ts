@@ -1,7 +1,7 @@
 /**
  * @module The identity key's file: JSON, mode 0600. A node's seed is stored unencrypted, because a node starts
  * unattended. A client's seed is encrypted under the PIN, so signing really requires a login, and also under a
- * recovery code that is kept elsewhere.
+ * recovery passphrase that is kept elsewhere.
  */
 import { randomBytes } from "node:crypto";
 import { asHsmError, HsmError } from "../errors.js";
@@ -29,7 +29,7 @@ class IdentityFileContent {
   @ValidateIf(hasPin) @IsInt() @Min(1024) @Max(1048576) readonly scryptN?: number;
   @ValidateIf(hasPin) @IsInt() @Min(1) @Max(32) readonly scryptR?: number;
   @ValidateIf(hasPin) @IsInt() @Min(1) @Max(16) readonly scryptP?: number;
-  // The same seed under the recovery code, when there is one; parameters as above.
+  // The same seed under the recovery passphrase, when there is one; parameters as above.
   @ValidateIf(hasRecovery) @Matches(/^[\w-]{22}$/) readonly recoverySalt?: string;
   @ValidateIf(hasRecovery) @Matches(/^[\w-]{16}$/) readonly recoveryNonce?: string;
   @ValidateIf(hasRecovery) @Matches(/^[\w-]{64}$/) readonly recoverySecret?: string;
@@ -67,10 +67,10 @@ export interface IdentityFile {
    * the file cannot be written
    */
   changePin(oldPin: string, newPin: string, onDerived?: DerivedKeyListener): Promise<Uint8Array>;
-  /** @throws HsmError `ERR_WRONG_PIN` for a wrong code, `ERR_INVALID_ARGUMENT` if the file has no recovery code */
+  /** @throws HsmError `ERR_WRONG_PIN` for a wrong code, `ERR_INVALID_ARGUMENT` if the file has no recovery passphrase */
   checkRecoveryCode(recoveryCode: string): Promise<void>;
   /**
-   * Like `changePin`, but authorised by the recovery code.
+   * Like `changePin`, but authorised by the recovery passphrase.
    * @throws HsmError `ERR_WRONG_PIN`, `ERR_INVALID_ARGUMENT`
    */
   resetPin(recoveryCode: string, newPin: string): Promise<Uint8Array>;
@@ -163,18 +163,21 @@ export async function readIdentityFile(path: string): Promise<IdentityFile> {
   const openWithCode = async (recoveryCode: string): Promise<Uint8Array> => {
     const { recoverySalt: salt, recoveryNonce: nonce, recoverySecret: secret } = content;
     if (salt === undefined || nonce === undefined || secret === undefined) {
-      throw new HsmError("ERR_INVALID_ARGUMENT", `${path} was created without a recovery code`);
+      throw new HsmError(
+        "ERR_INVALID_ARGUMENT",
+        `${path} was created without a recovery passphrase`,
+      );
     }
     const key = await derive(normalizedRecoveryCode(recoveryCode), salt);
     const seed = openSeed({ salt, nonce, secret }, key, recoveryData(content));
     key.fill(0);
     if (seed !== undefined) return seed;
-    throw new HsmError("ERR_WRONG_PIN", `wrong recovery code for ${content.name}`);
+    throw new HsmError("ERR_WRONG_PIN", `wrong recovery passphrase for ${content.name}`);
   };
   const reseal = async (seed: Uint8Array, newPin: string): Promise<Uint8Array> => {
     requirePin(newPin);
     const { sealed, ticket } = await sealUnderPin(seed, newPin, content);
-    // Keep the file's scrypt parameters, because the recovery code's encryption uses them too.
+    // Keep the file's scrypt parameters, because the recovery passphrase's encryption uses them too.
     const text = `${JSON.stringify(Object.assign({}, content, sealed), null, 2)}\n`;
     try {
       await writeSecretFile(path, text);

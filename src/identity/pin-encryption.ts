@@ -1,4 +1,4 @@
-/** @module Encrypts a seed under a PIN or recovery code, with scrypt (RFC 7914) and AES-256-GCM. */
+/** @module Encrypts a seed under a PIN or recovery passphrase, with scrypt (RFC 7914) and AES-256-GCM. */
 import { createCipheriv, createDecipheriv, randomBytes, scrypt } from "node:crypto";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 

@@ -1,5 +1,5 @@
 /**
- * @module Recovery codes, which unlock a client's identity if the PIN is forgotten: 150 random bits in
+ * @module Recovery passphrases, which unlock a client's identity if the PIN is forgotten: 150 random bits in
  * unambiguous characters. A code is generated with the identity and shown once.
  */
 import { randomInt } from "node:crypto";
@@ -21,13 +21,13 @@ export function newRecoveryCode(): string {
 
 /**
  * Normalises case, separators and look-alike characters.
- * @throws HsmError `ERR_WRONG_PIN` if the text is not a well-formed recovery code
+ * @throws HsmError `ERR_WRONG_PIN` if the text is not a well-formed recovery passphrase
  */
 export function normalizedRecoveryCode(text: string): string {
   const code = text.toUpperCase().replace(/[\s-]/g, "").replace(/O/g, "0").replace(/[IL]/g, "1");
   if (/^[0-9A-HJKMNP-TV-Z]{30}$/.test(code)) return code;
   throw new HsmError(
     "ERR_WRONG_PIN",
-    `a recovery code consists of ${groups} groups of ${groupLength} letters and digits`,
+    `a recovery passphrase consists of ${groups} groups of ${groupLength} letters and digits`,
   );
 }

@@ -220,7 +220,7 @@ export async function eraseDrafts(directory: string, name?: string): Promise<voi
 
 /**
  * Overwrites a file with zeros and removes it. On flash storage the overwritten blocks may survive
- * below the file system; see docs/threat-model.md.
+ * below the file system; see docs/security/threat-model.md.
  */
 export async function eraseFile(path: string): Promise<void> {
   requireMayWrite(path);

@@ -1,5 +1,5 @@
 /**
- * @module The one state machine for generation, redeal, restore and refresh, with or without a dealer. docs/architecture.md has its diagram. A kind
+ * @module The one state machine for generation, redeal, restore and refresh, with or without a dealer. docs/reference/architecture.md has its diagram. A kind
  * of change decides who authorises it. A dealing stays valid after its client has left the token.
  */
 import { isStep, kindOf, type KeyEvent, type StepEvent } from "../streams/wire/keys.js";

@@ -6,7 +6,7 @@ import { typeOf } from "../dns/names.js";
 import { asBuffer } from "../util/encoding.js";
 import { limitsViolation, preimagesOf, type LimitClock } from "./limits.js";
 
-export const lockedReason = "the key is locked until it has a guard: run thsm key guard";
+export const lockedReason = "the key is locked until it has a guard: run thsm ceremony guard";
 
 /** Why the guard forbids the request, or undefined. `approved` are the statements in force under it. */
 export function guardViolation(

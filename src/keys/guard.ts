@@ -101,14 +101,16 @@ function isForAdministrators(statement: Statement): boolean {
 
 function headFault(present: GuardStatement | undefined, statement: Statement): string | undefined {
   if (present === undefined)
-    return isForAdministrators(statement) ? undefined : "the key has no guard: run thsm key guard";
+    return isForAdministrators(statement)
+      ? undefined
+      : "the key has no guard: run thsm ceremony guard";
   if (statement.action === "guard") return undefined;
   const { cluster, zone, key, maxValidity } = present;
   if (statement.cluster !== cluster || statement.zone !== zone || !isSameKey(key, statement.key)) {
     return "its cluster, zone or key line differs from the guard's";
   }
   return statement.bundles.some(({ inception, expiration }) => expiration - inception > maxValidity)
-    ? `a bundle is valid for longer than the guard's max-validity of ${maxValidity} seconds`
+    ? `a key set is valid for longer than the guard's max-validity of ${maxValidity} seconds`
     : undefined;
 }
 

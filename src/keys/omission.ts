@@ -101,7 +101,7 @@ function faultOf(cluster: Cluster, { client, since, keep = [] }: Omission): stri
   const member = cluster.find("client", client);
   if (member === undefined) return `cluster.toml has no client ${client}`;
   if (!member.retired) {
-    return `client ${client} is not retired, so it could publish the same again. Retire it first (docs/members.md)`;
+    return `client ${client} is not retired, so it could publish the same again. Retire it first (docs/operate/members.md)`;
   }
   if (Number.isNaN(since.getTime())) return "the time since which to omit is not a valid date";
   const other = keep.find((id) => !wholeKeyId.test(id));

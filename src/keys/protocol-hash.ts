@@ -1,4 +1,4 @@
-/** @module The labelled hash that binds the messages and proofs of joint dealings. docs/formats.md calls it H. */
+/** @module The labelled hash that binds the messages and proofs of joint dealings. docs/reference/formats.md calls it H. */
 import { hash as digestOf } from "node:crypto";
 import { fromHex } from "../util/encoding.js";
 

@@ -97,7 +97,7 @@ export function planRecovery(
     throw new HsmError(
       "ERR_CONFLICT",
       `THSM_KEY holds later events that would precede the missing ones: key ${nameOf(mismatched)} would be ${describeState(keys.get(mismatched.keyId))}, but should be ${describeState(wanted.get(mismatched.keyId))}. ` +
-        "Nothing was published. Stop all nodes and clients, move the store of every NATS server aside, run thsm provision, and repeat this command",
+        "Nothing was published. Stop all nodes and clients, move the store of every NATS server aside, run thsm cluster provision, and repeat this command",
     );
   }
   warnings.push(...endingsInStore(keys, logged), ...lostDealings(keys, erased, merged));

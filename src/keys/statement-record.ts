@@ -33,7 +33,7 @@ export interface StatementRecord<Kind extends Statement = Statement> {
   /** For a guard that changes only the nodes: the holders that have attested to the vetoes, and whether they were enough. */
   readonly continued?: readonly string[];
   readonly keepsApprovals?: boolean;
-  /** An SKR has the bundles that expire by this Unix time. 0 if none was written, and absent if that is unknown. */
+  /** An SKR has the key sets that expire by this Unix time. 0 if none was written, and absent if that is unknown. */
   readonly signedUntil?: number;
 }
 

@@ -55,6 +55,6 @@ export function whyNotRetired(
     .find((node) => roster.find("node", node)?.retired !== true);
   return (
     serving &&
-    `${survivors.join(", ")} can reshare it only after the roster has retired ${serving}: run thsm cluster change --replace ${serving} --lost (docs/members.md, “Replace a node”)`
+    `${survivors.join(", ")} can reshare it only after the roster has retired ${serving}: run thsm cluster change --replace ${serving} --lost (docs/operate/members.md, “Replace a node”)`
   );
 }

@@ -75,7 +75,7 @@ const overridesByOp: Readonly<Partial<Record<OpName, Overrides>>> = {
   store: badAttribute,
   "set-pin": badNewPin,
   "reset-pin": badNewPin,
-  // An identity without a recovery code has no security officer.
+  // An identity without a recovery passphrase has no security officer.
   "check-code": { ERR_INVALID_ARGUMENT: ckr.USER_TYPE_INVALID },
 };
 

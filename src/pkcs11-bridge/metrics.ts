@@ -1,4 +1,4 @@
-/** @module The daemon's metrics, with their names and help texts. docs/metrics.md is generated from them. */
+/** @module The daemon's metrics, with their names and help texts. docs/reference/metrics.md is generated from them. */
 import type { ClientFigures, SigningFigures } from "../client/index.js";
 import type { HsmErrorCode } from "../errors.js";
 import { labelled, type Metric } from "../metrics/open-metrics.js";

@@ -1,6 +1,6 @@
 /**
  * Metrics of `thsm status` and `thsm audit verify`, written to a file for the textfile collector of Prometheus'
- * node_exporter. docs/metrics.md is generated from these definitions.
+ * node_exporter. docs/reference/metrics.md is generated from these definitions.
  *
  * @module
  */
@@ -80,7 +80,7 @@ export function statusMetrics(
     {
       name: "thsm_cluster_approvals_end_timestamp_seconds",
       type: "gauge",
-      help: "Time at which the signed bundles of the zone's guarded keys end, as a Unix timestamp.",
+      help: "Time at which the signed key sets of the zone's guarded keys end, as a Unix timestamp.",
       samples: approvals.map(({ zone, approvedUntil }) => zoneTime(zone, approvedUntil)),
     },
     {

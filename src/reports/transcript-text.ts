@@ -1,4 +1,4 @@
-/** @module The content of a transcript, which `thsm audit ceremony`, `thsm audit key` and the HTML report share. */
+/** @module The content of a transcript, which `thsm ceremony audit`, `thsm audit key` and the HTML report share. */
 import type { Transcript } from "../audit/index.js";
 import { approvalNamespace, vetoNamespace } from "../ceremony/ssh-signature.js";
 import { statementTime } from "../ceremony/statement-text.js";
@@ -50,7 +50,7 @@ function termsOf({ statement, rrsigs, omitted }: Transcript): string[][] {
   const from = statementTime(startOf(bundles));
   const to = statementTime(endOf(bundles));
   return [
-    ["approves", `${counted(bundles.length, "bundle")} from ${from} to ${to}`],
+    ["approves", `${counted(bundles.length, "key set")} from ${from} to ${to}`],
     ["signed", counted(rrsigs.length + omitted, "RRSIG")],
   ];
 }

@@ -90,7 +90,7 @@ function expiry(
     kind === "ca"
       ? `CA ${name} ${when}: replace the CA on all machines`
       : `certificate ${name} ${when}: issue new certificates with thsm cluster renew`;
-  return { kind, subject, endsMs, warning: `${text} (docs/certificates.md)` };
+  return { kind, subject, endsMs, warning: `${text} (docs/operate/credentials.md)` };
 }
 
 /** A file holds several certificates while a CA is being replaced. The latest expiry counts. */

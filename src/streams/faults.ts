@@ -9,7 +9,7 @@ import { type Fault, parseFault, isClusterFault } from "./wire/fault-line.js";
 /** The size of a typical request or answer with its headers. A stream with less free space refuses them. */
 const usualBytes = 2048;
 export const enlargeKeys =
-  "run thsm agent set --key-storage SIZE on each NATS server, or without a roster thsm provision --grow --keys SIZE (docs/storage.md, “Enlarge the streams”)";
+  "run thsm agent set --key-storage SIZE on each NATS server, or without a roster thsm cluster provision --grow --keys SIZE (docs/operate/storage.md, “Enlarge the streams”)";
 export const reserveFault: Fault = {
   code: "stream-filling",
   stops: "nothing",
@@ -51,7 +51,7 @@ export function streamFaultsOf(
   });
   const faults: Fault[] = [];
   if (isFull && config.discard === wanted?.discard) {
-    const text = `${name} is full and refuses messages (docs/troubleshooting.md, “A full stream”)`;
+    const text = `${name} is full and refuses messages (docs/repair/troubleshooting.md, “A full stream”)`;
     faults.push({ code: "stream-full", stops: "signing", text });
   }
   if (name === streamNames.keys && usageOf({ config, state }) >= 1 - reserve)
@@ -60,13 +60,13 @@ export function streamFaultsOf(
     faults.push({
       code: "stream-misconfigured",
       stops: refusing.length > 0 ? "signing" : "nothing",
-      text: `${name} is not configured as thsm provision created it (${[...refusing, ...drifted].join(", ")}): restore its settings with nats stream edit, which needs a temporary permission (docs/storage.md, “Allow stream changes temporarily”). A sealed stream cannot be edited (docs/recovery.md)`,
+      text: `${name} is not configured as thsm cluster provision created it (${[...refusing, ...drifted].join(", ")}): restore its settings with nats stream edit, which needs a temporary permission (docs/operate/storage.md, “Allow stream changes temporarily”). A sealed stream cannot be edited (docs/repair/recovery.md)`,
     });
   }
   return faults;
 }
 
-export const recreateConsumer = "(docs/troubleshooting.md, “Recreate a node's consumer”)";
+export const recreateConsumer = "(docs/repair/troubleshooting.md, “Recreate a node's consumer”)";
 
 /** The texts follow the node's name. `mayRead`: the node may read requests without its consumer. */
 export function consumerFaultsOf(
@@ -77,7 +77,7 @@ export function consumerFaultsOf(
 ): Fault[] {
   const isVital = stream === streamNames.requests;
   if (info === "absent") {
-    const text = `its consumer on ${stream} does not exist: run thsm provision, unless an agent creates it`;
+    const text = `its consumer on ${stream} does not exist: run thsm cluster provision, unless an agent creates it`;
     return [{ code: "consumer-missing", stops: isVital && !mayRead ? "signing" : "nothing", text }];
   }
   const wanted = new Map(nodeConsumers(node)).get(stream);

@@ -227,7 +227,7 @@ async function ensureConsumers(
     throw new HsmError(
       "ERR_BROKER",
       `these consumers have outdated settings that NATS cannot change in place: ${outdated.join(", ")}; ` +
-        "remove them and run thsm provision again (docs/troubleshooting.md, “Recreate a node's consumer”)",
+        "remove them and run thsm cluster provision again (docs/repair/troubleshooting.md, “Recreate a node's consumer”)",
     );
   }
   return served;

@@ -327,7 +327,9 @@ export class Publisher {
     const detail = refusal === undefined ? "" : ` (${refusal.reason})`;
     if (refusal?.refusal === "final") {
       const isTooLong = /exceeds maximum|too? large/.test(refusal.reason);
-      const advice = isTooLong ? "; to allow longer messages, run thsm provision --grow" : "";
+      const advice = isTooLong
+        ? "; to allow longer messages, run thsm cluster provision --grow"
+        : "";
       const text = `${stream} refused a message: ${refusal.reason}${advice}`;
       this.#fail(id, "ERR_BROKER", text, { detail: { kind: "stream-refuses", stream } });
     } else if (refusal?.refusal === "full" || noSpaceSince !== undefined) {

@@ -169,7 +169,7 @@ function refusalIn(reply: Msg | "silence"): string {
   if (reply === "silence") return "NATS does not respond to read requests";
   const [, reason] = /"description":"([^"]{1,200})"/.exec(reply.string()) ?? [];
   if (reason === undefined) {
-    return "the stream does not exist or is electing a leader; on a new cluster, run `thsm provision` first";
+    return "the stream does not exist or is electing a leader; on a new cluster, run `thsm cluster provision` first";
   }
   const advice = reason.includes("not enabled")
     ? "check the server's disk and its server.conf"

@@ -111,6 +111,6 @@ export async function overdueCertificate(certFile: string): Promise<string[]> {
   if (own === undefined || Date.now() - Date.parse(own.validFrom) < overdueMs) return [];
   const date = new Date(own.validTo).toISOString().slice(0, 10);
   return [
-    `certificate ${certFile} is older than 14 months, and expires on ${date}: run thsm cluster renew on the admin workstation, and check its timer (docs/certificates.md)`,
+    `certificate ${certFile} is older than 14 months, and expires on ${date}: run thsm cluster renew on the admin workstation, and check its timer (docs/operate/credentials.md)`,
   ];
 }

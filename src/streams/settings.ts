@@ -71,7 +71,7 @@ export const reserve = 0.1;
 /** What a generation, refresh or move of one key adds to THSM_KEY for each node, rounded up. So does a whole rollover. */
 export const bytesPerShare = 5500;
 
-/** Flags of `thsm provision` that divide this much storage among the streams. */
+/** Flags of `thsm cluster provision` that divide this much storage among the streams. */
 export function sizeFlags(storage: number, kinds: readonly SizedStream[] = sizedStreams): string {
   const flags = kinds.map((kind) => {
     const mebibytes = Math.max(1, Math.floor((storage * percentages[kind]) / 100 / mebibyte));

@@ -1,6 +1,6 @@
 /**
  * @module Attaches a one-sentence description to each configuration setting. `--help` and
- * docs/configuration.md are generated from these.
+ * docs/reference/configuration.md are generated from these.
  */
 import { getMetadataStorage } from "./validators.js";
 

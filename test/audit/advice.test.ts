@@ -1,4 +1,4 @@
-/** @module docs/verify.md: the way to verify an audit log without our code is carried out on a real export. */
+/** @module docs/security/verify.md: the way to verify an audit log without our code is carried out on a real export. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { commandsOf } from "../support/verify-page.js";
 import { memoryHistory } from "./audited.js";
 import { HistoryBuilder } from "./history.js";
 
-describe("docs/audit.md", () => {
+describe("docs/operate/audit.md", () => {
   describe("without our code", () => {
     const script = commandsOf("Verify an export");
     let directory: string;

@@ -130,7 +130,7 @@ export function inputOf(data: Buffer): Partial<SignRequest> {
   return { inputs: [hash("sha256", data, "hex")], preimages: [data.toString("hex")] };
 }
 
-/** For the CDS RRset of the statement's first bundle. */
+/** For the CDS RRset of the statement's first key set. */
 export function cdsInputOf(text: string): Partial<SignRequest> {
   const statement = parseStatement(text) as SignStatement;
   return inputOf(signedDataOf(statement, statement.bundles[0]!, 59, [cdsDataOf(statement.key)]));

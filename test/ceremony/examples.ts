@@ -54,7 +54,7 @@ export function statementOf(plan: KeyFile): SignStatement {
   return { action: "sign", ...head, ...contentFor(plan, statementKeyOf(zone, ksk)) };
 }
 
-/** Adds a key to the bundles with these indices. */
+/** Adds a key to the key sets with these indices. */
 export function planted(
   statement: SignStatement,
   dnskey: Dnskey,

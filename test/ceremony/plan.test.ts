@@ -20,7 +20,7 @@ const rollover = {
 };
 
 describe("the plan of a ceremony", () => {
-  it("begins a bundle at each change, and ten days after the last", async () => {
+  it("begins a key set at each change, and ten days after the last", async () => {
     const { blocks } = await examplePlan(rollover);
     const days = blocks.map(({ time }) => Number(((time - start) / day).toFixed(2)));
     expect(days).to.deep.equal([

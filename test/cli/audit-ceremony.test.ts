@@ -40,7 +40,7 @@ async function transcriptIn(history: GuardedHistory, text: string): Promise<Tran
   return transcriptWith(transcripts, statementId(text));
 }
 
-describe("thsm audit ceremony", function () {
+describe("thsm ceremony audit", function () {
   this.timeout(120_000);
   let history: GuardedHistory;
   let command: AuditCommand;

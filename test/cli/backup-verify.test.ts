@@ -17,7 +17,7 @@ function classify(path: string, recorded: readonly RecordedBackup[]) {
   return classifyByHash(path, new Map(groupKeys(recorded, ({ hash }) => hash)));
 }
 
-describe("thsm key backup verify, for a backup of envelopes", function () {
+describe("thsm backup verify, for a backup of envelopes", function () {
   this.timeout(120_000);
   const otherKey = "cd".repeat(16);
   let directory: string;

@@ -79,7 +79,7 @@ describe("diagnosis", () => {
         2,
         "warning: --config has no effect on thsm identity show",
       ],
-      [`thsm --quiet ${client}`, 2, "warning: --quiet hides the recovery code"],
+      [`thsm --quiet ${client}`, 2, "warning: --quiet hides the recovery passphrase"],
       [`thsm init --dir ${none} --zone example.com`, 2, "warning: --zone has no effect"],
       [`thsm --config ${none} provision --dir d`, 2, "warning: --dir has no effect"],
       [`thsm --config c status --as ${none}`, 2, "warning: --config has no effect"],

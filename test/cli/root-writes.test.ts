@@ -185,7 +185,7 @@ needs(root).describe("root", function () {
     expect([...uids, process.geteuid?.()]).to.deep.equal([0, nobody, 0]);
   });
 
-  it("creates an identity as the service that owns the directory, and keeps the recovery code from it", async () => {
+  it("creates an identity as the service that owns the directory, and keeps the recovery passphrase from it", async () => {
     directory("empty", nobody);
     writeFileSync(at("pin"), "12345678", { mode: 0o600 });
     const create = "thsm identity create --role client --name c --pin-source pin";

@@ -72,7 +72,7 @@ describe("thsm status on guarded keys", () => {
     expect(withMoveAdvice(finding, [history.record]).text).to.include("--dir");
   });
 
-  it("warns from 21 days before the last bundle begins, or a gap", () => {
+  it("warns from 21 days before the last key set begins, or a gap", () => {
     history.guard();
     expect(on(0)).to.include({ end: undefined, warns: false });
     report(history.submit(history.signText([1, 20, 60, 80, 100])), 121);
@@ -81,7 +81,7 @@ describe("thsm status on guarded keys", () => {
     expect(days.filter((today) => on(today).warns)).to.deep.equal([20, 50, 80, 500]);
   });
 
-  it("does not count the bundles that a later, shorter SKR has replaced", () => {
+  it("does not count the key sets that a later, shorter SKR has replaced", () => {
     history.guard();
     report(history.submit(history.signText([0, 20, 40, 60, 80])), 101);
     const short = history.submit(history.signText([10, 20]));
@@ -101,7 +101,7 @@ describe("thsm status on guarded keys", () => {
     expect(on(15, [{ ...history.record, statements }])).to.include({ end: 71, warns: false });
   });
 
-  it("does not count the bundles of a KSK that a shorter SKR has dropped", () => {
+  it("does not count the key sets of a KSK that a shorter SKR has dropped", () => {
     const successor = new GuardedHistory();
     for (const one of [history, successor]) one.guard();
     history.submit(history.signText([0, 20, 40, 60, 80]));
@@ -142,7 +142,7 @@ describe("thsm status on guarded keys", () => {
     expect(on(0)).to.include({ end: undefined, warns: true });
   });
 
-  it("counts only the bundles that a ceremony has written to an SKR", () => {
+  it("counts only the key sets that a ceremony has written to an SKR", () => {
     history.guard();
     history.submit(history.signText([0]));
     const text = history.signText([10, 30, 50]);
@@ -166,7 +166,7 @@ describe("thsm status on guarded keys", () => {
     expect(on(28)).to.include({ end: 71, warns: false, notes: "" });
   });
 
-  it("counts the bundles that a ceremony of release 0.3.0 could sign", () => {
+  it("counts the key sets that a ceremony of release 0.3.0 could sign", () => {
     history.guard(history.nodes, { lookAhead: 50 * day });
     // Another name server already has this release.
     history.clientKeyEvent("skr-expected", {

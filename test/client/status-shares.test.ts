@@ -135,7 +135,7 @@ describe("thsm status, by the nodes' reports on their shares", () => {
     expect(keeping)
       .to.include("n2 deliberately keeps a share")
       .and.include(`thsm node erase ${keyId}`);
-    expect(keeping).to.include("docs/recovery.md");
+    expect(keeping).to.include("docs/repair/recovery.md");
   });
 });
 

@@ -1,5 +1,5 @@
 /**
- * @module docs/api.md lists every export of the package. The page's markers choose what is shown in full, and
+ * @module docs/reference/api.md lists every export of the package. The page's markers choose what is shown in full, and
  * THSM_UPDATE_EXAMPLES=1 rewrites the text between each marker and its `<!-- end -->`.
  */
 import { readFileSync } from "node:fs";
@@ -10,7 +10,7 @@ import * as api from "../../src/index.js";
 import { exportsOf, membersOf, type Declaration } from "./declarations.js";
 import { expectPage } from "./tables.js";
 
-const page = "docs/api.md";
+const page = "docs/reference/api.md";
 const sources = fileURLToPath(new URL("../../src/", import.meta.url));
 const generated = /^(<!-- (declarations|signatures|other names):?(.*) -->)\n[^]*?^<!-- end -->$/gm;
 

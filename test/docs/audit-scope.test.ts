@@ -1,11 +1,11 @@
-/** @module docs/audit-scope.md against what the bundler has put into the node's program. */
+/** @module docs/security/audit-scope.md against what the bundler has put into the node's program. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { packageFolder } from "../../src/package.js";
 
 const read = (path: string): string => readFileSync(join(packageFolder, path), "utf8");
-const page = read("docs/audit-scope.md");
+const page = read("docs/security/audit-scope.md");
 const after = (marker: string): string => page.split(`<!-- ${marker} -->`)[1]!;
 
 /** A block has a folder, which ends in a slash, before the names in it. */
@@ -22,7 +22,7 @@ function listed(marker: string): string[] {
     });
 }
 
-describe("docs/audit-scope.md", () => {
+describe("docs/security/audit-scope.md", () => {
   const inputs = JSON.parse(read("dist/node-inputs.json")) as string[];
   const [inScope, others] = [listed("decides"), listed("other")];
   const bundled = inputs.flatMap(

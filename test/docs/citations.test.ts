@@ -1,5 +1,5 @@
 /**
- * @module docs/security-tests.md cites tests and code. This checks that the cited text exists. It cannot check that a
+ * @module test/security-tests.md cites tests and code. This checks that the cited text exists. It cannot check that a
  * cited test supports the claim. THSM_UPDATE_EXAMPLES=1 regenerates the page.
  */
 import { existsSync, readFileSync } from "node:fs";
@@ -8,7 +8,7 @@ import { aims, harmful, harmless } from "../support/lies.js";
 import { pageOf, readSections, type Citation } from "./security-claims.js";
 import { expectPage } from "./tables.js";
 
-const page = "docs/security-tests.md";
+const page = "test/security-tests.md";
 const read = (file: string): string => readFileSync(file, "utf8");
 
 /** The broker's tests compose their titles at run time. */
@@ -31,7 +31,7 @@ describe("the pages that cite tests", () => {
   });
 
   it("cover every section of the threat model that promises something", () => {
-    const promised = [...read("docs/threat-model.md").matchAll(/^## (.+)$/gm)]
+    const promised = [...read("docs/security/threat-model.md").matchAll(/^## (.+)$/gm)]
       .map(([, title]) => title)
       .filter((title) => title !== "Out of scope");
     const covered = readSections().filter(({ claims }) => claims.length > 0);

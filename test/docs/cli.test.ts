@@ -1,11 +1,11 @@
-/** @module docs/cli.md is the help of every command. THSM_UPDATE_EXAMPLES=1 rewrites it. */
+/** @module docs/reference/cli.md is the help of every command. THSM_UPDATE_EXAMPLES=1 rewrites it. */
 import { fileURLToPath } from "node:url";
 import type { Command } from "commander";
 import { addCommands, createProgram } from "../../src/cli/program.js";
 import { succeed } from "../support/run.js";
 import { expectPage, tableOf } from "./tables.js";
 
-const page = "docs/cli.md";
+const page = "docs/reference/cli.md";
 
 const introduction = `# Command reference
 

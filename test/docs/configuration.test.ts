@@ -1,5 +1,5 @@
 /**
- * @module docs/configuration.md has every setting: its tables are made from the configuration classes and the module's
+ * @module docs/reference/configuration.md has every setting: its tables are made from the configuration classes and the module's
  * example.
  */
 import { readdirSync, readFileSync } from "node:fs";
@@ -18,7 +18,7 @@ import { ProvisionerConfig } from "../../src/procedures/cluster/provision.js";
 import { expectTables, tableOf } from "./tables.js";
 import { RosterSection } from "../../src/identity/roster.js";
 
-const page = "docs/configuration.md";
+const page = "docs/reference/configuration.md";
 const example = "packaging/examples/pkcs11.conf";
 const module = "src/pkcs11-bridge/module";
 

@@ -1,4 +1,4 @@
-/** @module docs/errors.md lists every error code with its PKCS#11 return value, and every finding of doctor and audit. */
+/** @module docs/reference/errors.md lists every error code with its PKCS#11 return value, and every finding of doctor and audit. */
 import { readFileSync } from "node:fs";
 import { expect } from "chai";
 import { adviceFor, type Advice } from "../../src/audit/checks/advice.js";
@@ -12,7 +12,7 @@ import { ckrOf } from "../../src/pkcs11-bridge/errors-to-ckr.js";
 import { opNames, type OpName } from "../../src/pkcs11-bridge/rpc/ops.js";
 import { expectTables, tableOf } from "./tables.js";
 
-const page = "docs/errors.md";
+const page = "docs/reference/errors.md";
 const errorCodes = Object.keys(errorAdvice).toSorted() as HsmErrorCode[];
 
 /** The PKCS#11 functions behind each operation of the daemon that has return values of its own. */
@@ -39,10 +39,12 @@ const quoted = (name: string): string => `\`${name}\``;
 
 /** Turns the references to the manual that programs print into links. */
 function linked(text: string): string {
-  return text.replaceAll(/docs\/([\w-]+\.md)(?:, “([^”]+)”)?/g, (_, file: string, title?: string) =>
-    title === undefined
-      ? `[${file}](${file})`
-      : `[${title}](${file}#${title.toLowerCase().replaceAll("'", "").replaceAll(" ", "-")})`,
+  return text.replaceAll(
+    /docs\/([\w/-]+\.md)(?:, “([^”]+)”)?/g,
+    (_, file: string, title?: string) =>
+      title === undefined
+        ? `[${file}](../${file})`
+        : `[${title}](../${file}#${title.toLowerCase().replaceAll("'", "").replaceAll(" ", "-")})`,
   );
 }
 

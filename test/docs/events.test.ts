@@ -1,10 +1,10 @@
-/** @module docs/log-events.md has every event that nodes and daemons log, as the code writes them. */
+/** @module docs/reference/log-events.md has every event that nodes and daemons log, as the code writes them. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { expectTables, tableOf } from "./tables.js";
 
-const page = "docs/log-events.md";
+const page = "docs/reference/log-events.md";
 
 /** The program that logs the events of each file or folder. */
 const speakers: Readonly<Record<string, string>> = {

@@ -1,7 +1,7 @@
 /** @module Every link of the manual leads somewhere, and so does every page, section and file that the code or a page names. */
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
-import { basename, dirname, join, normalize } from "node:path";
+import { dirname, join, normalize, relative } from "node:path";
 import { expect } from "chai";
 
 const files = execFileSync("git", ["ls-files", "--cached", "--others", "--exclude-standard"], {
@@ -58,7 +58,7 @@ describe("the manual", () => {
 
   it("names source files that exist", () => {
     const dead: string[] = [];
-    for (const page of ["docs/architecture.md", "CONTRIBUTING.md"]) {
+    for (const page of ["docs/reference/architecture.md", "CONTRIBUTING.md"]) {
       for (const [, path = ""] of prose(page).matchAll(/`((?:[\w-]+\/)+[\w.-]*)`/g)) {
         const places = [path, `src/${path}`, `test/${path}`, `test/pkcs11-bridge/${path}`];
         if (!places.some(existsSync)) dead.push(`${page}: ${path}`);
@@ -70,7 +70,7 @@ describe("the manual", () => {
   it("lists every page in its index", () => {
     const readme = readFileSync("docs/README.md", "utf8");
     const missing = files.filter(
-      (file) => /^docs\/[a-z\d-]+\.md$/.test(file) && !readme.includes(`(${basename(file)})`),
+      (file) => /^docs\/.+\/.+\.md$/.test(file) && !readme.includes(`(${relative("docs", file)})`),
     );
     expect(missing).to.deep.equal([]);
   });

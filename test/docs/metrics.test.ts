@@ -1,10 +1,10 @@
-/** @module docs/metrics.md has every metric. */
+/** @module docs/reference/metrics.md has every metric. */
 import { expect } from "chai";
 import type { Metric } from "../../src/metrics/open-metrics.js";
 import { nameOf, programs } from "../monitoring/metrics.js";
 import { expectTables, tableOf } from "./tables.js";
 
-const page = "docs/metrics.md";
+const page = "docs/reference/metrics.md";
 
 function rendered(metrics: readonly Metric[]): string {
   const rows = metrics.map((metric) => {

@@ -1,5 +1,5 @@
 /**
- * @module Reads security-claims.txt and renders docs/security-tests.md from it. In that file, "# " starts a section, ";" a
+ * @module Reads security-claims.txt and renders test/security-tests.md from it. In that file, "# " starts a section, ";" a
  * comment, and any other unindented line is a claim. Each indented line cites "FILE: TEXT" for the claim above it.
  */
 import { readFileSync } from "node:fs";
@@ -24,7 +24,7 @@ const source = "test/docs/security-claims.txt";
 
 const introduction = `# Security tests
 
-This page lists, for developers and reviewers, the tests behind each claim of the [threat model](threat-model.md), and the
+This page lists, for developers and reviewers, the tests behind each claim of the [threat model](../docs/security/threat-model.md), and the
 attacks that the tests carry out. Each claim cites the title of a test or, where no test exists, an identifier in the source.
 A test checks that every citation exists, but not that it supports its claim.
 

@@ -5,7 +5,7 @@ import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { stepOf } from "../../src/streams/wire/keys.js";
 import { recordedStreams } from "../keys/recorded-streams.js";
 
-const page = new URL("../../../docs/architecture.md", import.meta.url);
+const page = new URL("../../../docs/reference/architecture.md", import.meta.url);
 
 /** For each row of the table, every `from step to` that it allows. */
 function documented(): string[][] {
@@ -43,7 +43,7 @@ function observed(): string[] {
   return [...transitions];
 }
 
-describe("the transition table of docs/architecture.md", () => {
+describe("the transition table of docs/reference/architecture.md", () => {
   it("has every transition of the recorded streams, and no row that they lack", () => {
     const [rows, transitions] = [documented(), observed()];
     expect(rows.flat()).to.include.members(transitions);

@@ -1,4 +1,4 @@
-/** @module Keeps words that the style guide in CONTRIBUTING.md has retired out of the manual. docs/cli.md brings in all help texts. */
+/** @module Keeps words that the style guide in CONTRIBUTING.md has retired out of the manual. docs/reference/cli.md brings in all help texts. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect } from "chai";
 
@@ -46,7 +46,7 @@ describe("the wording of the manual", () => {
     const pages = [...readdirSync("."), ...docs.map((file) => `docs/${file}`)].filter((file) =>
       file.endsWith(".md"),
     );
-    expect(pages).to.include.members(["README.md", "docs/cli.md", "docs/guides/knot.md"]);
+    expect(pages).to.include.members(["README.md", "docs/reference/cli.md", "docs/guides/knot.md"]);
     const found = pages.flatMap((page) =>
       readFileSync(page, "utf8")
         .split("\n")

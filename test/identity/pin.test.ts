@@ -223,7 +223,7 @@ describe("a PIN", function () {
     await lock.open("1234");
   });
 
-  it("is not kept waiting by whoever tries recovery codes", async () => {
+  it("is not kept waiting by whoever tries recovery passphrases", async () => {
     await createIdentity();
     const lock = await lockOf();
     let tried = 0;
@@ -238,7 +238,7 @@ describe("a PIN", function () {
     await Promise.all(tries);
   });
 
-  it("that is forgotten is replaced with the recovery code, again and again", async () => {
+  it("that is forgotten is replaced with the recovery passphrase, again and again", async () => {
     const lock = await lockOf();
     for (const pin of ["0000", "0001", "0002"]) await failure(lock.open(pin), "ERR_WRONG_PIN");
     await failure(lock.resetPin(newRecoveryCode(), "5678"), "ERR_WRONG_PIN");
@@ -257,7 +257,7 @@ describe("a PIN", function () {
     await failure((await lockOf()).checkRecoveryCode(code), "ERR_INVALID_ARGUMENT");
   });
 
-  it("is in no file, nor is the recovery code", async () => {
+  it("is in no file, nor is the recovery passphrase", async () => {
     const lock = await lockOf();
     await lock.changePin("1234", "secret PIN");
     const files = await Promise.all(

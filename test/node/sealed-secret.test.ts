@@ -97,7 +97,7 @@ describe("a sealed node secret", () => {
     "the command prints too much": () => writeFileSync(keyFile, randomBytes(1 << 20)),
   };
   for (const [name, cause] of Object.entries(faults)) {
-    it(`changes no file if ${name}, and opens with the recovery code`, async () => {
+    it(`changes no file if ${name}, and opens with the recovery passphrase`, async () => {
       await seal();
       writeFileSync(at("keys", `${first.key}.share.0.tmp`), "a draft");
       const before = contents();

@@ -154,7 +154,8 @@ export class FakeClient implements HsmClient {
 
   async checkRecoveryCode(recoveryCode: string): Promise<void> {
     this.#maybeFail();
-    if (recoveryCode !== "recovery") throw new HsmError("ERR_WRONG_PIN", "wrong recovery code");
+    if (recoveryCode !== "recovery")
+      throw new HsmError("ERR_WRONG_PIN", "wrong recovery passphrase");
   }
 
   async resetPin(recoveryCode: string, newPin: string): Promise<Uint8Array> {

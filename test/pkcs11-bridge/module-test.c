@@ -557,7 +557,7 @@ static void test_endurance(const char *argument)
   EXPECT(p11->C_Finalize(NULL), CKR_OK);
 }
 
-/* Section 5.5 and 5.6: who has the recovery code is the security officer, and sets the PIN. Changes it to 5678. */
+/* Section 5.5 and 5.6: who has the recovery passphrase is the security officer, and sets the PIN. Changes it to 5678. */
 static void test_officer(void)
 {
   CK_BYTE *code = (CK_BYTE *)"recovery", *pin = (CK_BYTE *)"5678";

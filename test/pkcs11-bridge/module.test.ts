@@ -51,7 +51,7 @@ describe("the PKCS#11 module", function () {
         await expectScenario(kind, "walk");
       });
 
-      it("lets who has the recovery code set the PIN, and do nothing else", async () => {
+      it("lets who has the recovery passphrase set the PIN, and do nothing else", async () => {
         await bench.startDaemon();
         await expectScenario(kind, "officer");
       });

@@ -296,7 +296,7 @@ describe("the daemon, asked about objects and PINs", function () {
     expect((await module.login("dns", pin)).code).to.equal(ckr.PIN_INCORRECT);
   });
 
-  it("sets the PIN with the recovery code only, and to one that is a PIN", async () => {
+  it("sets the PIN with the recovery passphrase only, and to one that is a PIN", async () => {
     const code = Buffer.from("recovery");
     const check = (from: Uint8Array): Writer => new Writer().text("dns").bytes(from);
     const reset = (from: Uint8Array, to: Uint8Array): Writer => check(from).bytes(to);

@@ -128,7 +128,7 @@ describe("pkcs11-tool and p11tool with the module", function () {
     expect((await bench.run("pkcs11-tool", parameters)).stderr).to.contain("CKR_PIN_INCORRECT");
   });
 
-  it("has a forgotten PIN set by who has the recovery code", async () => {
+  it("has a forgotten PIN set by who has the recovery passphrase", async () => {
     const own = new Bench();
     try {
       await own.startDaemon();

@@ -1,5 +1,5 @@
 /**
- * @module The invariant **exit**: after the faults, the steps in docs/guards.md, “Failures”, end every warning of `thsm status`
+ * @module The invariant **exit**: after the faults, the steps in docs/keys/guards.md, “Failures”, end every warning of `thsm status`
  * about a key's guards, vetoes and moves. The retired and hostile nodes are gone for good, and in some runs an honest one is too.
  */
 import { parseStatement } from "../../src/ceremony/statement-text.js";
@@ -85,7 +85,7 @@ function victimsOf({ world, record }: Ceremonies): SimulatedNode[] | undefined {
     .find((dead) => holders.filter((one) => !dead.includes(one)).length >= world.setup.threshold);
 }
 
-/** `thsm key redeal --nodes --lost`, and `thsm statement submit` for the guard that it writes. */
+/** `thsm key redeal --nodes --lost`, and `thsm ceremony submit` for the guard that it writes. */
 export async function redealGuarded(
   key: Ceremonies,
   nodes: string[],

@@ -191,7 +191,7 @@ export class Ledger {
     return found;
   }
 
-  /** Decrypts a share file as docs/formats.md describes it, whatever its name says of its dealing. */
+  /** Decrypts a share file as docs/reference/formats.md describes it, whatever its name says of its dealing. */
   #open(disk: Disk, path: string, bytes: Buffer): Dealing | undefined {
     const secret = secretOn(disk);
     if (secret === undefined || bytes.subarray(0, 6).toString() !== "THSMKS") return undefined;

@@ -110,7 +110,7 @@ async function checkSigning(world: World, client: SimulatedClient, key: Key): Pr
 }
 
 /**
- * docs/recovery.md, "After a restore that nobody ordered". The command chooses the earlier dealing in the same way.
+ * docs/repair/recovery.md, "After a restore that nobody ordered". The command chooses the earlier dealing in the same way.
  * Returns false if the roster has retired too many of its holders, so that only a restore helps.
  */
 async function replaceHostileHolders(

@@ -1,4 +1,4 @@
-/** @module An operator follows docs/recovery.md: `thsm cluster recover` with the nodes' key logs, then `--accept-history`. */
+/** @module An operator follows docs/repair/recovery.md: `thsm cluster recover` with the nodes' key logs, then `--accept-history`. */
 import { join } from "node:path";
 import { HsmError } from "../../src/errors.js";
 import { oneHistory } from "../../src/keys/histories.js";

@@ -49,7 +49,7 @@ export interface ClusterOptions {
   readonly roster?: boolean;
   /** False for tests whose NATS administrator edits server.conf, which the agent would undo. Nothing is archived then. */
   readonly agent?: boolean;
-  /** False for tests of the recovery code, which programs open only at the product's scrypt cost. */
+  /** False for tests of the recovery passphrase, which programs open only at the product's scrypt cost. */
   readonly cheapPin?: boolean;
 }
 

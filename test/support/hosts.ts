@@ -1,4 +1,4 @@
-/** @module A cluster on the simulated hosts of tools/hosts, installed as docs/install.md and docs/backup.md describe. */
+/** @module A cluster on the simulated hosts of tools/hosts, installed as docs/install/install.md and docs/keys/backup.md describe. */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,4 +1,4 @@
-/** @module The machines of docs/install.md as directories, each server on a loopback address of its own. */
+/** @module The machines of docs/install/install.md as directories, each server on a loopback address of its own. */
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";

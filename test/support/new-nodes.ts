@@ -1,4 +1,4 @@
-/** @module Further nodes for a development cluster that runs, the way that docs/members.md tells it; and their operators. */
+/** @module Further nodes for a development cluster that runs, the way that docs/operate/members.md tells it; and their operators. */
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -3,7 +3,7 @@ import type { openLive } from "../../src/audit/index.js";
 import { listenForHeartbeats } from "../../src/streams/heartbeats.js";
 import { developmentLimits, type StreamLimits } from "../../src/streams/settings.js";
 
-/** Bytes that a signature alone in its request leaves in a stream, at most: docs/storage.md. */
+/** Bytes that a signature alone in its request leaves in a stream, at most: docs/operate/storage.md. */
 const perSignature = { requests: 1200, shares: 5000, audit: 1500 };
 
 export function limitsFor(signatures: number): StreamLimits {

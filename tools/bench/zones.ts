@@ -128,7 +128,7 @@ async function timed(
   return { name, token, zones, msPerZone, processorMsPerZone: spentMs / zones };
 }
 
-/** Follows docs/members.md. The three administrators approve the roster, and nothing else. */
+/** Follows docs/operate/members.md. The three administrators approve the roster, and nothing else. */
 async function rollAndReplace(knot: ManyZones, cluster: TestCluster): Promise<void> {
   const { dir } = cluster;
   const out = join(dir, "nodes", successor);

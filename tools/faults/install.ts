@@ -1,4 +1,4 @@
-/** @module Follows docs/install.md for every host. A host has a folder in `cluster/` for /etc, and one in `data/` for /var/lib. */
+/** @module Follows docs/install/install.md for every host. A host has a folder in `cluster/` for /etc, and one in `data/` for /var/lib. */
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createCluster } from "../../src/procedures/cluster/create.js";

@@ -1,6 +1,6 @@
 /**
  * @module `npm run faults` injects one fault after another into the cluster of
- * docs/install.md, while two applications sign. It exits with 0 if every call stays within the limits in schedule.ts, and
+ * docs/install/install.md, while two applications sign. It exits with 0 if every call stays within the limits in schedule.ts, and
  * otherwise with 3.
  */
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
@@ -41,7 +41,7 @@ const command = new Command("npm run faults --")
   )
   .option("--memory <MiB>", "fail if a process's peak resident memory exceeds this", "150")
   .option("--dir <dir>", "keep logs, calls and history there; absent or empty")
-  .option("--write", "update the failover times in docs/performance.md")
+  .option("--write", "update the failover times in docs/reference/performance.md")
   .addHelpText(
     "after",
     `\nFaults:\n${schedule.map((one) => `  ${one.name.padEnd(30)}${describeFault(one)}`).join("\n")}`,

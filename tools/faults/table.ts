@@ -1,11 +1,11 @@
-/** @module The table of failover times in docs/performance.md: a row for each promise, and a column for each nats-server release. */
+/** @module The table of failover times in docs/reference/performance.md: a row for each promise, and a column for each nats-server release. */
 import { readFile, writeFile } from "node:fs/promises";
 import { format } from "oxfmt";
 import { succeed } from "../../test/support/run.js";
 import type { Outcome } from "./outcome.js";
 import { schedule, type Promised } from "./schedule.js";
 
-export const page = "docs/performance.md";
+export const page = "docs/reference/performance.md";
 /** The columns that describe the faults and state their limit. They are written by hand. */
 const fixedColumns = 2;
 

@@ -74,7 +74,7 @@ static bool root_of_ratio(field *root, field u, field v)
 
 /*
  * Whether a point of the curve has order L. Two field exponentiations replace the multiplication by L, which costs five times
- * as much. See "The subgroup check" in docs/cryptography.md for the derivation and the letters.
+ * as much. See "The subgroup check" in docs/security/cryptography.md for the derivation and the letters.
  */
 static bool has_prime_order(field x, field y)
 {

@@ -76,7 +76,7 @@ export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun
         return { outcome: "not-archiving", findings: 0 };
       throw new HsmError(
         "ERR_INVALID_CONFIG",
-        `no roster marks auditor ${auditor} as archiving: see docs/storage.md, “Archiving auditors”`,
+        `no roster marks auditor ${auditor} as archiving: see docs/operate/storage.md, “Archiving auditors”`,
       );
     }
     const directory = options.directory ?? config.archive;

@@ -172,7 +172,7 @@ export class CheckpointCheck {
       this.#reportFinding("AUDIT_CHECKPOINT_NOT_COMPARED", newest, "covers missing requests");
       return;
     }
-    const text = `no checkpoint can be compared after the gap that ends with entry ${gapEnd} of THSM_REQ: to resume, let the streams evict (docs/storage.md)`;
+    const text = `no checkpoint can be compared after the gap that ends with entry ${gapEnd} of THSM_REQ: to resume, let the streams evict (docs/operate/storage.md)`;
     this.#report({ code: "AUDIT_CHECKPOINT_BAD", stream: "THSM_REQ", seq: [gapEnd], text });
   }
 

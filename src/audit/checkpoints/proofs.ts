@@ -1,6 +1,6 @@
 /**
  * @module Inclusion and consistency proofs, for a verifier who has a checkpoint but not the stream. A proof is
- * a self-contained file that can be verified with cluster.toml alone, or with standard tools (docs/verify.md).
+ * a self-contained file that can be verified with cluster.toml alone, or with standard tools (docs/security/verify.md).
  */
 import { leafOfMessage } from "../../checkpoint/checkpoint.js";
 import {

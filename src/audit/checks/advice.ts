@@ -1,5 +1,5 @@
 /**
- * @module What each finding means, and what to do about it. The HTML report shows these texts, and docs/errors.md is
+ * @module What each finding means, and what to do about it. The HTML report shows these texts, and docs/reference/errors.md is
  * generated from them. Backticks mark commands and names.
  */
 import type { FindingCode } from "./findings.js";
@@ -9,13 +9,13 @@ export interface Advice {
   readonly advice: string;
 }
 
-const altered = "Follow docs/incidents.md, “The audit log was altered”.";
+const altered = "Follow docs/repair/incidents.md, “The audit log was altered”.";
 const client =
   "Ask the client's administrator. If there is no explanation, replace the client's identity and review what it signed.";
 const node =
-  "Follow docs/incidents.md, “A misbehaving node”. If there is no explanation, replace the node.";
+  "Follow docs/repair/incidents.md, “A misbehaving node”. If there is no explanation, replace the node.";
 const fullStream =
-  "If a stream was full at that time, the cause may be harmless: see docs/troubleshooting.md, “A full stream”.";
+  "If a stream was full at that time, the cause may be harmless: see docs/repair/troubleshooting.md, “A full stream”.";
 const nothing = "No action is needed.";
 
 function of(meaning: string, advice: string): Advice {
@@ -41,11 +41,11 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_SEQUENCE_GAP: of(
     "Entries of a stream are missing or out of order. They were deleted, or purged by a rotation whose export was not given to the audit.",
-    "After a rotation, add every export with `--with`, or with `thsm audit archive --import`. Otherwise follow docs/incidents.md, “The audit log was altered”.",
+    "After a rotation, add every export with `--with`, or with `thsm audit archive --import`. Otherwise follow docs/repair/incidents.md, “The audit log was altered”.",
   ),
   AUDIT_EVICTED: of(
     "Full streams evicted entries that this audit has in no archive or export. The audit skipped the checks that need them.",
-    "Add another auditor's segments or an export, if one has the entries. Otherwise run `thsm audit journal` on copies of the nodes' journals to see who signed, and then `thsm audit acknowledge`. See docs/audit.md, “After a gap”.",
+    "Add another auditor's segments or an export, if one has the entries. Otherwise run `thsm audit journal` on copies of the nodes' journals to see who signed, and then `thsm audit acknowledge`. See docs/operate/audit.md, “After a gap”.",
   ),
   AUDIT_NOT_READ: of(
     "An evicting stream no longer has entries for which all archiving auditors have signed receipts.",
@@ -115,7 +115,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   AUDIT_CHAIN_GAP: of("Messages are missing from the hash chain of a node or a session.", altered),
   AUDIT_CHAIN_FORK: of(
     "A node signed two different messages with the same chain number, or a client did so within one session.",
-    "The member ran twice with one identity, was restored from a copy, or is compromised. Stop it. If it is a node, follow docs/incidents.md, “A compromised node”.",
+    "The member ran twice with one identity, was restored from a copy, or is compromised. Stop it. If it is a node, follow docs/repair/incidents.md, “A compromised node”.",
   ),
   AUDIT_CHAIN_BROKEN: of(
     "A message does not link to the previous message in its hash chain.",
@@ -151,7 +151,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   AUDIT_SHARE_WRONG_PARTY: of("A node answered with a party index that is not its own.", node),
   AUDIT_SHARE_AFTER_EXPIRY: of(
     "A node answered after the request had expired.",
-    "Check the node's clock: see docs/monitoring.md, “Clocks”.",
+    "Check the node's clock: see docs/operate/monitoring.md, “Clocks”.",
   ),
   AUDIT_SHARE_DUPLICATE: of(
     "A node gave two different answers to one request.",
@@ -235,11 +235,11 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_ARCHIVE_DAMAGED: of(
     "A segment of the archive is missing, or does not match its receipt. The audit left it out.",
-    "Restore the segment from a backup. See docs/storage.md, “A damaged archive”.",
+    "Restore the segment from a backup. See docs/operate/storage.md, “A damaged archive”.",
   ),
   AUDIT_ARCHIVE_DIVERGED: of(
     "The streams lost or changed entries that the auditor had archived. Archiving has continued with the new history.",
-    "If you have restored or recreated the store, run `thsm audit acknowledge`. Otherwise follow docs/incidents.md, “The audit log was altered”.",
+    "If you have restored or recreated the store, run `thsm audit acknowledge`. Otherwise follow docs/repair/incidents.md, “The audit log was altered”.",
   ),
   AUDIT_ACKNOWLEDGED: of("This auditor has acknowledged a finding or note.", nothing),
   AUDIT_ROSTER_CHANGED: of(
@@ -252,7 +252,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_ROSTER_INVALID: of(
     "A member published a proposal, an approval or a roster that is invalid, or that contradicts this auditor's roster.",
-    "After a change by hand, run `thsm join` on the auditor. Otherwise compare the roster fingerprints that `thsm node approve` shows on the nodes, and see docs/incidents.md.",
+    "After a change by hand, run `thsm join` on the auditor. Otherwise compare the roster fingerprints that `thsm node approve` shows on the nodes, and see docs/repair/incidents.md.",
   ),
   AUDIT_NODE_CLEARED: of(
     "An operator cleared the reports against a node with `thsm node clear`.",
@@ -264,7 +264,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_KEY_EVENT_ILLEGAL: of(
     "An event in a key's life cycle is out of order, comes from an unauthorised member, or has impossible values.",
-    "The event has no effect. If the events of several nodes are reported, an earlier event was removed from `THSM_KEY`: follow docs/incidents.md, “The audit log was altered”. Otherwise investigate the sender.",
+    "The event has no effect. If the events of several nodes are reported, an earlier event was removed from `THSM_KEY`: follow docs/repair/incidents.md, “The audit log was altered”. Otherwise investigate the sender.",
   ),
   AUDIT_KEY_UNTESTED: of(
     "A key was activated without a recorded test signature.",

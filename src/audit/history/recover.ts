@@ -136,14 +136,14 @@ async function readStream({
 }: OpenMember): Promise<{ last: number; stored: StoredMessage[] }> {
   const reader = new StreamReader(connection);
   const last = await reader.lastSeq(streamNames.keys, allKeys).catch((cause: unknown) => {
-    const text = `cannot read THSM_KEY: ${reasonOf(cause)}; on an empty store, run thsm provision first`;
+    const text = `cannot read THSM_KEY: ${reasonOf(cause)}; on an empty store, run thsm cluster provision first`;
     throw new HsmError("ERR_BROKER_UNREACHABLE", text, { cause });
   });
   const stored: StoredMessage[] = [];
   let entries = 0;
   for await (const entry of reader.replay(streamNames.keys, 1, last)) {
     if (entry.seq !== ++entries) {
-      const text = `THSM_KEY has lost message ${entries}, and nodes do not accept a stream with gaps: move the store of every NATS server aside, run thsm provision, and repeat this command`;
+      const text = `THSM_KEY has lost message ${entries}, and nodes do not accept a stream with gaps: move the store of every NATS server aside, run thsm cluster provision, and repeat this command`;
       throw new HsmError("ERR_CONFLICT", text);
     }
     if ("message" in entry) stored.push(entry.message);

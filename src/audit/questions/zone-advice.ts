@@ -1,4 +1,4 @@
-/** @module What each finding of `thsm audit zone` means, and what to do about it. docs/errors.md is generated from it. */
+/** @module What each finding of `thsm audit zone` means, and what to do about it. docs/reference/errors.md is generated from it. */
 import type { Advice } from "../checks/advice.js";
 import type { ZoneFinding } from "./zone.js";
 

@@ -48,7 +48,7 @@ that every archiving auditor has. Once a day, the command also audits the new
 segments, and once a week the whole archive. Findings do not stop archiving.
 
 The command does nothing unless the roster marks this auditor as archiving. If
-it is interrupted, run it again. See docs/storage.md.
+it is interrupted, run it again. See docs/operate/storage.md.
 
 Examples:
   thsm audit archive --auditor /etc/thsm-auditor/auditor.toml --now

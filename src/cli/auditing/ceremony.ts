@@ -1,4 +1,4 @@
-/** @module `thsm audit ceremony`: writes the transcript of a statement, and compares it with an SKR. */
+/** @module `thsm ceremony audit`: writes the transcript of a statement, and compares it with an SKR. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { Command } from "commander";
@@ -40,7 +40,7 @@ vetoes, and each RRSIG with its request and nodes. Prints the ssh-keygen command
 that verify the approvals without thsm.
 
 Example:
-  thsm audit ceremony 3fa94c07d1e2 --skr q1.skr --out q1-transcript
+  thsm ceremony audit 3fa94c07d1e2 --skr q1.skr --out q1-transcript
 
 Exit codes:
   0  no findings and no differences

@@ -66,7 +66,7 @@ export function addAuditCommands(program: Command): void {
     )
     .option(
       "--metrics <file>",
-      "write the result to this file as Prometheus metrics (docs/metrics.md)",
+      "write the result to this file as Prometheus metrics (docs/reference/metrics.md)",
     )
     .option(
       "--bookmark <file>",
@@ -77,7 +77,7 @@ export function addAuditCommands(program: Command): void {
       `
 Checks each message's signature, checks the messages against each other, and
 recombines every signature from its recorded shares. Each finding is printed
-with its code. See docs/errors.md, “Audit findings”.
+with its code. See docs/reference/errors.md, “Audit findings”.
 
 --since, --until, --session and --key limit which signatures are verified and
 which findings are printed. The audit still reads and cross-checks every message.

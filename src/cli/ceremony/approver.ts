@@ -64,7 +64,7 @@ To show what has changed, the command keeps the statements that you approve in
 $XDG_STATE_HOME/thsm/approved (default: ~/.local/state/thsm/approved).
 
 Example:
-  thsm approver approve q1 --key ~/.ssh/id_thsm
+  thsm ceremony approve q1 --key ~/.ssh/id_thsm
 
 ${exitCodes}`,
     );
@@ -72,11 +72,11 @@ ${exitCodes}`,
     "after",
     `
 A veto is final, and also works after you have approved. It takes effect when a
-client of the key's token delivers it with "thsm statement submit". Signatures
+client of the key's token delivers it with "thsm ceremony submit". Signatures
 that the KSK has already made stay valid.
 
 Example:
-  thsm approver veto q1 --key ~/.ssh/id_thsm
+  thsm ceremony veto q1 --key ~/.ssh/id_thsm
 
 ${exitCodes}`,
   );
@@ -118,7 +118,7 @@ async function decide(
   ]);
   const next =
     decision === "veto"
-      ? ['The veto has no effect until "thsm statement submit --veto" has delivered it.']
+      ? ['The veto has no effect until "thsm ceremony submit --veto" has delivered it.']
       : [];
   print(
     options,

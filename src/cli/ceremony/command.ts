@@ -74,7 +74,7 @@ interface PlanFlags extends PlanTerms {
 function addCeremonyPlan(ceremony: Command, program: Command): void {
   ceremony
     .command("plan")
-    .description("turn a KSR into bundles, and write the statements for the approvers")
+    .description("turn a KSR into key sets, and write the statements for the approvers")
     .argument("<ksr>", "the key signing request of Knot or BIND")
     .requiredOption("--dir <dir>", "a new directory for this ceremony (required)")
     .requiredOption(
@@ -89,14 +89,14 @@ function addCeremonyPlan(ceremony: Command, program: Command): void {
       collect,
     )
     .option("--previous <skr>", "check that the plan continues this SKR")
-    .option("--until <time>", "when the last bundle begins; required for BIND")
+    .option("--until <time>", "when the last key set begins; required for BIND")
     .addOption(
-      new Option("--every <duration>", "the longest time between two bundles")
+      new Option("--every <duration>", "the longest time between two key sets")
         .argParser(parseDuration)
         .default(10 * day, "10d"),
     )
     .addOption(
-      new Option("--validity <duration>", "how long a bundle's signatures last after it begins")
+      new Option("--validity <duration>", "how long a key set's signatures last after it begins")
         .argParser(parseDuration)
         .default(21 * day, "21d"),
     )
@@ -104,7 +104,7 @@ function addCeremonyPlan(ceremony: Command, program: Command): void {
     .addHelpText(
       "after",
       `
-A bundle has the DNSKEY, CDS and CDNSKEY records that the zone publishes from a
+A key set has the DNSKEY, CDS and CDNSKEY records that the zone publishes from a
 certain time on. Its signatures are valid from one hour before that time. The
 command simulates the resolvers' caches and the parent through the whole plan,
 and refuses a plan that would break the zone.
@@ -154,14 +154,14 @@ ${exitCodes}`,
 function addCeremonySign(parent: Command, program: Command): void {
   parent
     .command("sign")
-    .description("submit the approvals, sign the planned bundles, and write the SKR")
+    .description("submit the approvals, sign the planned key sets, and write the SKR")
     .argument("<dir>", "the directory from thsm ceremony plan, with the approvers' files")
     .requiredOption("-o, --output <file>", "write the signed key response to this file (required)")
     .option("--token <name>", "search only this token")
     .addHelpText(
       "after",
       `
-The command skips expired bundles, and stops at the guard's look-ahead. It then
+The command skips expired key sets, and stops at the guard's look-ahead. It then
 prints when to run it again, which needs no new approvals. A KSK without a guard
 needs no approvals at all. If a signature fails, no file is written.
 
@@ -192,8 +192,8 @@ ${exitCodes}`,
 
 function describeResult(result: CeremonyResult, { blocks, format }: KeyFile): string {
   return [
-    `Wrote ${oneLine(result.file)}: ${result.signed} of ${counted(blocks.length, "bundle")} for ${result.zone}`,
-    ...(result.expired > 0 ? [`Skipped ${counted(result.expired, "expired bundle")}.`] : []),
+    `Wrote ${oneLine(result.file)}: ${result.signed} of ${counted(blocks.length, "key set")} for ${result.zone}`,
+    ...(result.expired > 0 ? [`Skipped ${counted(result.expired, "expired key set")}.`] : []),
     ...result.statements.map((id) => `Statement ${id}`),
     `Import the next SKR before ${result.renewBefore}.`,
     `The last signatures expire at ${result.expires}.`,

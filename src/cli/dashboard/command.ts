@@ -46,7 +46,7 @@ export function addDashboardCommand(program: Command): void {
 The page shows what 'thsm status' finds, and also deadlines, pending approvals
 and recent events. It has no secret and no approval code, but every user of this
 host can open it. To see it from elsewhere, forward the port with SSH. See
-docs/monitoring.md, “Dashboard”.
+docs/operate/monitoring.md, “Dashboard”.
 
 Examples:
   thsm dashboard

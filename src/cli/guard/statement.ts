@@ -28,7 +28,7 @@ export function addStatementCommands(program: Command): void {
     .command("list")
     .description("list the statements that are pending or in force, and incomplete vetoes")
     .option("--all", "also list those that have ended")
-    .addHelpText("after", `\nExample:\n  thsm statement list\n\n${exitCodes}`)
+    .addHelpText("after", `\nExample:\n  thsm ceremony list\n\n${exitCodes}`)
     .action(async ({ all = false }: { all?: boolean }) => {
       const options = program.opts<GlobalOptions>();
       const shown = (await withClient(options, statementsOf)).filter(
@@ -52,9 +52,9 @@ export function addStatementCommands(program: Command): void {
       "after",
       `
 Example:
-  thsm statement fetch 3fa94c07d1e2 --dir v
-  thsm approver veto v --key ~/.ssh/id_thsm  # on the approver's machine
-  thsm statement submit v --veto
+  thsm ceremony fetch 3fa94c07d1e2 --dir v
+  thsm ceremony veto v --key ~/.ssh/id_thsm  # on the approver's machine
+  thsm ceremony submit v --veto
 
 ${exitCodes}`,
     )
@@ -67,7 +67,7 @@ ${exitCodes}`,
       if (found === undefined || matches.length > 1) {
         throw new HsmError(
           "ERR_INVALID_ARGUMENT",
-          `${prefix} must match one statement, but matches ${matches.length}; see: thsm statement list --all --json`,
+          `${prefix} must match one statement, but matches ${matches.length}; see: thsm ceremony list --all --json`,
         );
       }
       const file = await writeStatement(dir, found.text);
@@ -147,10 +147,10 @@ Signatures count in files of any name, but not in archives or subdirectories.
 If a file may be a damaged veto, the command delivers only the valid vetoes.
 
 The nodes' wait goes on without this command. Stop it with Ctrl-C or use
---wait 0, and repeat it until it succeeds. See docs/guards.md.
+--wait 0, and repeat it until it succeeds. See docs/keys/guards.md.
 
 Example:
-  thsm statement submit g1
+  thsm ceremony submit g1
 
 Exit codes: 0 complete, 1 usage error, 2 failure, 3 delivered but not complete.`,
     )

@@ -57,12 +57,12 @@ export function addJoinCommand(program: Command): void {
       60,
     )
     .option("--no-services", "only write the files, as the calling user")
-    .option("--dir <dir>", "the directory from 'thsm identity create' (default: all usual ones)")
+    .option("--dir <dir>", "the directory from 'thsm enroll' (default: all usual ones)")
     .option("--state <dir>", "with --no-services: the directory for data (default: in /var/lib)")
     .addHelpText(
       "after",
       `
-Run this as root, after 'thsm identity create'. The command checks that the
+Run this as root, after 'thsm enroll'. The command checks that the
 bundle has this host's own keys, and shows the members and a code. At an
 installation, all administrators compare that code. On a host that joins later,
 read the code to the node administrators. Never pass it through the workstation.

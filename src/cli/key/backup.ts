@@ -1,5 +1,5 @@
 /**
- * `thsm key backup verify`: checks that the backups needed for a restore are present, and flags those that
+ * `thsm backup verify`: checks that the backups needed for a restore are present, and flags those that
  * should not exist.
  *
  * @module
@@ -36,7 +36,7 @@ command states how many such nodes the file tolerates, and warns if the key
 tolerates more compromised nodes. A warning does not change the exit code.
 
 Example:
-  thsm key backup verify /var/lib/thsm-pkcs11d/backup
+  thsm backup verify /var/lib/thsm-pkcs11d/backup
 
 Exit codes: 0 no problems, 1 usage error, 2 failure, 3 a backup is missing,
 damaged, forged or unknown, or should be deleted.`,

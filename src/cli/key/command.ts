@@ -233,7 +233,7 @@ export function withNewKeyFlags(command: Command): Command {
     )
     .option(
       "--locked",
-      "for an offline KSK: the key is undestroyable, and signs nothing until 'thsm key guard' gives it a guard",
+      "for an offline KSK: the key is undestroyable, and signs nothing until 'thsm ceremony guard' gives it a guard",
     )
     .option(
       "--undestroyable",

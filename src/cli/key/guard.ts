@@ -1,4 +1,4 @@
-/** @module `thsm key guard`: writes the statement that sets or replaces a key's guard. */
+/** @module `thsm ceremony guard`: writes the statement that sets or replaces a key's guard. */
 import type { Command } from "commander";
 import { maxApprovers } from "../../ceremony/statement.js";
 import type { GuardTerms } from "../../client/index.js";
@@ -69,13 +69,13 @@ specify. Times have the unit s, m, h, d or w.
 
 Warning: a guard can never be removed. A guarded key signs only in a ceremony,
 so do not guard a ZSK, a CSK, or a KSK that a name server uses online. See
-docs/guards.md.
+docs/keys/guards.md.
 
 Examples:
-  thsm key guard ksk --zone example.com --approvers approvers.txt --quorum 2 \\
+  thsm ceremony guard ksk --zone example.com --approvers approvers.txt --quorum 2 \\
     --dir g1
   # An approver leaves
-  thsm key guard ksk --approvers approvers.txt --dir g2
+  thsm ceremony guard ksk --approvers approvers.txt --dir g2
 
 ${exitCodes}`,
     )

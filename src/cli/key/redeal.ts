@@ -1,5 +1,5 @@
 /**
- * `thsm key redeal` and `thsm node replace`: change the nodes or the threshold of existing keys.
+ * `thsm key redeal` and `thsm key move`: change the nodes or the threshold of existing keys.
  *
  * @module
  */
@@ -156,11 +156,11 @@ export function addNodeReplace(node: Command, program: Command): void {
 First add the new node with 'thsm cluster change'. After --replace there, the
 daemons move most keys by themselves. A node whose login has ended counts as
 lost. Otherwise the old node must be running, so that it can erase its shares.
-Only the keys of this client's tokens are redealt. See docs/members.md,
+Only the keys of this client's tokens are redealt. See docs/operate/members.md,
 “Replace a node”.
 
 Example:
-  thsm node replace n2 n6
+  thsm key move n2 n6
 
 ${redealExitCodes}`,
     )
@@ -247,7 +247,7 @@ export async function showRedeal(
       if (isLocked !== true || results.every((one) => one.keyId !== keyId)) continue;
       printMessage(
         oneLine(
-          `key ${nameOf(keyId)} is locked, and signs nothing until it has a guard: run thsm key guard`,
+          `key ${nameOf(keyId)} is locked, and signs nothing until it has a guard: run thsm ceremony guard`,
         ),
       );
     }

@@ -1,5 +1,5 @@
 /**
- * `thsm key restore`: restores keys that have too few shares left, with the help of custodians.
+ * `thsm backup restore`: restores keys that have too few shares left, with the help of custodians.
  *
  * @module
  */
@@ -97,15 +97,15 @@ A key that the cluster still has keeps its id. With --as-new, any other key
 becomes a new key with the same public key, label and CKA_ID. Before you read
 out the fingerprint, check that the parent zone has one of the DS records shown.
 A destroyed key is restored only if you specify its backup file itself, not a
-directory. See docs/backup.md.
+directory. See docs/keys/backup.md.
 
 A guarded key is locked afterwards, until it has a new guard. If the cluster has
 no record of it and the backup is older than its guard, you must add --locked.
 
 Examples:
-  thsm key restore --rehearse --exchange /media/stick \\
+  thsm backup restore --rehearse --exchange /media/stick \\
     /var/lib/thsm-pkcs11d/backup
-  thsm key restore --only-needed --exchange /media/stick --lost n1 --lost n2 \\
+  thsm backup restore --exchange /media/stick --lost n1 --lost n2 \\
     --lost n3 /var/lib/thsm-pkcs11d/backup
 
 Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,

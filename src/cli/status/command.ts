@@ -35,7 +35,10 @@ export function addStatusCommand(program: Command): void {
       "--as <file>",
       "log in with this member's configuration (default: --config, then $THSM_OPERATOR_CONFIG, $THSM_CONFIG or this host's own)",
     )
-    .option("--metrics <file>", "also write Prometheus metrics to this file (docs/metrics.md)")
+    .option(
+      "--metrics <file>",
+      "also write Prometheus metrics to this file (docs/reference/metrics.md)",
+    )
     .option("--watch", "repeat until interrupted, even while NATS is unreachable")
     .addHelpText(
       "after",
@@ -45,7 +48,7 @@ servers may fail. Only nodes that have verified their share of a key count. The
 warnings include what each machine has found in itself within the last minute.
 The command runs on every host that has joined, and on the admin workstation.
 Root acts as the user who owns the configuration. Scripts should prefer --json,
-which has each key's margin and a code for each warning. See docs/monitoring.md,
+which has each key's margin and a code for each warning. See docs/operate/monitoring.md,
 “Status”.
 
 Example:

@@ -77,7 +77,7 @@ function guardLines({ guardedKeys = [], approvals = [] }: ClusterStatus): string
     ...groups.map(([text, keys]) => `guard of ${keysText(keys)}: ${text}`),
     ...approvals.map(
       ({ zone, approvedUntil, renewBefore }) =>
-        `zone ${zone} has ${approvedUntil === undefined ? "no signed bundle" : `signed bundles until ${approvedUntil}, and needs its next SKR before ${renewBefore}`}`,
+        `zone ${zone} has ${approvedUntil === undefined ? "no signed key set" : `signed key sets until ${approvedUntil}, and needs its next SKR before ${renewBefore}`}`,
     ),
   ];
 }

@@ -69,7 +69,7 @@ export class NoResponse extends ChangeFailed {
   constructor(names: readonly string[]) {
     super(
       `no response from ${names.join(", ")}. Each must run this version, and an application must log in to each client once. ` +
-        "Use thsm node replace for a node that is permanently gone, or --without to skip a client",
+        "Use thsm key move for a node that is permanently gone, or --without to skip a client",
     );
   }
 }

@@ -97,7 +97,7 @@ export function requireNotEnded(record: KeyRecord, id: string): void {
   if (state === "rejected")
     throw refused(
       id,
-      `it was rejected on ${rejected.join(", ")}: if you need a guard, run thsm key guard with another --dir`,
+      `it was rejected on ${rejected.join(", ")}: if you need a guard, run thsm ceremony guard with another --dir`,
     );
   if (state === "replaced" || state === "outdated") throw outdated(id);
 }
@@ -116,7 +116,7 @@ function hasEffect(
     if (delivery.type === "statement-submitted") return false;
     throw new HsmError(
       "ERR_CONFLICT",
-      `${nameOf(id)} is the guard in force, which no veto ends: replace it with thsm key guard`,
+      `${nameOf(id)} is the guard in force, which no veto ends: replace it with thsm ceremony guard`,
     );
   }
   if (isOutdated(record, statement, delivery.type)) {
@@ -182,7 +182,7 @@ function outdated(id: string, honouring: readonly string[] = []): HsmError {
   const advice =
     honouring.length === 0
       ? "Write a new one if you need it"
-      : `${honouring.join(", ")} may still act on it: complete the key's new guard with thsm statement submit`;
+      : `${honouring.join(", ")} may still act on it: complete the key's new guard with thsm ceremony submit`;
   return new HsmError(
     "ERR_CONFLICT",
     `${nameOf(id)} is outdated, because the key's guard, nodes or backups have changed since it was written. ${advice}`,

@@ -8,7 +8,7 @@ import type { Proposal } from "../../streams/wire/key-event.js";
 import type { KeyInfo, RedealWish } from "../api.js";
 import { usualThreshold } from "../../scheme/party-schemes.js";
 
-export const riskPage = "docs/keys.md, “Keys that one lost disk would destroy”";
+export const riskPage = "docs/keys/keys.md, “Keys that one lost disk would destroy”";
 
 /** `accepted` is the setting `acceptKeyLoss`. It may have the eight digits of an id that status shows. */
 export function isLossAccepted(accepted: readonly string[], token: string, keyId = ""): boolean {

@@ -71,6 +71,6 @@ export async function awaitRevival(
 }
 
 function tooFewShares(keyId: string): HsmError {
-  const text = `key ${keyId} cannot be revived: its nodes have erased too many shares. If it has custodians, see thsm key restore --help`;
+  const text = `key ${keyId} cannot be revived: its nodes have erased too many shares. If it has custodians, see thsm backup restore --help`;
   return new HsmError("ERR_KEY_NOT_ACTIVE", text);
 }

@@ -185,7 +185,7 @@ export class Replacements {
         if (!signal.aborted) this.#retries.set(key, later(this.#retries.get(key)));
         log.error(
           { event: "key-not-moved-to-new-node", key, reason: failure },
-          "cannot reshare a key after the replacement of a node: wait for the retry, or run thsm node replace",
+          "cannot reshare a key after the replacement of a node: wait for the retry, or run thsm key move",
         );
       }
     }

@@ -80,7 +80,7 @@ async function restore(
   if (options.locked === true && locked.length < chosen.length) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      "--locked needs --as-new: to protect a recorded key, restore it and run thsm key guard",
+      "--locked needs --as-new: to protect a recorded key, restore it and run thsm ceremony guard",
     );
   }
   const isMoved = chosen.some(

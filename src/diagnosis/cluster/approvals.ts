@@ -1,5 +1,5 @@
 /**
- * @module How long each zone's signed bundles last. A zone's KSKs count together, so that one that was rolled out causes no
+ * @module How long each zone's signed key sets last. A zone's KSKs count together, so that one that was rolled out causes no
  * warning. Pure.
  */
 import { inceptionOffset } from "../../ceremony/plan.js";
@@ -18,7 +18,7 @@ const warningMs = 21 * dayMs;
 /** A zone with an active key that has or had a guard. */
 export interface ZoneApproval {
   readonly zone: string;
-  /** When the approved and signed bundles end, or have their next gap. Absent if there are none. */
+  /** When the approved and signed key sets end, or have their next gap. Absent if there are none. */
   readonly approvedUntil?: string;
   /** When the name server needs the next SKR, as `thsm ceremony sign` printed it. It may use an unsigned ZSK after that. */
   readonly renewBefore?: string;
@@ -52,10 +52,10 @@ export function approvalsOf(records: readonly KeyRecord[], nowMs: number): Appro
     if (!isInUse || 1000 * (run?.renewBefore ?? 0) - nowMs > warningMs) continue;
     const what =
       times === undefined
-        ? "has no signed bundle"
-        : `has signed bundles only until ${times.approvedUntil}, and needs its next SKR before ${times.renewBefore}`;
+        ? "has no signed key set"
+        : `has signed key sets only until ${times.approvedUntil}, and needs its next SKR before ${times.renewBefore}`;
     const remedy = statements.some(({ awaitsSigning }) => awaitsSigning)
-      ? "sign the approved bundles with thsm ceremony sign"
+      ? "sign the approved key sets with thsm ceremony sign"
       : "hold the next ceremony with thsm ceremony plan";
     found.findings.push({
       code: "approvals-end",
@@ -72,7 +72,7 @@ function zoneOf(record: KeyRecord): string | undefined {
 }
 
 interface SignedBundle extends Bundle {
-  /** The KSR promised the bundle's ZSKs until the next bundle begins, and says nothing about the time after its last. */
+  /** The KSR promised the key set's ZSKs until the next key set begins, and says nothing about the time after its last. */
   readonly renewBefore: number;
 }
 
@@ -106,18 +106,18 @@ function stockOf(
   const name = `statement ${id.slice(0, 12)} of ${keysText([record])}`;
   if (unsigned.length > 0 && state === "in-force" && record.state === "active") {
     const from = statementTime(Math.min(...unsigned.map(({ inception }) => inception)));
-    const note = `${name} has unsigned bundles from ${from} on: run thsm ceremony sign, or veto it if it is obsolete`;
+    const note = `${name} has unsigned key sets from ${from} on: run thsm ceremony sign, or veto it if it is obsolete`;
     return { bundles, awaitsSigning: true, note };
   }
   if (signedUntil !== undefined || bundles.every(({ expiration }) => expiration <= now))
     return { bundles };
   return {
     bundles,
-    note: `${name} was submitted by a program that reports no SKRs, and its bundles count as signed. If you have no SKR with them, repeat the ceremony`,
+    note: `${name} was submitted by a program that reports no SKRs, and its key sets count as signed. If you have no SKR with them, repeat the ceremony`,
   };
 }
 
-/** The import of an SKR removes the stored bundles from its first one on, even if it ends before them. */
+/** The import of an SKR removes the stored key sets from its first one on, even if it ends before them. */
 function importedFrom(stocks: readonly (Stock & { source: SignRecord })[]): SignedBundle[] {
   const imports = stocks.map(({ bundles, source: { statement, signedUntil = 0 } }) => {
     const all = statement.bundles.toSorted(byInception);
@@ -138,7 +138,7 @@ function importedFrom(stocks: readonly (Stock & { source: SignRecord })[]): Sign
   });
 }
 
-/** The bundles up to the next gap. */
+/** The key sets up to the next gap. */
 function runOf(
   bundles: readonly SignedBundle[],
   now: number,

@@ -45,7 +45,7 @@ export function findingsOfGuards(cluster: Cluster, records: readonly KeyRecord[]
     ...findingsByKeys("veto-incomplete", active, (record) => vetoText(cluster, record)),
     ...findingsByKeys("key-locked", active, (record) =>
       needsGuard(record) && guardInForce(record) === undefined
-        ? ": locked, so nothing is signed until a guard is in force. Set one with thsm key guard (docs/guards.md)"
+        ? ": locked, so nothing is signed until a guard is in force. Set one with thsm ceremony guard (docs/keys/guards.md)"
         : undefined,
     ),
   ];
@@ -75,7 +75,7 @@ function incompleteText(cluster: Cluster, record: KeyRecord): string | undefined
     return `${start} ${nodes.join(", ")} has not stored it. Until then, that node signs no approved RRset: start or upgrade it, and run thsm node approve there`;
   if (awaits === "erasure")
     return `${start} ${nodes.join(", ")} has a share from before the guard. Start that node, or see the warning about that share`;
-  return `${start} it awaits the key's ${awaits}. Repeat thsm statement submit (docs/guards.md)`;
+  return `${start} it awaits the key's ${awaits}. Repeat thsm ceremony submit (docs/keys/guards.md)`;
 }
 
 function vetoText(cluster: Cluster, record: KeyRecord): string | undefined {
@@ -84,11 +84,11 @@ function vetoText(cluster: Cluster, record: KeyRecord): string | undefined {
       `${nodes.join(", ")} has not stored the veto of statement ${id.slice(0, 12)}`,
   );
   if (gaps.length === 0) return undefined;
-  return `: ${gaps.join("; ")}. Do not rely on the veto yet. Start or upgrade that node, or move the key with --lost if the node is permanently gone (docs/guards.md)`;
+  return `: ${gaps.join("; ")}. Do not rely on the veto yet. Start or upgrade that node, or move the key with --lost if the node is permanently gone (docs/keys/guards.md)`;
 }
 
 export const guardedMove =
-  "For a guarded key, add --dir DIR, and have its approvers approve each move (docs/guards.md)";
+  "For a guarded key, add --dir DIR, and have its approvers approve each move (docs/keys/guards.md)";
 
 /** Completes the advice of a warning that recommends a redeal. */
 export function withMoveAdvice(

@@ -37,7 +37,7 @@ export function findingsOfJointKeys(records: readonly KeyRecord[]): StatusFindin
     ...findingsByKeys("key-unconfirmed", generated, (record) => {
       const nodes = (newest.has(record) ? unconfirmedNodes : silentNodes)(record.dealing);
       if (nodes.length === 0) return undefined;
-      return `: ${nodes.join(", ")} has not confirmed its share, so do not publish a DS record yet. Start that node. If it is running, see docs/members.md, “Replace a lost share”`;
+      return `: ${nodes.join(", ")} has not confirmed its share, so do not publish a DS record yet. Start that node. If it is running, see docs/keys/keys.md, “Replace a lost share”`;
     }),
     ...findingsByKeys("resharing-limit", joint, limitText),
   ];

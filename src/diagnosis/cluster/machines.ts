@@ -88,7 +88,7 @@ export function notesOnSilence(
   const silent = machines.filter(({ state, role }) => state === "unknown" && role !== "operator");
   if (published.every(({ mayBeOffline }) => mayBeOffline) || silent.length === 0) return [];
   return [
-    `these machines have never reported, so faults of their hosts are not shown: ${listText(silent.map(({ name }) => name))} (docs/monitoring.md, “Machine reports”)`,
+    `these machines have never reported, so faults of their hosts are not shown: ${listText(silent.map(({ name }) => name))} (docs/operate/monitoring.md, “Machine reports”)`,
   ];
 }
 
@@ -191,7 +191,7 @@ export function findingsOfZones(
       const text =
         deleted === undefined
           ? `${start} is not on the token ${token}. Knot cannot sign the zone while that key is active. If the token had it, see the other warnings first: NATS may have lost THSM_KEY. To change the keystore, see docs/guides/move.md`
-          : `${start} was destroyed: run thsm key keep ${deleted.keyId} there, and restart Knot. After the deletion delay, restore the key (docs/backup.md), or roll it over`;
+          : `${start} was destroyed: run thsm key keep ${deleted.keyId} there, and restart Knot. After the deletion delay, restore the key (docs/keys/backup.md), or roll it over`;
       return [
         {
           code: "knot-fault",
@@ -235,7 +235,7 @@ export function findingsOfBackups(
     const isDue =
       activeAt !== "" && Date.parse(activeAt) + writtenMs < Date.parse(listers.get(client) ?? "");
     if (state !== "active" || !isDue || held.has(keyId.slice(0, backupDigits))) return undefined;
-    return `: the backup is not in the backupDirectory of client ${client}. Put a copy there, or make a new backup (docs/backup.md)`;
+    return `: the backup is not in the backupDirectory of client ${client}. Put a copy there, or make a new backup (docs/keys/backup.md)`;
   });
 }
 

@@ -40,7 +40,7 @@ function difference({ roster, rosters }: Cluster, report: NodeHealthReport): str
   }
   return Number(version) > roster.version
     ? `reports roster ${version}, but this host has roster ${roster.version}: if this lasts, run ${join} here`
-    : `has a roster ${version} that contradicts this host's: see docs/incidents.md, “Two rosters”`;
+    : `has a roster ${version} that contradicts this host's: see docs/repair/incidents.md, “Two rosters”`;
 }
 
 export function notesOnProposals({ inForce, proposals }: RosterTracker): string[] {

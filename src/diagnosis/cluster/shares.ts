@@ -33,9 +33,10 @@ export interface Shares {
   readonly findings: readonly StatusFinding[];
 }
 
-const recover = "run thsm cluster recover (docs/recovery.md)";
-const restore = "thsm key restore --only-needed (docs/backup.md)";
-const replace = "thsm cluster change --replace NODE --lost (docs/members.md, “Replace a node”)";
+const recover = "run thsm cluster recover (docs/repair/recovery.md)";
+const restore = "thsm backup restore (docs/keys/backup.md)";
+const replace =
+  "thsm cluster change --replace NODE --lost (docs/operate/members.md, “Replace a node”)";
 
 export function sharesOf(records: readonly KeyRecord[], view: MarginView): Shares {
   const margins = marginsOf(records, view);
@@ -151,7 +152,7 @@ function quorumText(margin: KeyMargin): string | undefined {
 function retiredText({ lacking }: KeyMargin): string | undefined {
   const retired = lacking.filter(({ cause }) => cause === "retired").map(({ node }) => node);
   if (retired.length === 0) return undefined;
-  return `: the share of retired node ${retired.join(", ")} is still valid, and no other node has taken its place. Run thsm node replace, or thsm key redeal --all (docs/members.md, “Replace a node”)`;
+  return `: the share of retired node ${retired.join(", ")} is still valid, and no other node has taken its place. Run thsm key move, or thsm key redeal --all (docs/operate/members.md, “Replace a node”)`;
 }
 
 const shareTexts: Partial<Record<LackCause, (keys: string, remedy: string) => string>> = {

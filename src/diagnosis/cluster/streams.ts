@@ -254,7 +254,7 @@ function findingsOfAccount(
   );
   const isLowered = maxBytes > 0 && maxBytes < capacities.reduce((sum, one) => sum + one, 0);
   if (!isLowered || bytes < alarmShare * maxBytes) return [];
-  const text = `the streams take ${Math.floor((100 * bytes) / maxBytes)} % of the ${formatBytes(maxBytes)} that max_file of the account THSM allows: raise it on each server (docs/storage.md, “Enlarge the streams”)`;
+  const text = `the streams take ${Math.floor((100 * bytes) / maxBytes)} % of the ${formatBytes(maxBytes)} that max_file of the account THSM allows: raise it on each server (docs/operate/storage.md, “Enlarge the streams”)`;
   return [{ code: "stream-filling", cause: "account", text }];
 }
 

@@ -152,7 +152,7 @@ export interface ClusterStatus {
   readonly olderShares: readonly OlderShares[];
   /** The custodians who can restore keys without the nodes. */
   readonly backups: readonly KeyGuard[];
-  /** The locked and guarded keys, and how long the signed bundles of their zones last. Both are absent without such keys. */
+  /** The locked and guarded keys, and how long the signed key sets of their zones last. Both are absent without such keys. */
   readonly guardedKeys?: readonly GuardedKeyStatus[];
   readonly approvals?: readonly ZoneApproval[];
   /** Absent for a client, which may not see them. */

@@ -142,7 +142,7 @@ const nodeChecks: readonly (readonly [WarningCode, (node: NodeStatus) => string 
     "node-disk-full",
     ({ node, lacks }) =>
       lacks === "room" &&
-      `node ${node} cannot sign until there is free space on its disk (docs/troubleshooting.md, “A full disk”)`,
+      `node ${node} cannot sign until there is free space on its disk (docs/repair/troubleshooting.md, “A full disk”)`,
   ],
   [
     "node-behind",
@@ -165,9 +165,11 @@ function warningsOfOlder({
     unconfirmed.length === 0
       ? `${others.join(", ")} still has a share of epoch ${epoch}: start that node, or replace it if it is permanently gone`
       : `the shares of epoch ${epoch} are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;
-  const kept = `${keeping.join(", ")} deliberately keeps a share of epoch ${epoch}. If the newer shares were dealt with your consent, run thsm node erase ${key.keyId} on that node. Otherwise erase nothing and see docs/recovery.md, “After a restore that nobody ordered”`;
+  const kept = `${keeping.join(", ")} deliberately keeps a share of epoch ${epoch}. If the newer shares were dealt with your consent, run thsm node erase ${key.keyId} on that node. Otherwise erase nothing and see docs/repair/recovery.md, “After a restore that nobody ordered”`;
   return [
-    ...(others.length === 0 ? [] : [`${start} ${waiting} (docs/members.md, “Replace a node”)`]),
+    ...(others.length === 0
+      ? []
+      : [`${start} ${waiting} (docs/operate/members.md, “Replace a node”)`]),
     ...(keeping.length === 0 ? [] : [`${start} ${kept}`]),
   ];
 }
@@ -207,8 +209,8 @@ function findingsOfServers({
 
 function missingText(missing: readonly string[]): string {
   const remedy = missing.includes(streamNames.keys)
-    ? "If the cluster has signed before, mount or put back the store of the NATS servers; if the store is lost, run thsm cluster recover (docs/recovery.md). For a new cluster, run thsm provision or, with a roster, thsm join on all NATS servers"
-    : "Signing stops soon, if it has not already. Confirm this with an operator's thsm status, then run thsm provision with the sizes that you chose at installation (docs/recovery.md)";
+    ? "If the cluster has signed before, mount or put back the store of the NATS servers; if the store is lost, run thsm cluster recover (docs/repair/recovery.md). For a new cluster, run thsm cluster provision or, with a roster, thsm join on all NATS servers"
+    : "Signing stops soon, if it has not already. Confirm this with an operator's thsm status, then run thsm cluster provision with the sizes that you chose at installation (docs/repair/recovery.md)";
   return `missing streams: ${missing.join(", ")}. ${remedy}`;
 }
 
@@ -229,7 +231,7 @@ export function notesOf({
     ...(outdated.length === 0
       ? []
       : [
-          `release 0.1.0, which runs on ${outdated.join(", ")}, does not support P-256, Ed25519 or imported keys: upgrade all nodes, clients and auditors before you create one (docs/upgrade.md)`,
+          `release 0.1.0, which runs on ${outdated.join(", ")}, does not support P-256, Ed25519 or imported keys: upgrade all nodes, clients and auditors before you create one (docs/install/upgrade.md)`,
         ]),
   ];
 }

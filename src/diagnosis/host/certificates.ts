@@ -49,7 +49,7 @@ export async function checkCertificates(
     const isOwn = folder.split("/")[1] === subject.replace(/^CN=/, "") && isIssued;
     const fault = `${certFile}, which was issued to ${subject}, is not for the key in ${keyFile}`;
     if (isOwn) {
-      const text = `${fault}. The certificate is this machine's, so the key was replaced: restore it. Without a copy, replace the member (docs/members.md)`;
+      const text = `${fault}. The certificate is this machine's, so the key was replaced: restore it. Without a copy, replace the member (docs/operate/members.md)`;
       run.report("CERTIFICATE_WRONG", text, restore(run.user, keyFile));
     } else {
       run.report("CERTIFICATE_WRONG", fault, fetch(certFile));

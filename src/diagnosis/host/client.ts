@@ -145,7 +145,7 @@ async function checkAttempts(
   }
 }
 
-/** Checks only each file's form. `thsm key backup verify` also compares it with the key's record. */
+/** Checks only each file's form. `thsm backup verify` also compares it with the key's record. */
 async function checkBackups(run: DoctorRun, { owner }: Member, directory: string): Promise<void> {
   run.recordCheck(`the backups in ${directory}`);
   const entries = await readdir(directory, { withFileTypes: true }).catch((error: unknown) =>
@@ -165,7 +165,7 @@ async function checkBackups(run: DoctorRun, { owner }: Member, directory: string
     } catch (error) {
       // Custodians and administrators may have made the files inaccessible on purpose.
       if (!(error instanceof HsmError)) continue;
-      const text = `${file} cannot restore its key: ${error.message}. Put back a copy, or create a new backup (docs/backup.md)`;
+      const text = `${file} cannot restore its key: ${error.message}. Put back a copy, or create a new backup (docs/keys/backup.md)`;
       run.report("BACKUP_DAMAGED", text, restore(owner, file));
     }
   }

@@ -11,10 +11,10 @@ import type { DoctorRun } from "./doctor-run.js";
 export const clockLimitMs = 1000;
 
 const putBack =
-  "mount or put back the original store on the NATS servers, and restart them. Do not create the streams again, which makes matters worse. Only if the store is lost, follow docs/recovery.md";
+  "mount or put back the original store on the NATS servers, and restart them. Do not create the streams again, which makes matters worse. Only if the store is lost, follow docs/repair/recovery.md";
 
 const republishing =
-  "the streams still republish, so one malformed message can crash a NATS server: upgrade and start all nodes and agents, with nats-server 2.10 or later. The agents then remove that setting (docs/upgrade.md)";
+  "the streams still republish, so one malformed message can crash a NATS server: upgrade and start all nodes and agents, with nats-server 2.10 or later. The agents then remove that setting (docs/install/upgrade.md)";
 
 type View = Pick<ClusterStatus, "findings"> & Partial<ClusterStatus>;
 
@@ -106,7 +106,7 @@ function reportMissing(
   const flags = view.streams?.length
     ? sizeFlagsLike(Object.fromEntries(sizes), lost)
     : lost.map((kind) => `--${kind} SIZE`).join(" ");
-  const advice = `missing streams: ${missing.join(", ")}. If a store with them still exists, put it back. Otherwise create them on the admin workstation with the capacity that they had or need (docs/storage.md, “Stream capacity”). If they existed before, the audit log has lost their entries: see docs/recovery.md`;
+  const advice = `missing streams: ${missing.join(", ")}. If a store with them still exists, put it back. Otherwise create them on the admin workstation with the capacity that they had or need (docs/operate/storage.md, “Stream capacity”). If they existed before, the audit log has lost their entries: see docs/repair/recovery.md`;
   run.report("STREAM_MISSING", advice, `${run.remedy("createStreams")} ${flags}`.trim(), "streams");
 }
 
@@ -120,6 +120,6 @@ export function reportHalted(run: DoctorRun, node: string, reason: string): void
     run.amend("STREAM_MISSING", "streams", () => ({ text, command: run.remedy("findStore") }));
     return;
   }
-  const text = `${reason} (docs/incidents.md, “The audit log was altered”); if NATS was started on an empty, older or foreign store, ${putBack}`;
+  const text = `${reason} (docs/repair/incidents.md, “The audit log was altered”); if NATS was started on an empty, older or foreign store, ${putBack}`;
   run.report("NODE_REFUSES", text, run.remedy("audit"), node);
 }

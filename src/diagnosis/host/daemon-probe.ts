@@ -1,5 +1,5 @@
 /**
- * A client of a running daemon that behaves like the PKCS#11 module (docs/pkcs11-protocol.md).
+ * A client of a running daemon that behaves like the PKCS#11 module (docs/reference/pkcs11-protocol.md).
  *
  * @module
  */

@@ -81,7 +81,7 @@ export async function examine(
   const hasOurs = configFiles.some(({ kind }) => kind !== "knot" || named.length > 0);
   if (!hasOurs && run.findings.length === 0) {
     const text =
-      "found no readable Threshold HSM configuration in /etc/thsm and /etc/nats: run this command as root, specify a file, or see docs/install.md";
+      "found no readable Threshold HSM configuration in /etc/thsm and /etc/nats: run this command as root, specify a file, or see docs/install/install.md";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   for (const path of pathsOf("server")) await run.passes(path, () => checkNatsServer(run, path));

@@ -182,12 +182,12 @@ async function checkKeys(run: DoctorRun, member: Member, cluster: Cluster): Prom
     const text = `${clusterFile} ${lack}: the file is outdated or from another cluster, or the keys were generated again and never added with thsm cluster change`;
     run.report("SETTING_WRONG", text, copyCommand(run, member, clusterFile));
   } else if (!mayLogIn(listed, Date.now())) {
-    const text = `${clusterFile} lists ${name} as retired, so it cannot log in; disable its service, or add this machine under a new name (docs/members.md)`;
+    const text = `${clusterFile} lists ${name} as retired, so it cannot log in; disable its service, or add this machine under a new name (docs/operate/members.md)`;
     const command = {
       node: "systemctl disable --now thsm-node@node",
       client: "systemctl disable --now thsm-pkcs11d.socket thsm-pkcs11d",
       auditor: "systemctl disable --now thsm-archive.timer",
-      operator: "thsm identity create --role operator --name NAME --dir DIR --line",
+      operator: "thsm enroll --role operator --name NAME --dir DIR --line",
     }[listed.role];
     run.report("KEY_WRONG", text, command);
   } else {
@@ -198,7 +198,7 @@ async function checkKeys(run: DoctorRun, member: Member, cluster: Cluster): Prom
     for (const [kind, key, holder] of keys) {
       if (!key || holder === listed) continue;
       const whose = holder === undefined ? "no member" : `${holder.role} ${holder.name}`;
-      const text = `${key} is not the ${kind} that ${clusterFile} lists for ${name}; it belongs to ${whose}. Restore the original file. If it is lost, replace the member (docs/members.md)`;
+      const text = `${key} is not the ${kind} that ${clusterFile} lists for ${name}; it belongs to ${whose}. Restore the original file. If it is lost, replace the member (docs/operate/members.md)`;
       run.report("KEY_WRONG", text, restore(owner, key));
     }
   }

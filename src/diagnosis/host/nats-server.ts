@@ -214,7 +214,7 @@ async function checkFiles(
   if (disk === undefined || limit === undefined) return;
   const capacity = used + disk.bavail * disk.bsize;
   if (limit <= capacity) return;
-  const text = `${path} lets JetStream store ${roughly(limit)} (max_file, twice --storage), but the disk of ${store} has room for only ${roughly(capacity)}. A full disk disables JetStream: enlarge the disk, or keep the streams' capacities and ${storage ? "any mirrors" : "max_file"} below its size (docs/storage.md, “Stream capacity”)`;
+  const text = `${path} lets JetStream store ${roughly(limit)} (max_file, twice --storage), but the disk of ${store} has room for only ${roughly(capacity)}. A full disk disables JetStream: enlarge the disk, or keep the streams' capacities and ${storage ? "any mirrors" : "max_file"} below its size (docs/operate/storage.md, “Stream capacity”)`;
   run.report("DISK_SMALL", text, `df -h ${shellQuote(store)}`);
 }
 

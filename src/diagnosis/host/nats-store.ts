@@ -54,9 +54,9 @@ export async function checkStore(
       ? "If the cluster has had keys, its volume is not mounted, store_dir was changed, or files were deleted"
       : `/etc/fstab lists ${volume}, which is not mounted`;
   const lost = isOneOfSeveral
-    ? "If only this server's store is lost, it copies the streams from the others; otherwise see docs/recovery.md"
-    : "If it is lost, see docs/recovery.md";
-  const text = `the store ${store} ${state}. ${cause}: mount or put back the original store, and do not create the streams again. ${lost}. Only a new cluster needs thsm provision`;
+    ? "If only this server's store is lost, it copies the streams from the others; otherwise see docs/repair/recovery.md"
+    : "If it is lost, see docs/repair/recovery.md";
+  const text = `the store ${store} ${state}. ${cause}: mount or put back the original store, and do not create the streams again. ${lost}. Only a new cluster needs thsm cluster provision`;
   const command =
     volume === undefined
       ? `findmnt -T ${shellQuote(store)}; lsblk -f    # stop nats-server, mount or put back the store, then: ${restart}`

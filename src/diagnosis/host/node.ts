@@ -76,7 +76,7 @@ export async function checkNode(
   if (isBehind) {
     // An old copy also lacks the newer shares, and a redeal would not fix the cause.
     run.withdraw("KEY_SHARES", path);
-    const text = `node ${name} is behind: the streams have its message ${published}, but the journal in ${dataDir} ends at message ${journaled}. If the directory is restored from a copy or not mounted, put the original disk back. Otherwise start the node, and confirm its state if it asks for that (docs/troubleshooting.md, “A node has lost files”)`;
+    const text = `node ${name} is behind: the streams have its message ${published}, but the journal in ${dataDir} ends at message ${journaled}. If the directory is restored from a copy or not mounted, put the original disk back. Otherwise start the node, and confirm its state if it asks for that (docs/repair/troubleshooting.md, “A node has lost files”)`;
     run.report("NODE_DATA", text, `${confirmCommand} --config ${shellQuote(path)}`, path);
   } else if (!isRunning || (failure !== undefined && service.running.length > 0)) {
     // If systemd cannot decrypt the credential, the node never runs, and leaves no error.
@@ -121,7 +121,7 @@ async function checkProcess(
       )
     )?.length === 0;
   if (isEmpty && isHeld === true && Date.now() - startedMs > journalMs) {
-    const text = `node ${file.name} runs, but its files in ${journal} are gone: put them back before you restart it (docs/troubleshooting.md, “A node has lost files”)`;
+    const text = `node ${file.name} runs, but its files in ${journal} are gone: put them back before you restart it (docs/repair/troubleshooting.md, “A node has lost files”)`;
     run.report("NODE_DATA", text, `ls -la ${shellQuote(journal)}`, journal);
   }
   // The node's heartbeats tell the status.

@@ -86,7 +86,7 @@ export async function isRightPin(
   const why =
     extras !== undefined && (await opens(extras.without))
       ? `${source} has the right PIN, but also ${extras.names.join(" and ")}, which Knot and other GnuTLS applications send as part of the PIN`
-      : `${text === "" ? `${source} has no PIN` : `wrong PIN for ${identity.name} in ${source}`}; if the PIN is forgotten, see docs/pins.md`;
+      : `${text === "" ? `${source} has no PIN` : `wrong PIN for ${identity.name} in ${source}`}; if the PIN is forgotten, see docs/operate/credentials.md`;
   run.report("PIN_WRONG", why, command, source);
   return false;
 }

@@ -61,7 +61,7 @@ export async function runNodeCheck(
   if (status === 0) return journalEnd;
   const message = code === undefined ? text : `${text} (${code})`;
   if (cause === "secret-lost") {
-    const advice = `Without that file, node ${name} loses its shares when it stops, so do not restart it. Put the file back if you can. Otherwise replace the node (docs/members.md, “Replace a node”)`;
+    const advice = `Without that file, node ${name} loses its shares when it stops, so do not restart it. Put the file back if you can. Otherwise replace the node (docs/operate/members.md, “Replace a node”)`;
     run.report(
       "NODE_DATA",
       `${text}. ${advice}`,
@@ -76,7 +76,7 @@ export async function runNodeCheck(
       cause === "state-unconfirmed"
         ? `${confirmCommand} --config ${shellQuote(configFile)}`
         : "thsm status    # A damaged journal does not stop the node";
-    const advice = "See docs/troubleshooting.md, “A node has lost files”";
+    const advice = "See docs/repair/troubleshooting.md, “A node has lost files”";
     run.report("NODE_DATA", `node ${name}: ${message}. ${advice}`, command, configFile);
   } else if (code === "ERR_INVALID_KEY_SHARE") {
     run.report("KEY_SHARES", `node ${name}: ${message}`, run.remedy("repairShares"), configFile);
@@ -188,7 +188,7 @@ export async function runNatsServerCheck(
   const { code, out, error } = await runProgram(program, ["-t", "-c", configFile]);
   if (code === 0) return;
   if (code === null || code >= 126) {
-    const text = `${program} crashes or cannot be executed, so the program itself is damaged: install it again (docs/install.md)`;
+    const text = `${program} crashes or cannot be executed, so the program itself is damaged: install it again (docs/install/install.md)`;
     run.report("PROGRAM_UNREADABLE", text, `${shellQuote(program)} -v    # after reinstalling it`);
     return;
   }

@@ -129,7 +129,7 @@ function reportAbsence(
   }
 }
 
-/** `thsm cluster create` gives all servers the same port, unless they share a machine. */
+/** `thsm cluster new` gives all servers the same port, unless they share a machine. */
 function hasOddPort(server: string, servers: readonly string[]): boolean {
   const others = servers.filter((one) => one !== server).map((one) => new URL(one).port);
   return others.length > 1 && new Set(others).size === 1 && others[0] !== new URL(server).port;
@@ -138,7 +138,7 @@ function hasOddPort(server: string, servers: readonly string[]): boolean {
 export function checkVersion(run: DoctorRun, { server, version = "" }: Greeting): void {
   const vulnerabilities = knownVulnerabilities(version);
   if (vulnerabilities === undefined) return;
-  const text = `the NATS server ${addressOf(server)}: ${vulnerabilities} (docs/upgrade.md, “nats-server”)`;
+  const text = `the NATS server ${addressOf(server)}: ${vulnerabilities} (docs/install/upgrade.md, “nats-server”)`;
   const install =
     "apt install ./threshold-hsm-nats_*.deb && (systemctl disable --now nats-server; systemctl enable thsm-nats)";
   run.report("SERVER_OLD", text, on(server, `${install} && systemctl restart thsm-nats`));

@@ -66,7 +66,7 @@ export function ownService(
   ]);
   if (unit !== undefined && packaged && packaged.uid !== user.uid && running.length === 0) {
     run.note(
-      `checked ${configFile} as ${user.name}, who can modify it; if ${unit} runs as ${packaged.name}, that user must own it (docs/packages.md, “Units”)`,
+      `checked ${configFile} as ${user.name}, who can modify it; if ${unit} runs as ${packaged.name}, that user must own it (docs/reference/hosts.md, “Units”)`,
     );
   }
   return { service: { ...found, running }, owner: user };

@@ -63,7 +63,7 @@ async function checkPersistence(run: DoctorRun, dir: string): Promise<void> {
 
 function checkRenewedDirectory(run: DoctorRun, unit: string, dir: string): void {
   if (existsSync(join(dir, "plan.toml"))) return;
-  const text = `${unit} renews the certificates from ${dir}, which has no plan.toml: put the cluster's directory back, or enable the timer for its new path (docs/certificates.md)`;
+  const text = `${unit} renews the certificates from ${dir}, which has no plan.toml: put the cluster's directory back, or enable the timer for its new path (docs/operate/credentials.md)`;
   run.report(
     "UNIT",
     text,

@@ -58,7 +58,7 @@ export class GuardChecks {
     const shown = guardInForce(record)?.id;
     if (stored.guard?.id === shown && (!stored.needsGuard || needsGuard(record))) return undefined;
     return shown === undefined || stored.bound.includes(shown)
-      ? "THSM_KEY does not show the guard that this node has stored: submit that guard again, or run thsm key guard --recover"
+      ? "THSM_KEY does not show the guard that this node has stored: submit that guard again, or run thsm ceremony guard --recover"
       : "this node has not accepted the key's guard yet: its administrator must run thsm node approve";
   }
 

@@ -69,7 +69,7 @@ export class StateView {
 }
 
 export function differenceOn(key: string): string {
-  return `THSM_KEY and this node differ on the guard or the vetoes of key ${key}: ask another node, or submit the missing guard or veto again (docs/guards.md, “Failures”)`;
+  return `THSM_KEY and this node differ on the guard or the vetoes of key ${key}: ask another node, or submit the missing guard or veto again (docs/keys/guards.md, “Failures”)`;
 }
 
 /** Whether the record lacks a guard or a veto that the node has stored. */

@@ -1,4 +1,4 @@
-/** @module A node's metrics, with their names and help texts. docs/metrics.md is generated from them. */
+/** @module A node's metrics, with their names and help texts. docs/reference/metrics.md is generated from them. */
 import { labelled, type Metric } from "../../metrics/open-metrics.js";
 import { shareCauses } from "../../streams/wire/beats.js";
 import { lastsMs, streamMetrics } from "../../streams/stream-usage.js";

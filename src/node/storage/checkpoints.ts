@@ -112,7 +112,7 @@ export class Checkpoints {
     if (state.conflict !== "") {
       options.log.error(
         { event: "no-checkpoints", conflict: state.conflict },
-        "no checkpoints are signed because THSM_REQ has changed: see docs/troubleshooting.md, “A node without checkpoints”",
+        "no checkpoints are signed because THSM_REQ has changed: see docs/repair/troubleshooting.md, “A node without checkpoints”",
       );
     }
     return checkpoints;
@@ -258,7 +258,7 @@ export class Checkpoints {
     const facts = { seq, shown: hash, reason: error.message };
     log.error(
       { event: "no-checkpoints-until-an-operator-acts", ...facts },
-      "THSM_REQ has changed, so this node stops signing checkpoints: see docs/troubleshooting.md, “A node without checkpoints”",
+      "THSM_REQ has changed, so this node stops signing checkpoints: see docs/repair/troubleshooting.md, “A node without checkpoints”",
     );
     this.#then(async () => {
       await this.#save(this.#saved.tree, this.#saved.signed);

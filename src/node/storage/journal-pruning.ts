@@ -51,7 +51,7 @@ export async function pruneJournal(options: PruningOptions): Promise<void> {
     if (lacking !== undefined) {
       return log.warn(
         { event: "journal-file-kept", path, auditor: lacking.auditor },
-        "no receipt of this auditor confirms an old journal file: see docs/storage.md, “Delete old journal files”",
+        "no receipt of this auditor confirms an old journal file: see docs/operate/storage.md, “Delete old journal files”",
       );
     }
     // This node's clock may be ahead, so the auditors' clocks must agree.

@@ -1,6 +1,6 @@
 /**
  * @module The node's secret, which encrypts its share files. The file `secret` has either its 32 bytes, or two encrypted
- * copies of them: one under a sealing key that is not on the disk, and one under a recovery code.
+ * copies of them: one under a sealing key that is not on the disk, and one under a recovery passphrase.
  */
 import { createHash, hkdfSync, randomBytes } from "node:crypto";
 import { join } from "node:path";
@@ -88,7 +88,7 @@ export class SecretFile {
       if (this.seal !== undefined) sealingKey = await fetch(this.seal);
       return this.open({ sealingKey });
     } catch (cause) {
-      const text = `cannot unseal ${this.path}: ${reasonOf(cause)}. The shares are intact. Remove the cause, or run thsm node seal --recover with the node's recovery code`;
+      const text = `cannot unseal ${this.path}: ${reasonOf(cause)}. The shares are intact. Remove the cause, or run thsm node seal --recover with the node's recovery passphrase`;
       throw withDetail(new HsmError("ERR_INVALID_CONFIG", text, { cause }), {
         kind: "unseal-failed",
       });
@@ -108,7 +108,7 @@ export class SecretFile {
         return decrypt(cipher, ciphertext);
       } catch (cause) {
         throw isCode
-          ? new HsmError("ERR_WRONG_PIN", `this is not the recovery code of ${this.path}`, {
+          ? new HsmError("ERR_WRONG_PIN", `this is not the recovery passphrase of ${this.path}`, {
               cause,
             })
           : new HsmError("ERR_INVALID_CONFIG", "the sealing key is not the one that sealed it", {

@@ -1,6 +1,6 @@
 /**
  * @module The operations on this node's shares. None returns a share: a result is public, or encrypted to its receiver.
- * The vault checks arithmetic. Its callers decide whether an operation is permitted (docs/audit-scope.md).
+ * The vault checks arithmetic. Its callers decide whether an operation is permitted (docs/security/audit-scope.md).
  */
 import { sealEnvelope, type Envelope, type JointHead } from "../../custodians/joint-backup.js";
 import { HsmError } from "../../errors.js";

@@ -1,4 +1,4 @@
-/** @module The handlers of all calls. docs/pkcs11-protocol.md describes the reply bodies. */
+/** @module The handlers of all calls. docs/reference/pkcs11-protocol.md describes the reply bodies. */
 import type { Applications } from "../application.js";
 import type { Calls } from "./call.js";
 import { cryptoCalls } from "./crypto.js";

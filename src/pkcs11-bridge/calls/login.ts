@@ -69,7 +69,7 @@ export function loginCalls(
       return new Writer().u32(wrong).u32(left).finish();
     }),
 
-    /** The security officer logs in with the recovery code. The module keeps the code for C_InitPIN. */
+    /** The security officer logs in with the recovery passphrase. The module keeps the code for C_InitPIN. */
     "check-code": parseThenHandle(parsers["check-code"], async ({ token, code }, { client }) => {
       assertToken(client, token);
       await client.checkRecoveryCode(pinText(code));
@@ -82,7 +82,7 @@ export function loginCalls(
       (await client.resetPin(pinText(code), newPinText(newPin))).fill(0);
       application.log.info(
         { event: "pin-set-with-the-recovery-code", token },
-        "PIN set with the recovery code",
+        "PIN set with the recovery passphrase",
       );
       return noBody;
     }),

@@ -32,9 +32,9 @@ CK_RV C_SetPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR old_pin, CK_ULONG old_s
   if (result != CKR_OK) return result;
   if (old_pin == NULL || new_pin == NULL) return module_leave_with(null_argument("a PIN"));
   if (!session->writable) return module_leave_with(needs_writable_session());
-  /* The recovery code is generated with the identity, and cannot be chosen. */
+  /* The recovery passphrase is generated with the identity, and cannot be chosen. */
   if (module.tokens[session->slot].code_size > 0) {
-    return module_leave_with(REFUSE(CKR_TOKEN_WRITE_PROTECTED, "the security officer's PIN is the recovery code, which "
+    return module_leave_with(REFUSE(CKR_TOKEN_WRITE_PROTECTED, "the security officer's PIN is the recovery passphrase, which "
                                     "cannot be chosen: to set the user's PIN, use C_InitPIN"));
   }
   if (new_size < PIN_MIN || new_size > PIN_MAX) return module_leave_with(bad_new_pin());
@@ -61,7 +61,7 @@ CK_RV C_SetPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR old_pin, CK_ULONG old_s
   return result;
 }
 
-/* The security officer sets the PIN with the recovery code, even if the PIN is forgotten or locked. */
+/* The security officer sets the PIN with the recovery passphrase, even if the PIN is forgotten or locked. */
 CK_RV C_InitPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR pin, CK_ULONG pin_size)
 {
   struct session *session;
@@ -70,7 +70,7 @@ CK_RV C_InitPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR pin, CK_ULONG pin_size
   CK_SLOT_ID slot = session->slot;
   if (module.tokens[slot].code_size == 0) {
     return module_leave_with(REFUSE(CKR_USER_NOT_LOGGED_IN,
-                                    "only the security officer can set the PIN: log in as CKU_SO with the recovery code"));
+                                    "only the security officer can set the PIN: log in as CKU_SO with the recovery passphrase"));
   }
   if (pin == NULL) return module_leave_with(null_argument("the PIN"));
   if (pin_size < PIN_MIN || pin_size > PIN_MAX) return module_leave_with(bad_new_pin());
@@ -88,6 +88,6 @@ CK_RV C_InitPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR pin, CK_ULONG pin_size
   explicit_bzero(buffer, sizeof buffer);
   reply_free(&reply);
   module_forget_pin_flags(target.generation);
-  if (result == CKR_OK) log_line("the PIN was set with the recovery code through token %s", target.label);
+  if (result == CKR_OK) log_line("the PIN was set with the recovery passphrase through token %s", target.label);
   return result;
 }

@@ -159,7 +159,7 @@ static CK_RV accept_login(const struct target *target, CK_SESSION_HANDLE handle,
   return module_leave_with(CKR_OK);
 }
 
-/* Logs in the security officer, and keeps the recovery code for C_InitPIN. */
+/* Logs in the security officer, and keeps the recovery passphrase for C_InitPIN. */
 static CK_RV accept_officer(uint64_t generation, CK_SESSION_HANDLE handle, const uint8_t *code, size_t size)
 {
   CK_RV result = module_enter_again(generation);

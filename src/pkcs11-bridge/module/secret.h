@@ -1,4 +1,4 @@
-/* Memory for resume tickets and recovery codes: locked, not dumped, zero in a forked child. */
+/* Memory for resume tickets and recovery passphrases: locked, not dumped, zero in a forked child. */
 #ifndef THSM_SECRET_H
 #define THSM_SECRET_H
 
@@ -14,7 +14,7 @@ enum { PIN_MIN = 4, PIN_MAX = 255 };
 bool secret_open(void);
 /* The ticket buffer of a slot, 0…CONFIG_TOKENS_MAX−1. */
 uint8_t *secret_ticket(size_t slot);
-/* The recovery code buffer of a slot, with CODE_MAX bytes. */
+/* The recovery passphrase buffer of a slot, with CODE_MAX bytes. */
 uint8_t *secret_code(size_t slot);
 /* Erases every secret. Safe in a forked child and before secret_open(). */
 void secret_wipe(void);

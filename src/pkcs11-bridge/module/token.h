@@ -21,7 +21,7 @@ struct token {
   bool logged_in;
   struct bytes pending_pin; /* in the memory of a thread that is waiting for the daemon to check it */
   uint64_t turns; /* the number of such checks so far */
-  size_t code_size; /* of the recovery code: not 0 while the security officer is logged in */
+  size_t code_size; /* of the recovery passphrase: not 0 while the security officer is logged in */
   /* Requests for objects are numbered. A reply to a request older than `listed` is not stored. */
   uint64_t asked; /* the newest request */
   uint64_t answered; /* the request that `revision` came from */

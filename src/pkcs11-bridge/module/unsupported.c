@@ -3,7 +3,7 @@
 #include "rpc.h"
 
 enum { NOTE_MS = 1000 };
-/* docs/pkcs11-protocol.md describes each note. */
+/* docs/reference/pkcs11-protocol.md describes each note. */
 enum note {
   NOTE_PRIVATE_KEY = 1,
   NOTE_EC_KEY_PAIR = 2,

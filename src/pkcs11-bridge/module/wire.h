@@ -1,4 +1,4 @@
-/* The protocol's primitive values (docs/pkcs11-protocol.md): big-endian numbers, and strings with a two-byte
+/* The protocol's primitive values (docs/reference/pkcs11-protocol.md): big-endian numbers, and strings with a two-byte
  * length. After an overrun, every further read or write fails, so callers check once at the end. */
 #ifndef THSM_WIRE_H
 #define THSM_WIRE_H

@@ -1,6 +1,6 @@
 /**
  * @module Frames of the module's protocol: four bytes of length, big-endian, then the payload
- * (docs/pkcs11-protocol.md).
+ * (docs/reference/pkcs11-protocol.md).
  */
 import { HsmError } from "../../errors.js";
 

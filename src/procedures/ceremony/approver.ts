@@ -101,7 +101,7 @@ async function select(
   if (all.length === 0) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${path} has no file statement-ID.txt: specify the directory that thsm ceremony plan or thsm key guard wrote`,
+      `${path} has no file statement-ID.txt: specify the directory that thsm ceremony plan or thsm ceremony guard wrote`,
     );
   }
   const named = prefixes.flatMap((prefix) => {

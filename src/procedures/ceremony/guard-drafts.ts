@@ -53,15 +53,15 @@ export function nextSteps(dir: string, { file, statement }: Draft, { guard }: Ke
   return [
     `Wrote ${file}. The key has not changed yet.`,
     `1. Send the directory to ${signers.join(", and ") || `one of ${namesOf(statement.approvers)}`}. They run:`,
-    `     thsm approver approve ${dir} --key FILE`,
+    `     thsm ceremony approve ${dir} --key FILE`,
     "2. Copy the files that they send back into the directory, and run:",
-    `     thsm statement submit ${dir}`,
+    `     thsm ceremony submit ${dir}`,
     isByApprovers
       ? `3. Each node accepts the guard after ${delay}, or when its administrator runs:`
       : "3. Each node's administrator gets the statement's id from an approver, and runs:",
     "     thsm node approve",
     ...(present === undefined || isByApprovers ? [] : [`   Each node also waits for ${delay}.`]),
-    "4. If thsm statement submit has ended before that, run it again.",
+    "4. If thsm ceremony submit has ended before that, run it again.",
   ]
     .map(oneLine)
     .join("\n");
@@ -81,7 +81,7 @@ export async function prepareMove(
   // A statement has neither the custodians' keys nor the clients.
   const last =
     (terms.backup ?? terms.clients) === undefined
-      ? "thsm statement submit then moves the key, which node administrators approve as usual."
+      ? "thsm ceremony submit then moves the key, which node administrators approve as usual."
       : "Repeat this command, which node administrators approve as usual.";
   printMessage(
     `Key ${oneLine(JSON.stringify(key.label))} needs a new guard for this change.\n${steps}\n5. ${last}\n`,
@@ -96,7 +96,7 @@ function namesOf(approvers: GuardStatement["approvers"]): string {
 export function consequencesOf({ guard, isLocked }: KeyInfo, { zone }: GuardStatement): string[] {
   if (guard !== undefined)
     return [
-      "A new guard ends all approved statements. Sign their bundles first, or have them approved again.",
+      "A new guard ends all approved statements. Sign their key sets first, or have them approved again.",
     ];
   if (isLocked === true) return [];
   return [

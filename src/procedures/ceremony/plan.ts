@@ -73,7 +73,7 @@ export async function planWith(
     if (terms.validity + inceptionOffset <= limit) continue;
     throw new HsmError(
       "ERR_REFUSED_BY_POLICY",
-      `the guard of ${key.label} allows signatures of at most ${lengthOf(limit)}, including the hour before a bundle begins: decrease --validity`,
+      `the guard of ${key.label} allows signatures of at most ${lengthOf(limit)}, including the hour before a key set begins: decrease --validity`,
     );
   }
   return { plan, signers };
@@ -148,7 +148,7 @@ export function describePlan(
   );
   const approval = [
     `Send each approver a copy of ${dir}. They run:`,
-    `  thsm approver approve ${dir} --key KEYFILE`,
+    `  thsm ceremony approve ${dir} --key KEYFILE`,
     `Put the files that they send back into ${dir}.`,
   ];
   const isGuarded = signers.some(({ key }) => key.guard !== undefined);

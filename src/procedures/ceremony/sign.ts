@@ -52,12 +52,12 @@ export interface CeremonyResult {
   readonly remaining: number;
   /** When the last signatures expire. */
   readonly expires: string;
-  /** From then on, the name server may use a ZSK that no signed bundle has. */
+  /** From then on, the name server may use a ZSK that no signed key set has. */
   readonly renewBefore: string;
 }
 
 /**
- * Submits the approvals, has the nodes sign the planned bundles, and writes the SKR, like
+ * Submits the approvals, has the nodes sign the planned key sets, and writes the SKR, like
  * `thsm ceremony sign`. `dir` is the directory that `thsm ceremony plan` wrote for a KSR, with the
  * approvers' files. The client must be unlocked.
  * @throws HsmError `ERR_REFUSED_BY_POLICY` after a veto or with too few approvals; `ERR_CONFLICT`
@@ -160,7 +160,7 @@ function approvedStatement(
   if (objector !== undefined) {
     throw new HsmError(
       "ERR_REFUSED_BY_POLICY",
-      `${objector} has vetoed ${found.file}: deliver the veto with "thsm statement submit ${dir} --veto", and plan a new ceremony`,
+      `${objector} has vetoed ${found.file}: deliver the veto with "thsm ceremony submit ${dir} --veto", and plan a new ceremony`,
     );
   }
   const approvals = byName(found.approvals, approvalNamespace);
@@ -173,7 +173,7 @@ function approvedStatement(
   const missing = approvers.map(({ name }) => name).filter((name) => !approvals.has(name));
   throw new HsmError(
     "ERR_REFUSED_BY_POLICY",
-    `${found.file} has ${approvals.size} of ${counted(quorum, "required approval")}: ask ${missing.join(" or ")} to run thsm approver approve, and put their .sig files into ${dir}`,
+    `${found.file} has ${approvals.size} of ${counted(quorum, "required approval")}: ask ${missing.join(" or ")} to run thsm ceremony approve, and put their .sig files into ${dir}`,
   );
 }
 
@@ -185,11 +185,11 @@ function dueBlocks(
 ): { due: Block[]; later: Block[] } {
   const first = blocks.find((block) => expiryOf(block) > now + expiryMargin);
   if (first === undefined)
-    throw new HsmError("ERR_EXPIRED", "all bundles of the plan have expired: create a new KSR");
+    throw new HsmError("ERR_EXPIRED", "all key sets of the plan have expired: create a new KSR");
   if (signableFrom(first, signers) > now) {
     throw new HsmError(
       "ERR_REFUSED_BY_POLICY",
-      `the KSK may not yet sign as far ahead as the first bundle: repeat this command after ${statementTime(signableFrom(first, signers))}`,
+      `the KSK may not yet sign as far ahead as the first key set: repeat this command after ${statementTime(signableFrom(first, signers))}`,
     );
   }
   const due = blocks.slice(blocks.indexOf(first));
@@ -225,7 +225,7 @@ async function signBlocks(
       );
     }
     for (const block of blocks) {
-      progress?.update(`signing bundle ${signed.length + 1} of ${blocks.length}`);
+      progress?.update(`signing key set ${signed.length + 1} of ${blocks.length}`);
       const rrsigs = [...sessions].flatMap(([signer, session]) =>
         block.rrsigs
           .filter(({ tag }) => tag === signer.dnskey.tag)
@@ -243,7 +243,7 @@ async function signBlocks(
     }
     return signed;
   } finally {
-    progress?.end(`signed ${counted(signed.length, "bundle")}`);
+    progress?.end(`signed ${counted(signed.length, "key set")}`);
     await Promise.all([...sessions.values()].map((session) => session.close()));
   }
 }

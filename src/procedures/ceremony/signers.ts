@@ -34,7 +34,7 @@ export function signersAmong(keys: readonly KeyInfo[], plan: KeyFile): Signer[] 
     if (key.isLocked === true)
       throw new HsmError(
         "ERR_REFUSED_BY_POLICY",
-        `${key.label} is locked: give it a guard with thsm key guard`,
+        `${key.label} is locked: give it a guard with thsm ceremony guard`,
       );
     const zone = key.guard?.statement.zone ?? key.policy.zone ?? plan.zone;
     if (zone !== plan.zone)

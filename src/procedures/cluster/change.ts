@@ -34,7 +34,7 @@ export async function applyChange(
     if (other === undefined) return await changeCluster(files, flags);
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${other} needs a roster: migrate with --roster first (docs/upgrade.md)`,
+      `${other} needs a roster: migrate with --roster first (docs/install/upgrade.md)`,
     );
   }
   const isAtOnce =

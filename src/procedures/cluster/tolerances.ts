@@ -27,7 +27,7 @@ export function describeTolerances(terms: Terms, nodes: number, hasRoster: boole
 function backupLine({ keys }: Terms, hasRoster: boolean): string {
   const { custodians = [], custodianThreshold = 2 } = keys ?? {};
   if (custodians.length === 0)
-    return "Keys get no backup, because the cluster has no custodians (docs/backup.md).";
+    return "Keys get no backup, because the cluster has no custodians (docs/keys/backup.md).";
   if (!hasRoster) return "Keys get no backup until you set automaticBackups = true in client.toml.";
   const opening = automaticThreshold({ custodians, custodianThreshold });
   return `Every key gets a backup, which any ${opening} of ${custodians.map(({ name }) => name).join(", ")} can open.`;

@@ -56,7 +56,7 @@ export async function confirmState(
       codeOfHash(code) === report.code
         ? "that is this node's own code: ask the administrator of another node"
         : after?.lost.join() === report.lost.join()
-          ? "the code does not match. A key may just have changed, so ask for a new code. If that fails too, NATS shows the two nodes different histories: see docs/incidents.md, “The audit log was altered”"
+          ? "the code does not match. A key may just have changed, so ask for a new code. If that fails too, NATS shows the two nodes different histories: see docs/repair/incidents.md, “The audit log was altered”"
           : "the node's losses have changed, so a copy of it may be running: stop that copy, and repeat this command";
     throw new HsmError(
       "ERR_CONFLICT",

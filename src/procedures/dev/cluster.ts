@@ -171,7 +171,7 @@ export async function startNats(
     name: "nats",
     command: findNatsServer(),
     args: ["-c", join(dir, folders.nats, "server.conf")],
-    // The same setting as in docs/install.md.
+    // The same setting as in docs/install/install.md.
     env: { GOGC: "50", ...process.env },
   });
   const { hostname, port } = new URL(cluster.servers[0] ?? "");

@@ -1,4 +1,4 @@
-/** @module Writes the files of a development cluster: what `thsm cluster create`, and `thsm join` on each machine, would write. */
+/** @module Writes the files of a development cluster: what `thsm cluster new`, and `thsm join` on each machine, would write. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { installAgent } from "../../deployment/agent-files.js";

@@ -21,7 +21,7 @@ export function findNatsServer(): string {
   if (found === undefined) {
     throw new HsmError(
       "ERR_INVALID_CONFIG",
-      "nats-server is missing: install it (docs/install.md), or run bin/setup in a source checkout",
+      "nats-server is missing: install it (docs/install/install.md), or run bin/setup in a source checkout",
     );
   }
   return found;

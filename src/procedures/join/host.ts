@@ -32,7 +32,7 @@ export async function findHosts(given: string | undefined): Promise<Host[]> {
   if (hosts.length > 0) return hosts;
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
-    `found no identity in ${dirs.join(", ")}: run this command as root, after thsm identity create, or specify --dir`,
+    `found no identity in ${dirs.join(", ")}: run this command as root, after thsm enroll, or specify --dir`,
   );
 }
 

@@ -48,6 +48,6 @@ export function requireUpgradePath(
   const list = oneLine(old.map(({ name, version }) => `${name} runs ${version}`).join(", "));
   throw new HsmError(
     "ERR_CONFLICT",
-    `nothing was changed: all servers must run nats-server ${interimServer} before any goes to ${target}, but ${list}. Build it with go install github.com/nats-io/nats-server/v2@v${interimServer}, and follow docs/upgrade.md, “nats-server”`,
+    `nothing was changed: all servers must run nats-server ${interimServer} before any goes to ${target}, but ${list}. Build it with go install github.com/nats-io/nats-server/v2@v${interimServer}, and follow docs/install/upgrade.md, “nats-server”`,
   );
 }

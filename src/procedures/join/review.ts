@@ -249,7 +249,7 @@ function continued(
   const loss = "Keys that depend on the members or rights of a discarded roster are LOST";
   if (discarded !== "" && (!mayDiscard || (byHand?.version ?? 0) <= own.version)) {
     throw conflict(
-      `the bundle lacks this host's roster ${discarded}, so the workstation may be outdated. If it was just rebuilt, rebuild it from this host's files. ${loss}. See "Two rosters" in docs/incidents.md`,
+      `the bundle lacks this host's roster ${discarded}, so the workstation may be outdated. If it was just rebuilt, rebuild it from this host's files. ${loss}. See "Two rosters" in docs/repair/incidents.md`,
     );
   }
   if (byHand === undefined) return { rosters: offered, lines: [] };

@@ -73,7 +73,7 @@ function backupMargin(label: string, envelopes: number, compromises: number): Ba
   const warning = oneLine(
     `warning: key ${JSON.stringify(label)} tolerates ${compromises} compromised ${compromises === 1 ? "node" : "nodes"}, but its backup tolerates ${toleratedFaults}:` +
       ` a node can encrypt junk in place of its share. Back the key up on ${2 * compromises + 1} running nodes with thsm key redeal --nodes --custodians,` +
-      " or test this file with thsm key restore --rehearse, which reveals the key to its machine. Until then, keep any earlier backup",
+      " or test this file with thsm backup restore --rehearse, which reveals the key to its machine. Until then, keep any earlier backup",
   );
   return { toleratedFaults, warning };
 }
@@ -99,7 +99,7 @@ export async function newBackupWarnings(
     return await inTokens(client, undefined, ofToken);
   } catch (error) {
     const reason = oneLine(reasonOf(error));
-    return [`warning: cannot check the new backup (${reason}): run thsm key backup verify`];
+    return [`warning: cannot check the new backup (${reason}): run thsm backup verify`];
   }
 }
 

@@ -38,7 +38,7 @@ export function refreshableAmong(keys: readonly KeyInfo[]): KeyInfo[] {
     ecdsa,
   );
   explainSkipped(
-    "imported RSA keys are refreshed only if you name them (docs/threat-model.md)",
+    "imported RSA keys are refreshed only if you name them (docs/security/threat-model.md)",
     imported,
   );
   const skipped = new Set([...ecdsa, ...imported]);

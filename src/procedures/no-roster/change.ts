@@ -132,7 +132,7 @@ export async function changeCluster(
           `Copy each NATS server's server.conf from ${plan.dir} to that server, reapply any local changes, and run there: nats-server --signal reload`,
         ]
       : []),
-    ...(isNodes ? [`Run: thsm provision --dir ${plan.dir}`] : []),
+    ...(isNodes ? [`Run: thsm cluster provision --dir ${plan.dir}`] : []),
     ...installSteps(({ role }) => role === "node"),
     ...(dealerless
       ? nodesFirstSteps
@@ -176,7 +176,7 @@ const nodesFirstSteps: readonly string[] = [
 
 const restoreSteps: readonly string[] = [
   "Run thsm status, which names the keys that have too few shares",
-  "Restore each of them from its backup with thsm key restore (docs/backup.md)",
+  "Restore each of them from its backup with thsm backup restore (docs/keys/backup.md)",
   "If thsm status still reports shares on retired nodes, run on a name server, as the daemon's user: thsm key redeal --all",
 ];
 
@@ -185,7 +185,7 @@ function redealSteps(added: readonly string[], retired: readonly string[]): stri
   if (added.length + retired.length === 0) return [];
   const [node, old] = [added[0], retired[0]];
   const isReplaced = added.length === 1 && retired.length === 1;
-  const command = isReplaced ? `thsm node replace ${old} ${node}` : "thsm key redeal --all";
+  const command = isReplaced ? `thsm key move ${old} ${node}` : "thsm key redeal --all";
   return [
     `To redeal the existing keys, run on a name server, as the daemon's user: ${command}`,
     "On the nodes that this command lists, until enough have approved, run: thsm node approve",

@@ -29,7 +29,7 @@ import { natsConfig } from "./server-settings.js";
 
 const settings = { mode: settingsMode } as const;
 
-/** Also generates all keys. Returns the only copy of the client's PIN and recovery code. */
+/** Also generates all keys. Returns the only copy of the client's PIN and recovery passphrase. */
 export async function createWholeCluster(whole: WholeClusterPlan): Promise<Required<Protection>> {
   const { plan, parts, protection } = await createAllMembers(whole);
   await assembleCluster(plan, parts);

@@ -43,7 +43,7 @@ const folderOf: FolderOf = ({ role, name }) => {
   if (role === "client") return clientFolder;
   return role === "node" || role === "server" ? name : role;
 };
-/** Holds the recovery code, which must be stored offline. */
+/** Holds the recovery passphrase, which must be stored offline. */
 const recoveryFolder = "recovery";
 /** Holds the files for the application that uses the PKCS#11 module. */
 const applicationFolder = "knot";
@@ -139,7 +139,7 @@ async function writeFiles(dir: string, threshold: number, flags: InitFlags): Pro
 
 /**
  * Changes the owner of the members' folders. The caller keeps the top directory, the plan, the CA and the
- * recovery code.
+ * recovery passphrase.
  */
 async function handOver(dir: string, { uid, gid }: Owner): Promise<void> {
   for (const folder of await readdir(dir, { withFileTypes: true })) {
@@ -201,9 +201,9 @@ function afterHosts({ dir, tls, storage, host: hosts }: InitFlags): string {
   return `Copy each directory to its machine, and then delete it here:
 ${table.join("\n")}
 Then start nats-server -c /etc/nats/server.conf, and run once:
-  thsm provision${storage === undefined ? "" : ` ${sizeFlags(storage)}`}
+  thsm cluster provision${storage === undefined ? "" : ` ${sizeFlags(storage)}`}
 Start thsm-node --config /etc/thsm/node.toml on every node, and
-thsm-pkcs11d --config /etc/thsm/pkcs11d.toml on the name server. See docs/install.md.
+thsm-pkcs11d --config /etc/thsm/pkcs11d.toml on the name server. See docs/install/install.md.
 ${caAdvice(dir, tls)}`;
 }
 

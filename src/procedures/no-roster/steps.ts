@@ -16,7 +16,7 @@ export function stepsAfterCreation(
       : "You need it, including provisioner/, to change members.";
   return `Compare these fingerprints with those that each host showed.
 Copy each subdirectory of ${dir} to its host, start nats-server, and run once:
-  thsm provision --dir ${dir}${storage === undefined ? "" : ` ${sizeFlags(storage)}`}
+  thsm cluster provision --dir ${dir}${storage === undefined ? "" : ` ${sizeFlags(storage)}`}
 Then move ${dir} to offline storage.
 ${purpose}`;
 }

@@ -69,7 +69,7 @@ export class NodeSealer {
     return this.#conversion.seal;
   }
 
-  /** Opens the present secret with the recovery code or, without one, as the node does. @throws HsmError */
+  /** Opens the present secret with the recovery passphrase or, without one, as the node does. @throws HsmError */
   async unlock(recoveryCode?: string): Promise<void> {
     const fetch = (seal: Seal): Promise<Uint8Array> => this.#fetch(seal);
     await this.#conversion.unlock(recoveryCode === undefined ? { fetch } : { recoveryCode });
@@ -176,7 +176,7 @@ export class NodeSealer {
   #requireUnit(): NodeUnit {
     if (this.unit !== undefined) return this.unit;
     const text =
-      "a TPM credential needs root, and a node that systemd runs from /etc/thsm. Otherwise specify --command, or set CREDENTIALS_DIRECTORY (docs/sealing.md)";
+      "a TPM credential needs root, and a node that systemd runs from /etc/thsm. Otherwise specify --command, or set CREDENTIALS_DIRECTORY (docs/operate/sealing.md)";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
 }

@@ -24,7 +24,7 @@ function page(transcript: Transcript): Html {
   return markup`<section class="transcript"><h2>${titleOf(transcript)}</h2>
 ${table("The statement according to the audit log.", ["Item", "Value"], cellsOf(factsOf(transcript)))}
 ${table(`The RRSIGs of its RRsets, among the requests that this report covers.${more}`, rrsigTitles, cellsOf(rrsigRows(transcript)))}
-<p><code>thsm audit ceremony ${id.slice(0, 12)} --out DIR</code> writes the files below. These commands verify them:</p>
+<p><code>thsm ceremony audit ${id.slice(0, 12)} --out DIR</code> writes the files below. These commands verify them:</p>
 ${preformatted(commands.join("\n"))}
 ${[...files].map(([name, text]) => markup`<details${name === "statement.txt" ? markup` open` : ""}><summary>${name}</summary>${preformatted(text)}</details>`)}</section>
 `;

@@ -54,7 +54,7 @@ ${usersSection(report)}
 ${streamsSection(report)}
 ${ceremonySections(report)}</main>
 <footer><p class="quiet">This report summarises one audit and is not itself a proof.
-To repeat the audit, run <code>thsm audit verify</code>. To verify the audit log with standard tools, see docs/verify.md.</p></footer>
+To repeat the audit, run <code>thsm audit verify</code>. To verify the audit log with standard tools, see docs/security/verify.md.</p></footer>
 </body>
 </html>
 `);

@@ -69,7 +69,7 @@ function labelOf(key: KeyInfo, name: string | undefined): string {
 }
 
 function guardText({ guard, isLocked }: KeyInfo): string {
-  if (guard === undefined) return isLocked === true ? " (locked: run thsm key guard)" : "";
+  if (guard === undefined) return isLocked === true ? " (locked: run thsm ceremony guard)" : "";
   const { zone, quorum, approvers } = guard.statement;
   return ` (guarded for ${zone} by ${quorum} of ${approvers.length} approvers)`;
 }

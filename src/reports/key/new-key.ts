@@ -27,7 +27,7 @@ export function restrictionNotes(
   if (locked === true) {
     return [
       "The key is locked, and signs nothing until it has a guard. Next, run:",
-      `  thsm key guard ${key.keyId} --zone ${zone} --approvers FILE --quorum M --dir DIR`,
+      `  thsm ceremony guard ${key.keyId} --zone ${zone} --approvers FILE --quorum M --dir DIR`,
     ];
   }
   if (dnssecAlgorithm === undefined || key.needsPreimage !== true) return [];
@@ -58,7 +58,7 @@ export function ecdsaWarnings(
         const tolerated = `${mayBeStolen} compromised ${mayBeStolen === 1 ? "node" : "nodes"}`;
         return `A ${threshold}-of-${length} ${curve.name} key needs ${signers} nodes to sign, and tolerates only ${tolerated}.`;
       });
-    const advice = `The threshold protocol for ${curve.name} is new and has had no external review. For a KSK, use 5 of 7 nodes, or 5 of 5 with a backup if the KSK is offline (docs/concepts.md#choosing-an-algorithm).`;
+    const advice = `The threshold protocol for ${curve.name} is new and has had no external review. For a KSK, use 5 of 7 nodes, or 5 of 5 with a backup if the KSK is offline (docs/start/planning.md#choosing-an-algorithm).`;
     return limits.length === 0 ? [] : [...new Set(limits), advice];
   });
 }

@@ -123,7 +123,7 @@ function signLines(
   return [
     `SIGN the keys of the zone ${zone}`,
     paragraph(
-      `${keyName(key)} in cluster ${cluster} may sign ${counted(bundles.length, "bundle")} of key records, valid ${periodOf(bundles)}. Times are UTC. A key-signing key (KSK) vouches for the zone-signing keys (ZSKs). Each stays valid until its last bundle expires, even after the zone has dropped it.`,
+      `${keyName(key)} in cluster ${cluster} may sign ${counted(bundles.length, "key set")} of key records, valid ${periodOf(bundles)}. Times are UTC. A key-signing key (KSK) vouches for the zone-signing keys (ZSKs). Each stays valid until its last key set expires, even after the zone has dropped it.`,
     ),
     "",
     `${count(257, "KSK")} and ${count(256, "ZSK")}. The holder of ANY of them can sign records of the zone:`,

@@ -60,7 +60,7 @@ export function startOf(bundles: readonly Bundle[]): number {
   return Math.min(...bundles.map(({ inception }) => inception));
 }
 
-/** The bundles of these statements that publish the key. */
+/** The key sets of these statements that publish the key. */
 export function approvedBundles(earlier: readonly Statement[], key: StatementKey): Bundle[] {
   return earlier.flatMap((one) =>
     one.action === "sign" && one.dnskeys.some((other) => isSameKey(key, other))
@@ -84,7 +84,7 @@ function keyWarning(
     return "is a second KSK. Its holder can sign any record of the zone. Approve only if a KSK rollover with this key was announced.";
   }
   const [own, approved] = [bundlesWith(statement, key), approvedBundles(earlier, key)];
-  if (own.length === 0) return "is listed, but is in no bundle.";
+  if (own.length === 0) return "is listed, but is in no key set.";
   if (approved.length > 0 && endOf(approved) < startOf(own)) {
     return `may be a retired key: your last approval of it ended on ${minuteOf(endOf(approved))}.`;
   }
@@ -157,11 +157,11 @@ function zskSetWarnings(
       `${long.map(keyName).join(" and ")} are published together for more than ${lengthOf(longestRollover)}, longer than a rollover needs.`,
     isContinuation &&
       sets[0]?.zsks.every((key) => approvedBundles(earlier, key).length === 0) &&
-      "The first bundle has none of the ZSKs that you approved for that time.",
+      "The first key set has none of the ZSKs that you approved for that time.",
   ];
 }
 
-/** RFC 4035 §2.2. `thsm ceremony plan` refuses such a bundle, but the ceremony host may be compromised or outdated. */
+/** RFC 4035 §2.2. `thsm ceremony plan` refuses such a key set, but the ceremony host may be compromised or outdated. */
 function algorithmWarning({ dnskeys, bundles }: SignStatement): string | undefined {
   for (const { inception, keys } of bundles) {
     const own = dnskeys.filter(({ tag }) => keys.includes(tag));

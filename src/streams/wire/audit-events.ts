@@ -128,7 +128,7 @@ export class Misbehaviour {
   @IsName() readonly client!: string;
   @IsName() readonly node!: string;
   @IsIn(blameVerdicts) readonly verdict!: BlameVerdict;
-  /** The kind of misbehaviour, such as "wrong-share" or "not-stored". See docs/formats.md. */
+  /** The kind of misbehaviour, such as "wrong-share" or "not-stored". See docs/reference/formats.md. */
   @Matches(/^[a-z-]{1,40}$/) readonly code!: string;
   /** A human-readable sentence. */
   @IsReason() readonly text!: string;

@@ -84,7 +84,7 @@ describe("access", function () {
     );
 
     step(
-      "who has the recovery code sets a new one through the module, and nobody else does",
+      "who has the recovery passphrase sets a new one through the module, and nobody else does",
       async () => {
         const so = ["--module", cluster.module, "--login", "--login-type", "so", "--so-pin"];
         const next = ["--init-pin", "--pin", "a first new PIN"];
@@ -116,7 +116,7 @@ describe("access", function () {
       const code = ["--recovery-source", source("code", "not the code")];
       const recovered = await cluster.thsm("pin", "unlock", ...code, ...next);
       expect(recovered.code, recovered.text).to.equal(2);
-      expect(recovered.text).to.contain("recovery code");
+      expect(recovered.text).to.contain("recovery passphrase");
       cluster.env["THSM_PIN"] = "a new PIN";
       writeFileSync(join(cluster.dir, "client/pin"), "a new PIN\n");
     });

@@ -29,8 +29,8 @@ describe(`key ceremonies with ${programs.join(" and ")}`, function () {
       { ksk1: "rsa", "120d": "250d", "90d": "400d", P90D: "P400D" },
       async (zone) => {
         const { signed } = await zone.holdCeremony(1, firstPlan, ["bob", "carol"]);
-        // The bundle of day 180 expires on day 201.
-        expect(signed).to.include("18 of 26 bundles").and.include("the SKR is partial");
+        // The key set of day 180 expires on day 201.
+        expect(signed).to.include("18 of 26 key sets").and.include("the SKR is partial");
         expect(await bundlesOf(zone, 1)).to.have.length(18);
         expect(await zone.verify()).to.include("Algorithm: RSASHA256: KSKs: 1 active");
       },

@@ -65,7 +65,7 @@ describe("thsm ceremony", function () {
     );
   }
 
-  it("signs with unguarded KSKs of algorithms 10 and 14 without approvals, and skips expired bundles", async () => {
+  it("signs with unguarded KSKs of algorithms 10 and 14 without approvals, and skips expired key sets", async () => {
     const keys = [
       await cluster.makeKey("rsa", 1024),
       await client.generateKey({ token: "dns", label: "p384", algorithm: "p384" }),
@@ -134,13 +134,13 @@ describe("thsm ceremony", function () {
     await writeSignatures(dir, "more", [second]);
     expect(await ceremony("sign q -o q")).to.include("not a regular file");
     expect((await cluster.thsm("status")).text).to.include(
-      "WARNING zone example.com. has no signed bundle",
+      "WARNING zone example.com. has no signed key set",
     );
-    expect(await ceremony(sign)).to.include("4 of 6 bundles");
+    expect(await ceremony(sign)).to.include("4 of 6 key sets");
     const [, deadline, expires] =
       /next SKR before (\S+)\.\n.*signatures expire at (\S+)\./.exec(await ceremony(sign)) ?? [];
     expect((await cluster.thsm("status")).text).to.include(
-      `signed bundles until ${expires}, and needs its next SKR before ${deadline}`,
+      `signed key sets until ${expires}, and needs its next SKR before ${deadline}`,
     );
     expect((await readKeyFile(cluster.path("q.skr"), "SignedKeyResponse")).blocks).to.have.length(
       4,
@@ -181,7 +181,7 @@ describe("thsm ceremony", function () {
       "all",
       approvers.map((one) => one.sign(text)),
     );
-    expect(await ceremony("sign sha1 -o sha1.skr")).to.include("4 of 6 bundles");
+    expect(await ceremony("sign sha1 -o sha1.skr")).to.include("4 of 6 key sets");
     const skr = await readFile(cluster.path("sha1.skr"), "utf8");
     expect(skr).to.include("RRSIG DNSKEY 7 ").and.include("RRSIG DNSKEY 15 ");
   });

@@ -19,7 +19,7 @@ const page = "existing-zones";
 const inFiles = { "keystore: hsm": "" };
 /** The parent's, in resolver.ts. */
 const dsTtl = day;
-/** Knot's signatures last for 14 days, and a bundle's for 21. */
+/** Knot's signatures last for 14 days, and a key set's for 21. */
 const untilAllAreRenewed = 22 * day;
 /** The nodes keep the real time, so all quarters lie ahead of them. */
 const lookAhead = "--look-ahead 500d";

@@ -177,7 +177,7 @@ describe("the timeline of a plan", function () {
     const servedAt = (time: number): Bundle => blocks.findLast((one) => one.time <= time)!;
     for (let now = start + hour / 2; now < start + (hours + 1) * hour; now += hour) {
       const cached = new Set<Bundle>();
-      // The plan ends when its last bundle begins.
+      // The plan ends when its last key set begins.
       for (let time = start; time <= Math.min(now, blocks.at(-1)!.time); time += hour / 4)
         if (now < time + servedAt(time).ttl) cached.add(servedAt(time));
       for (const rrset of cached) {

@@ -72,7 +72,7 @@ describe(`a year of key ceremonies with ${programs.join(" and ")}`, function () 
     for (const node of ["n1", "n4"]) await cluster.kill(node);
   }
 
-  /** As in docs/members.md and docs/guards.md. The daemon moves the ZSKs. */
+  /** As in docs/operate/members.md and docs/keys/guards.md. The daemon moves the ZSKs. */
   async function replaceNode(zone: Zone): Promise<void> {
     const { dir } = cluster;
     const staying = ["n1", "n3", "n4", "n5"];

@@ -1,4 +1,4 @@
-/** @module The commands of docs/guards.md, with keys and signatures from ssh-keygen, in a cluster without `[keys]`. */
+/** @module The commands of docs/keys/guards.md, with keys and signatures from ssh-keygen, in a cluster without `[keys]`. */
 import { generateKeyPairSync } from "node:crypto";
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { expect } from "chai";
@@ -214,7 +214,7 @@ describe("the commands for guards", function () {
   step("move the key and add custodians, but never through a dealer", async () => {
     expect(await thsm(2, "key redeal ksk --dealer")).to.include("leave out --dealer");
     expect(await thsm(2, "key redeal ksk --nodes n1,n2 --dir m1")).to.include(
-      "thsm statement submit m1",
+      "thsm ceremony submit m1",
     );
     await approve("m1", "ann", "ben");
     expect(await thsm(0, "statement submit m1")).to.include("fingerprint for the administrators");
@@ -247,7 +247,7 @@ describe("the commands for guards", function () {
     const { text } = await cluster.thsm("status", "--metrics", cluster.path("status.prom"));
     expect(text)
       .to.match(/guard of key ksk .*2 of ann, ben; complete/)
-      .and.include("WARNING zone example.com. has signed bundles only until");
+      .and.include("WARNING zone example.com. has signed key sets only until");
     expect(readFileSync(cluster.path("status.prom"), "utf8")).to.match(
       /approvals_end_timestamp_seconds\{zone="example.com."\} \d/,
     );

@@ -133,7 +133,7 @@ describe("keys without a dealer", function () {
     );
   }
 
-  it("lets an auditor recombine a reshared RSA key's signature as docs/verify.md says", async () => {
+  it("lets an auditor recombine a reshared RSA key's signature as docs/security/verify.md says", async () => {
     expect(await redeal(await generate("rsa"), nodeNames)).to.include({ epoch: 1 });
     const [auditor, out] = [await cluster.clientConfig("aud"), join(cluster.dir, "export")];
     await thsm("audit", "export", out, "--auditor", auditor);

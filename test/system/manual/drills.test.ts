@@ -1,8 +1,8 @@
-/** @module The drills of docs/drills.md, pasted into a shell one after the other, as their reader does it. */
+/** @module The drills of docs/repair/drills.md, pasted into a shell one after the other, as their reader does it. */
 import { expect } from "chai";
 import { pasteSections, sectionsOf } from "./pasted-page.js";
 
-const sections = sectionsOf("docs/drills.md");
+const sections = sectionsOf("docs/repair/drills.md");
 // If the page's format changes, the drills must not silently go untested.
 expect(sections.filter(({ script }) => script !== "")).to.have.length.at.least(9);
 

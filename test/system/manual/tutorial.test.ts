@@ -1,4 +1,4 @@
-/** @module Runs docs/tutorial.md, and checks the output that it tells its reader to expect. */
+/** @module Runs docs/start/tutorial.md, and checks the output that it tells its reader to expect. */
 import { expect } from "chai";
 import { pasteSections, sectionsOf } from "./pasted-page.js";
 import { natsServers } from "../../support/nats-servers.js";
@@ -21,7 +21,7 @@ const expected: Readonly<Record<string, readonly RegExp[]>> = {
   "Clean up": [],
 };
 
-const sections = sectionsOf("docs/tutorial.md").filter(({ script }) => script !== "");
+const sections = sectionsOf("docs/start/tutorial.md").filter(({ script }) => script !== "");
 expect(sections.map(({ title }) => title)).to.deep.equal(Object.keys(expected));
 
 describe("the tutorial", function () {

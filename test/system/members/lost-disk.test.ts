@@ -1,4 +1,4 @@
-/** @module A 2-of-3 cluster without backups loses a share, and then a machine, and is repaired as docs/members.md describes. */
+/** @module A 2-of-3 cluster without backups loses a share, and then a machine, and is repaired as docs/operate/members.md describes. */
 import { readdir, rm, truncate } from "node:fs/promises";
 import { expect } from "chai";
 import type { KeyInfo } from "../../../src/client/index.js";

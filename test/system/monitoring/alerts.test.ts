@@ -209,7 +209,7 @@ describe("the alerts for Prometheus", function () {
             exp_annotations: {
               summary: `${what} of n1 expires in 1h 0m 0s`,
               command,
-              manual: "docs/certificates.md#warnings",
+              manual: "docs/operate/credentials.md#warnings",
             },
           })),
         },

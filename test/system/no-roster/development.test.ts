@@ -2,7 +2,7 @@
 import { expect } from "chai";
 import { pasteSections } from "../manual/pasted-page.js";
 
-/** From that release's docs/drills.md. */
+/** From that release's docs/repair/drills.md. */
 const replacement = `thsm key generate --label ksk --algorithm ed25519
 thsm key show ksk --pem >ksk.pem
 thsm dev kill-node n1
@@ -18,7 +18,7 @@ for node in n2 n3; do
   until requests=$($console | grep -oE '^[0-9a-f]{64}'); do sleep 1; done
   $console --yes $requests
 done &
-thsm node replace n1 n4
+thsm key move n1 n4
 thsm dev stop-node n2
 thsm sign --key ksk -o sig ksk.pem
 openssl pkeyutl -verify -rawin -pubin -inkey ksk.pem -sigfile sig -in ksk.pem

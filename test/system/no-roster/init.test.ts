@@ -64,7 +64,7 @@ async function filesBelow(dir: string): Promise<string[]> {
     .toSorted();
 }
 
-describe("thsm init and thsm provision", function () {
+describe("thsm init and thsm cluster provision", function () {
   this.timeout(180_000);
   let dir: string;
   const servers: NatsServer[] = [];
@@ -124,7 +124,7 @@ describe("thsm init and thsm provision", function () {
     await writeFile(file, text.replace(/^servers = .*$/m, `servers = [${urls.join(", ")}]`));
   }
 
-  /** With the provisioner's login, past `thsm provision`. */
+  /** With the provisioner's login, past `thsm cluster provision`. */
   async function asProvisioner(work: (manager: JetStreamManager) => Promise<void>): Promise<void> {
     const cluster = await readCluster(at("provisioner", "cluster.toml"));
     const connection = await connectNats({
@@ -246,7 +246,7 @@ describe("thsm init and thsm provision", function () {
     expect(last.warning).to.include("signing stops while any of them restarts");
     const lost = await changeCluster([], { ...change, retire: ["n3"], threshold: 2 });
     expect(lost.warning).to.include("2 of the existing nodes remain, and a key needs 3");
-    expect(lost.steps.join("\n")).to.include("thsm key restore");
+    expect(lost.steps.join("\n")).to.include("thsm backup restore");
   });
 
   it("leaves a directory that is not empty as it was", async () => {

@@ -1,5 +1,5 @@
 /**
- * @module A cluster made the way docs/install.md tells it: every participant's keys in a directory
+ * @module A cluster made the way docs/install/install.md tells it: every participant's keys in a directory
  * of its own, as on its own host, and only what is public carried between them.
  */
 import { createPrivateKey, X509Certificate } from "node:crypto";
@@ -293,7 +293,7 @@ describe("a cluster whose keys never travel", function () {
 
     const said = await ok(...change, "--retire", "n3", "--token", "dns=alice,bob", ...added);
     expect(said).to.match(
-      /1\. Copy each NATS server's[^]*2\. Run: thsm provision[^]*3\. Copy the contents of n4\/[^]*5\. Copy the contents of bob\//,
+      /1\. Copy each NATS server's[^]*2\. Run: thsm cluster provision[^]*3\. Copy the contents of n4\/[^]*5\. Copy the contents of bob\//,
     );
     await cp(shared("cluster", "nats-1", "server.conf"), host("nats-1", "server.conf"));
     await writeFile(root.path("nats", "nats-server.conf"), await natsConfig(), { mode: 0o600 });

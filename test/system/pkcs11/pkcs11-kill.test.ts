@@ -21,9 +21,12 @@ const responseTimeoutMs = 120_000;
 
 const needsNodes = new Set(["C_Sign", "C_SignFinal", "C_Decrypt", "C_GenerateKeyPair"]);
 
-/** The table of docs/pkcs11.md: seconds by call. Calls that are not in it do not wait. */
+/** The table of docs/reference/pkcs11.md: seconds by call. Calls that are not in it do not wait. */
 function readDeadlines(settings: Readonly<Record<string, number>>): Map<string, number> {
-  const page = readFileSync(new URL("../../../../docs/pkcs11.md", import.meta.url), "utf8");
+  const page = readFileSync(
+    new URL("../../../../docs/reference/pkcs11.md", import.meta.url),
+    "utf8",
+  );
   const section = page.split("\n## ").find((one) => one.startsWith("Deadlines\n")) ?? "";
   const found = new Map<string, number>();
   for (const row of section.split("\n")) {
@@ -41,7 +44,7 @@ function readDeadlines(settings: Readonly<Record<string, number>>): Map<string, 
       );
     }
   }
-  expect(found.size, "the table of docs/pkcs11.md").to.be.above(10);
+  expect(found.size, "the table of docs/reference/pkcs11.md").to.be.above(10);
   return found;
 }
 

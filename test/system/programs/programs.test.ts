@@ -48,13 +48,15 @@ describe("programs of Debian", function () {
     });
 
     it("contain every page that their manual links to", async () => {
-      const script = `cd /usr/share/doc/threshold-hsm && ls docs/install.md &&
+      const script = `cd /usr/share/doc/threshold-hsm && ls docs/install/install.md &&
         find . -name '*.md' | while read -r page; do
           grep -o '](\\([^):#]*[.]md\\)' "$page" | cut -c 3- | while read -r link; do
             [ -e "$(dirname "$page")/$link" ] || echo "$page links to $link"
           done
         done`;
-      expect((await machine.succeed("sh", ["-c", script])).text.trim()).to.equal("docs/install.md");
+      expect((await machine.succeed("sh", ["-c", script])).text.trim()).to.equal(
+        "docs/install/install.md",
+      );
     });
 
     it("go again, and take nothing of the administrator's along", async () => {

@@ -105,7 +105,7 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
         input: `${"0".repeat(30)}\n`,
       });
       expect(text)
-        .to.match(/recovery code of node n1: (\w{5}-){5}\w{5}/)
+        .to.match(/recovery passphrase of node n1: (\w{5}-){5}\w{5}/)
         .and.include("the codes differ");
       expect(readFileSync(join(data, "secret"))).to.have.length(32);
     });
@@ -170,7 +170,7 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
       await restartAndSign();
     });
 
-    step("returns with its recovery code after the TPM was cleared", async () => {
+    step("returns with its recovery passphrase after the TPM was cleared", async () => {
       expect((await cluster.run("tpm2_clear")).code).to.equal(0);
       await cluster.processes.stop("n1");
       expect((await check()).text).to.include("The shares are intact");

@@ -1,4 +1,4 @@
-/** @module A single server goes from Debian 12's nats-server straight to the packaged one, as docs/upgrade.md permits. */
+/** @module A single server goes from Debian 12's nats-server straight to the packaged one, as docs/install/upgrade.md permits. */
 import { readFile } from "node:fs/promises";
 import { expect } from "chai";
 import {

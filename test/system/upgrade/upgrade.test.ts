@@ -1,4 +1,4 @@
-/** @module The cluster of docs/install.md is upgraded from the previous release while Knot signs, as in docs/upgrade.md. */
+/** @module The cluster of docs/install/install.md is upgraded from the previous release while Knot signs, as in docs/install/upgrade.md. */
 import { join } from "node:path";
 import { expect } from "chai";
 import { areAllUpgraded } from "../../../src/agent/upgrade-watch.js";
