@@ -1,4 +1,4 @@
-/** @module The first ceremony of docs/guides/offline-ksk.md, followed with Knot and BIND on a 3-of-5 cluster. */
+/** @module The first ceremony of docs/keys/ceremony.md, followed with Knot and BIND on a 3-of-5 cluster. */
 import { expect } from "chai";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { need, needs, slow } from "../../support/needs.js";

@@ -2,12 +2,20 @@
 import type { Block } from "../../../src/ceremony/key-file.js";
 import { readKeyFile } from "../../../src/procedures/ceremony/files.js";
 import { isSlow } from "../../support/slow.js";
-import { isInstalled, type Algorithm, type Program, type Site, type Zone } from "./site.js";
+import {
+  isInstalled,
+  type Algorithm,
+  type Program,
+  type Section,
+  type Site,
+  type Zone,
+} from "./site.js";
 
 export const programs: Program[] = (
   ["Knot", "BIND", ...(isSlow ? ["Knot 3.4"] : [])] as Program[]
 ).filter(isInstalled);
-export const firstPlan = "Plan the first quarter";
+export const firstPlan: Section = ["ceremony", "Plan the first quarter"];
+export const nextPlan: Section = ["ceremony", "Plan the next quarter"];
 
 export async function withEachProgram(
   site: Site,

@@ -1,5 +1,5 @@
 /**
- * @module docs/guides/existing-zones.md, and the exit in docs/guides/move.md, followed with Knot on a 2-of-3 cluster.
+ * @module docs/keys/existing-zones.md, and the exit in docs/guides/move.md, followed with Knot on a 2-of-3 cluster.
  * A zone that one procedure has converted is the start of the next.
  */
 import { readFile, writeFile } from "node:fs/promises";
@@ -10,6 +10,7 @@ import { TestCluster } from "../../support/dev-cluster.js";
 import { rejection } from "../../support/errors.js";
 import { needs, slow } from "../../support/needs.js";
 import { until } from "../../support/until.js";
+import { firstPlan, nextPlan } from "./each-program.js";
 import { startProviders, type Providers } from "./providers.js";
 import { dig, startResolver } from "./resolver.js";
 import { Site, type Algorithm, type Changes, type Zone } from "./site.js";
@@ -100,7 +101,7 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     const zone = await startOnline("ed25519", {
       "knotd --config /etc/knot/knot.conf": `sh -c 'cp /etc/knot/knot.conf ${config}; exec knotd --config ${config}'`,
     });
-    await zone.guide("move", { "### ": "## " }).follow("Publish the new keys");
+    await zone.guide("move").follow("Publish the new keys");
     const doctor = `thsm --json doctor ${config} "$THSM_CONFIG" "$THSM_PKCS11_CONF"`;
     const { stdout } = await zone.host.run("sh", ["-c", doctor]);
     const { findings } = JSON.parse(stdout.toString("utf8")) as { findings: DoctorFinding[] };
@@ -177,8 +178,8 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     await watched.follow(page, "Switch Knot");
     await guard(watched, id);
     await watched.wait(16 * day);
-    await watched.follow("offline-ksk-knot", "Create a request", { q1: "q2" });
-    await watched.holdCeremony({ quarter: 2, plan: ["offline-ksk", "Plan the second quarter"] });
+    await watched.follow("ceremony", "Create a request", { q1: "q2" });
+    await watched.holdCeremony({ quarter: 2, plan: nextPlan });
     await watched.wait(untilAllAreRenewed);
   }
 
@@ -195,7 +196,7 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     await guard(watched, label);
     await watched.holdCeremony({
       quarter: 1,
-      plan: ["offline-ksk", "Plan the first quarter"],
+      plan: firstPlan,
       imports: false,
     });
     await watched.wait(3 * day);
@@ -299,7 +300,7 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     await atTheirs(`keymgr example.com dnskey >other-ksk.key; keymgr example.com ds >other-ksk.ds
       keymgr example.com dnskey $(keymgr example.com list | awk '$3 == "ZSK" { print $1 }') >other-zsk.key`);
     await watched.follow(page, "Import the other provider's ZSK");
-    await watched.follow("offline-ksk-knot", "Create a request", { q1: "q2" });
+    await watched.follow("ceremony", "Create a request", { q1: "q2" });
     await watched.follow(page, "Export your keys");
     const ourKsk = await cluster.thsm("key", "show", "fresh", "--dnskey", "example.com");
     await writeFile(ours.path("our-ksk.key"), ourKsk.stdout);

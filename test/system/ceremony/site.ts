@@ -1,4 +1,4 @@
-/** @module The hosts and people of docs/guides/offline-ksk.md. A shared working directory stands for copying files. */
+/** @module The hosts and people of docs/keys/ceremony.md. A shared working directory stands for copying files. */
 import { existsSync } from "node:fs";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -15,6 +15,8 @@ import { Machine } from "../programs/machine.js";
 import { Clock } from "./clock.js";
 
 export type Changes = Readonly<Record<string, string>>;
+/** A page, and the title of one of its sections. */
+export type Section = readonly [string, string];
 export type Program = "Knot" | "Knot 3.4" | "BIND";
 export type Algorithm = "rsasha256" | "ecdsap256sha256" | "ed25519";
 
@@ -39,10 +41,10 @@ export interface Zone {
   readonly approve: (people: readonly string[], more: Changes) => Promise<string[]>;
   /** For a guard whose statement is in the zone's working directory. */
   readonly putGuardInForce: (label: string) => Promise<string>;
-  /** From the request to the import. `plan`: the title of the guide's section. */
+  /** From the request to the import. */
   readonly holdCeremony: (
     quarter: number,
-    plan: string,
+    plan: Section,
     people: readonly string[],
     afterApproval?: (zone: Zone) => Promise<void>,
   ) => Promise<{ screens: string[]; signed: string }>;
@@ -95,11 +97,11 @@ export class Site {
     const cluster = this.#cluster;
     const changes = {
       ksk1: label,
-      "--algorithm rsa": `--algorithm ${algorithm}`,
+      "--algorithm ed25519": `--algorithm ${algorithm}`,
       "--quorum 2": `--quorum 2 ${guardFlags}`,
     };
     const guide = (more: Changes = {}): Guide =>
-      new Guide("offline-ksk", cluster, this.#ceremonyHost, { ...changes, ...more }, "keys");
+      new Guide("ceremony", cluster, this.#ceremonyHost, { ...changes, ...more }, "keys");
     await guide().follow("Generate the KSK");
     return await this.#putGuardInForce(label, guide(), guide);
   }
@@ -141,6 +143,7 @@ export class Site {
     const guide = (page: string, more: Changes = {}, at = host): Guide =>
       new Guide(page, cluster, at, { ...changes, ...more }, work);
     const page = program === "BIND" ? "bind" : "knot";
+    const offlinePage = program === "BIND" ? "bind" : "ceremony";
     // Each zone is a world of its own, in which the approvers remember only the guards so far.
     await host.succeed("sh", [
       "-euc",
@@ -158,7 +161,7 @@ export class Site {
     await guide("knot").follow("Create a zone");
     await host.succeed("sh", ["-euc", installation[program], "sh", tools]);
     await guide(page).follow("Configure");
-    if (ksk === "offline") await guide(`offline-ksk-${page}`).follow("Configure the name server");
+    if (ksk === "offline") await guide(offlinePage).follow("Configure the name server");
     const start = async (): Promise<Running> => {
       const started = await guide(page).start("Start");
       await until(
@@ -171,9 +174,7 @@ export class Site {
     };
     const approve: Zone["approve"] = (people, more) =>
       Promise.all(
-        people.map((name) =>
-          guide("offline-ksk", { ...more, ...this.#as(name) }).follow("Approve"),
-        ),
+        people.map((name) => guide("ceremony", { ...more, ...this.#as(name) }).follow("Approve")),
       );
     let server = await start();
     const zone: Zone = {
@@ -190,21 +191,21 @@ export class Site {
       putGuardInForce: (label) =>
         this.#putGuardInForce(
           label,
-          guide("offline-ksk", { ksk1: label }, this.#ceremonyHost),
-          (more) => guide("offline-ksk", more),
+          guide("ceremony", { ksk1: label }, this.#ceremonyHost),
+          (more) => guide("ceremony", more),
         ),
       async runCron() {
-        if (program === "BIND") await guide("offline-ksk-bind").follow("Repeat the import");
+        if (program === "BIND") await guide("bind").follow("Repeat the import");
       },
-      holdCeremony: async (quarter, plan, people, afterApproval) => {
+      holdCeremony: async (quarter, [planPage, plan], people, afterApproval) => {
         const files = { q1: `q${quarter}` };
-        await guide(`offline-ksk-${page}`, files).follow("Create a request");
-        await guide("offline-ksk", files).follow("Announce the ZSKs");
-        await guide("offline-ksk", {}, this.#ceremonyHost).follow(plan);
+        await guide(offlinePage, files).follow("Create a request");
+        await guide("ceremony", files).follow("Announce the ZSKs");
+        await guide(planPage, {}, this.#ceremonyHost).follow(plan);
         const screens = await approve(people, files);
         await afterApproval?.(zone);
-        const signed = await guide("offline-ksk", files, this.#ceremonyHost).follow("Sign");
-        await guide(`offline-ksk-${page}`, files).follow("Import the response");
+        const signed = await guide("ceremony", files, this.#ceremonyHost).follow("Sign");
+        await guide(offlinePage, files).follow("Import the response");
         return { screens, signed };
       },
       async restart() {
@@ -227,7 +228,7 @@ export class Site {
 
   #as(name: string): Changes {
     return {
-      "thsm approver": `THSM_CONFIG=/nonexistent XDG_STATE_HOME=${this.#cluster.path("memory", name)} thsm approver`,
+      "thsm ceremony approve": `THSM_CONFIG=/nonexistent XDG_STATE_HOME=${this.#cluster.path("memory", name)} thsm ceremony approve`,
       id_thsm: `${this.#cluster.path(name)} --yes`,
     };
   }
@@ -255,14 +256,8 @@ function serverChanges(algorithm: Algorithm, port: number, controlPort: number):
     "knotc -b": "knotc -c /etc/knot/knot.conf -b",
     "chgrp bind": "chgrp root",
     "recursion no;": "recursion no; notify no;",
-    ...(algorithm === "rsasha256"
-      ? {}
-      : {
-          "rsasha256 2048": algorithm,
-          rsasha256: algorithm,
-          "ksk-size: 2048": "",
-          "zsk-size: 2048": "",
-        }),
+    "algorithm: ed25519": `algorithm: ${algorithm}`,
+    ...(algorithm === "rsasha256" ? {} : { "rsasha256 2048": algorithm }),
     ...(algorithm === "ed25519" ? { 'sk key-store "thsm"': "sk" } : {}),
   };
 }

@@ -4,18 +4,16 @@ import { expect } from "chai";
 import { day } from "../../../src/reports/statement/format.js";
 import { until } from "../../support/until.js";
 import { dig, type Resolver } from "./resolver.js";
-import type { Changes, Zone } from "./site.js";
+import type { Changes, Section, Zone } from "./site.js";
 
 export const hour = 3600;
 /** Less than the TTLs of the guides' zone, so the resolver still has some records from the check before. */
 const shortStep = 2400;
-/** `Guide` knows only sections of the second level. */
-const subsections = { "### ": "## " };
 
 export interface Ceremony {
   readonly quarter: number;
   /** The page and the section with `thsm ceremony plan`. */
-  readonly plan: readonly [string, string];
+  readonly plan: Section;
   /** Files with the DS records that the approvers add to the expected digests. */
   readonly expected?: readonly string[];
   /** False leaves the import to the caller. */
@@ -25,7 +23,7 @@ export interface Ceremony {
 export class WatchedZone {
   readonly zone: Zone;
   /** Replaces the pages' examples from now on. */
-  readonly changes: Record<string, string> = { ...subsections };
+  readonly changes: Record<string, string> = {};
   /** The parent's DS records. */
   ds: readonly string[] = [];
   readonly #resolver: Resolver;
@@ -71,12 +69,12 @@ export class WatchedZone {
   /** From the request's digests on. Returns an approver's screen. */
   async holdCeremony({ quarter, plan, expected = [], imports = true }: Ceremony): Promise<string> {
     const files = { q1: `q${quarter}` };
-    await this.zone.guide("offline-ksk", files).follow("Announce the ZSKs");
+    await this.zone.guide("ceremony", files).follow("Announce the ZSKs");
     await this.shell(`cat /dev/null ${expected.join(" ")} >>q${quarter}-digests.txt`);
     await this.followOnCeremonyHost(...plan);
     const [screen = ""] = await this.zone.approve(["alice", "bob"], files);
-    await this.followOnCeremonyHost("offline-ksk", "Sign", files);
-    if (imports) await this.follow("offline-ksk-knot", "Import the response", files);
+    await this.followOnCeremonyHost("ceremony", "Sign", files);
+    if (imports) await this.follow("ceremony", "Import the response", files);
     return screen;
   }
 

@@ -1,4 +1,4 @@
-/** @module The year of docs/guides/offline-ksk.md, followed with Knot and BIND on a 3-of-5 cluster. */
+/** @module A year of docs/keys/ceremony.md, with the KSK rollover of docs/keys/guards.md, followed with Knot and BIND on a 3-of-5 cluster. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -15,19 +15,21 @@ import { admit, approveAll, destroyNode, startServing } from "../../support/new-
 import { isSlow } from "../../support/slow.js";
 import { until } from "../../support/until.js";
 import { decideGuard } from "../guards/guarded-key.js";
-import { bundlesOf, firstPlan, programs, withEachProgram } from "./each-program.js";
+import { bundlesOf, firstPlan, nextPlan, programs, withEachProgram } from "./each-program.js";
 import { dig, startResolver } from "./resolver.js";
-import { Site, type Zone } from "./site.js";
+import { Site, type Section, type Zone } from "./site.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 
 const hour = 3600;
 /** The fourth ZSK rollover begins on day 360, and BIND takes up to ten days to replace the signatures. */
 const quarterLength = 93 * day;
+const addKsk: Section = ["guards", "Add the new KSK"];
+const removeKsk: Section = ["guards", "Remove the old KSK"];
 const quarters = [
   { plan: firstPlan, people: ["alice", "bob"] },
-  { plan: "Plan the second quarter", people: ["alice", "carol"] },
-  { plan: "Plan the third quarter: add a KSK", people: ["alice", "bob"] },
-  { plan: "Plan the fourth quarter: remove the old KSK", people: ["alice", "carol"] },
+  { plan: nextPlan, people: ["alice", "carol"] },
+  { plan: addKsk, people: ["alice", "bob"] },
+  { plan: removeKsk, people: ["alice", "carol"] },
 ];
 
 describe(`a year of key ceremonies with ${programs.join(" and ")}`, function () {
@@ -46,7 +48,7 @@ describe(`a year of key ceremonies with ${programs.join(" and ")}`, function () 
       const [outage, repair] = [together(loseNodes), together(replaceNode)];
       const incident = async (zone: Zone): Promise<void> => {
         await outage.arrive(zone);
-        const failed = await zone.ceremonyGuide("offline-ksk", { q1: "q2" }).attempt("Sign");
+        const failed = await zone.ceremonyGuide("ceremony", { q1: "q2" }).attempt("Sign");
         expect(failed.code, failed.text).to.not.equal(0);
         expect(existsSync(zone.path("q2.skr"))).to.equal(false);
         await repair.arrive(zone);
@@ -129,7 +131,7 @@ describe(`a year of key ceremonies with ${programs.join(" and ")}`, function () 
         people,
         i === 1 ? incident : undefined,
       );
-      if (plan.includes("add a KSK")) expect(screens[0]).to.include("is a second KSK");
+      if (plan === addKsk) expect(screens[0]).to.include("is a second KSK");
       else expect(screens[0]).to.not.include("WARNING");
       const bundles = await bundlesOf(zone, i + 1);
       if (i === 3) {
@@ -144,7 +146,7 @@ describe(`a year of key ceremonies with ${programs.join(" and ")}`, function () 
         delegations.push(cds);
         await resolver.delegate(cds);
       }
-      expect(await zone.verify()).to.include(`KSKs: ${plan.includes("add a KSK") ? 2 : 1} active`);
+      expect(await zone.verify()).to.include(`KSKs: ${plan === addKsk ? 2 : 1} active`);
     }
     expect(delegations).to.deep.equal([oldDs, newDs]);
     expect(zsks.size).to.equal(5);

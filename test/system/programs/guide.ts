@@ -1,17 +1,17 @@
 /**
- * @module The guides of docs/guides, followed to the letter: their files written to the places that
+ * @module The pages of docs/guides and docs/keys, followed to the letter: their files written to the places that
  * they name, their commands run. What a reader is told to do is what is tested.
  */
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Outcome } from "../../support/run.js";
 import type { TestCluster } from "../../support/dev-cluster.js";
 import type { Machine } from "./machine.js";
 
-const guides = fileURLToPath(new URL("../../../../docs/guides", import.meta.url));
+const docs = fileURLToPath(new URL("../../../../docs", import.meta.url));
 /** The first line of a block that is a file: a comment with its path and nothing else. */
 const fileLine = /^(?:#|\/\/|<!--) ([\w./-]+)(?: -->)?\n/;
 
@@ -42,7 +42,8 @@ export class Guide {
     this.#machine = machine;
     this.#dir = cluster.path("work", workName);
     mkdirSync(this.#dir, { recursive: true });
-    const text = readFileSync(join(guides, `${name}.md`), "utf8");
+    const guide = join(docs, "guides", `${name}.md`);
+    const text = readFileSync(existsSync(guide) ? guide : join(docs, "keys", `${name}.md`), "utf8");
     const own = new Map(Object.entries({ "12345678": cluster.pin, ...changes }));
     // All at once: a free port may contain, or be, the example of another.
     this.#text = text.replace(
@@ -87,7 +88,7 @@ export class Guide {
   }
 
   async #prepare(title: string): Promise<string> {
-    const section = this.#text.split(/^## /m).find((one) => one.startsWith(`${title}\n`));
+    const section = this.#text.split(/^###? /m).find((one) => one.startsWith(`${title}\n`));
     if (section === undefined) throw new Error(`the guide has no section "${title}"`);
     const commands: string[] = [];
     for (const [, block = ""] of section.matchAll(/^```\w+\n(.*?)^```$/gms)) {

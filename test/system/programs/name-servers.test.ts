@@ -37,7 +37,9 @@ describe("name servers of Debian", function () {
 
   describe("Knot DNS", () => {
     const knot = version(/version ([\d.]+)/, "knotd", "--version");
-    const fast = { "size: 2048": "size: 1024", " 1h": " 1s" };
+    // The last step changes to the guide's algorithm.
+    const rsa = "algorithm: rsasha256\n    ksk-size: 1024\n    zsk-size: 1024";
+    const fast = { "algorithm: ed25519": rsa, " 1h": " 1s" };
     let server: Running;
     let first: string[];
     const step = rowsOf(procedure());
@@ -45,7 +47,11 @@ describe("name servers of Debian", function () {
     before(async () => {
       const others = await activeKeys();
       await resetKnot();
-      const soon = { ": 365d": ": 8s", ": 30d": ": 6s", ": 2d": ": 1s" };
+      const soon = {
+        ": 365d": ": 8s",
+        ": 30d": ": 6s",
+        "id: parent": "id: parent\n    timeout: 1s",
+      };
       const rolling = guide("knot", { ...fast, ...soon });
       await rolling.follow("Configure");
       await rolling.follow("Create a zone");
@@ -132,7 +138,7 @@ describe("name servers of Debian", function () {
 
     before(async () => {
       await resetKnot();
-      const own = guide("knot", { "size: 2048": "size: 1024" });
+      const own = guide("knot");
       await own.follow("Configure");
       await own.follow("Create a zone");
       await machine.succeed("mkdir", ["-p", "/etc/bind/keys"]);

@@ -1,4 +1,4 @@
-/** @module docs/guides/offline-ksk-knot.md, followed on a name server and a ceremony host. */
+/** @module “A KSK without a guard” in docs/keys/guards.md, followed on a name server and a ceremony host. */
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -42,14 +42,14 @@ describe("an offline KSK with keymgr", function () {
     const changes = {
       "/usr/lib/x86_64-linux-gnu/pkcs11/libthsm-pkcs11.so": cluster.module,
       "token=ksk": "token=other",
-      "size: 2048": "size: 1024",
+      "algorithm: ed25519": "algorithm: rsasha256\n    ksk-size: 1024\n    zsk-size: 1024",
       "@53": `@${port}`,
     };
     nameServer = await startHost("name-server", join(cluster.dir, "pkcs11.conf"));
     const ceremonyHost = await startHost("ceremony", await startCeremonyDaemon());
     // Both have the same working directory, which stands for copying the request and the response.
-    atNameServer = new Guide("offline-ksk-knot", cluster, nameServer, changes);
-    atCeremony = new Guide("offline-ksk-knot", cluster, ceremonyHost, changes);
+    atNameServer = new Guide("ceremony", cluster, nameServer, changes, "files");
+    atCeremony = new Guide("guards", cluster, ceremonyHost, changes, "files");
     knotGuide = new Guide("knot", cluster, nameServer);
   });
   after(async () => {

@@ -82,28 +82,28 @@ describe("programs of Debian", function () {
     row("pkcs11-tool", opensc, "--test", async () => {
       // It tries every key that there is.
       await site.emptyToken();
-      expect(await guide("tools").follow("Run the self-test")).to.contain("No errors");
+      expect(await guide("other").follow("Run the self-test")).to.contain("No errors");
     });
     row("p11tool, pkcs11-tool", opensc, "list tokens, mechanisms and objects", async () => {
-      const text = await guide("tools").follow("Inspect the token");
+      const text = await guide("other").follow("Inspect the token");
       expect(text).to.contain("Label: dns").and.to.contain("SHA256-RSA-PKCS");
     });
     row("pkcs11-tool", opensc, "--keypairgen --sign --verify --delete-object", async () => {
-      const text = await guide("tools").follow("Generate a key and sign");
+      const text = await guide("other").follow("Generate a key and sign");
       expect(text).to.contain("Signature is valid").and.to.contain("Verified OK");
     });
     row("pkcs11-tool", opensc, "--write-object cert, --read-object, --delete-object", async () => {
-      await guide("tools").follow("Store a certificate");
+      await guide("other").follow("Store a certificate");
     });
     row("pkcs11-tool", opensc, "--decrypt, OAEP and PKCS #1 v1.5", async () => {
-      await guide("tools").follow("Decrypt");
+      await guide("other").follow("Decrypt");
     });
     row("pkcs11-tool", opensc, "keys on P-256 and Ed25519", async () => {
-      const text = await guide("tools").follow("Use P-256 and Ed25519 keys");
+      const text = await guide("other").follow("Use P-256 and Ed25519 keys");
       expect(text).to.contain("Verified OK").and.to.contain("Signature Verified Successfully");
     });
     row("p11tool", gnutls, "--generate-privkey --test-sign --delete, all kinds", async () => {
-      const text = await guide("tools").follow("Generate a key with p11tool");
+      const text = await guide("other").follow("Generate a key with p11tool");
       expect(text.match(/Verifying against public key in the token... ok/g)).to.have.length(3);
     });
   });
@@ -113,7 +113,7 @@ describe("programs of Debian", function () {
     const gnutls = version(/gnutls-serv ([\d.]+)/, "gnutls-serv", "--version");
     const nginx = version(/nginx\/([\d.]+)/, "nginx", "-v");
     let changes: Record<string, string>;
-    const follow = (title: string): Promise<string> => guide("openssl", changes).follow(title);
+    const follow = (title: string): Promise<string> => guide("other", changes).follow(title);
     const certificate = fixture(() => follow("Create a self-signed certificate"));
 
     before(async () => {
@@ -167,12 +167,12 @@ describe("programs of Debian", function () {
       ok?: RegExp,
     ): Promise<void> {
       await certificate();
-      const server = await guide("openssl", changes).start(title);
+      const server = await guide("other", changes).start(title);
       try {
         if (ready !== undefined) await until(title, () => ready.test(server.said));
         let said = "";
         await until(`${client}: ${said} ${server.said}`, async () => {
-          const { code, text } = await guide("openssl", changes).attempt(client);
+          const { code, text } = await guide("other", changes).attempt(client);
           said = text;
           return code === 0 && (ok?.test(text) ?? true);
         });
@@ -194,19 +194,19 @@ describe("programs of Debian", function () {
     });
 
     step("OpenSSH", ssh, "ssh-keygen -D", async () => {
-      await guide("ssh").follow("Generate and authorize a key");
-      expect(readFileSync(guide("ssh").path("authorized_keys"), "utf8")).to.match(
+      await guide("other").follow("Authorize an RSA key");
+      expect(readFileSync(guide("other").path("authorized_keys"), "utf8")).to.match(
         /^ssh-rsa .* ssh$/m,
       );
     });
     step("OpenSSH", ssh, "ssh-keygen -D, P-256", async () => {
-      await guide("ssh").follow("Use an ECDSA key");
-      expect(readFileSync(guide("ssh").path("authorized_keys"), "utf8"))
+      await guide("other").follow("Authorize ECDSA keys");
+      expect(readFileSync(guide("other").path("authorized_keys"), "utf8"))
         .to.match(/^ecdsa-sha2-nistp256 .* ssh-ecdsa$/m)
         .and.to.match(/^ecdsa-sha2-nistp384 .* ssh-p384$/m);
     });
     step("OpenSSH", ssh, "ssh login", async () => {
-      const keys = guide("ssh");
+      const keys = guide("other");
       await succeed("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", keys.path("host")]);
       const config = `Port ${port}
 ListenAddress 127.0.0.1
@@ -227,7 +227,7 @@ UsePAM no
       let said = "";
       child.stderr?.on("data", (chunk: Buffer) => (said += chunk.toString("utf8")));
       await until("sshd listens", () => said.includes("Server listening"));
-      const text = await guide("ssh", { "2222": String(port) }).follow("Log in");
+      const text = await guide("other", { "2222": String(port) }).follow("Log in");
       expect(text).to.contain("logged in");
       expect(said).to.contain("Accepted publickey");
       child.kill();
@@ -248,9 +248,9 @@ UsePAM no
     const stepCa = version(/CA\/([\w.-]+)/, "step-ca", "--version");
 
     row("step-ca", stepCa, "issues a certificate", async () => {
-      const ca = guide("step-ca", { "9000": String(await reservePort()) });
+      const ca = guide("other", { "9000": String(await reservePort()) });
       await ca.follow("Create the CA");
-      const server = await ca.start("Start");
+      const server = await ca.start("Start the CA");
       try {
         await until("step-ca answers", () => server.said.includes("Serving HTTPS"));
         await ca.follow("Issue a certificate");
@@ -266,13 +266,13 @@ UsePAM no
     const step = rowsOf(procedure());
 
     step("Java SunPKCS11", java, "make a key, sign, verify; RSA and P-256", async () => {
-      const text = await guide("java").follow("Generate a key, sign and verify");
+      const text = await guide("other").follow("Generate a key, sign and verify");
       expect(text).to.contain("SHA256withRSA true").and.to.contain("SHA512withRSA true");
       expect(text).to.contain("SHA256withECDSA true").and.to.contain("SHA512withECDSA true");
       expect(text).to.contain("SHA384withECDSA true");
     });
     step("Java SunPKCS11", java, "key store with a certificate", async () => {
-      const text = await guide("java").follow("Use a key from the key store");
+      const text = await guide("other").follow("Use a key from the key store");
       expect(text).to.contain("java, PrivateKeyEntry").and.to.contain("java-ec, PrivateKeyEntry");
     });
   });
