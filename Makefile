@@ -10,6 +10,8 @@ UNITDIR ?= /lib/systemd/system
 # p11-kit looks for modules in this directory, regardless of PREFIX.
 LIBDIR ?= $(shell pkg-config --variable=p11_module_path p11-kit-1)
 P11_KIT_MODULES ?= $(shell pkg-config --variable=p11_module_configs p11-kit-1)
+# Debian's zsh reads site-functions only below /usr/local.
+ZSH_COMPLETIONS ?= $(PREFIX)/share/zsh/$(if $(filter /usr,$(PREFIX)),vendor-completions,site-functions)
 
 PROGRAMS := $(PREFIX)/lib/threshold-hsm
 DOC := $(PREFIX)/share/doc/threshold-hsm
@@ -59,6 +61,10 @@ endif
 	install -D -m 644 packaging/sysusers.conf "$(DESTDIR)$(PREFIX)/lib/sysusers.d/threshold-hsm.conf"
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/examples" packaging/examples/pkcs11d.toml examples/*
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/monitoring" packaging/monitoring/*
+	install -D -m 644 -t "$(DESTDIR)$(PREFIX)/share/man/man1" dist/share/man/man1/*
+	install -D -m 644 -t "$(DESTDIR)$(PREFIX)/share/man/man8" dist/share/man/man8/*
+	install -D -m 644 -t "$(DESTDIR)$(PREFIX)/share/bash-completion/completions" dist/share/bash-completion/*/thsm
+	install -D -m 644 -t "$(DESTDIR)$(ZSH_COMPLETIONS)" dist/share/zsh/*/_thsm
 	for page in *.md docs/*.md docs/*/* nats/* compose/README.md; do \
 	  install -D -m 644 "$$page" "$(DESTDIR)$(DOC)/$$page" || exit 1; \
 	done
@@ -78,6 +84,8 @@ uninstall:
 	rm -f "$(DESTDIR)$(PREFIX)"/lib/sysusers.d/threshold-hsm{,-nats}.conf
 	rm -f "$(DESTDIR)$(UNITDIR)"/{nats-server,knot}.service.d/threshold-hsm.conf
 	rm -f $(COMMANDS:%="$(DESTDIR)$(PREFIX)/bin/%")
+	rm -f "$(DESTDIR)$(PREFIX)"/share/man/man[18]/thsm{,-*}.[18]
+	rm -f "$(DESTDIR)$(PREFIX)/share/bash-completion/completions/thsm" "$(DESTDIR)$(ZSH_COMPLETIONS)/_thsm"
 	rm -f $(foreach unit,$(notdir $(wildcard packaging/systemd/*)),"$(DESTDIR)$(UNITDIR)/$(unit)")
 
 .PHONY: all install install-module install-programs install-nats uninstall

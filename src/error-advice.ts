@@ -56,7 +56,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     meaning: "A key share does not match the key's public record, or cannot be decrypted.",
     causes: "A share file or backup is damaged, or a dealer sent an invalid share.",
     advice:
-      "For a new key, generate it again. For a backup, use another copy. If a node's stored share is damaged, redeal the key: see docs/operate/members.md.",
+      "For a new key, generate it again. For a backup, use another copy. If a node's stored share is damaged, redeal the key: see docs/keys/keys.md.",
   },
   ERR_INVALID_SIGNATURE_SHARE: {
     meaning: "A node sent a signature share that is out of range or proven invalid.",
@@ -165,7 +165,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
   },
   ERR_WRONG_PIN: {
     meaning:
-      "A PIN, recovery passphrase, custodian's code or passphrase is wrong, or the PIN has changed since the application logged in.",
+      "A PIN or passphrase is wrong, or the PIN has changed since the application logged in.",
     causes: "The PIN was changed, and an application still has the old one.",
     advice:
       "Update the PIN in the application before repeated failures lock it. `thsm pin status` shows the count: see docs/operate/credentials.md.",

@@ -4,7 +4,7 @@
 # Replace THSM_DIGEST and NATS_DIGEST. With a tag instead of a digest, a compromised registry could run its own
 # code on the nodes of all sites. Also replace the example addresses.
 #
-# Each pod waits until you have run `thsm identity create` and `thsm join` in it. Its private keys stay on its volume.
+# Each pod waits until you have run `thsm enroll` and `thsm join` in it. Its private keys stay on its volume.
 # A starting pod also waits while its configuration directory has a file `hold`.
 apiVersion: v1
 kind: Namespace

@@ -28,7 +28,7 @@ Run this on the admin workstation if a host's certificate has expired, or if a
 host lacks a roster. Then run 'thsm join' on that host.
 
 Example:
-  thsm cluster bundle --dir ./cluster
+  thsm cluster bundle
 
 ${exitCodes}`,
     )

@@ -80,24 +80,20 @@ bundle for a new host, and waits until enough node administrators have run
 'thsm node approve'. If it is interrupted, repeat it: the approvals stay valid.
 See docs/operate/members.md.
 
---threshold, --destroy-delay and --dealerless change settings that each host
+--threshold, --destroy-delay and --custodians change settings that each host
 controls. They take effect where an administrator runs 'thsm join --settings'.
 
 On a development cluster, specify --replace or --wait to rehearse the approvals.
 With --by-hand, or with only the flags that need no roster, the command writes
 the change to all members' folders at once.
 
-In a cluster without a roster, the command prints which files to copy to which
-host. Upgrade all members before you retire a client or specify --dealerless
-there. See docs/install/upgrade.md.
-
 Examples:
   # Replace the dead node n2 with n6
-  thsm cluster change --dir ./cluster --replace n2 --lost thsm1:n6:...
+  thsm cluster change --replace n2 --lost thsm1:n6:...
   # Add a second name server
-  thsm cluster change --dir ./cluster --token dns=alice,bob thsm1:bob:...
-  # Allow backups of keys that the nodes generate
-  thsm cluster change --dir ./cluster --dealerless --custodians *.custodian.toml
+  thsm cluster change --token dns=alice,bob thsm1:bob:...
+  # Set the custodians of new keys
+  thsm cluster change --custodians *.custodian.toml
 
 Exit codes: 0 success, 1 usage error, 2 failure, 3 the roster is in force, but
 a machine or a key has yet to follow it.`,

@@ -24,7 +24,7 @@ export function addRecoverCommand(program: Command, cluster: Command): void {
     )
     .option(
       "--dir <dir>",
-      "use the logins in this directory from 'thsm init', or the logins and key logs of a development cluster",
+      "use the logins in this directory, and also the key logs of a development cluster",
     )
     .option("--as <file>", "log in with this operator.toml or client.toml (repeatable)", collect)
     .option(
@@ -37,16 +37,17 @@ export function addRecoverCommand(program: Command, cluster: Command): void {
     .addHelpText(
       "after",
       `
-Stop all nodes and clients first. If the store is empty, run 'thsm cluster provision'
-before this command. Specify the key logs of all nodes, so that the command can
-check them against each other. Key logs contain no secrets. The command only
-appends to THSM_KEY, and you can safely repeat it. See docs/repair/recovery.md.
+Stop all nodes and clients first. If the store is empty, run 'thsm cluster
+provision' before this command. Specify the key logs of all nodes, so that the
+command can check them against each other. Key logs contain no secrets. The
+command only appends to THSM_KEY, and you can safely repeat it. See
+docs/repair/recovery.md.
 
 Use --omit if a compromised client has created so many keys or objects that the
 members cannot replay THSM_KEY. The client may also have flooded older keys with
 messages. For each such key, the command keeps 5000 of them and drops the rest.
-It names every activated key that is affected: check that list with --dry-run first.
-With --omit, the store must be empty. No share is erased.
+It names every activated key that is affected: check that list with --dry-run
+first. With --omit, the store must be empty. No share is erased.
 
 Example:
   scp n1.example.net:/var/lib/thsm/${keyLogName} n1.ndjson

@@ -17,12 +17,11 @@ export function addRenewCommand(cluster: Command, program: Command): void {
       `
 Run this on the admin workstation before the certificates expire, because a
 member with an expired certificate cannot connect. The private keys do not
-change. With a roster, the command publishes the certificates, and each machine
-installs its own. Without one, it prints which files to copy to which host. See
-docs/operate/credentials.md.
+change. The command publishes the certificates, and each machine installs its
+own. See docs/operate/credentials.md.
 
 Example:
-  thsm cluster renew --dir ./cluster
+  thsm cluster renew
 
 ${exitCodes}`,
     )

@@ -8,7 +8,7 @@ import { describeError, ErrorWithLog, HsmError, codeOf } from "../errors.js";
 import { oneLine, printable } from "../util/one-line.js";
 import { withUserHint } from "../process/service-user.js";
 import { withFileAdvice } from "../process/file-errors.js";
-import { withDashedValues } from "./parse.js";
+import { withDashedValues, withHelp } from "./parse.js";
 import { addCommands, createProgram } from "./program.js";
 
 const program = createProgram();
@@ -17,7 +17,7 @@ try {
   const argv = withDashedValues(process.argv);
   const [name] = program.parseOptions(argv.slice(2)).operands;
   await addCommands(program, name);
-  await program.parseAsync(argv);
+  await program.parseAsync(program.getOptionValue("helpAll") === true ? withHelp(argv) : argv);
 } catch (cause) {
   const error = withUserHint(withFileAdvice(cause));
   // A library's error or a quoted log may have several lines. In any other error, a line feed comes from a user's text.

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { Command } from "commander";
+import { Option, type Command } from "commander";
 import type { CustodianKey } from "../custodians/custodian-key.js";
 import { createCustodian, openCustodian, readCustodian } from "../custodians/key-file.js";
 import { HsmError } from "../errors.js";
@@ -22,7 +22,15 @@ import { describeRequest } from "../reports/restore-request.js";
 
 interface KeyFlags {
   readonly key: string;
+  readonly passphraseSource?: string;
   readonly codeSource?: string;
+}
+
+interface CreateFlags {
+  readonly name: string;
+  readonly out: string;
+  readonly passphraseOut?: string;
+  readonly codeOut?: string;
 }
 
 interface ApproveFlags extends KeyFlags {
@@ -70,20 +78,21 @@ ${exitCodes}`,
 function addCreate(command: Command, options: () => GlobalOptions): void {
   command
     .command("create")
-    .description("generate a custodian's key file and the code that unlocks it")
+    .description("generate a custodian's key file and the passphrase that unlocks it")
     .requiredOption("--name <name>", "the custodian's name (required)", parseName)
     .option(
       "--out <dir>",
       "output directory, preferably on removable media that the custodian keeps",
       ".",
     )
-    .option("--code-out <file>", "write the code to this file (default: print it)")
+    .option("--passphrase-out <file>", "write the passphrase to this file (default: print it)")
+    .addOption(new Option("--code-out <file>").conflicts("passphraseOut"))
     .addHelpText(
       "after",
       `
 NAME.custodian.key is secret. Keep it away from all nodes and name servers. The
-code is shown only once: write it down, and store it separately from the key
-file. You need both to decrypt your part of a backup.
+passphrase is shown only once: write it down, and store it separately from the
+key file. You need both to decrypt your part of a backup.
 
 NAME.custodian.toml is public. Send it to the person who backs up the keys, and
 read them its fingerprint. See docs/keys/backup.md.
@@ -93,15 +102,16 @@ Example:
 
 ${exitCodes}`,
     )
-    .action(async ({ name, out, codeOut }: { name: string; out: string; codeOut?: string }) => {
+    .action(async (flags: CreateFlags) => {
+      const { name, out, passphraseOut: codeOut = flags.codeOut } = flags;
       const all = options();
       if (codeOut === undefined && all.quiet === true) {
         throw new HsmError(
           "ERR_INVALID_ARGUMENT",
-          "--quiet would hide the code: specify --code-out",
+          "--quiet would hide the passphrase: specify --passphrase-out",
         );
       }
-      // Save the code before the key file is written, so that a failure leaves no key file without its code.
+      // Save the passphrase first, so that a failure leaves no key file without it.
       const saveCode = (code: string): Promise<void> =>
         codeOut === undefined ? Promise.resolve() : writeSecretFile(codeOut, `${code}\n`);
       const { code, ...created } = await createCustodian(out, name, saveCode);
@@ -110,7 +120,7 @@ ${exitCodes}`,
         `public:      ${created.publicFile}`,
         `fingerprint: ${created.fingerprint}`,
         ...(codeOut === undefined
-          ? [`code (shown only once; store it separately from the key file): ${code}`]
+          ? [`passphrase (shown only once; store it separately from the key file): ${code}`]
           : []),
       ];
       print(all, { ...created, ...(codeOut === undefined ? { code } : {}) }, text.join("\n"));
@@ -119,7 +129,9 @@ ${exitCodes}`,
 
 function addCheck(command: Command, options: () => GlobalOptions): void {
   withKeyFlags(command.command("check"))
-    .description("check that a custodian's key file and code can decrypt their part of each backup")
+    .description(
+      "check that a custodian's key file and passphrase can decrypt their part of each backup",
+    )
     .argument("<backups...>", "backup files, or directories that contain them")
     .addHelpText(
       "after",
@@ -196,13 +208,20 @@ ${exitCodes}`,
 function withKeyFlags(command: Command): Command {
   return command
     .requiredOption("--key <file>", "the custodian's key file, NAME.custodian.key (required)")
-    .option("--code-source <file>", "read the key file's code from this file (default: prompt)");
+    .option("--passphrase-source <file>", "read the passphrase from this file (default: prompt)")
+    .addOption(new Option("--code-source <file>").conflicts("passphraseSource"));
 }
 
-function openWith({ key, codeSource }: KeyFlags): Promise<CustodianKey> {
+function openWith({
+  key,
+  codeSource,
+  passphraseSource = codeSource,
+}: KeyFlags): Promise<CustodianKey> {
   const otherwise =
-    "the key file's code is needed: specify --code-source, or run this on a terminal";
-  return openCustodian(key, (name) => readSecretText(codeSource, `code for ${name}`, otherwise));
+    "the key file's passphrase is needed: specify --passphrase-source, or run this on a terminal";
+  return openCustodian(key, (name) =>
+    readSecretText(passphraseSource, `passphrase for ${name}`, otherwise),
+  );
 }
 
 /** The fingerprint is never displayed, because the custodian could then copy it from the screen. */

@@ -47,14 +47,14 @@ Tries what each service on this machine has to do, as that service's user: read
 its files, write its directories, and log in to each NATS server. On a name
 server, it logs in to the token as Knot or OpenDNSSEC does, and asks Knot for
 its zones. If a service is not running, it shows the service's last error. For
-each server, it measures packet loss. For an unreachable one, it checks the name,
-the route and the firewall. On a NATS server, it compares server.conf with what
-the members need. Where a client, an operator or an auditor is configured, it
-also reports every warning of 'thsm status'.
+each server, it measures packet loss. For an unreachable one, it checks the
+name, the route and the firewall. On a NATS server, it compares server.conf with
+what the members need. Where a client, an operator or an auditor is configured,
+it also reports every warning of 'thsm status'.
 
 Each finding has a code, a description and a suggested command: see
-docs/reference/errors.md, “Doctor findings”. A note names a check that was skipped, or an
-unexplained error that a service logged in the last five minutes.
+docs/reference/errors.md, “Doctor findings”. A note names a check that was
+skipped, or an unexplained error that a service logged in the last five minutes.
 
 Run it as root. It repairs nothing, and connects only to the cluster's own
 servers. A wrong PIN is not counted if the client's files are on this machine.

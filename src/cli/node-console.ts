@@ -54,8 +54,8 @@ export function addConsoleCommands(node: Command, program: Command): void {
       `
 Run this on the node's own machine, as root or the node's user. --config
 defaults to ${defaultNodeConfig}. On a terminal, the command prompts for the
-code of a roster change, the fingerprint of each redeal and the id of each guard.
-Otherwise it only lists them, unless you specify a flag that approves one.
+code of a roster change, the fingerprint of each redeal and the id of each
+guard. Otherwise it only lists them, unless you specify --code.
 
 A code approves only a request of the kind that you specify with --kind.
 
@@ -75,8 +75,8 @@ controls enough of the listed nodes or custodians.
 
 Call the requester on a number that you already know, and type the
 fingerprint that they read from their screen. This command does not show it.
-Never take the hashes for --yes from this command's own list. For each new node,
-compare its identity with the one that 'thsm node approve' shows on that node.
+For each new node, compare its identity with the one that 'thsm node approve'
+shows on that node.
 
 Example:
   thsm node approve
@@ -97,9 +97,9 @@ ${exitCodes}`,
       "after",
       `
 Run this on the node's own machine, as the node's user, with node.toml as
---config. A single rejection cancels a redeal request. A guard ends when k holders
-have rejected it, or when its key's approvers veto it. A change of the roster
-ends when too few nodes are left to approve it.
+--config. A single rejection cancels a redeal request. A guard ends when k
+holders have rejected it, or when its key's approvers veto it. A change of the
+roster ends when too few nodes are left to approve it.
 
 Example:
   thsm node reject HASH

@@ -46,9 +46,9 @@ export function addSealCommand(node: Command, program: Command): void {
     .addOption(way("--check", "only test that the secret can be unsealed"))
     .option(
       "--recover",
-      "open the present secret with the recovery passphrase; with --check, test that code",
+      "open the present secret with the recovery passphrase; with --check, test that passphrase",
     )
-    .option("--recovery-source <file>", "as --recover, with the code from this file")
+    .option("--recovery-source <file>", "as --recover, with the passphrase from this file")
     .option(
       "--recovery-out <file>",
       "write the new recovery passphrase to this file in /dev/shm, instead of showing it",
@@ -57,8 +57,8 @@ export function addSealCommand(node: Command, program: Command): void {
       "after",
       `
 Run this as root on one node at a time. --config defaults to
-${defaultNodeConfig}. The command shows a new recovery passphrase, stops the node,
-moves its shares to a new secret, and starts it again. If the command is
+${defaultNodeConfig}. The command shows a new recovery passphrase, stops the
+node, moves its shares to a new secret, and starts it again. If the command is
 interrupted, repeat it. Afterwards, refresh all keys.
 
 Sealing does not protect earlier copies of the disk, or a machine that is stolen
@@ -164,14 +164,14 @@ async function seal(
 }
 
 async function showCode(node: string, code: string, wasSealed: boolean): Promise<void> {
-  const earlier = wasSealed ? " Keep the earlier code until this command has succeeded." : "";
+  const earlier = wasSealed ? " Keep the earlier passphrase until this command has succeeded." : "";
   printMessage(
     `recovery passphrase of node ${node}: ${code}\nWrite it on paper, and keep it away from this machine.${earlier}`,
   );
-  const typed = await readSecretText(undefined, "Type the code from your paper", "");
+  const typed = await readSecretText(undefined, "Type the passphrase from your paper", "");
   if (normalizedRecoveryCode(typed) !== normalizedRecoveryCode(code))
     throw new HsmError(
       "ERR_WRONG_PIN",
-      "the codes differ, and the node is unchanged: repeat this command for a new code",
+      "the passphrases differ, and the node is unchanged: repeat this command for a new one",
     );
 }

@@ -12,7 +12,7 @@ import { exitCodes } from "./exit-codes.js";
 import { addConsoleCommands } from "./node-console.js";
 import { addConfirmCommand } from "./node-confirm.js";
 import { addErasureCommands } from "./node-erasures.js";
-import { addNodeReplace } from "./key/redeal.js";
+import { addKeyMove } from "./key/redeal.js";
 import { addSealCommand } from "./node-seal.js";
 
 interface ClearFlags {
@@ -24,12 +24,12 @@ interface ClearFlags {
 export function addNodeCommands(program: Command): void {
   const command = program
     .command("node")
-    .description("replace or clear a node, and approve requests or manage shares on its console");
-  addNodeReplace(command, program);
+    .description("approve requests or manage shares on a node's console, or clear a node");
   addConsoleCommands(command, program);
   addErasureCommands(command, program);
   addConfirmCommand(command, program);
   addSealCommand(command, program);
+  addKeyMove(command.command("replace"), program);
   command
     .command("clear")
     .description("clear a culprit or suspect, so that clients use the node again")

@@ -38,9 +38,10 @@ export function addPinCommands(program: Command): void {
     .addHelpText(
       "after",
       `
-The identity key and the recovery passphrase do not change. Applications that are
-logged in can still sign until the daemon restarts, and need the new PIN after
-that. Update each application's PIN file at once. See docs/operate/credentials.md.
+The identity key and the recovery passphrase do not change. Applications that
+are logged in can still sign until the daemon restarts, and need the new PIN
+after that. Update each application's PIN file at once. See
+docs/operate/credentials.md.
 
 A file given to this command must have mode 0600, and must belong to the user
 who runs the command.
@@ -77,15 +78,15 @@ ${exitCodes}`,
       "after",
       `
 Wrong PINs are counted in a file on this host (pinAttemptsFile in client.toml),
-so anyone who can write that file can unlock the PIN. The recovery passphrase was
-shown when the client's identity was created. It can be used any number of
+so anyone who can write that file can unlock the PIN. The recovery passphrase
+was shown when the client's identity was created. It can be used any number of
 times.
 
 Examples:
   # The PIN is locked, but you know it
   thsm pin unlock
   # The PIN is forgotten
-  thsm pin unlock --recovery-source code.txt
+  thsm pin unlock --recovery-source passphrase.txt
 
 ${exitCodes}`,
     )

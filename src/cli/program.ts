@@ -1,44 +1,68 @@
 /** @module The commands and global options of `thsm`. */
 import { Command } from "commander";
 import { softwareVersion } from "../package.js";
+import { arrangeHelp, pathOf } from "./help.js";
 
-/** The commands, in the order of the help. Only the command being run is loaded, which speeds up the start. */
-const commands: Record<string, (parent: Command) => Promise<unknown>> = {
-  key: async (parent) => {
-    const { addKeyCommands } = await import("./key/command.js");
-    (await import("./key/import.js")).addKeyImport(addKeyCommands(parent), parent);
-  },
-  sign: async (parent) => (await import("./sign.js")).addSignCommand(parent),
-  audit: async (parent) => (await import("./auditing/command.js")).addAuditCommands(parent),
-  dev: async (parent) => (await import("./dev/commands.js")).addDevCommands(parent),
-  identity: async (parent) => (await import("./identity.js")).addIdentityCommands(parent),
+type Add = (parent: Command) => Promise<unknown>;
+
+/** Only the command being run is loaded, which speeds up the start. */
+const commands: Record<string, Add> = {
+  enroll: async (parent) => (await import("./enroll.js")).addEnrollCommand(parent),
   cluster: async (parent) => (await import("./cluster.js")).addClusterCommands(parent),
   join: async (parent) => (await import("./join/command.js")).addJoinCommand(parent),
-  init: async (parent) => (await import("./init.js")).addInitCommand(parent),
-  provision: async (parent) => (await import("./provision.js")).addProvisionCommand(parent),
-  agent: async (parent) => (await import("./agent.js")).addAgentCommands(parent),
-  node: async (parent) => (await import("./node.js")).addNodeCommands(parent),
+  dev: async (parent) => (await import("./dev/commands.js")).addDevCommands(parent),
+  key: async (parent) => (await import("./key/group.js")).addKeyCommands(parent),
+  sign: async (parent) => (await import("./sign.js")).addSignCommand(parent),
+  ceremony: async (parent) => (await import("./ceremony/group.js")).addCeremonyCommands(parent),
+  backup: async (parent) => (await import("./key/backup.js")).addBackupCommands(parent),
   custodian: async (parent) => (await import("./custodian.js")).addCustodianCommands(parent),
-  ceremony: async (parent) => (await import("./ceremony/command.js")).addCeremonyCommands(parent),
-  approver: async (parent) => (await import("./ceremony/approver.js")).addApproverCommands(parent),
-  statement: async (parent) => (await import("./guard/statement.js")).addStatementCommands(parent),
+  pin: async (parent) => (await import("./pin.js")).addPinCommands(parent),
   status: async (parent) => (await import("./status/command.js")).addStatusCommand(parent),
   dashboard: async (parent) => (await import("./dashboard/command.js")).addDashboardCommand(parent),
   doctor: async (parent) => (await import("./doctor.js")).addDoctorCommand(parent),
-  pin: async (parent) => (await import("./pin.js")).addPinCommands(parent),
+  audit: async (parent) => (await import("./auditing/command.js")).addAuditCommands(parent),
+  node: async (parent) => (await import("./node.js")).addNodeCommands(parent),
+  agent: async (parent) => (await import("./agent.js")).addAgentCommands(parent),
+  identity: async (parent) => (await import("./identity.js")).addIdentityCommands(parent),
+  init: async (parent) => (await import("./init.js")).addInitCommand(parent),
+  provision: async (parent) => (await import("./provision.js")).addProvision(parent, parent),
+  approver: async (parent) => (await import("./ceremony/group.js")).addApproverCommands(parent),
+  statement: async (parent) => (await import("./ceremony/group.js")).addStatementCommands(parent),
+};
+
+/** The tasks of `thsm --help`, each with its commands and their summaries. */
+const tasks: Record<string, Record<string, string>> = {
+  "Install and change a cluster:": {
+    enroll: "generate this host's identity, and print its line",
+    cluster: "on the workstation: create, change or recover the cluster",
+    join: "configure and start this host from the cluster's bundle",
+    dev: "try it all on one machine",
+  },
+  "Use and protect keys:": {
+    key: "generate, import, list, refresh, move and destroy keys",
+    sign: "sign a file",
+    ceremony: "guard a KSK, and sign with it what approvers allow",
+    backup: "verify key backups, or restore keys",
+    custodian: "as a custodian: create your key file, check backups, allow restores",
+    pin: "change or unlock this client's PIN",
+  },
+  "Watch and repair:": {
+    status: "show whether signing works",
+    dashboard: "show the status as a live web page",
+    doctor: "find this host's faults and their remedies",
+    audit: "verify, search and archive the audit log",
+    node: "on a node: approve requests, seal or erase shares",
+    agent: "on a NATS server: change storage, block a member",
+  },
 };
 
 /** These commands read no client.toml, or take their configuration from a flag of their own. */
 const withoutConfig =
-  /^(approver|audit|ceremony digests|cluster|custodian|dev|identity|init|join|node clear)\b/;
+  /^(approver|audit|ceremony (approve|audit|digests|veto)|cluster(?! provision)|custodian|dev|enroll|identity|init|join|node clear)\b/;
 
 /** A warning and not an error, because scripts put the same --config in front of every command. */
 function warnOfUnusedConfig(program: Command, action: Command): void {
-  const names: string[] = [];
-  for (let at: Command | null = action; at !== null && at !== program; at = at.parent) {
-    names.unshift(at.name());
-  }
-  const name = names.join(" ");
+  const name = pathOf(action).replace("thsm ", "");
   const isSigning = name === "audit checkpoint" && action.getOptionValue("threshold") !== undefined;
   if (program.getOptionValue("config") === undefined || isSigning || !withoutConfig.test(name))
     return;
@@ -82,30 +106,37 @@ export function createProgram(): Command {
     .option("--json", "print results as JSON")
     .option("--quiet", "print results only if the exit code is not 0, for cron jobs and timers")
     .option("--debug", "enable debug logging, and show stack traces of errors")
+    .option("--help-all", "like --help, with the superseded commands and flags")
     .hook("preAction", warnOfUnusedConfig)
     .hook("preAction", checkRepeatedFlags)
-    .showHelpAfterError("(add --help to see the usage)")
-    .addHelpText(
-      "after",
-      `
+    .showHelpAfterError("(add --help to see the usage)");
+}
+
+/** Follows the help in `thsm --help-all`, the man page and the reference. */
+export const generalNotes = `
 These options apply to every command. Commands that sign or change keys read the
 PIN from $THSM_PIN or from pinSource in client.toml, or else prompt for it.
 
 Example: a first signature on a development cluster
   eval "$(thsm dev up --detach --dir ./dev)"  # starts NATS, 5 nodes, the daemon
-  thsm key generate --label demo              # takes up to a minute
-  thsm key show demo --pem > pub.pem
-  thsm sign --key demo --hash sha256 -o file.sig file
-  openssl dgst -sha256 -verify pub.pem -signature file.sig file
+  thsm key generate --label demo --algorithm ed25519
+  thsm sign --key demo -o file.sig file
   thsm audit verify                           # verifies the audit log
   thsm dev down --dir ./dev
 
-Exit codes: 0 success, 1 usage error, 2 failure, 3 a check found problems.`,
-    );
-}
+Exit codes: 0 success, 1 usage error, 2 failure, 3 a check found problems.`;
 
 /** Adds the command `name`. The general help, and the suggestion for a misspelt command, need all commands. */
 export async function addCommands(program: Command, name?: string): Promise<void> {
   const named = Object.entries(commands).filter(([one]) => one === name);
   for (const [, add] of named.length > 0 ? named : Object.entries(commands)) await add(program);
+  for (const [task, summaries] of Object.entries(tasks)) {
+    for (const command of program.commands) {
+      const summary = summaries[command.name()];
+      if (summary !== undefined) command.helpGroup(task).summary(summary);
+    }
+  }
+  const showsAll = program.getOptionValue("helpAll") === true;
+  if (showsAll) program.addHelpText("after", generalNotes);
+  arrangeHelp(program, showsAll);
 }

@@ -30,11 +30,11 @@ interface Flags {
   readonly wait: number;
 }
 
-export function addProvisionCommand(program: Command): void {
+export function addProvision(parent: Command, program: Command): void {
   const { requests, shares, audit, keys } = developmentLimits;
-  program
+  parent
     .command("provision")
-    .description("create any missing NATS streams and node consumers")
+    .description("create the NATS streams and node consumers again after a loss")
     .option("--dir <dir>", "use the provisioner in this cluster directory, instead of --config")
     .option("--requests <size>", sizeHelp("THSM_REQ", requests), parseBytes)
     .option("--shares <size>", sizeHelp("THSM_SHARE", shares), parseBytes)
@@ -50,10 +50,10 @@ export function addProvisionCommand(program: Command): void {
     .addHelpText(
       "after",
       `
-The command logs in with the provisioner.toml given by --config (default:
-${defaultConfig}). It is safe to repeat. With a roster, the agents do
-this work, and you need the command only for lost streams. Otherwise run it
-after the first start of NATS, after you add a node, and after an upgrade.
+Run this on the admin workstation. The agents create the streams of a new
+cluster, so you need the command only for lost streams. It is safe to repeat. It
+logs in with the provisioner.toml of --config or --dir. The default is
+${defaultConfig}, or else the workstation's own.
 Existing streams keep their capacity unless you specify --grow, which needs a
 temporary permission (thsm agent set --unlock).
 
@@ -61,8 +61,8 @@ Warning: a full stream can stop signing. To choose and change the sizes,
 see docs/operate/storage.md, “Stream capacity”.
 
 Examples:
-  thsm cluster provision --dir ./cluster
-  thsm cluster provision --dir ./cluster --grow --requests 20GiB
+  thsm cluster provision
+  thsm cluster provision --grow --requests 20GiB
 
 ${exitCodes}`,
     )

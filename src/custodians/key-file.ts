@@ -132,7 +132,7 @@ export async function openCustodian(
   const seed = openSeed(file, wrappingKey, associatedData(file));
   wrappingKey.fill(0);
   if (seed === undefined) {
-    throw new HsmError("ERR_WRONG_PIN", `wrong code for the key of custodian ${file.name}`);
+    throw new HsmError("ERR_WRONG_PIN", `wrong passphrase for the key of custodian ${file.name}`);
   }
   try {
     const custodian = await custodianOf(file.name, seed);

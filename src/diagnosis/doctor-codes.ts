@@ -147,7 +147,7 @@ export const doctorCodes = {
   KEY_SHARES: {
     meaning: "Nodes lack usable shares of a key, or all keys of a token are destroyed.",
     advice:
-      "Run `thsm doctor` on those nodes. If a share is lost, replace it: see docs/operate/members.md. If fewer than k shares remain, restore it: see docs/keys/backup.md.",
+      "Run `thsm doctor` on those nodes. If a share is lost, replace it: see docs/keys/keys.md. If fewer than k shares remain, restore it: see docs/keys/backup.md.",
   },
   NODE_TWICE: {
     meaning:

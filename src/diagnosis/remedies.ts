@@ -37,7 +37,7 @@ const remedies = {
   onAgents: `${onServers}, whose agent maintains its configuration`,
   lockServer: `${editor} ${serverConf} && nats-server --signal reload    # on that NATS server`,
   renew: `${renew}${install}`,
-  replaceCa: "less /usr/share/doc/threshold-hsm/docs/operate/members.md    # “Replace the CA”",
+  replaceCa: "less /usr/share/doc/threshold-hsm/docs/operate/credentials.md    # “Replace the CA”",
   addClient: `${change} --token {TOKEN}    # on the admin workstation${install}`,
   replaceNode:
     "thsm cluster change --dir ./cluster --retire {NODE} NEW.public.toml    # on the admin workstation, and only if the original data is lost; then follow docs/operate/members.md, “Replace a node”",

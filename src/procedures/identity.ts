@@ -41,7 +41,7 @@ export async function generateIdentity(
   if ((role === "server") !== (hosts !== undefined)) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      "--host is required with --role server, and not allowed with other roles",
+      "--host is required for the role server, and not allowed with other roles",
     );
   }
   if (role !== "client" && (flags.pinSource ?? recoveryOut) !== undefined) {

@@ -11,7 +11,7 @@ import { shellQuote } from "../../src/diagnosis/host/fix-commands.js";
 import { examine } from "../../src/diagnosis/host/examine.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { eventsOf, fatalLineOf, noteProblems } from "../../src/diagnosis/host/service-log.js";
-import { createIdentity } from "../../src/cli/identity.js";
+import { createIdentity } from "../../src/cli/enroll.js";
 import { readPart } from "../../src/deployment/public-part.js";
 import { describeFailure, explainFailure } from "../../src/streams/connect-failure.js";
 import { knownVulnerabilities } from "../../src/streams/server-versions.js";

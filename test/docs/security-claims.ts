@@ -32,7 +32,7 @@ The system tests use a real nats-server, real nodes and real clients. \`SLOW=1 .
 floods have 2,000 messages instead of 200,000, and attacks that take minutes are skipped.
 
 The page is generated. To change it, edit [security-claims.txt](../${source}) and run
-\`npx tsc && THSM_UPDATE_EXAMPLES=1 npx mocha dist/test/docs/citations.test.js\`.`;
+\`npm run docs\`.`;
 
 export function readSections(): Section[] {
   const sections: Section[] = [];

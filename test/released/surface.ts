@@ -16,7 +16,7 @@ const entryPoints = { scheme: "scheme/index", admin: "api/admin", audit: "api/au
 /** Returns a test of whether the build still has a line of a release's list. */
 export async function surface(): Promise<(line: string) => boolean> {
   const exported = [...(await namesOf(join(dist, "src/index.d.ts")))];
-  const program = createProgram();
+  const program = createProgram().setOptionValue("helpAll", true);
   await addCommands(program);
   const lines = new Set([
     ...commands(program, "thsm"),
@@ -69,7 +69,7 @@ async function textBelow(folder: string, ...endings: string[]): Promise<string> 
   return files.map((name) => readFileSync(join(folder, name), "utf8")).join("\n");
 }
 
-/** The commands and flags that `--help` shows. */
+/** The commands and flags that `--help-all` shows. */
 function commands(command: Command, name: string): string[] {
   const help = command.createHelp();
   const flags = help.visibleOptions(command).flatMap(({ short, long }) => [short, long]);

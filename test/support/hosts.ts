@@ -103,19 +103,26 @@ export class Hosts {
     );
   }
 
-  async createCluster(flags = ""): Promise<void> {
+  /** Release 0.3.0 has only the commands that are now superseded. */
+  async createCluster(isPreviousRelease = false): Promise<void> {
     await this.on("ns", "umask 077; echo 12345678 >pin");
     await this.on("admin", "useradd -m ada; chmod 700 ~ada");
     const parts = await Promise.all(
       Object.entries(roles).map(([name, role]) =>
-        this.on(name, `thsm identity create --name ${name} --role ${role} --line`),
+        this.on(
+          name,
+          isPreviousRelease
+            ? `thsm identity create --name ${name} --line --role ${role}`
+            : `thsm enroll ${role.replace(/^\w+/, `$& ${name}`)}`,
+        ),
       ),
     );
     await Promise.all(
       custodians.map((name) => this.asAdmin(`thsm custodian create --name ${name} --out ${name}`)),
     );
+    const create = isPreviousRelease ? "create --bundles --no-sync-always" : "new";
     const created = await this.asAdmin(
-      `thsm --json cluster create --out my-cluster --name zones --token dns=ns --storage 2GiB ${flags} --bundles ${parts.join(" ")} --custodians */*.custodian.toml`,
+      `thsm --json cluster ${create} --out my-cluster --name zones --token dns=ns --storage 2GiB ${parts.join(" ")} --custodians */*.custodian.toml`,
     );
     this.#code = (JSON.parse(created) as { code: string }).code;
     await this.join("nats");

@@ -2,7 +2,7 @@
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { createIdentity } from "../../src/cli/identity.js";
+import { createIdentity } from "../../src/cli/enroll.js";
 import type { ShownRedeal } from "../../src/approvals/requests.js";
 import type { Action } from "../../src/approvals/verdict.js";
 import type { TestCluster } from "./dev-cluster.js";

@@ -7,7 +7,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { createIdentity } from "../../src/cli/identity.js";
+import { createIdentity } from "../../src/cli/enroll.js";
 import { parseBundle } from "../../src/deployment/bundle.js";
 import { developmentLimits } from "../../src/streams/settings.js";
 import { TestCluster, thsmProgram } from "../../test/support/dev-cluster.js";

@@ -2,7 +2,7 @@
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createCluster } from "../../src/procedures/cluster/create.js";
-import { createIdentity } from "../../src/cli/identity.js";
+import { createIdentity } from "../../src/cli/enroll.js";
 import {
   agentConfigOf,
   agentFiles,

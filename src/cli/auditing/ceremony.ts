@@ -26,8 +26,8 @@ interface CeremonyFlags extends SourceFlags, ArithmeticFlags {
   readonly skr?: string;
 }
 
-export function addCeremonyCommand(program: Command, audit: Command): void {
-  withArithmetic(withSource(audit.command("ceremony")))
+export function addTranscript(program: Command, command: Command): void {
+  withArithmetic(withSource(command))
     .description("write the transcript of a ceremony or guard, and compare it with an SKR")
     .argument("<id>", "the statement's id, or its first digits")
     .requiredOption("--out <dir>", "write the transcript to this directory (required)")
@@ -36,8 +36,8 @@ export function addCeremonyCommand(program: Command, audit: Command): void {
       "after",
       `
 Audits the statement's key. Writes the statement, its guard, the approvals and
-vetoes, and each RRSIG with its request and nodes. Prints the ssh-keygen commands
-that verify the approvals without thsm.
+vetoes, and each RRSIG with its request and nodes. Prints the ssh-keygen
+commands that verify the approvals without thsm.
 
 Example:
   thsm ceremony audit 3fa94c07d1e2 --skr q1.skr --out q1-transcript

@@ -32,9 +32,9 @@ export function addCheckpointCommand(program: Command, audit: Command): void {
     .addHelpText(
       "after",
       `
-A checkpoint is a signed Merkle root over all requests so far. Store it away from
-the NATS servers. Later, thsm audit verify --checkpoint FILE checks that every
-request that it covers is still present.
+A checkpoint is a signed Merkle root over all requests so far. Store it away
+from the NATS servers. Later, thsm audit verify --checkpoint FILE checks that
+every request that it covers is still present.
 
 --threshold needs client.toml and a key that was generated with
 thsm key generate --encoding checkpoint --hash sha256. A node contributes its

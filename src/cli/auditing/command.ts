@@ -22,7 +22,7 @@ import { showProgress } from "../progress.js";
 import { clusterOf, withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
 import { addAcknowledgeCommand } from "./acknowledge.js";
 import { addArchiveCommand } from "./archive.js";
-import { addCeremonyCommand } from "./ceremony.js";
+import { addTranscript } from "./ceremony.js";
 import { addCheckpointCommand, readCheckpoints } from "./checkpoint.js";
 import { addExplainCommand } from "./explain.js";
 import { addExportCommands } from "./export.js";
@@ -55,7 +55,7 @@ interface VerifyFlags extends SourceFlags, ScopeFlags, RecombineFlags {
 export function addAuditCommands(program: Command): void {
   const audit = program
     .command("audit")
-    .description("verify, search, export, archive and rotate the audit log");
+    .description("verify, search, export and archive the audit log");
 
   withRecombination(withScope(withSource(audit.command("verify"))))
     .description("verify every message, hash chain and signature in the audit log")
@@ -80,14 +80,15 @@ recombines every signature from its recorded shares. Each finding is printed
 with its code. See docs/reference/errors.md, “Audit findings”.
 
 --since, --until, --session and --key limit which signatures are verified and
-which findings are printed. The audit still reads and cross-checks every message.
+which findings are printed. The audit still reads and cross-checks every
+message.
 
 With --bookmark, the audit checks that the audit log starts with what the
 previous audit read, and verifies only new signatures. This keeps a daily audit
 fast. The bookmark is signed with the auditor's identity key.
 
 Examples:
-  thsm audit verify --auditor /etc/thsm/auditor.toml --since 2026-03-01T00:00:00Z
+  thsm audit verify --since 2026-03-01T00:00:00Z
   # Every night, from cron:
   thsm --quiet audit verify --auditor /etc/thsm/auditor.toml \\
     --bookmark /var/lib/thsm/bookmark
@@ -212,7 +213,7 @@ Exit codes:
   addExplainCommand(program, audit);
   addZoneCommand(program, audit);
   addKeyCommand(program, audit);
-  addCeremonyCommand(program, audit);
+  addTranscript(program, audit.command("ceremony"));
   addListCommand(program, audit);
   addJournalCommand(program, audit);
   addTailCommand(program, audit);

@@ -51,7 +51,7 @@ and are not authenticated.
 Examples:
   thsm audit explain --zone example.org.zone www A
   thsm audit explain --zone example.org.zone example.org. DNSKEY 12345
-  thsm audit explain "$(dig +dnssec +noall +answer www.example.org A | grep RRSIG)"
+  thsm audit explain "$(dig +dnssec +noall +answer example.org A | grep RRSIG)"
   thsm audit explain "$(base64 -w0 file.sig)"
   thsm audit explain vD1mR1mPZ7Yt8Jq0K3xw5A
 

@@ -44,7 +44,8 @@ Prints one line per request, or one JSON object per line with --json. Messages
 and signatures are verified as they are listed. Findings go to standard error.
 
 Examples:
-  thsm audit list --since 2026-03-01T00:00:00Z --key 0123456789abcdef0123456789abcdef
+  thsm audit list --since 2026-03-01T00:00:00Z \\
+    --key 0123456789abcdef0123456789abcdef
   thsm audit list --failures --client knot
   thsm audit list --json | jq -r 'select(.elapsedMs > 500) | .rid'
 

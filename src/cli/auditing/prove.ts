@@ -39,6 +39,7 @@ export function addProofCommands(program: Command, audit: Command): void {
 
   withSource(prove.command("inclusion"))
     .description("prove that a checkpoint covers a request")
+    .summary("that a checkpoint covers a request")
     .argument("<request>", "the request's id, or its sequence number in THSM_REQ")
     .requiredOption("--checkpoint <file>", "a checkpoint written by thsm audit checkpoint")
     .option("--out <file>", "write the proof to this file instead of standard output")
@@ -63,6 +64,7 @@ ${exitCodes}`,
 
   withSource(prove.command("consistency"))
     .description("prove that a checkpoint includes every request that an older one covers")
+    .summary("that a checkpoint extends an older one")
     .argument("<older>", "file with the older checkpoint")
     .argument("<newer>", "file with the newer checkpoint")
     .option("--out <file>", "write the proof to this file instead of standard output")
@@ -73,7 +75,8 @@ The proof shows that no request was removed or changed between the two
 checkpoints. Verify it with thsm audit check-proof.
 
 Example:
-  thsm audit prove consistency monday.checkpoint friday.checkpoint --out week.proof
+  thsm audit prove consistency monday.checkpoint friday.checkpoint \\
+    --out week.proof
 
 ${exitCodes}`,
     )

@@ -54,7 +54,8 @@ them are not verified: use thsm audit verify for that.
 
 Examples:
   thsm audit tail --failures
-  thsm audit tail --last 0 --client knot --json | jq -r 'select(.type == "result") | .rid'
+  thsm audit tail --last 0 --client knot --json |
+    jq -r 'select(.type == "result") | .rid'
 
 Exit codes:
   0  stopped with Ctrl-C

@@ -1,4 +1,4 @@
-/** @module `thsm approver`: shows statements, and signs approvals or vetoes. It needs no cluster. */
+/** @module `thsm ceremony approve` and `veto`: show statements, and sign the decision. They need no cluster. */
 import { createInterface } from "node:readline";
 import type { Command } from "commander";
 import { HsmError } from "../../errors.js";
@@ -24,12 +24,9 @@ interface Flags {
   readonly yes?: boolean;
 }
 
-export function addApproverCommands(program: Command): void {
-  const approver = program
-    .command("approver")
-    .description("approve or veto statements about a guarded KSK, offline");
+export function addDecisions(parent: Command, program: Command): void {
   const add = (decision: Decision, description: string): Command =>
-    approver
+    parent
       .command(decision)
       .description(description)
       .argument("<dir>", "your copy of the statement directory, or one statement file")

@@ -1,4 +1,4 @@
-/** @module `thsm ceremony`: the digests of a KSR, the plan for it, and the SKR. */
+/** @module `thsm ceremony digests`, `plan` and `sign`: the digests of a KSR, the plan for it, and the SKR. */
 import { type Command, Option } from "commander";
 import { allKeysOf } from "../../ceremony/plan.js";
 import { algorithmName } from "../../dns/names.js";
@@ -30,10 +30,7 @@ import {
 import { chooseKey } from "../../procedures/choose-key.js";
 import { clusterFileOf, withClient } from "../../procedures/member-config.js";
 
-export function addCeremonyCommands(program: Command): void {
-  const ceremony = program
-    .command("ceremony")
-    .description("sign a name server's key signing request (KSR) with an offline KSK");
+export function addDigests(ceremony: Command, program: Command): void {
   ceremony
     .command("digests")
     .description("print the digests of a KSR's keys, for the approvers to compare")
@@ -62,8 +59,6 @@ ${exitCodes}`,
         [title, ...lines].join("\n"),
       );
     });
-  addCeremonyPlan(ceremony, program);
-  addCeremonySign(ceremony, program);
 }
 
 interface PlanFlags extends PlanTerms {
@@ -71,7 +66,7 @@ interface PlanFlags extends PlanTerms {
   readonly token?: string;
 }
 
-function addCeremonyPlan(ceremony: Command, program: Command): void {
+export function addPlan(ceremony: Command, program: Command): void {
   ceremony
     .command("plan")
     .description("turn a KSR into key sets, and write the statements for the approvers")
@@ -110,9 +105,10 @@ command simulates the resolvers' caches and the parent through the whole plan,
 and refuses a plan that would break the zone.
 
 A role is KEY or KEY@FROM..UNTIL, where KEY is a label or id, and FROM or UNTIL
-may be empty. A time is in UTC, such as 2027-03-01 or 2027-03-01T12:00, or counts
-from the start of the KSR, such as +30d or +6mo. With --publish and --cds, KEY may
-also be a file with the DNSKEY record of a KSK that is held elsewhere.
+may be empty. A time is in UTC, such as 2027-03-01 or 2027-03-01T12:00, or
+counts from the start of the KSR, such as +30d or +6mo. With --publish and
+--cds, KEY may also be a file with the DNSKEY record of a KSK that is held
+elsewhere.
 
 Examples:
   thsm ceremony plan q1.ksr --sign ksk --cds ksk --previous q0.skr --dir q1
@@ -151,7 +147,7 @@ ${exitCodes}`,
     });
 }
 
-function addCeremonySign(parent: Command, program: Command): void {
+export function addSign(parent: Command, program: Command): void {
   parent
     .command("sign")
     .description("submit the approvals, sign the planned key sets, and write the SKR")

@@ -64,8 +64,9 @@ the nats CLI where the cluster is. If the cluster already exists, the command
 starts only the processes that are not running, and ignores all options except
 --dir and --detach.
 
-The directory also serves as that of the admin workstation. docs/repair/drills.md shows
-how to rehearse a node replacement and other procedures.
+The directory also serves as that of the admin workstation.
+docs/repair/drills.md shows how to rehearse a node replacement and other
+procedures.
 
 Warning: all key shares and the PIN are stored in one directory. Do not use a
 development cluster for production keys.

@@ -9,14 +9,21 @@ import { oneLine } from "../../util/one-line.js";
 import { printMessage } from "../../process/terminal.js";
 import { badStates, verifyBackups, backupFiles } from "../../procedures/key/backups.js";
 import { print, type GlobalOptions } from "../context.js";
+import { addRestore } from "./restore.js";
 import { lastingKeys } from "../../procedures/key/select.js";
 import { backupsOf } from "../../procedures/choose-key.js";
 import { withClient } from "../../procedures/member-config.js";
 
-export function addKeyBackup(key: Command, program: Command): void {
-  key
+export function addBackupCommands(program: Command): void {
+  const backup = program
     .command("backup")
-    .description("manage the key backups that custodians can open")
+    .description("verify the key backups that custodians can open, or restore keys from them");
+  addVerify(backup, program);
+  addRestore(backup, program, "--all");
+}
+
+export function addVerify(parent: Command, program: Command): void {
+  parent
     .command("verify")
     .description("compare backup files with the recorded backups, without decrypting them")
     .argument("<backups...>", "backup files, or directories that contain them")

@@ -29,17 +29,10 @@ import { clusterFileOf, withClient, configFile } from "../../procedures/member-c
 import { parseAlgorithm } from "./kinds.js";
 import { keyLines, keyTable, withoutShare } from "../../reports/key/list.js";
 import { showProgress } from "../progress.js";
-import { addKeyDestroy, addKeyKeep, listDestroyed } from "./destroy.js";
-import { addKeyRefresh } from "./refresh.js";
+import { listDestroyed } from "./destroy.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
 import { newBackupWarnings } from "../../procedures/key/backups.js";
-import { addKeyBackup } from "./backup.js";
-import { addKeyRestore } from "./restore.js";
-import { addKeyCertificate } from "./certificate.js";
-import { addKeyShow } from "./show.js";
 import { parseList, integerBetween, parseDuration, parseZone } from "../parse.js";
-import { addKeyGuard } from "./guard.js";
-import { addKeyRedeal } from "./redeal.js";
 import { namerOf } from "../../procedures/key/names.js";
 
 interface GenerateFlags extends NewKeyFlags, BackupFlags {
@@ -57,18 +50,7 @@ export interface NewKeyFlags extends PolicyChoices {
   readonly undestroyable?: boolean;
 }
 
-/** Returns `thsm key`, for further commands. */
-export function addKeyCommands(program: Command): Command {
-  const key = program
-    .command("key")
-    .description("generate, import, list, refresh, redeal, restore and destroy keys");
-  addKeyKeep(key, program);
-  addKeyGuard(key, program);
-  addKeyRedeal(key, program);
-  addKeyRefresh(key, program);
-  addKeyBackup(key, program);
-  addKeyRestore(key, program);
-
+export function addKeyBasics(key: Command, program: Command): void {
   withBackupFlags(withNewKeyFlags(key.command("generate")))
     .description("generate a key whose shares the nodes hold")
     .option(
@@ -182,11 +164,6 @@ ${exitCodes}`,
         );
       });
     });
-
-  addKeyShow(key, program);
-  addKeyCertificate(key, program);
-  addKeyDestroy(key, program);
-  return key;
 }
 
 /** Adds the flags of `NewKeyFlags`. */

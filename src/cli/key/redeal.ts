@@ -61,10 +61,9 @@ The administrators of k nodes that currently hold a key must approve, each by
 running 'thsm node approve' on their own node. All of them must approve a lower
 threshold. Read them the fingerprint that this command shows: they must type it.
 
-If cluster.toml has the section [keys], the nodes then reshare the key among
-themselves, and no machine reconstructs it. Without that section, or with
---dealer, a short-lived process on this machine reconstructs the key and deals
-new shares. --dealer is refused for a key that the nodes generated.
+The nodes then reshare the key among themselves, and no machine reconstructs it.
+With --dealer, a short-lived process on this machine reconstructs the key and
+deals new shares. --dealer is refused for a key that the nodes generated.
 
 A guarded key never has a dealer, and its approvers must agree to other nodes,
 custodians or another threshold. The command writes a statement for them, prints
@@ -140,12 +139,11 @@ ${redealExitCodes}`,
     });
 }
 
-export function addNodeReplace(node: Command, program: Command): void {
+export function addKeyMove(command: Command, program: Command): void {
   withTokenFlags(
-    node
-      .command("replace")
-      .description("redeal every key that a node holds, so that another node takes its place")
-      .argument("<old>", "the node to replace")
+    command
+      .description("move the shares that a replaced node still holds to its successor")
+      .argument("<old>", "the replaced node")
       .argument("<new>", "the node that takes its place")
       .option("--lost", "the old node is permanently gone, with its shares"),
   )
@@ -153,9 +151,10 @@ export function addNodeReplace(node: Command, program: Command): void {
       "after",
       `${procedureHelp}
 
-First add the new node with 'thsm cluster change'. After --replace there, the
-daemons move most keys by themselves. A node whose login has ended counts as
-lost. Otherwise the old node must be running, so that it can erase its shares.
+First replace the node with 'thsm cluster change --replace'. The daemons then
+move most keys by themselves, and 'thsm status' names those that need this
+command. A node whose login has ended counts as lost. Otherwise the old node
+must be running, so that it can erase its shares.
 Only the keys of this client's tokens are redealt. See docs/operate/members.md,
 “Replace a node”.
 

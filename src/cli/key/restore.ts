@@ -22,6 +22,7 @@ const threeDays = 3 * 24 * 60;
 
 interface RestoreFlags extends RedealFlags {
   readonly onlyNeeded?: boolean;
+  readonly all?: boolean;
   readonly asNew?: boolean;
   readonly locked?: boolean;
   readonly rehearse?: boolean;
@@ -32,9 +33,19 @@ interface RestoreFlags extends RedealFlags {
   readonly zone?: string;
 }
 
-export function addKeyRestore(key: Command, program: Command): void {
+/** `thsm key restore` takes every key unless it gets --only-needed. `thsm backup restore` has the safe default, and --all. */
+const selectionFlags = {
+  "--only-needed": "skip the keys that still have enough shares for a redeal (recommended)",
+  "--all": "also restore the keys that still have enough shares for a redeal",
+};
+
+export function addRestore(
+  parent: Command,
+  program: Command,
+  selectionFlag: keyof typeof selectionFlags,
+): void {
   withRedealFlags(
-    key
+    parent
       .command("restore")
       .description("restore keys from their backups, with the approval of custodians")
       .argument("<backups...>", "backup files, or directories that contain them")
@@ -53,10 +64,7 @@ export function addKeyRestore(key: Command, program: Command): void {
         parseList,
         [],
       )
-      .option(
-        "--only-needed",
-        "skip the keys that still have enough shares for a redeal (recommended)",
-      )
+      .option(selectionFlag, selectionFlags[selectionFlag])
       .option("--as-new", "restore unrecorded or destroyed keys under new ids")
       .option("--locked", "with --as-new: the new keys sign nothing until they have a guard")
       .option(
@@ -76,9 +84,9 @@ export function addKeyRestore(key: Command, program: Command): void {
       "after",
       `
 Use this command if too few shares of a key remain for a redeal. A restore
-reveals each key to this machine, so specify --only-needed with a directory. A
-share then counts as lost if its node is retired, is specified with --lost, or
-reports the share as missing or damaged.
+reveals each key to this machine, so 'thsm backup restore' skips the keys that
+do not need it. A share counts as lost if its node is retired, is specified with
+--lost, or reports the share as missing or damaged. A rehearsal takes all keys.
 
 The command writes a request to the --exchange directory, and waits until enough
 custodians have answered (the custodian threshold of the backup). For each:
@@ -112,10 +120,11 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
     )
     .action(async (paths: string[], flags: RestoreFlags) => {
       const files = await backupsToRestore(paths, flags);
-      const { onlyNeeded = false, asNew = false, lost } = flags;
+      const { onlyNeeded = false, all = false, rehearse = false, asNew = false, lost } = flags;
       if (onlyNeeded && asNew) warnOfUnusedFlag("--only-needed", "with --as-new");
+      const isSelective = selectionFlag === "--all" ? !all && !rehearse : onlyNeeded;
       const selection =
-        onlyNeeded && !asNew
+        isSelective && !asNew
           ? { keyIds: await idsToRestore(configFile(program.opts<GlobalOptions>()), lost) }
           : {};
       await showRedeal(program, (client, run, onPlanned) =>

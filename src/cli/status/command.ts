@@ -48,8 +48,8 @@ servers may fail. Only nodes that have verified their share of a key count. The
 warnings include what each machine has found in itself within the last minute.
 The command runs on every host that has joined, and on the admin workstation.
 Root acts as the user who owns the configuration. Scripts should prefer --json,
-which has each key's margin and a code for each warning. See docs/operate/monitoring.md,
-“Status”.
+which has each key's margin and a code for each warning. See
+docs/operate/monitoring.md, “Status”.
 
 Example:
   thsm status

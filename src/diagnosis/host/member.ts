@@ -187,7 +187,7 @@ async function checkKeys(run: DoctorRun, member: Member, cluster: Cluster): Prom
       node: "systemctl disable --now thsm-node@node",
       client: "systemctl disable --now thsm-pkcs11d.socket thsm-pkcs11d",
       auditor: "systemctl disable --now thsm-archive.timer",
-      operator: "thsm enroll --role operator --name NAME --dir DIR --line",
+      operator: "thsm enroll operator NAME --out DIR",
     }[listed.role];
     run.report("KEY_WRONG", text, command);
   } else {

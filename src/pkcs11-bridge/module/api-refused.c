@@ -56,7 +56,7 @@ CK_RV C_WrapKey(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK_OBJECT_
                                   : with == NULL || !token_is_visible(token, with) ? CKR_WRAPPING_KEY_HANDLE_INVALID
                                   : object_is(what, CKA_SENSITIVE)            ? CKR_KEY_UNEXTRACTABLE
                                                                               : CKR_KEY_NOT_WRAPPABLE,
-                                  "this token wraps no keys: to back up a private key, use thsm key backup"));
+                                  "this token wraps no keys: to back up a private key, see thsm backup --help"));
 }
 
 /* Slot events never occur. Blocking forever would conform to the standard, but be useless. */

@@ -18,23 +18,27 @@ const ofMigration = ["--dir", "--roster", "--quorum", "--archiving"];
 /** `given` names the flags that the user typed. @throws HsmError as `changeRoster` */
 export async function applyChange(
   files: readonly string[],
-  flags: ChangeRequest,
+  request: ChangeRequest,
   given: readonly string[],
 ): Promise<RosterResult | ChangedCluster> {
-  if (flags.roster === true) {
+  if (request.roster === true) {
     if (files.length === 0 && given.every((one) => ofMigration.includes(one)))
-      return await migrate(flags.dir, flags);
+      return await migrate(request.dir, request);
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
       "--roster takes only --quorum and --archiving: make other changes afterwards",
     );
   }
+  const { plan } = await readPlan(resolve(request.dir));
+  // Only the first [keys] is a decision of its own, because members of release 0.2.0 reject it.
+  const namesCustodians = (request.custodians ?? request.custodianThreshold) !== undefined;
+  const flags = namesCustodians && plan.keys ? { ...request, dealerless: true } : request;
   const other = given.find((one) => !flagsWithoutRoster.includes(one));
-  if ((await readPlan(resolve(flags.dir))).plan.operator === undefined) {
+  if (plan.operator === undefined) {
     if (other === undefined) return await changeCluster(files, flags);
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${other} needs a roster: migrate with --roster first (docs/install/upgrade.md)`,
+      `${other} needs a roster: migrate with --roster first (docs/install/older-clusters.md)`,
     );
   }
   const isAtOnce =

@@ -135,6 +135,6 @@ async function caExpiry(dir: string): Promise<string[]> {
     .filter(({ validTo }) => Date.parse(validTo) < Date.now() + certificateDays * dayMs)
     .map(
       ({ validTo }) =>
-        `the CA expires on ${new Date(validTo).toISOString().slice(0, 10)}, before a new certificate does, and no member can connect after that. Replace it with thsm cluster change --new-ca, which needs every administrator (docs/operate/members.md)`,
+        `the CA expires on ${new Date(validTo).toISOString().slice(0, 10)}, before a new certificate does, and no member can connect after that. Replace it with thsm cluster change --new-ca, which needs every administrator (docs/operate/credentials.md)`,
     );
 }

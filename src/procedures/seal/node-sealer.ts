@@ -126,7 +126,7 @@ export class NodeSealer {
   async saveCode(file: string, recoveryCode: string): Promise<void> {
     const { type } = await statfs(dirname(file)).catch(() => ({ type: 0 }));
     if (type !== tmpfs || existsSync(file)) {
-      const text = `${file} must be a new file in memory, such as in /dev/shm, because the code opens the node's shares`;
+      const text = `${file} must be a new file in memory, such as in /dev/shm, because the passphrase opens the node's shares`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     await writeSecretFile(file, `${recoveryCode}\n`);

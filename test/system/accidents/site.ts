@@ -14,7 +14,7 @@ import { findNatsServer } from "../../../src/procedures/dev/programs.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { proposalHash } from "../../../src/identity/roster-change.js";
 import { parseBundle } from "../../../src/deployment/bundle.js";
-import { createIdentity } from "../../../src/cli/identity.js";
+import { createIdentity } from "../../../src/cli/enroll.js";
 import { packageFolder } from "../../../src/package.js";
 import { type TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";

@@ -173,7 +173,7 @@ describe("an agent", function () {
       const found = await doctor("former");
       await chmod(site.at("former"), 0o700);
       expect(found.join()).to.match(
-        /^FILE_MODE .*chmod u\+rwx .*former,KEY_WRONG thsm identity create/,
+        /^FILE_MODE .*chmod u\+rwx .*former,KEY_WRONG thsm enroll operator/,
       );
     },
   );

@@ -6,7 +6,7 @@ import { bundleTypes } from "../../../src/ceremony/bundle.js";
 import { expiryOf, type Block } from "../../../src/ceremony/key-file.js";
 import { readStatements } from "../../../src/procedures/ceremony/directory.js";
 import { day } from "../../../src/reports/statement/format.js";
-import { createIdentity } from "../../../src/cli/identity.js";
+import { createIdentity } from "../../../src/cli/enroll.js";
 import { secondsOf } from "../../../src/dns/master-file.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { rejection } from "../../support/errors.js";

@@ -2,7 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { createIdentity } from "../../../src/cli/identity.js";
+import { createIdentity } from "../../../src/cli/enroll.js";
 import { connect, type HsmClient, type KeyInfo } from "../../../src/client/index.js";
 import { dealingsOf, recordIn } from "../../../src/keys/key-record.js";
 import { openMember } from "../../../src/members/member.js";

@@ -45,8 +45,10 @@ needs(...machine).describe("the packages under systemd", function () {
   step("install a cluster with backups on bare hosts", async () => {
     await hosts.install("/packages");
     expect(await hosts.on("n2", "command -v node || echo none")).to.equal("none");
-    // The packaged server must sync even so, or the doctor reports it.
-    await hosts.createCluster("--no-sync-always");
+    await hosts.createCluster();
+    expect(
+      await hosts.on("n2", "ls /usr/share/{man/man1/thsm.1.gz,zsh/*/_thsm,bash*/*/thsm} | wc -l"),
+    ).to.equal("3");
     await expectSilence();
   });
 
@@ -198,7 +200,7 @@ needs(...machine, slow, releasedBuild(previousRelease)).describe(
     step("are upgraded on a cluster that signs, whose server does not sync", async () => {
       await hosts.buildRelease(previousRelease);
       await hosts.install(`/packages/${previousRelease}`);
-      await hosts.createCluster("--no-sync-always");
+      await hosts.createCluster(true);
       await hosts.enableBackups();
       await hosts.configureKnot();
       await hosts.sign();

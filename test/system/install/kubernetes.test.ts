@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
 import { createCluster } from "../../../src/procedures/cluster/create.js";
-import { createIdentity } from "../../../src/cli/identity.js";
+import { createIdentity } from "../../../src/cli/enroll.js";
 import { packageFolder } from "../../../src/package.js";
 import { programOf } from "../../support/agents.js";
 import { eventually } from "../../support/eventually.js";

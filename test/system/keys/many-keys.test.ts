@@ -2,7 +2,7 @@
 import { mkdir, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { createIdentity } from "../../../src/cli/identity.js";
+import { createIdentity } from "../../../src/cli/enroll.js";
 import { bulkLimits } from "../../../src/client/changes/bulk.js";
 import type { HsmClient } from "../../../src/client/index.js";
 import type { CustodianKey } from "../../../src/custodians/custodian-key.js";

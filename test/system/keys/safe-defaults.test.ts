@@ -1,4 +1,6 @@
 /** @module What protects the keys of a small cluster that nobody has configured further. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { appendFile, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -8,7 +10,7 @@ import { readClientConfig } from "../../../src/client/config.js";
 import { readAgentConfig } from "../../../src/deployment/agent-config.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { readNodeConfig } from "../../../src/node/config.js";
-import { TestCluster } from "../../support/dev-cluster.js";
+import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { procedure } from "../../support/steps.js";
@@ -131,11 +133,13 @@ describe("a 2-of-3 cluster with custodians", function () {
     const damaged = await generate("damaged", "ed25519");
     const exchange = cluster.path("exchange");
     await mkdir(exchange);
-    const restore = ["key", "restore", "--only-needed", "--exchange", exchange, backups];
+    const restore = ["backup", "restore", "--exchange", exchange, backups];
     // One lost node is no reason to open any key, not even the ECDSA key that needs it to sign.
-    const needless = await cluster.thsm(...restore, "--lost", "n3");
-    expect(needless.text).to.include("no key in these backups needs a restore");
-    expect([needless.code, await readdir(exchange)]).to.deep.equal([2, []]);
+    for (const words of [restore, ["key", "restore", "--only-needed", ...restore.slice(2)]]) {
+      const needless = await cluster.thsm(...words, "--lost", "n3");
+      expect(needless.text).to.include("no key in these backups needs a restore");
+      expect([needless.code, await readdir(exchange)]).to.deep.equal([2, []]);
+    }
 
     for (const node of ["n1", "n2"]) {
       const data = join(cluster.dir, "nodes", node, "data");
@@ -154,7 +158,7 @@ describe("a 2-of-3 cluster with custodians", function () {
     const [request = ""] = await readdir(exchange);
     for (const name of ["anna", "bert"]) {
       const key = ["--key", scratch.path(`${name}.custodian.key`)];
-      const code = ["--code-source", scratch.path(`${name}.code`)];
+      const code = ["--passphrase-source", scratch.path(`${name}.code`)];
       const answer = ["--fingerprint", fingerprint()!, join(exchange, request)];
       await cluster.thsmJson("custodian", "approve", ...key, ...code, ...answer);
     }
@@ -163,6 +167,28 @@ describe("a 2-of-3 cluster with custodians", function () {
     const keys = await cluster.thsmJson<KeyInfo[]>("key", "list");
     expect(keys.map(({ epoch }) => epoch)).to.deep.equal([0, 0, 1]);
   });
+
+  step(
+    "opens healthy keys too with --all, in a rehearsal, and as the released command does",
+    async () => {
+      for (const words of ["backup restore --all", "backup restore --rehearse", "key restore"]) {
+        const exchange = cluster.path(words.replaceAll(" ", ""));
+        await mkdir(exchange);
+        const parameters = [thsmProgram, ...words.split(" "), "--exchange", exchange, backups];
+        const child = spawn(process.execPath, parameters, { env: cluster.env });
+        const exited = once(child, "exit");
+        let screen = "";
+        child.stderr.on("data", (text) => (screen += text));
+        try {
+          await eventually("the request", () => screen.includes("fingerprint"), 60_000);
+        } finally {
+          child.kill("SIGINT");
+          await exited;
+        }
+        expect(screen, words).to.include('"healthy" of token');
+      }
+    },
+  );
 
   step("has only a note for a client that makes no backups", async () => {
     await edit(config, /^automaticBackups.*\n/m, "");

@@ -1,4 +1,4 @@
-/** @module `thsm statement`: delivers approvals and vetoes, and shows the submitted statements. */
+/** @module `thsm ceremony submit`, `list` and `fetch`: deliver approvals and vetoes, and show the submitted statements. */
 import type { Command } from "commander";
 import type { HsmClient, StatementInfo, StatementProgress } from "../../client/index.js";
 import { HsmError, describeError } from "../../errors.js";
@@ -19,11 +19,7 @@ import { printMessage } from "../../process/terminal.js";
 import { readDeliverable, deliverAll, type Observer } from "../../procedures/ceremony/submit.js";
 import { withClient } from "../../procedures/member-config.js";
 
-export function addStatementCommands(program: Command): void {
-  const parent = program
-    .command("statement")
-    .description("submit, list and fetch statements about guarded KSKs");
-  addSubmit(parent, program);
+export function addListAndFetch(parent: Command, program: Command): void {
   parent
     .command("list")
     .description("list the statements that are pending or in force, and incomplete vetoes")
@@ -118,7 +114,7 @@ const observer: Observer = {
   },
 };
 
-function addSubmit(parent: Command, program: Command): void {
+export function addSubmit(parent: Command, program: Command): void {
   parent
     .command("submit")
     .description("deliver the approvals and vetoes in a directory to the nodes")

@@ -13,7 +13,7 @@ import { integerBetween, parseDuration, parseZone } from "../parse.js";
 import { printMessage } from "../../process/terminal.js";
 import { chooseKey } from "../../procedures/choose-key.js";
 import { withClient } from "../../procedures/member-config.js";
-import { parseDnssecAlgorithm } from "./kinds.js";
+import { parseDnssecAlgorithm } from "../key/kinds.js";
 
 interface GuardFlags extends Omit<GuardTerms, "keyId" | "approvers" | "isRecovery"> {
   readonly dir: string;
@@ -22,8 +22,8 @@ interface GuardFlags extends Omit<GuardTerms, "keyId" | "approvers" | "isRecover
   readonly recover?: boolean;
 }
 
-export function addKeyGuard(key: Command, program: Command): void {
-  key
+export function addGuard(parent: Command, program: Command): void {
+  parent
     .command("guard")
     .description("set or replace the guard of a KSK, which then signs only what approvers allow")
     .argument("<key>", "the key's label, id or id prefix")
@@ -72,8 +72,8 @@ so do not guard a ZSK, a CSK, or a KSK that a name server uses online. See
 docs/keys/guards.md.
 
 Examples:
-  thsm ceremony guard ksk --zone example.com --approvers approvers.txt --quorum 2 \\
-    --dir g1
+  thsm ceremony guard ksk --zone example.com --approvers approvers.txt \\
+    --quorum 2 --dir g1
   # An approver leaves
   thsm ceremony guard ksk --approvers approvers.txt --dir g2
 

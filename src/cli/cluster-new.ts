@@ -1,0 +1,133 @@
+/**
+ * `thsm cluster new` and the superseded `create`: assemble a cluster from its members' public files, without their private keys.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { productionDelayDays } from "../deployment/cluster-plan.js";
+import { createCluster, type ClusterFlags } from "../procedures/cluster/create.js";
+import { stepsAfterCreation } from "../procedures/no-roster/index.js";
+import type { WhenFull } from "../streams/eviction.js";
+import {
+  archivingOption,
+  quorumOption,
+  listenOption,
+  metricsOption,
+  portOption,
+  storageOption,
+  syncAlwaysOption,
+  whenFullOption,
+} from "./cluster-flags.js";
+import { print, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
+import { custodiansOption, custodianThresholdOption, noDealerlessOption } from "./keys-flags.js";
+import { destroyDelayOption, integerBetween, parseName, parseToken } from "./parse.js";
+
+const whenFullTexts: Readonly<Record<WhenFull, string>> = {
+  evict:
+    "If a stream fills up, signing continues: the stream evicts its oldest entries, and the audit reports those that no auditor had archived. See docs/operate/storage.md.",
+  refuse:
+    "If a stream fills up, signing stops, and no entry of the audit log is lost. See docs/operate/storage.md.",
+};
+
+export function addNewCommand(program: Command, cluster: Command): void {
+  withClusterFlags(cluster.command("new"))
+    .option("--out <dir>", "the cluster's directory; must be empty or not exist", "./cluster")
+    .addHelpText(
+      "after",
+      `
+Run this on the admin workstation, with the lines that 'thsm enroll' printed on
+the hosts. It writes cluster.bundle, which has no secrets. The CAs and the
+workstation's own logins stay in the directory. If you add --custodians, every
+key gets a backup. See docs/install/install.md.
+
+Warning: anyone who replaces a host's line takes that member's place. The code
+that 'thsm join' shows exposes this.
+
+Example:
+  thsm cluster new --name zones --token dns=alice --storage 100GiB \\
+    thsm1:n1:... thsm1:n2:... thsm1:nats-1:... --custodians *.custodian.toml
+
+${exitCodes}`,
+    )
+    .action((files: string[], flags: ClusterFlags) =>
+      create(program, files, { ...flags, bundles: true, syncAlways: true }),
+    );
+}
+
+export function addCreateCommand(program: Command, cluster: Command): void {
+  withClusterFlags(cluster.command("create"))
+    .requiredOption("--out <dir>", "output directory; must be empty or not exist (required)")
+    .option("--bundles", "create a roster and a bundle, as 'thsm cluster new' does")
+    .addOption(noDealerlessOption())
+    .addOption(syncAlwaysOption())
+    .addHelpText(
+      "after",
+      `
+Without --bundles, the cluster has no roster. You then copy a directory to each
+host, and new files to all hosts after every change. Compare the printed
+fingerprints with those that each host showed, because anyone who replaces a
+host's file takes that member's place.
+
+${exitCodes}`,
+    )
+    .action((files: string[], flags: ClusterFlags) => create(program, files, flags));
+}
+
+function withClusterFlags(command: Command): Command {
+  return command
+    .description("create a cluster from the lines of its members and NATS servers")
+    .argument(
+      "<lines...>",
+      "the line or the NAME.public.toml file of every member and server; the order of the nodes determines their share numbers",
+    )
+    .requiredOption("--name <name>", "the cluster's name (required)", parseName)
+    .requiredOption(
+      "--token <name=clients>",
+      "a token and the clients that may use it, such as dns=alice,bob (required, repeatable)",
+      parseToken,
+      [],
+    )
+    .option(
+      "--server <urls...>",
+      "NATS URLs for the members (default: tls:// with each server's first host)",
+    )
+    .addOption(quorumOption("the threshold"))
+    .addOption(archivingOption("all"))
+    .addOption(portOption())
+    .addOption(listenOption())
+    .option(
+      "--threshold <k>",
+      "number of nodes needed to sign with new keys (default: a majority)",
+      Number,
+    )
+    .addOption(custodiansOption())
+    .addOption(custodianThresholdOption())
+    .addOption(destroyDelayOption(productionDelayDays))
+    .addOption(storageOption())
+    .option(
+      "--zones <count>",
+      "size THSM_KEY for five years of this many zones, which adds to the default --storage",
+      integerBetween(1, 99_999),
+    )
+    .addOption(whenFullOption("default: evict if an auditor archives"))
+    .addOption(metricsOption());
+}
+
+async function create(program: Command, files: string[], flags: ClusterFlags): Promise<void> {
+  const { tolerances, forecast, ...created } = await createCluster(files, flags);
+  const lines = created.members.map(
+    ({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`,
+  );
+  const steps =
+    created.bundle === undefined
+      ? stepsAfterCreation(created.dir, flags)
+      : `code: ${created.code}
+Run thsm join with ${created.bundle} on every host. Their administrators compare its code with each other.
+To renew the certificates automatically, run as root:
+  systemctl enable --now "thsm-renew@$(systemd-escape --path ${created.dir}).timer"`;
+  const text = [...lines, ...tolerances, ...forecast, whenFullTexts[created.whenFull], steps].join(
+    "\n",
+  );
+  print(program.opts<GlobalOptions>(), created, text);
+}

@@ -1,0 +1,105 @@
+/**
+ * `thsm enroll`: generates the keys of a member or NATS server on its own host.
+ *
+ * @module
+ */
+import { Argument, type Command } from "commander";
+import { printMessage } from "../process/terminal.js";
+import {
+  type IdentityOptions,
+  existingIdentity,
+  generateIdentity,
+  type CreatedIdentity,
+} from "../procedures/identity.js";
+import { partRoles, readPart, partLine } from "../deployment/public-part.js";
+import { print, readNewPin, type GlobalOptions } from "./context.js";
+import { exitCodes } from "./exit-codes.js";
+import { parseName } from "./parse.js";
+
+/** The provisioner is created by `thsm cluster new`. */
+export const hostRoles: readonly string[] = partRoles.filter((role) => role !== "provisioner");
+
+export function addEnrollCommand(program: Command): void {
+  withIdentityFlags(program.command("enroll"))
+    .description("generate this host's private keys, and print its line for the admin workstation")
+    .addArgument(
+      new Argument("<role>", "a name server is a client, and a NATS server a server").choices(
+        hostRoles,
+      ),
+    )
+    .argument("<name>", "the name in the cluster", parseName)
+    .addHelpText(
+      "after",
+      `
+Run this as root on the host that will use the keys, once for each of its roles.
+A member gets an identity key, which signs its messages, a NATS login key and a
+TLS key. A NATS server gets only TLS keys. A client's identity key is encrypted
+with the PIN, and also with a recovery passphrase in case the PIN is forgotten.
+
+Only the line leaves this host. It has no secret. Send it to the admin
+workstation, and run 'thsm join' with the bundle that you get back. If you
+repeat the command, it prints the same line again.
+
+Examples:
+  thsm enroll node n1
+  thsm enroll client alice
+  thsm enroll server nats-1 --host nats1.example.net
+
+${exitCodes}`,
+    )
+    .action((role: IdentityOptions["role"], name: string, flags: IdentityOptions) =>
+      enroll(program.opts<GlobalOptions>(), { ...flags, role, name, line: true }),
+    );
+}
+
+export function withIdentityFlags(command: Command): Command {
+  return command
+    .option(
+      "--out <dir>",
+      "output directory; must be empty or not exist (default: /etc/thsm; /etc/nats for a server; /etc/thsm-auditor for an auditor)",
+    )
+    .option("--pin-source <file>", "clients only: read the PIN from this file (default: prompt)")
+    .option(
+      "--recovery-out <file>",
+      "clients only: write the recovery passphrase to this file (default: print it)",
+    )
+    .option(
+      "--host <hosts...>",
+      "servers only: the host names and addresses at which the server is reachable",
+    );
+}
+
+export async function enroll(
+  options: GlobalOptions,
+  flags: IdentityOptions & { readonly line?: boolean },
+): Promise<void> {
+  if (flags.role === "client" && flags.recoveryOut === undefined && options.quiet === true) {
+    printMessage(
+      "warning: --quiet hides the recovery passphrase, which is needed to reset a forgotten PIN. To keep it, specify --recovery-out",
+    );
+  }
+  const existing = flags.line === true ? await existingIdentity(flags) : undefined;
+  const created = existing ?? (await createIdentity(flags));
+  const code =
+    created.recoveryCode === undefined
+      ? ""
+      : `
+recovery passphrase (shown only once; do not store it on this host): ${created.recoveryCode}`;
+  const approvals =
+    created.identity === undefined
+      ? ""
+      : `\nidentity, as approvals and restore requests show it: ${created.identity}`;
+  const text = `public part: ${created.publicPart}\nfingerprint: ${created.fingerprint}${approvals}${code}`;
+  if (flags.line !== true) return print(options, created, text);
+  // Only the line goes to stdout, so that the recovery passphrase is not sent along with it.
+  const line = partLine(await readPart(created.publicPart));
+  if (options.json !== true && options.quiet !== true)
+    printMessage(`${text}\nSend this line to the admin workstation:`);
+  print(options, { ...created, line }, line);
+}
+
+/** @throws as `generateIdentity` */
+export async function createIdentity(options: IdentityOptions): Promise<CreatedIdentity> {
+  const otherwise = "a client's PIN is needed: specify --pin-source, or run this on a terminal";
+  return await generateIdentity(options, () => readNewPin(options.pinSource, otherwise));
+}
