@@ -59,7 +59,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use {{ $value }} of its key shares ({{ $labels.cause }}); do not restart it before you have run thsm status"
           command: thsm status
-          manual: docs/operate/monitoring.md#margins
+          manual: docs/reference/status.md#margins
       - alert: ThsmNodeFault
         expr: max by (instance, code) (thsm_node_faults{code!="server-away"}) > 0
         for: 5m
@@ -67,7 +67,7 @@ groups:
         annotations:
           summary: "The self-check of {{ $labels.instance }} reports {{ $labels.code }}"
           command: thsm status
-          manual: docs/operate/monitoring.md#margins
+          manual: docs/reference/status.md#margins
       - alert: ThsmClusterFileDiffers
         expr: max by (node) (thsm_client_node_cluster_file_differs) == 1
         for: 1h

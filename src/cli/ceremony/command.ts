@@ -194,7 +194,7 @@ function describeResult(result: CeremonyResult, { blocks, format }: KeyFile): st
     `Import the next SKR before ${result.renewBefore}.`,
     `The last signatures expire at ${result.expires}.`,
     ...(format === "bind"
-      ? ["BIND needs the import repeated from cron: see docs/guides/offline-ksk-bind.md."]
+      ? ["BIND needs the import repeated from cron: see docs/guides/bind.md."]
       : []),
   ].join("\n");
 }
