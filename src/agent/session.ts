@@ -5,6 +5,7 @@ import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import {
   hostAndPort,
+  isRepublishing,
   isUnlocked,
   retentionMsOf,
   type AgentConfig,
@@ -168,7 +169,8 @@ async function tasksOf(
       if (context.loaded === undefined) return;
       context.warnings.set("storage", storageWarning(context.loaded, peers));
       context.warnings.set("when-full", whenFullWarning(context.loaded, peers));
-      await keeper.maintain(goalOf(context.loaded, peers));
+      const republishes = isRepublishing(files.dir);
+      await keeper.maintain({ ...goalOf(context.loaded, peers), republishes });
     },
     "place the leader": () =>
       placer.pass(mayLead(context, livePeers()), files.config.leaderDistanceMs),

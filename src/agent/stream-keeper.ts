@@ -18,6 +18,7 @@ import type { Logger } from "../log.js";
 import { discardFor, modeOfStream, rotatedStreams, type WhenFull } from "../streams/eviction.js";
 import { canStopRepublishing } from "../streams/server-versions.js";
 import {
+  developmentLimits,
   limitsFor,
   nodeConsumer,
   nodeConsumers,
@@ -44,6 +45,8 @@ export interface StreamGoal {
   readonly isRosterAgreed: boolean;
   /** This agent's position among the running ones. Later ones wait longer, so that they rarely act at once. */
   readonly rank: number;
+  /** The administrator prepares a return to release 0.3.0. */
+  readonly republishes?: boolean;
 }
 
 const rankMs = 3000;
@@ -84,7 +87,10 @@ export class StreamKeeper {
       ...this.#modeSteps(goal, streams),
     ];
     this.#dueSince = steps.length === 0 ? undefined : (this.#dueSince ?? performance.now());
-    if (steps.length === 0 && goal.rank === 0) await this.#stopRepublishing(goal, streams);
+    if (steps.length === 0 && goal.rank === 0) {
+      if (goal.republishes === true) await this.#republish(streams);
+      else await this.#stopRepublishing(goal, streams);
+    }
     if (performance.now() < (this.#dueSince ?? Infinity) + goal.rank * rankMs) return;
     for (const step of steps) await step();
     if (growth.length > 0) this.capacity = 0;
@@ -210,6 +216,15 @@ export class StreamKeeper {
         );
       };
     });
+  }
+
+  async #republish(streams: ReadonlyMap<string, StreamInfo>): Promise<void> {
+    for (const { name: stream = "", republish } of streamSettings(developmentLimits, 1)) {
+      const info = streams.get(stream);
+      if (!republish || !info || info.config.republish || isShrunk(info)) continue;
+      await this.#update(stream, modeOfStream(info.config), { republish });
+      this.#log.warn({ event: "stream-republish-restored", stream }, "a stream republishes again");
+    }
   }
 
   async #stopRepublishing(

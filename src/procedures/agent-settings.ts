@@ -15,6 +15,7 @@ import {
 import { readAgentState, settingsDigest, type AgentState } from "../deployment/agent-state.js";
 import { HsmError, reasonOf } from "../errors.js";
 import { readCluster } from "../identity/cluster.js";
+import { writeFileDurably } from "../identity/secret-file.js";
 import type { WhenFull } from "../streams/eviction.js";
 import { dayMs } from "../util/durations.js";
 import { printIfTerminal } from "../process/terminal.js";
@@ -31,6 +32,7 @@ export interface AgentChange {
   readonly unblock?: readonly string[];
   readonly unlock?: boolean;
   readonly lock?: boolean;
+  readonly republish?: boolean;
 }
 
 const applyMs = 20_000;
@@ -62,6 +64,8 @@ export async function changeAgentSettings(
 ): Promise<AgentSettings> {
   return await asUserFor(file, [], async () => {
     const config = await change(file, flags);
+    if (flags.republish === true)
+      await writeFileDurably(join(dirname(file), agentFiles.republish), "", 0o644);
     return settingsOf(config, await whenApplied(dirname(file), config));
   });
 }

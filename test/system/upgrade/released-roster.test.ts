@@ -4,10 +4,13 @@ import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import { findNatsServer } from "../../../src/procedures/dev/programs.js";
-import { unpack } from "../../released/releases.js";
+import { packageFolder } from "../../../src/package.js";
+import { previous, previousBuild, unpack } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
+import { needs, releasedBuild } from "../../support/needs.js";
 import { succeed } from "../../support/run.js";
+import { streamsThat, withWorkstation } from "./conversion.js";
 
 const nodes = ["n1", "n2", "n3"];
 
@@ -66,8 +69,8 @@ describe("the cluster with a roster that 0.3.0 stored", function () {
     }
   });
 
-  it("holds a ceremony under its guard", async () => {
-    const [dir, ksr, skr] = [kept("next"), kept("next.ksr"), kept("next.skr")];
+  async function holdCeremony(name: string): Promise<void> {
+    const [dir, ksr, skr] = [kept(name), kept(`${name}.ksr`), kept(`${name}.skr`)];
     const zsk = (await readFile(kept("zsk"), "utf8")).trim();
     const now = Math.floor(Date.now() / 1000);
     const bundles = [now, now + 20 * 86_400].map(
@@ -79,7 +82,9 @@ describe("the cluster with a roster that 0.3.0 stored", function () {
       await machines.ok("approver", "approve", dir, "--key", kept(approver), "--yes");
     await machines.ok("ceremony", "sign", dir, "-o", skr);
     expect(await readFile(skr, "utf8")).to.match(/RRSIG\s+DNSKEY 15/);
-  });
+  }
+
+  it("holds a ceremony under its guard", () => holdCeremony("next"));
 
   it("has a valid certificate of generation", async () => {
     const trusted = ["--dnskey", kept("p256.dnskey"), "--cluster", machines.at("ns/cluster.toml")];
@@ -97,4 +102,33 @@ describe("the cluster with a roster that 0.3.0 stored", function () {
     await machines.ok("audit", "archive", "--now");
     expect(existsSync(machines.at("aud-state/000002"))).to.equal(true);
   });
+
+  needs(releasedBuild(previous.commit)).it(
+    "keeps its guard after a return to the previous release",
+    async () => {
+      await holdCeremony("upgraded");
+      const restart = async (build: string): Promise<void> => {
+        machines.build = build;
+        await machines.start("s1");
+        await Promise.all(nodes.map((name) => machines.start(name)));
+      };
+      await machines.ok("agent", "set", "--republish", "--config", machines.at("s1/agent.toml"));
+      await withWorkstation(machines, (connection) =>
+        eventually(
+          "streams that republish",
+          async () => (await streamsThat(connection, (one) => one.republish)).length === 3,
+          60_000,
+        ),
+      );
+      try {
+        await restart(previousBuild);
+        const { text } = await machines.thsm("sign", "--key", "ksk", kept("message"));
+        expect(text).to.include("ERR_REFUSED_BY_POLICY");
+        await holdCeremony("returned");
+        expect(await machines.ok("audit", "verify")).to.match(/^0 findings/m);
+      } finally {
+        await restart(packageFolder);
+      }
+    },
+  );
 });

@@ -1,0 +1,119 @@
+/** @module A cluster follows docs/install/upgrade.md, “Return from a failed upgrade”, and is then upgraded again. */
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import { packageFolder } from "../../../src/package.js";
+import { previous, previousBuild } from "../../released/releases.js";
+import { eventually } from "../../support/eventually.js";
+import * as all from "../../support/joined-cluster.js";
+import { needs, releasedBuild, slow } from "../../support/needs.js";
+import { procedure } from "../../support/steps.js";
+import { streamsThat, withWorkstation } from "./conversion.js";
+
+const title = `a return to release ${previous.version}`;
+const build = releasedBuild(previous.commit);
+
+needs(build).describe(`${title} with one server`, function () {
+  returns(this, ["s1"], ["n1", "n2", "n3"]);
+});
+needs(build, slow).describe(`${title} with three servers`, function () {
+  returns(this, all.servers, all.nodes);
+});
+
+function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly string[]): void {
+  suite.timeout(900_000);
+  const step = procedure();
+  const hosts = [...servers, ...nodes, "client", "aud"];
+  const labels = ["ed", "ec", "mixed", "rsa"];
+  let machines: all.Machines;
+
+  /** Restarts these hosts with a build, which the commands then also use. */
+  async function install(folder: string, names: readonly string[]): Promise<void> {
+    machines.build = folder;
+    machines.root.env["THSM_PKCS11_MODULE"] = join(folder, "dist/module/libthsm-pkcs11.so");
+    await Promise.all(names.map((name) => machines.start(name)));
+    await machines.status(new RegExp(`^SIGNING WORKS; nodes: ${nodes.length} of`));
+  }
+  const generate = (label: string, ...flags: string[]): Promise<string> =>
+    machines.ok("key", "generate", "--label", label, ...flags);
+  async function sign(keys: readonly string[]): Promise<void> {
+    for (const key of keys) await machines.ok("sign", "--key", key, machines.bundle);
+  }
+  const shares = (): Promise<string[][]> =>
+    Promise.all(nodes.map((name) => readdir(machines.at(`${name}-state`, "keys"))));
+  const republishing = (count: number): Promise<unknown> =>
+    withWorkstation(machines, (connection) =>
+      eventually(
+        `${count} streams that republish`,
+        async () => (await streamsThat(connection, (one) => one.republish)).length === count,
+        120_000,
+      ),
+    );
+  async function expectHealth(): Promise<void> {
+    const status = ["status", "--as", machines.at("admin/workstation/operator.toml")];
+    const isSilent = async (): Promise<boolean> => (await machines.thsm(...status)).code === 0;
+    await eventually("a status without warnings", isSilent, 60_000).catch(() =>
+      machines.ok(...status),
+    );
+    await machines.ok("audit", "archive", "--now");
+    expect(await machines.ok("audit", "verify")).to.match(/^0 findings/m);
+  }
+
+  before(async () => {
+    machines = Object.assign(new all.Machines(), { build: previousBuild });
+    await machines.create(true, hosts);
+    const code = (await machines.codeOn("n1"))!;
+    await Promise.all(hosts.map((name) => machines.join(name, code)));
+    await install(previousBuild, hosts);
+    await generate("ed", "--algorithm", "ed25519");
+    await generate("ec", "--algorithm", "p256");
+    await machines.ok("audit", "archive", "--now");
+  });
+  after(() => machines.root.close());
+
+  step("takes back a part of the machines", async () => {
+    await install(packageFolder, ["n1", "n2", "s1"]);
+    await generate("mixed", "--algorithm", "ed25519");
+    await install(previousBuild, ["n1", "n2", "s1"]);
+    await sign(["mixed"]);
+    await republishing(3);
+  });
+
+  step("lets the new release change keys and the archive on all machines", async () => {
+    await install(packageFolder, hosts);
+    await republishing(0);
+    await generate("rsa", "--bits", "1024");
+    await machines.ok("key", "refresh", "ec");
+    await machines.ok("key", "destroy", "mixed", "--wait");
+    await machines.change("--quorum", `${nodes.length}`, "--wait", "0");
+    const config = ["--config", machines.at("n1/node.toml")];
+    const [hash = ""] = await eventually("the proposal", async () => {
+      const { stdout } = await machines.thsm("node", "approve", ...config);
+      return /(?<=thsm node reject )\w+/.exec(stdout.toString()) ?? undefined;
+    });
+    await machines.ok("node", "reject", hash, ...config);
+    await machines.ok("audit", "archive", "--now");
+  });
+
+  step("takes back all machines, with every share and without a warning", async () => {
+    const held = await shares();
+    for (const name of servers)
+      await machines.ok("agent", "set", "--republish", "--config", machines.at(name, "agent.toml"));
+    await republishing(3);
+    for (const names of [["client"], nodes, servers]) await install(previousBuild, names);
+    await machines.ok("key", "keep", "mixed");
+    await sign(labels);
+    const { code, text } = await machines.root.pkcs11Tool("--list-objects");
+    expect(code, text).to.equal(0);
+    expect(text.match(/^Private Key Object/gm)).to.have.lengthOf(labels.length);
+    expect(await shares()).to.deep.equal(held);
+    await machines.ok("key", "refresh", "ec");
+    await expectHealth();
+  });
+
+  step("is upgraded again, and no node misses a file", async () => {
+    await install(packageFolder, hosts);
+    await sign(["ec", "mixed"]);
+    await expectHealth();
+  });
+}
