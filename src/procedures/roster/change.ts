@@ -191,8 +191,10 @@ async function propose(
 function stepsAfter(before: Roster, next: Roster): string[] {
   const addsNode = next.parties.some(({ name }) => before.find("node", name)?.retired !== false);
   const isAutomatic = next.change?.replaces !== undefined && next.change.byHand !== true;
-  const gained = before.members.filter(({ name }) =>
-    next.tokensOf(name).some((token) => !before.mayUse(name, token.name)),
+  const changed = before.members.filter(
+    ({ name }) =>
+      next.tokensOf(name).length > 0 &&
+      next.tokens.some((one) => before.mayUse(name, one.name) !== next.mayUse(name, one.name)),
   );
   return [
     ...(addsNode && !isAutomatic
@@ -200,9 +202,9 @@ function stepsAfter(before: Roster, next: Roster): string[] {
           "To give the new nodes their shares, run on a name server of each token: thsm key redeal --all",
         ]
       : []),
-    ...gained.map(
+    ...changed.map(
       ({ name }) =>
-        `Run thsm join with the bundle on ${name}, so that its applications find the new token`,
+        `Run thsm join with the bundle on ${name}, so that its applications find its tokens`,
     ),
   ];
 }

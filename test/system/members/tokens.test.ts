@@ -1,0 +1,93 @@
+/** @module A name server gains and loses a token as in docs/operate/members.md, and nobody edits a file. */
+import { existsSync } from "node:fs";
+import { expect } from "chai";
+import { eventually } from "../../support/eventually.js";
+import { Machines } from "../../support/joined-cluster.js";
+import { procedure } from "../../support/steps.js";
+
+describe("a new token on a running name server", function () {
+  this.timeout(300_000);
+  const step = procedure();
+  const hosts = ["s1", "n1", "n2", "n3", "client"];
+  let machines: Machines;
+  let roster = 1;
+
+  const change = async (...flags: string[]): Promise<void> =>
+    await approve((await machines.change(...flags, "--wait", "0")).text);
+  /** Approves the code in this output, and waits for the name server. */
+  async function approve(text: string): Promise<void> {
+    await machines.approve(/^code: (.*)$/m.exec(text)?.[1] ?? expect.fail(text), ["n1", "n2"]);
+    const file = machines.at(`client/cluster.roster-${++roster}.json`);
+    await eventually("the daemon's roster", () => existsSync(file), 60_000);
+  }
+  const join = (): Promise<string> =>
+    machines.ok("join", machines.bundle, "--dir", machines.at("client"), "--no-services");
+  async function tool(...words: string[]): Promise<string> {
+    const { root } = machines;
+    const { code, text } = await root.run("pkcs11-tool", "--module", root.module, ...words);
+    expect(code, text).to.equal(0);
+    return text;
+  }
+  const onToken = (token: string, ...words: string[]): Promise<string> =>
+    tool("--token-label", token, "--login", "--pin", machines.root.pin, ...words);
+  const slots = async (): Promise<string[]> =>
+    (await tool("--list-slots")).match(/(?<=^Slot \d.*Threshold HSM )\S+/gm) ?? [];
+  const sign = (): Promise<string> =>
+    onToken("web", "--sign", "-m", "ECDSA-SHA256", "-i", machines.bundle, "-o", machines.at("sig"));
+
+  before(async () => {
+    machines = new Machines();
+    await machines.create(true, hosts);
+    const code = (await machines.codeOn("n1"))!;
+    await Promise.all(hosts.map((name) => machines.join(name, code)));
+    await Promise.all(hosts.map((name) => machines.start(name)));
+    await eventually(
+      "the nodes",
+      async () => (await machines.thsm("status")).text.includes("nodes: 3 of 3"),
+      120_000,
+    );
+  });
+  after(() => machines.root.close());
+
+  step("gets the next slot from thsm join, and signs while the daemon keeps running", async () => {
+    await change("--token", "web=client");
+    expect(await slots()).to.deep.equal(["dns"]);
+    await join();
+    expect(await slots()).to.deep.equal(["dns", "web"]);
+    await onToken("web", "--keypairgen", "--key-type", "EC:prime256v1", "--label", "site");
+    await sign();
+    expect(await onToken("dns", "--list-objects")).not.to.include("site");
+  });
+
+  step("loses the slot once the token has another client", async () => {
+    const other = await machines.identity(
+      "client",
+      "bob",
+      "--line",
+      "--pin-source",
+      machines.at("pin"),
+    );
+    await machines.change(other, "--token", "web=bob", "--wait", "0");
+    const shown = await machines.thsm(
+      "join",
+      machines.bundle,
+      "--dir",
+      machines.at("bob"),
+      "--no-services",
+    );
+    await approve(shown.text);
+    await sign().then(
+      () => expect.fail("the client still signs"),
+      (error: Error) => expect(error.message).to.include("CKR_"),
+    );
+    await join();
+    expect(await slots()).to.deep.equal(["dns"]);
+    expect((await machines.thsm("doctor")).text).not.to.include("TOKEN_WRONG");
+  });
+
+  step("finds the token's key again when it returns to the token", async () => {
+    await change("--token", "web=client,bob");
+    await join();
+    await sign();
+  });
+});
