@@ -58,7 +58,12 @@ describe("the manual", () => {
 
   it("names source files that exist", () => {
     const dead: string[] = [];
-    for (const page of ["docs/reference/architecture.md", "CONTRIBUTING.md"]) {
+    for (const page of [
+      "docs/reference/architecture.md",
+      "CONTRIBUTING.md",
+      "test/README.md",
+      "tools/README.md",
+    ]) {
       for (const [, path = ""] of prose(page).matchAll(/`((?:[\w-]+\/)+[\w.-]*)`/g)) {
         const places = [path, `src/${path}`, `test/${path}`, `test/pkcs11-bridge/${path}`];
         if (!places.some(existsSync)) dead.push(`${page}: ${path}`);
