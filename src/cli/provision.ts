@@ -99,7 +99,7 @@ function describe({ streams, nodes }: Provisioned): string {
       ? []
       : [
           `${outgrown.join(", ")}: created by an earlier release, with a lower message size limit or a higher memory use per ` +
-            "request. Once all members run this release, run thsm cluster provision --grow (docs/install/upgrade.md)",
+            "request. Once all members run this release, run thsm cluster provision --grow (docs/install/older-clusters.md)",
         ];
   return [...lines, `consumers of ${nodes.join(", ")}`, ...advice].join("\n");
 }

@@ -86,7 +86,7 @@ export async function openWorkstation(dir: string): Promise<Workstation> {
   if (plan.operator === undefined) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      "this cluster has no roster: see docs/install/upgrade.md, and thsm cluster change --roster",
+      "this cluster has no roster: see docs/install/older-clusters.md, and thsm cluster change --roster",
     );
   }
   const { rosters } = await readCluster(operatorFile(plan, "cluster.toml"));

@@ -231,7 +231,7 @@ export function notesOf({
     ...(outdated.length === 0
       ? []
       : [
-          `release 0.1.0, which runs on ${outdated.join(", ")}, does not support P-256, Ed25519 or imported keys: upgrade all nodes, clients and auditors before you create one (docs/install/upgrade.md)`,
+          `release 0.1.0, which runs on ${outdated.join(", ")}, does not support P-256, Ed25519 or imported keys: upgrade all nodes, clients and auditors before you create one (docs/install/older-clusters.md)`,
         ]),
   ];
 }

@@ -60,7 +60,7 @@ for (const release of ["oldest", "newest"] as const) {
         }
       });
 
-    // One of 2.9 that comes back makes the others forget what they had acknowledged (docs/install/upgrade.md).
+    // One of 2.9 that comes back makes the others forget what they had acknowledged (docs/reference/compatibility.md).
     if (release === "newest")
       it("signs on while one of them stands still", async () => {
         const { keyId } = await client.generateKey({

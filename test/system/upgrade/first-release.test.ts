@@ -1,4 +1,4 @@
-/** @module The cluster that release 0.1.0 stored follows the steps of docs/install/upgrade.md for older clusters. */
+/** @module The cluster that release 0.1.0 stored follows the steps of docs/install/older-clusters.md for older clusters. */
 import { readFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
