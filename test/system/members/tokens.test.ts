@@ -46,6 +46,7 @@ describe("a new token on a running name server", function () {
       async () => (await machines.thsm("status")).text.includes("nodes: 3 of 3"),
       120_000,
     );
+    await machines.ok("key", "generate", "--label", "zsk", "--algorithm", "ed25519");
   });
   after(() => machines.root.close());
 
@@ -82,7 +83,8 @@ describe("a new token on a running name server", function () {
     );
     await join();
     expect(await slots()).to.deep.equal(["dns"]);
-    expect((await machines.thsm("doctor")).text).not.to.include("TOKEN_WRONG");
+    const { text } = await machines.thsm("doctor");
+    expect(text, text).not.to.include("TOKEN_WRONG");
   });
 
   step("finds the token's key again when it returns to the token", async () => {
