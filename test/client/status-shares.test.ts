@@ -236,7 +236,7 @@ describe("the margin of a key", () => {
       expect(codes).to.deep.equal(["key-without-quorum", "share-unusable", "key-at-risk"]);
       expect(text)
         .to.include("--replace")
-        .and.not.match(/key restore|is lost|--repair/);
+        .and.not.match(/backup restore|is lost|--repair/);
       const retired = withRoster({ ...viewOf([]), cluster: clusterWith(["n1"]) });
       expect(judge(retired, records)[2]).to.include("It is not lost");
       const two = judge(withRoster(viewOf(["n1", "n2"], lacks("missing"))), records);

@@ -106,7 +106,7 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
       });
       expect(text)
         .to.match(/recovery passphrase of node n1: (\w{5}-){5}\w{5}/)
-        .and.include("the codes differ");
+        .and.include("the passphrases differ");
       expect(readFileSync(join(data, "secret"))).to.have.length(32);
     });
 

@@ -73,7 +73,7 @@ async function provisionAsToldTo(cluster: TestCluster): Promise<void> {
 
   const first = await provision();
   expect(first.code, first.text).to.equal(0);
-  expect(first.text).to.include("thsm provision --grow");
+  expect(first.text).to.include("thsm cluster provision --grow");
   const refused = await provision("--grow");
   const [, calls = ""] =
     /add (".*") to the provisioner's publish permissions/.exec(refused.text) ?? [];
