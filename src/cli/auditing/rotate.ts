@@ -59,8 +59,7 @@ Keep every export. Pass the earlier exports with --with, both to this command
 and to thsm audit verify. Without them, the audit reports AUDIT_SEQUENCE_GAP.
 
 A cluster with an archiving auditor needs no rotation. By default, the
-provisioner may not change streams: see docs/install/older-clusters.md, “Rotate
-the audit log”.
+provisioner may not change streams: see docs/install/older-clusters.md.
 
 Example, with the directories of all three roles on one machine:
   thsm audit rotate /archive/2026-11 --with /archive/2026-05 \\

@@ -138,7 +138,11 @@ async function writeSettings(
   }
   if (role === "auditor" && !("archive" in parseToml(await readText(config))))
     await setValue(config, "archive", state);
-  if (role === "client") await setTokens(host, roster);
+  if (role === "client")
+    await addTokens(
+      dir,
+      roster.tokensOf(name).map((one) => one.name),
+    );
 }
 
 /** Edits one line, so that the administrator's comments stay. */
@@ -156,25 +160,15 @@ async function setValue(
   await writeFileDurably(path, text, 0o644);
 }
 
-/** Keeps the order of the tokens, which determines their PKCS#11 slots. */
-async function setTokens({ dir, name }: Host, roster: Roster): Promise<void> {
+/** Only appends, because the order of the tokens determines their PKCS#11 slots. */
+async function addTokens(dir: string, tokens: readonly string[]): Promise<void> {
   const path = join(dir, "pkcs11.conf");
-  const held = (await readIfPresent(path))?.toString("utf8");
-  const own = roster.tokensOf(name).map((one) => one.name);
-  let text = held ?? moduleConfig(productionPaths.socket);
-  // The module rejects a file without any token.
-  for (const { name: token } of own.length > 0 ? roster.tokens : []) {
-    const line = `token[ \\t]*=[ \\t]*${token.replaceAll(".", "\\.")}[ \\t\\r]*$`;
-    const listed = new RegExp(`^[ \\t]*${line}\\n?`, "m");
-    if (own.includes(token)) {
-      if (!new RegExp(`^[\\s#]*${line}`, "m").test(text))
-        text = `${text.trimEnd()}\ntoken = ${token}\n`;
-    } else if (listed.test(text)) {
-      text = text.replace(listed, "");
-      printMessage(`removing the token ${token} from ${path}, so later slots get lower numbers`);
-    }
-  }
-  if (text !== held) await writeFileDurably(path, text, 0o644);
+  const text =
+    (await readIfPresent(path))?.toString("utf8") ?? moduleConfig(productionPaths.socket);
+  const lines = tokens
+    .filter((token) => !new RegExp(`^[\\s#]*token\\s*=\\s*${token}\\s*$`, "m").test(text))
+    .map((token) => `token = ${token}\n`);
+  if (lines.length > 0) await writeFileDurably(path, `${text.trimEnd()}\n${lines.join("")}`, 0o644);
 }
 
 async function installServer(

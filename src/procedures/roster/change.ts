@@ -191,10 +191,8 @@ async function propose(
 function stepsAfter(before: Roster, next: Roster): string[] {
   const addsNode = next.parties.some(({ name }) => before.find("node", name)?.retired !== false);
   const isAutomatic = next.change?.replaces !== undefined && next.change.byHand !== true;
-  const changed = before.members.filter(
-    ({ name }) =>
-      next.tokensOf(name).length > 0 &&
-      next.tokens.some((one) => before.mayUse(name, one.name) !== next.mayUse(name, one.name)),
+  const gained = before.members.filter(({ name }) =>
+    next.tokensOf(name).some((token) => !before.mayUse(name, token.name)),
   );
   return [
     ...(addsNode && !isAutomatic
@@ -202,9 +200,9 @@ function stepsAfter(before: Roster, next: Roster): string[] {
           "To give the new nodes their shares, run on a name server of each token: thsm key redeal --all",
         ]
       : []),
-    ...changed.map(
+    ...gained.map(
       ({ name }) =>
-        `Run thsm join with the bundle on ${name}, so that its applications find its tokens`,
+        `Run thsm join with the bundle on ${name}, so that its applications find the new token`,
     ),
   ];
 }

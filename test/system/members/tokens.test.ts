@@ -60,7 +60,7 @@ describe("a new token on a running name server", function () {
     expect(await onToken("dns", "--list-objects")).not.to.include("site");
   });
 
-  step("loses the slot once the token has another client", async () => {
+  step("stops signing once the token has another client, but keeps the numbers of its slots", async () => {
     const other = await machines.identity(
       "client",
       "bob",
@@ -82,9 +82,7 @@ describe("a new token on a running name server", function () {
       (error: Error) => expect(error.message).to.include("CKR_"),
     );
     await join();
-    expect(await slots()).to.deep.equal(["dns"]);
-    const { text } = await machines.thsm("doctor");
-    expect(text, text).not.to.include("TOKEN_WRONG");
+    expect(await slots()).to.deep.equal(["dns", "web"]);
   });
 
   step("finds the token's key again when it returns to the token", async () => {
