@@ -96,7 +96,7 @@ async function writeSettings(
   roster: Roster,
   options: InstallOptions,
 ): Promise<void> {
-  const { dir, role } = host;
+  const { dir, role, name } = host;
   const { state = layouts[role].state } = options;
   const config = join(dir, `${role}.toml`);
   const threshold = local.keys === undefined ? settings.threshold : undefined;

@@ -60,30 +60,33 @@ describe("a new token on a running name server", function () {
     expect(await onToken("dns", "--list-objects")).not.to.include("site");
   });
 
-  step("stops signing once the token has another client, but keeps the numbers of its slots", async () => {
-    const other = await machines.identity(
-      "client",
-      "bob",
-      "--line",
-      "--pin-source",
-      machines.at("pin"),
-    );
-    await machines.change(other, "--token", "web=bob", "--wait", "0");
-    const shown = await machines.thsm(
-      "join",
-      machines.bundle,
-      "--dir",
-      machines.at("bob"),
-      "--no-services",
-    );
-    await approve(shown.text);
-    await sign().then(
-      () => expect.fail("the client still signs"),
-      (error: Error) => expect(error.message).to.include("CKR_"),
-    );
-    await join();
-    expect(await slots()).to.deep.equal(["dns", "web"]);
-  });
+  step(
+    "stops signing once the token has another client, but keeps the numbers of its slots",
+    async () => {
+      const other = await machines.identity(
+        "client",
+        "bob",
+        "--line",
+        "--pin-source",
+        machines.at("pin"),
+      );
+      await machines.change(other, "--token", "web=bob", "--wait", "0");
+      const shown = await machines.thsm(
+        "join",
+        machines.bundle,
+        "--dir",
+        machines.at("bob"),
+        "--no-services",
+      );
+      await approve(shown.text);
+      await sign().then(
+        () => expect.fail("the client still signs"),
+        (error: Error) => expect(error.message).to.include("CKR_"),
+      );
+      await join();
+      expect(await slots()).to.deep.equal(["dns", "web"]);
+    },
+  );
 
   step("finds the token's key again when it returns to the token", async () => {
     await change("--token", "web=client,bob");
