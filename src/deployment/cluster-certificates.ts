@@ -85,7 +85,7 @@ export async function issueCertificates(
 }
 
 /** When nats.js 3.3 connects to an IP address, it checks the server's certificate against "localhost". */
-function certifiedHosts(hosts: readonly string[]): string[] {
+export function certifiedHosts(hosts: readonly string[]): string[] {
   const isByAddress = hosts.some((host) => isIP(host) !== 0);
   return [...new Set(isByAddress ? [...hosts, "localhost"] : hosts)];
 }

@@ -4,11 +4,21 @@ import { HsmError } from "../errors.js";
 import { identityFingerprint } from "../identity/approvals.js";
 import { requirePin, type Protection } from "../identity/identity-file.js";
 import { newRecoveryCode } from "../identity/recovery-code.js";
-import { requireSafeDirectory, writeSecretFile } from "../identity/secret-file.js";
+import {
+  requireSafeDirectory,
+  writeFileDurably,
+  writeSecretFile,
+} from "../identity/secret-file.js";
 import { fillDirectory } from "../deployment/new-directory.js";
 import { chmod, writeFile } from "../process/files.js";
 import { createMember } from "../deployment/member-files.js";
-import { fingerprintOf, readPart, renderPart, type PublicPart } from "../deployment/public-part.js";
+import {
+  checkedPart,
+  fingerprintOf,
+  readPart,
+  renderPart,
+  type PublicPart,
+} from "../deployment/public-part.js";
 import { layouts, type HostRole } from "../deployment/layouts.js";
 import { asCaller, asOwner, currentUser, isServiceUser } from "../process/users.js";
 import { ownerOf } from "../process/trust.js";
@@ -83,7 +93,7 @@ export async function generateIdentity(
   };
 }
 
-/** The identity that the same options have created before. */
+/** The identity that the same options have created before. A server keeps its keys at a new address. */
 export async function existingIdentity({
   role,
   name,
@@ -91,8 +101,16 @@ export async function existingIdentity({
   out = layouts[role].dir,
 }: IdentityOptions): Promise<CreatedIdentity | undefined> {
   const publicPart = resolve(out, `${name}.public.toml`);
-  const part = await readPart(publicPart).catch(() => undefined);
-  if (part?.role !== role || part.hosts?.join() !== host?.join()) return undefined;
+  const held = await readPart(publicPart).catch(() => undefined);
+  if (held?.role !== role || (held.hosts === undefined) !== (host === undefined)) return undefined;
+  const part =
+    held.hosts?.join() === host?.join()
+      ? held
+      : checkedPart(Object.assign({}, held, { hosts: host }));
+  if (part !== held)
+    await asOwner(ownerOf([out]) ?? currentUser(), () =>
+      writeFileDurably(publicPart, renderPart(part), 0o644),
+    );
   return { publicPart, fingerprint: fingerprintOf(part), ...identityOf(part) };
 }
 

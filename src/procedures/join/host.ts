@@ -2,9 +2,10 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
+import { isIP } from "node:net";
 import { join } from "node:path";
 import { serversIn, type Bundle } from "../../deployment/bundle.js";
-import { memberSlot, serverSlots } from "../../deployment/cluster-certificates.js";
+import { certifiedHosts, memberSlot, serverSlots } from "../../deployment/cluster-certificates.js";
 import { readPart, type PublicPart } from "../../deployment/public-part.js";
 import { HsmError } from "../../errors.js";
 import { readCluster, roles } from "../../identity/cluster.js";
@@ -84,11 +85,12 @@ export interface CertificateUpdate {
 }
 
 /**
- * Under the same CA, a certificate is replaced only by a later one with the same content, as in a renewal.
+ * Under the same CA, a certificate is replaced only by a later one with the same content, as in a renewal,
+ * or by one for the addresses with which this server has enrolled again.
  * @throws HsmError `ERR_INVALID_ARGUMENT` unless the certificates are for this host's own keys
  */
 export async function certificatesFor(
-  { dir, role, name }: Host,
+  { dir, role, name, hosts }: Host,
   { file: bundle }: Bundle,
 ): Promise<CertificateUpdate> {
   const files = new Map<string, string>();
@@ -130,7 +132,9 @@ export async function certificatesFor(
       held !== undefined &&
       reissueOf(held, pem, [ca], Date.now()) !== undefined &&
       Date.parse(next.validTo) > Date.parse(held.validTo);
-    if (held?.verify(ca.publicKey) === true && !isRenewal) continue;
+    const isMoved =
+      held !== undefined && hosts !== undefined && !isFor(held, hosts) && isFor(next, hosts);
+    if (held?.verify(ca.publicKey) === true && !isRenewal && !isMoved) continue;
     if (!(Date.parse(next.validFrom) <= Date.now() && Date.now() < Date.parse(next.validTo))) {
       throw new HsmError(
         "ERR_INVALID_ARGUMENT",
@@ -140,6 +144,16 @@ export async function certificatesFor(
     files.set(join(dir, file), pem);
   }
   return { files, changesAuthority };
+}
+
+function isFor(certificate: X509Certificate, hosts: readonly string[]): boolean {
+  const wanted = certifiedHosts(hosts);
+  return (
+    certificate.subjectAltName?.split(", ").length === wanted.length &&
+    wanted.every((host) =>
+      isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host),
+    )
+  );
 }
 
 async function certificateAt(path: string): Promise<X509Certificate | undefined> {
@@ -154,6 +168,6 @@ async function certificateAt(path: string): Promise<X509Certificate | undefined>
 export function swapped(name: string, what: string): HsmError {
   return new HsmError(
     "ERR_INVALID_ARGUMENT",
-    `the bundle has no ${what} for the keys of ${name}. It may be outdated, or ${name} may be retired. Otherwise someone has replaced this host's public part: tell the node administrators to approve nothing`,
+    `the bundle has no ${what} for the keys of ${name}. It may be outdated, thsm cluster change may not have been given the line of ${name}, or ${name} may be retired. Otherwise someone has replaced this host's public part: tell the node administrators to approve nothing`,
   );
 }
