@@ -96,9 +96,10 @@ async function claimDirectory(files: LocalFiles): Promise<void> {
 }
 
 /** A session must start again if one of these changes. */
-function sessionBasis({ cluster, config }: LocalFiles): unknown[] {
+function sessionBasis({ cluster, config, awaitsStreams }: LocalFiles): unknown[] {
   return [
     cluster,
+    awaitsStreams,
     config.name,
     config.host,
     config.hosts.length,

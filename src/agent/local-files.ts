@@ -3,6 +3,7 @@ import { readdir, readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { agentFiles, readAgentConfig, type AgentConfig } from "../deployment/agent-config.js";
 import { serverSlots } from "../deployment/cluster-certificates.js";
+import { awaitsStreams } from "../deployment/server-store.js";
 import { HsmError } from "../errors.js";
 import { readCluster, type Cluster } from "../identity/cluster.js";
 
@@ -10,6 +11,7 @@ export class LocalFiles {
   readonly dir: string;
   config: AgentConfig;
   cluster: Cluster;
+  awaitsStreams: boolean;
   readonly #configFile: string;
   #stamp = "";
 
@@ -18,6 +20,7 @@ export class LocalFiles {
     this.dir = dirname(configFile);
     this.config = config;
     this.cluster = cluster;
+    this.awaitsStreams = awaitsStreams(this.dir, config);
   }
 
   /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
@@ -49,6 +52,7 @@ export class LocalFiles {
     const stamp = [...texts, ...(await readdir(this.dir))].join();
     if (stamp === this.#stamp) return;
     this.config = await readAgentConfig(this.#configFile);
+    this.awaitsStreams = awaitsStreams(this.dir, this.config);
     const read = await clusterIn(this.dir);
     if (!this.cluster.rosters.some(({ hash }) => hash === read.roster?.hash)) this.cluster = read;
     this.#stamp = stamp;

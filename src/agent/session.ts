@@ -31,6 +31,7 @@ import { TopicReader, syncRosters } from "../streams/topic-reader.js";
 import { LeaderPlacer } from "./leader-placer.js";
 import type { LocalFiles } from "./local-files.js";
 import { StreamKeeper, type StreamGoal } from "./stream-keeper.js";
+import { moveStreams } from "./stream-mover.js";
 import { Trimmer } from "./trimmer.js";
 import type { Warnings } from "./warnings.js";
 import type { ReportKeeper } from "./report-keeper.js";
@@ -103,7 +104,7 @@ export async function runSession(context: AgentContext, signal: AbortSignal): Pr
       retentionMs,
       log,
     });
-    trimmer.start();
+    if (!files.awaitsStreams) trimmer.start();
     undo.push(() => trimmer.stop());
     const ended = new AbortController();
     undo.push(() => ended.abort());
@@ -141,6 +142,11 @@ async function tasksOf(
     files.certificates,
   );
   const manager = await jetstreamManager(connection, { checkAPI: false, timeout: 5000 });
+  const copy = "copy the streams";
+  // Nothing else may touch a copy that can still be discarded.
+  if (files.awaitsStreams)
+    return { [copy]: () => moveStreams({ files, connection, manager, log }) };
+  context.warnings.set(copy, undefined);
   const keeper = new StreamKeeper(connection, manager, files.path("createStreams"), log);
   context.streams = keeper;
   const heard = new Map<number, { beat: AgentBeat; at: number }>();

@@ -70,7 +70,7 @@ export class StreamKeeper {
 
   /** @throws HsmError `ERR_BROKER` if a stream is missing, and what JetStream throws */
   async maintain(goal: StreamGoal): Promise<void> {
-    const streams = await this.#streams();
+    const streams = await existingStreams(this.#manager);
     if (existsSync(this.#marker)) await this.#create(goal, streams);
     const missing = Object.values(streamNames).filter((name) => !streams.has(name));
     if (missing.length > 0) {
@@ -94,22 +94,6 @@ export class StreamKeeper {
     if (performance.now() < (this.#dueSince ?? Infinity) + goal.rank * rankMs) return;
     for (const step of steps) await step();
     if (growth.length > 0) this.capacity = 0;
-  }
-
-  async #streams(): Promise<Map<string, StreamInfo>> {
-    const found = new Map<string, StreamInfo>();
-    for (const name of Object.values(streamNames)) {
-      try {
-        found.set(name, await this.#manager.streams.info(name));
-      } catch (error) {
-        if (
-          !(error instanceof JetStreamApiError) ||
-          error.code !== JetStreamApiCodes.StreamNotFound
-        )
-          throw error;
-      }
-    }
-    return found;
   }
 
   async #create(
@@ -234,7 +218,7 @@ export class StreamKeeper {
     if (![...streams.values()].some(({ config }) => config.republish)) return;
     if (!canStopRepublishing(this.#connection.info?.version ?? "")) return;
     if (!(await areAllUpgraded(this.#connection, servers, agent.nodes))) return;
-    for (const [stream, info] of await this.#streams()) {
+    for (const [stream, info] of await existingStreams(this.#manager)) {
       if (!info.config.republish || isShrunk(info)) continue;
       await this.#update(stream, modeOfStream(info.config), { republish: undefined });
       this.#log.info(
@@ -249,6 +233,22 @@ export class StreamKeeper {
     const discard = discardFor(stream, mode);
     await this.#manager.streams.update(stream, { ...more, max_msgs: -1, discard });
   }
+}
+
+export async function existingStreams(
+  manager: JetStreamManager,
+  names: readonly string[] = Object.values(streamNames),
+): Promise<Map<string, StreamInfo>> {
+  const found = new Map<string, StreamInfo>();
+  for (const name of names) {
+    try {
+      found.set(name, await manager.streams.info(name));
+    } catch (error) {
+      if (!(error instanceof JetStreamApiError) || error.code !== JetStreamApiCodes.StreamNotFound)
+        throw error;
+    }
+  }
+  return found;
 }
 
 /** The capacities to raise. None is lowered, so if one stream has more than its part, the others share what is left. */

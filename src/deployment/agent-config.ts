@@ -35,6 +35,8 @@ export const agentFiles = {
   createStreams: "agent.create-streams",
   /** Release 0.3.0 would reject this as a setting in agent.toml. */
   republish: "agent.republish",
+  /** Exists while the cluster grows to three servers, until they have the streams. */
+  awaitStreams: "agent.await-streams",
   state: "agent-state.json",
   reports: "agent-reports",
   lock: "agent.lock",

@@ -26,6 +26,8 @@ export interface AgentSettings extends Pick<
   readonly whenFull?: AgentConfig["whenFull"];
   /** The cluster is new, so the agent of its first server creates the streams. */
   readonly isNew: boolean;
+  /** The cluster may not yet have the streams of its original, single server. */
+  readonly isGrowing?: boolean | undefined;
   /** Logins that an existing server.conf may lack without having been edited. */
   readonly newLogins?: readonly string[];
 }
@@ -38,7 +40,7 @@ const mostShown = 30;
  */
 export async function installAgent(
   directory: string,
-  { isNew, newLogins = [], ...settings }: AgentSettings,
+  { isNew, isGrowing = false, newLogins = [], ...settings }: AgentSettings,
 ): Promise<void> {
   const dir = resolve(directory);
   const at = (file: keyof typeof agentFiles): string => join(dir, agentFiles[file]);
@@ -67,6 +69,8 @@ export async function installAgent(
   // Only one agent does it: a stream that is created twice gets a new creation time, and nodes take it for replaced.
   if (isNew && old === undefined && found === undefined && config.host === config.hosts[0])
     await writeFileDurably(at("createStreams"), "", 0o644);
+  if (config.hosts.length > 1 && (old === undefined ? isGrowing : old.hosts.length === 1))
+    await writeFileDurably(at("awaitStreams"), "", 0o644);
   const conf = await serverConfOf(dir, config, cluster);
   const edits = found === undefined ? [] : editsOf(found, conf, newLogins);
   if (edits.length > 0) {

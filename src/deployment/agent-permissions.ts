@@ -28,6 +28,8 @@ export interface AgentInput {
   readonly nodes: readonly string[];
   readonly formerNodes: readonly string[];
   readonly createsStreams: boolean;
+  /** While the cluster grows, the server admits only its agent. The agent of the original server copies the streams. */
+  readonly growth?: "waits" | "copies" | undefined;
   readonly isUnlocked: boolean;
 }
 
@@ -39,6 +41,13 @@ export const placementCalls = {
 
 const anybody = reportSubjects("*");
 const updates = keptStreams.map((stream) => `$JS.API.STREAM.UPDATE.${stream}`);
+
+const copying = [
+  ...keptStreams.map((stream) => `$JS.API.STREAM.RESTORE.${stream}`),
+  "$JS.SNAPSHOT.RESTORE.>",
+  "$JS.API.STREAM.DELETE.*",
+  "$JS.API.STREAM.CREATE.THSM_DEAL",
+];
 
 function deletions(nodes: readonly string[]): string[] {
   return nodes.flatMap((node) =>
@@ -64,6 +73,7 @@ export function agentPermissions(agent: AgentInput): NatsPermissions {
         ...updates,
         ...Object.values(placementCalls),
         ...created.map((stream) => `$JS.API.STREAM.CREATE.${stream}`),
+        ...(agent.growth === "copies" ? copying : []),
         ...agent.nodes.flatMap((node) => [
           `$JS.API.CONSUMER.CREATE.THSM_REQ.node-${node}.thsm.v1.req.>`,
           `$JS.API.CONSUMER.CREATE.THSM_DEAL.node-${node}.thsm.v1.deal.${node}.>`,

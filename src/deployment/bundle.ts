@@ -36,6 +36,8 @@ export class ServerSettings {
   @IsOptional() @IsInt() readonly keyStorage?: number | undefined;
   /** Absent for `refuse`, so that release 0.3.0 reads the bundle. */
   @IsOptional() @IsIn(["evict"]) readonly whenFull?: "evict" | undefined;
+  /** As in the plan. Release 0.3.0 rejects it, and must: it would let NATS delete the single server's streams. */
+  @IsOptional() @Equals(true) readonly isGrowing?: true | undefined;
   @Matches(userNKey) readonly provisioner!: string;
 }
 
@@ -122,7 +124,7 @@ export function bundleCode({ file, cluster }: Bundle): string {
 
 /** The order in which release 0.3.0 wrote the fields. It wrote `custodians` and `custodianThreshold` in either order. */
 const fieldOrder =
-  `destroyDelayDays keys threshold custodians port listen monitorPort syncAlways storage keyStorage whenFull provisioner
+  `destroyDelayDays keys threshold custodians port listen monitorPort syncAlways storage keyStorage whenFull isGrowing provisioner
 version role name key identity login archiver hosts tlsRequest routeRequest`.split(/\s/);
 
 /** Tools that store or format JSON may reorder its fields. */

@@ -69,6 +69,8 @@ export interface ClusterPlan {
   readonly keyStorage?: number;
   /** The setting of new servers' agents. Default: full streams refuse entries. */
   readonly whenFull?: "evict";
+  /** Two servers have been added to a single one, and the workstation has not yet seen the three work. */
+  readonly isGrowing?: true | undefined;
   /** HTTP monitoring, on the server's loopback address. */
   readonly monitorPort?: number;
   /** fsync before each acknowledgement; needs nats-server 2.10. */
@@ -147,6 +149,7 @@ class PlanFile {
   @IsOptional() @IsInt() readonly natsBytes?: number;
   @IsOptional() @IsInt() readonly keyStorage?: number;
   @IsOptional() @Equals("evict") readonly whenFull?: "evict";
+  @IsOptional() @Equals(true) readonly isGrowing?: true;
   @IsOptional() @IsInt() readonly monitorPort?: number;
   @IsOptional() @IsBoolean() readonly syncAlways?: boolean;
   @IsString() readonly dataDir!: string;

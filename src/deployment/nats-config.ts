@@ -139,7 +139,8 @@ export function renderNatsConfig(cluster: NatsConfigInput): string {
     "system_account: SYS",
     "accounts {",
     ...renderSystemAccount(cluster.systemUsers ?? []),
-    ...renderHsmAccount(cluster, maxBytes * servers),
+    // During a restore, NATS counts a stream's entries in addition to its capacity.
+    ...renderHsmAccount(cluster, maxBytes * servers * (agent?.growth ? 2 : 1)),
     // Without a limit for the server, all of this could end up on one disk.
     ...renderAuditAccount(auditMaxBytes * (agent ? 1 : servers)),
     ...renderReaders(cluster),
@@ -197,11 +198,14 @@ function renderHsmAccount(cluster: NatsConfigInput, maxBytes: number): string[] 
     "  THSM {",
     `    jetstream { max_mem: 32M, max_file: ${maxBytes}, max_streams: 16, max_consumers: 256 }`,
     "    users: [",
-    ...renderUser(
-      "provisioner",
-      { name: provisioner, nkey: cluster.provisioner },
-      withAgent(agent, "provisioner", provisioner, provisionerPermissions(nodeNames)),
-    ),
+    // Empty streams would take the place of those that the servers wait for.
+    ...(agent?.growth
+      ? []
+      : renderUser(
+          "provisioner",
+          { name: provisioner, nkey: cluster.provisioner },
+          withAgent(agent, "provisioner", provisioner, provisionerPermissions(nodeNames)),
+        )),
     ...(agent === undefined ? [] : renderUser("agent", agent.user, agentPermissions(agent))),
     ...nodes.flatMap((user) =>
       renderUser("node", user, withAgent(agent, "node", user.name, nodePermissions(user.name))),

@@ -17,6 +17,7 @@ import {
   type ServerTlsFiles,
 } from "./nats-config.js";
 import { provisioner } from "./nats-permissions.js";
+import { activeStore, awaitsStreams, hasSingleStore } from "./server-store.js";
 
 export interface ServerConf {
   readonly text: string;
@@ -50,6 +51,8 @@ export async function serverConfOf(
   const names = agentNames(config);
   const nodes = (isAdmitted: boolean): string[] =>
     cluster.nodes.filter((node) => mayLogIn(node, nowMs) === isAdmitted).map(({ name }) => name);
+  const part = hasSingleStore(config.storeDir) ? "copies" : "waits";
+  const growth: AgentInput["growth"] = awaitsStreams(dir, config) ? part : undefined;
   const own = {
     serverName: config.name,
     user: { name: names.user, nkey: config.login },
@@ -58,9 +61,10 @@ export async function serverConfOf(
     nodes: nodes(true),
     formerNodes: nodes(false),
     createsStreams: existsSync(join(dir, agentFiles.createStreams)),
+    growth,
     isUnlocked: isUnlocked(config, nowMs),
   };
-  const { omitted, ...users } = usersOf(config, cluster, nowMs);
+  const { omitted, ...users } = usersOf(config, growth ? [] : cluster.members, nowMs);
   const input = { ...settingsOf(dir, config, cluster.name), ...users };
   // A renewed certificate needs a reload too.
   const digest = hash(
@@ -76,7 +80,7 @@ type Users = Pick<NatsConfigInput, `${Role | "archiver"}s`>;
 
 function usersOf(
   config: AgentConfig,
-  cluster: Cluster,
+  members: Cluster["members"],
   nowMs: number,
 ): Users & { omitted: string[] } {
   const taken = new Set([
@@ -95,7 +99,7 @@ function usersOf(
     taken.add(name).add(nkey);
     return [{ name, nkey }];
   };
-  const admitted = cluster.members.filter(
+  const admitted = members.filter(
     (one) => mayLogIn(one, nowMs) && !config.blocked.includes(one.name),
   );
   const users = (role: Role): NatsUser[] =>
@@ -145,7 +149,7 @@ function settingsOf(
     serverName: config.name,
     host: listen,
     port: config.port,
-    storeDir: config.storeDir,
+    storeDir: activeStore(config),
     maxBytes: config.storage,
     syncAlways: config.syncAlways,
     provisioner: config.provisioner,

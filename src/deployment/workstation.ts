@@ -35,6 +35,8 @@ export interface Workstation {
   readonly rosters: readonly Roster[];
   /** The cluster may have no streams yet. */
   readonly isNew?: boolean;
+  /** The rosters have just been read from NATS. */
+  readonly isReached?: boolean;
 }
 
 export interface WrittenBundle {
@@ -198,6 +200,7 @@ export async function saveWorkstation(
       storage,
       keyStorage: plan.keyStorage,
       whenFull: plan.whenFull,
+      isGrowing: plan.isGrowing,
       provisioner: ofRole(parts, "provisioner")[0]?.login ?? "",
     },
     ...(await certified(workstation, proposal)),

@@ -1,0 +1,49 @@
+/**
+ * @module Where a NATS server keeps its streams. A server that joins a cluster deletes the streams that it had alone, as
+ * orphans, after 30 s. So it gets a second store, and never opens the first one again.
+ */
+import { existsSync } from "node:fs";
+import { readdir, stat } from "node:fs/promises";
+import { join } from "node:path";
+import { streamNames } from "../streams/wire/subjects.js";
+import { agentFiles, type AgentConfig } from "./agent-config.js";
+
+export interface StoredFile {
+  /** Relative to the folder. */
+  readonly name: string;
+  readonly size: number;
+  readonly mtimeMs: number;
+}
+
+export async function filesIn(folder: string): Promise<StoredFile[]> {
+  const files: StoredFile[] = [];
+  for (const name of await readdir(folder, { recursive: true })) {
+    const found = await stat(join(folder, name));
+    if (found.isFile()) files.push({ name, size: found.size, mtimeMs: found.mtimeMs });
+  }
+  return files;
+}
+
+/** The folder of a stream in the store of a single server. */
+export function streamFolder(storeDir: string, stream: string): string {
+  return join(storeDir, "jetstream", "THSM", "streams", stream);
+}
+
+/** Only the store of a clustered server has Raft logs. */
+export function hasSingleStore(storeDir: string): boolean {
+  return (
+    existsSync(streamFolder(storeDir, streamNames.keys)) &&
+    !existsSync(join(storeDir, "jetstream", "SYS", "_js_"))
+  );
+}
+
+/** The disk decides, so that neither an edit nor the loss of agent.toml exposes the first store. */
+export function activeStore({ storeDir, hosts }: AgentConfig): string {
+  const second = join(storeDir, "cluster");
+  return hosts.length > 1 && (hasSingleStore(storeDir) || existsSync(second)) ? second : storeDir;
+}
+
+/** Whether this server admits only its agent, because the streams of the single server have yet to be copied. */
+export function awaitsStreams(dir: string, { hosts }: AgentConfig): boolean {
+  return hosts.length > 1 && existsSync(join(dir, agentFiles.awaitStreams));
+}
