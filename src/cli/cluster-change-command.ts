@@ -17,7 +17,7 @@ export function addChangeCommand(program: Command, cluster: Command): void {
     )
     .argument(
       "[public...]",
-      "the line or NAME.public.toml file of a new member, or of a NATS server's replacement",
+      "the line or NAME.public.toml file of a new member, or of a new, replaced or moved NATS server",
     )
     .addOption(workstationFlag())
     .option("--replace <node>", "retire this node, and move its shares to the new one")

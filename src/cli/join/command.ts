@@ -17,7 +17,12 @@ import { printMessage, prompted } from "../../process/terminal.js";
 import { findHosts, type Host, asHost } from "../../procedures/join/host.js";
 import { install, type InstallOptions } from "../../procedures/join/install.js";
 import { prepareTakeover } from "../../procedures/join/packaged-server.js";
-import { review, type Review, type ReviewOptions } from "../../procedures/join/review.js";
+import {
+  newcomerAmong,
+  review,
+  type Review,
+  type ReviewOptions,
+} from "../../procedures/join/review.js";
 import { requireServices, startServices } from "../../procedures/join/services.js";
 import { formatDoctorFinding } from "../doctor.js";
 import { layouts } from "../../deployment/layouts.js";
@@ -82,11 +87,15 @@ Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
     .action(async (source: string, flags: JoinFlags) => {
       const bundle = parseBundle(await readBundle(source), source === "-" ? "the input" : source);
       const hosts = await findHosts(flags.dir && resolve(flags.dir));
+      const newcomer = await newcomerAmong(hosts, bundle);
+      if (newcomer !== undefined) await confirm(newcomer.host, newcomer.review, flags.code);
       const joined = [];
-      for (const host of hosts)
-        joined.push(
-          await joinAs(host, bundle, { ...flags, state: flags.state && resolve(flags.state) }),
-        );
+      for (const host of hosts) {
+        const isCovered =
+          newcomer !== undefined && (host === newcomer.host || host.role === "server");
+        const state = flags.state && resolve(flags.state);
+        joined.push(await joinAs(host, bundle, { ...flags, state }, isCovered));
+      }
       const { findings = [] } = flags.services
         ? await delay(startMs).then(() =>
             examine(
@@ -120,14 +129,21 @@ interface Joined extends Pick<Host, "role" | "name" | "dir"> {
   readonly units: readonly string[];
 }
 
-async function joinAs(host: Host, bundle: Bundle, flags: JoinFlags): Promise<Joined> {
+/** `isCovered`: the administrator has confirmed a code that suffices for a first installation of this host. */
+async function joinAs(
+  host: Host,
+  bundle: Bundle,
+  flags: JoinFlags,
+  isCovered: boolean,
+): Promise<Joined> {
   const { role, name, dir } = host;
   if (flags.services) await requireServices(host, flags.state);
   // A repetition after a crash would find nothing new, and would not restart the service.
   const marker = join(dir, "join.restart");
   const { roster, isFresh } = await asHost(dir, async () => {
     const reviewed = await review(host, bundle, flags);
-    if (reviewed.lines.length > 0) await confirm(host, reviewed, flags.code);
+    if (reviewed.lines.length > 0 && !(isCovered && reviewed.isFresh))
+      await confirm(host, reviewed, flags.code);
     const isPackaged = role === "server" && flags.services;
     const startsSyncing =
       isPackaged && (await prepareTakeover(host, bundle, reviewed.local.servers, flags.settings));

@@ -45,6 +45,15 @@ export async function install(
   const rosters = await admitted(host, review, options.wait);
   const newest = newestOf(rosters);
   if (role !== "server") await writeSettings(host, bundle, review, newest, options);
+  // A restart of the original server would only delay its copy of the streams.
+  const isCopying = role === "server" && bundle.file.nats.isGrowing === true;
+  if (
+    !isCopying &&
+    review.local.servers.toSorted().join() !== bundle.cluster.servers.toSorted().join()
+  )
+    printMessage(
+      `warning: ${host.name} keeps the NATS addresses ${review.local.servers.join(", ")}, but the bundle has others. To use them, repeat this command with --settings`,
+    );
   // The doctor reports a service that is older than its cluster.toml.
   if (review.needsRestart || role === "server") await writeClusterToml(dir, review.local, rosters);
   if (role === "server") await installServer(host, bundle, options);
@@ -187,7 +196,8 @@ async function installServer(
       name,
       host: servers.find((one) => one.name === name)?.hosts?.[0] ?? "",
       hosts: servers.map(({ hosts }) => hosts?.[0] ?? ""),
-      listen,
+      // The server's address may be about to change.
+      listen: held !== undefined && listen === held.host ? "host" : listen,
       port,
       monitorPort,
       syncAlways: syncAlways || startsSyncing,
@@ -198,6 +208,7 @@ async function installServer(
       tls: file.authorities.length > 0,
       storeDir: state ?? /^\s*store_dir: "(.+)"/m.exec(conf)?.[1] ?? layouts.server.state,
       isNew: file.isNew,
+      isGrowing: file.nats.isGrowing,
       newLogins: cluster.members.flatMap(({ role, login }) =>
         role === "operator" && file.parts.every((one) => one.login !== login) ? login : [],
       ),

@@ -32,7 +32,8 @@ import {
 import { parseToml, readConfig, readText } from "../../identity/settings-file.js";
 import { newestOf } from "../roster/proposal.js";
 import { majorityOf } from "../../util/threshold.js";
-import { certificatesFor, swapped, type CertificateUpdate, type Host } from "./host.js";
+import { requireSafeGrowth } from "./growth.js";
+import { asHost, certificatesFor, swapped, type CertificateUpdate, type Host } from "./host.js";
 
 export interface Review {
   /** What the administrator must confirm. Empty if all is verified. */
@@ -95,6 +96,7 @@ export async function review(
       ? migrated(held, bundle.cluster)
       : continued(held.rosters, rosters, discardRosters);
   if (host.role !== "server") requireOwnMember(host, newestOf(merged.rosters));
+  else await requireSafeGrowth(host, bundle);
   const lines = [
     ...merged.lines,
     ...(certificates.changesAuthority
@@ -140,6 +142,22 @@ export async function review(
     isFresh: false,
     needsRestart: lines.length > 0 || hasNewRoster,
   };
+}
+
+/**
+ * The new member on a machine with several roles. Its code proves the rosters, and its lines show the servers and CAs.
+ * So a new NATS server on that machine needs no code of its own.
+ */
+export async function newcomerAmong(
+  hosts: readonly Host[],
+  bundle: Bundle,
+): Promise<{ host: Host; review: Review } | undefined> {
+  for (const host of hosts.filter(({ role }) => hosts.length > 1 && role !== "server")) {
+    // A refusal is reported when that host's turn comes.
+    const found = await asHost(host.dir, () => review(host, bundle, {})).catch(() => undefined);
+    if (found?.admission !== undefined) return { host, review: found };
+  }
+  return undefined;
 }
 
 function reviewFresh(host: Host, bundle: Bundle, start: Review): Review {
@@ -225,6 +243,15 @@ function requireOwnServer({ name, hosts, tlsRequest, routeRequest }: Host, { fil
   const isSame =
     [listed?.hosts, listed?.tlsRequest, listed?.routeRequest].join() ===
     [hosts, tlsRequest, routeRequest].join();
+  if (
+    hosts !== undefined &&
+    !isSame &&
+    listed?.tlsRequest === tlsRequest &&
+    listed?.hosts?.join() !== hosts.join()
+  )
+    throw conflict(
+      `this server has enrolled at ${hosts.join(", ")}, but the bundle has it at ${listed?.hosts?.join(", ")}. Send its line to the workstation, for thsm cluster change`,
+    );
   if (listed === undefined || (hosts !== undefined && !isSame)) throw swapped(name, "server");
 }
 

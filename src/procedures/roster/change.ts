@@ -36,6 +36,7 @@ import {
   proposalOf,
   type ProposalFlags,
 } from "./proposal.js";
+import { planForServers, serverSteps } from "./servers.js";
 import { awaitRoster, leftovers } from "./wait.js";
 
 export interface RosterFlags extends ProposalFlags, KeysFlags {
@@ -75,24 +76,29 @@ export async function changeRoster(
   if (flags.lost === true && flags.replace === undefined) refuse("--lost needs --replace");
   if (flags.rosterVersion !== undefined && flags.byHand !== true)
     refuse("--roster-version needs --by-hand");
-  if (isProposal && changesNetwork)
-    refuse("change the roster and the servers or CAs in separate commands");
+  if (isProposal && flags.newCa === true)
+    refuse("change the roster and the CAs in separate commands");
   if (!isProposal && !changesSettings && !changesNetwork)
     refuse("nothing to change: see thsm cluster change --help");
-  const workstation = await withChanges(await synced(flags.dir), given, flags);
-  const { plan, parts, rosters } = workstation;
+  const held = await synced(flags.dir);
+  const workstation = await withChanges(held, given, flags);
+  const { plan, rosters } = workstation;
+  const servers = serverSteps(workstation, ofRole(given, "server"));
+  // The nodes approve through NATS, so the other servers must keep it running.
+  if (isProposal && changesNetwork && (plan.isGrowing ?? ofRole(held.parts, "server").length === 1))
+    refuse(
+      "without three working NATS servers, change the servers first, and the roster in a second command",
+    );
+  if (flags.newCa === true && plan.isGrowing === true)
+    refuse("replace the CAs after the cluster has grown to three NATS servers");
   const settingsSteps = changesSettings
     ? [
         "Run thsm join --settings with the bundle on one node after the other, then on the other members and the NATS servers",
       ]
     : [];
-  if (flags.newCa !== true) requireAuthorities(plan, parts);
+  if (flags.newCa !== true) requireAuthorities(plan, held.parts);
   else await setAuthoritiesAside(plan.dir);
   if (!isProposal) {
-    const servers = given.map(
-      ({ name }) =>
-        `Run thsm join with the bundle on ${name}. If its address has changed, also run thsm join --settings on all other machines`,
-    );
     return await writeBundle(workstation, [
       ...(flags.newCa === true ? [`${joinEverywhere}. Signing stops meanwhile`] : servers),
       ...settingsSteps,
@@ -109,7 +115,11 @@ export async function changeRoster(
     name: part.name,
     fingerprint: fingerprintOf(part),
   }));
-  const steps = [...settingsSteps, ...stepsAfter(before, next)];
+  const steps = [
+    ...servers.map((step) => `${step}. One thsm join installs all roles of a machine`),
+    ...settingsSteps,
+    ...stepsAfter(before, next),
+  ];
   const result =
     flags.byHand === true
       ? await writeBundle({ ...workstation, rosters: [...earlier, next] }, [
@@ -209,10 +219,11 @@ function stepsAfter(before: Roster, next: Roster): string[] {
 
 /** Applies new parts and settings to the plan, without writing it. */
 async function withChanges(
-  { plan, parts, rosters, isNew = false }: Workstation,
+  held: Workstation,
   given: readonly PublicPart[],
   flags: RosterFlags,
 ): Promise<Workstation> {
+  const { plan, parts, rosters, isNew = false } = held;
   const { threshold, destroyDelay: destroyDelayDays, dealerless = false } = flags;
   const newest = newestOf(rosters);
   const all = [...parts];
@@ -222,10 +233,7 @@ async function withChanges(
       ({ name, role }) =>
         name === part.name && (isMemberRole(part.role) ? isMemberRole(role) : role === part.role),
     );
-    if (part.role === "provisioner" || (part.role === "server" && at < 0))
-      refuse(
-        "this command cannot add a NATS server. To replace one, give the new identity its name",
-      );
+    if (part.role === "provisioner") refuse("a cluster has only the workstation's provisioner");
     const member = newest.members.find(({ name }) => name === part.name);
     if (member !== undefined && member.identity.text !== part.identity)
       refuse(`the name ${part.name} is already in use: choose another one`);
@@ -242,7 +250,7 @@ async function withChanges(
     newest.parties.length + joining.length + (flags.reinstate?.length ?? 0) - leaving.length;
   const keys = await keysIn({ ...flags, dealerless }, plan.keys);
   const changed = {
-    ...plan,
+    ...planForServers(held, all),
     ...keys,
     ...(threshold !== undefined && { threshold }),
     ...(destroyDelayDays !== undefined && { destroyDelayDays }),
@@ -265,9 +273,12 @@ async function withChanges(
 export async function synced(dir: string): Promise<Workstation> {
   const workstation = await openWorkstation(resolve(dir));
   try {
-    return await withOperator(operatorFile(workstation.plan), ({ cluster }) =>
-      Promise.resolve({ ...workstation, rosters: cluster.rosters }),
-    );
+    return await withOperator(operatorFile(workstation.plan), ({ cluster, connection }) => {
+      // A server of a growing cluster admits the workstation only once the streams are copied.
+      const { isGrowing: _, ...grown } = workstation.plan;
+      const plan = connection.info?.cluster === undefined ? workstation.plan : grown;
+      return Promise.resolve({ ...workstation, plan, rosters: cluster.rosters, isReached: true });
+    });
   } catch (error) {
     if (!(error instanceof HsmError)) throw error;
     printMessage(

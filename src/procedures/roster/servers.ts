@@ -1,0 +1,58 @@
+/** @module The rules for the NATS servers' lines in `thsm cluster change`, and the steps that follow. */
+import { ofRole, type ClusterPlan } from "../../deployment/cluster-plan.js";
+import { hostOf } from "../../deployment/nats-files.js";
+import type { PublicPart } from "../../deployment/public-part.js";
+import type { Workstation } from "../../deployment/workstation.js";
+import { HsmError } from "../../errors.js";
+import { isLoopback } from "../../identity/names.js";
+
+/** The plan for the servers in `parts`. @throws HsmError `ERR_INVALID_ARGUMENT` */
+export function planForServers(
+  { plan, parts: held, isReached }: Workstation,
+  parts: readonly PublicPart[],
+): ClusterPlan {
+  const [before, after] = [ofRole(held, "server"), ofRole(parts, "server")];
+  const hosts = after.map(hostOf);
+  if (before.map(hostOf).join() === hosts.join()) return plan;
+  const isGrowing = after.length > before.length;
+  if (isGrowing && (before.length > 1 || after.length !== 3))
+    refuse(
+      "a cluster can only grow from one NATS server to three, with the lines of both new servers in one command. To replace a server, give the new identity its name",
+    );
+  if (new Set(hosts).size < hosts.length) refuse("each NATS server needs its own address");
+  if (hosts.some(isLoopback) && !hosts.every(isLoopback))
+    refuse(
+      "the other NATS servers cannot reach a loopback address: give that server another address",
+    );
+  if (isGrowing && after.some(({ routeRequest }) => routeRequest === undefined))
+    refuse("only a cluster with TLS can grow");
+  // Otherwise there may be no streams, for which the new servers would wait forever.
+  if (isGrowing && isReached !== true)
+    refuse("the NATS server must work before the cluster can grow: run thsm status");
+  // The members' addresses now follow from the servers. No other server can listen on the address of this one.
+  const { servers: _, ...rest } = plan;
+  return {
+    ...rest,
+    ...(before.some((one) => hostOf(one) === plan.listen) && { listen: "host" }),
+    ...(isGrowing && { isGrowing }),
+  };
+}
+
+export function serverSteps({ plan, parts }: Workstation, given: readonly PublicPart[]): string[] {
+  const [original, ...added] = ofRole(parts, "server").map(({ name }) => name);
+  if (plan.isGrowing === true && given.length > 0)
+    return [
+      `Run thsm join with the bundle on ${added.join(" and ")}. They admit no member yet`,
+      `Run thsm join with the bundle on ${original}. Signing stops until its agent has copied the streams`,
+      "When thsm status shows three working servers, run thsm join --settings with the bundle on every machine, one after the other",
+      "Run thsm cluster bundle here, which ends the change. Back up this directory, because it has a new CA for the routes",
+    ];
+  return given.map(
+    ({ name }) =>
+      `Run thsm join with the bundle on ${name}. If its address has changed, also run thsm join --settings on all other machines`,
+  );
+}
+
+function refuse(text: string): never {
+  throw new HsmError("ERR_INVALID_ARGUMENT", text);
+}
