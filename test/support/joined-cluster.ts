@@ -118,12 +118,16 @@ export class Machines {
   }
 
   /** The code that `thsm join` shows on this host. */
-  async codeOn(name: string): Promise<string | undefined> {
-    return /^code: (.*)$/m.exec((await this.thsm(...this.#joining(name))).text)?.[1];
+  async codeOn(name: string, ...flags: string[]): Promise<string | undefined> {
+    return /^code: (.*)$/m.exec((await this.thsm(...this.#joining(name), ...flags)).text)?.[1];
   }
 
-  async join(name: string, code: string): Promise<void> {
-    await this.ok(...this.#joining(name), "--code", code);
+  async join(name: string, code: string, ...flags: string[]): Promise<void> {
+    await this.ok(...this.#joining(name), "--code", code, ...flags);
+  }
+
+  log(name: string): Promise<string> {
+    return readFile(this.#processes.logFile(name), "utf8").catch(() => "");
   }
 
   /** Starts or restarts a host's service. Without a roster, a server has no agent. */
@@ -150,8 +154,7 @@ export class Machines {
       servers.includes(name) && !hasAgent
         ? { command: natsServer, args: ["-c", this.at(name, "server.conf")] }
         : { command: process.execPath, args };
-    const log = (): Promise<string> =>
-      readFile(this.#processes.logFile(name), "utf8").catch(() => "");
+    const log = (): Promise<string> => this.log(name);
     const before = (await log()).length;
     await this.#processes.start({ name, ...command, env: this.root.env });
     await eventually(name, async () => (await log()).includes(ready, before), 120_000).catch(

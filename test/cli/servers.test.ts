@@ -1,0 +1,161 @@
+/** @module The changes of NATS servers that `thsm cluster change` and `thsm join` refuse. No NATS server runs. */
+import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { agentFiles } from "../../src/deployment/agent-config.js";
+import { parseBundle, type Bundle } from "../../src/deployment/bundle.js";
+import type { HostRole } from "../../src/deployment/layouts.js";
+import { partLine, readPart, type PublicPart } from "../../src/deployment/public-part.js";
+import { streamFolder } from "../../src/deployment/server-store.js";
+import {
+  openWorkstation,
+  saveWorkstation,
+  type Workstation,
+} from "../../src/deployment/workstation.js";
+import { createCluster } from "../../src/procedures/cluster/create.js";
+import { freePort } from "../../src/procedures/dev/free-port.js";
+import { existingIdentity, generateIdentity } from "../../src/procedures/identity.js";
+import { findHosts } from "../../src/procedures/join/host.js";
+import { install } from "../../src/procedures/join/install.js";
+import { review } from "../../src/procedures/join/review.js";
+import { changeRoster } from "../../src/procedures/roster/change.js";
+import { planForServers } from "../../src/procedures/roster/servers.js";
+import { failure } from "../support/errors.js";
+
+describe("a change of the NATS servers", function () {
+  this.timeout(120_000);
+  let dir: string,
+    network: string,
+    admin: Workstation,
+    single: Bundle,
+    grown: Bundle,
+    s1: PublicPart,
+    s2: PublicPart,
+    s3: PublicPart;
+  const at = (...names: string[]): string => join(dir, ...names);
+  const conf = (name: string): Promise<string> => readFile(at(name, "server.conf"), "utf8");
+  const moved = (part: PublicPart, host: string): PublicPart =>
+    Object.assign({}, part, { hosts: [host] });
+  const refusal = async (
+    work: Promise<unknown> | (() => unknown),
+    code: "ERR_CONFLICT" | "ERR_INVALID_ARGUMENT" = "ERR_INVALID_ARGUMENT",
+  ) => (await failure(work, code)).message;
+
+  async function enroll(role: HostRole, name: string, host?: number): Promise<PublicPart> {
+    const flags = { role, name, out: at(name), ...(host && { host: [`${network}.${host}`] }) };
+    const pin = () => Promise.resolve("48291673");
+    return await readPart(
+      ((await existingIdentity(flags)) ?? (await generateIdentity(flags, pin))).publicPart,
+    );
+  }
+
+  async function bundleOf(workstation: Workstation): Promise<Bundle> {
+    const { bundle } = await saveWorkstation(workstation);
+    return parseBundle(await readFile(bundle, "utf8"), bundle);
+  }
+
+  const reviewOn = async (name: string, bundle: Bundle) =>
+    await review((await findHosts(at(name)))[0]!, bundle, {});
+
+  /** `reviewed` takes the place of a review that needs running servers. */
+  async function joinOn(
+    name: string,
+    bundle: Bundle,
+    reviewed = reviewOn(name, bundle),
+  ): Promise<void> {
+    await install((await findHosts(at(name)))[0]!, bundle, await reviewed, {
+      wait: 0,
+      state: at(`${name}-state`),
+    });
+  }
+
+  before(async () => {
+    dir = await mkdtemp(join(tmpdir(), "thsm-servers-"));
+    const port = await freePort();
+    network = `127.${port >> 8}.${port & 255}`;
+    [s1, s2, s3] = [
+      await enroll("server", "s1", 1),
+      await enroll("server", "s2", 2),
+      await enroll("server", "s3", 3),
+    ];
+    const members = await Promise.all([
+      ...["n1", "n2", "n3"].map((name) => enroll("node", name)),
+      enroll("client", "alice"),
+    ]);
+    const token = [{ name: "dns", clients: ["alice"] }];
+    await createCluster([s1, ...members].map(partLine), {
+      out: at("admin"),
+      name: "zones",
+      token,
+      port,
+      syncAlways: true,
+      bundles: true,
+      dealerless: true,
+    });
+    admin = { ...(await openWorkstation(at("admin"))), isReached: true };
+    const parts = [...admin.parts, s2, s3];
+    grown = await bundleOf({ ...admin, parts, plan: planForServers(admin, parts) });
+    single = await bundleOf(admin);
+    await joinOn("s1", single);
+  });
+  after(() => rm(dir, { recursive: true }));
+
+  it("takes only two new servers with usable addresses, and only while the single server works", async () => {
+    const adding = (held: Workstation, ...added: PublicPart[]) =>
+      refusal(() => planForServers(held, [...held.parts, ...added]));
+    expect(await adding(admin, s2)).to.include("from one NATS server to three");
+    expect(await adding({ ...admin, parts: [s1, s2] }, s3)).to.include(
+      "from one NATS server to three",
+    );
+    expect(await adding(admin, s2, moved(s3, `${network}.1`))).to.include("its own address");
+    expect(await adding(admin, s2, moved(s3, "s3.example"))).to.include("loopback");
+    expect(await adding({ ...admin, isReached: false }, s2, s3)).to.include("must work");
+  });
+
+  it("does not replace the only server together with a node", async () => {
+    const flags = { dir: at("admin"), token: [], retire: [], replace: "n2", lost: true };
+    expect(await refusal(changeRoster([s1, await enroll("node", "n4")], flags))).to.include(
+      "change the servers first",
+    );
+  });
+
+  it("lets a new server neither create streams nor admit the provisioner", async () => {
+    await joinOn("s2", grown);
+    expect(await conf("s2")).to.not.match(/STREAM\.(CREATE|RESTORE|DELETE)|# provisioner|# node/);
+  });
+
+  it("never opens the single server's store in a cluster, and can go back to it until the copy is complete", async () => {
+    const [reviewed, before] = [reviewOn("s1", grown), await conf("s1")];
+    await reviewed;
+    await mkdir(streamFolder(at("s1-state"), "THSM_KEY"), { recursive: true });
+    expect(await refusal(reviewOn("s1", grown), "ERR_CONFLICT")).to.include(
+      "both new servers first",
+    );
+    const unaware = await bundleOf({ ...admin, parts: [...admin.parts, s2, s3] });
+    expect(await refusal(reviewOn("s1", unaware), "ERR_CONFLICT")).to.include("do not wait");
+    await joinOn("s1", grown, reviewed);
+    expect(await conf("s1"))
+      .to.include(`store_dir: "${at("s1-state", "cluster")}"`)
+      .and.include("STREAM.RESTORE");
+    await joinOn("s1", single);
+    expect(await conf("s1")).to.equal(before);
+    await joinOn("s1", grown, reviewed);
+    await rm(at("s1", agentFiles.awaitStreams));
+    await joinOn("s1", grown);
+    expect(await conf("s1"))
+      .to.include(at("s1-state", "cluster"))
+      .and.not.match(/RESTORE|STREAM\.DELETE/);
+    expect(await refusal(reviewOn("s1", single), "ERR_CONFLICT")).to.include("fewer NATS servers");
+  });
+
+  it("keeps a server's keys at a new address, and names the missing step", async () => {
+    expect(await enroll("server", "s2", 12)).to.deep.include({
+      tlsRequest: s2.tlsRequest,
+      hosts: [`${network}.12`],
+    });
+    expect(await refusal(reviewOn("s2", grown), "ERR_CONFLICT")).to.include(
+      "Send its line to the workstation",
+    );
+  });
+});
