@@ -36,7 +36,7 @@ export async function runAgent(
   const keepReports = (isLast?: boolean): Promise<void> =>
     warnings.attempt("keep the machines' reports", () => context.reports.pass(isLast));
   await keepReports();
-  const reloader = new Reloader(files.path("serverConf"), log);
+  const reloader = new Reloader(files.path("serverConf"), log, () => files.isOutdated());
   const budgets = new Budgets(context);
   let outdated = new AbortController();
   const sessions = (async () => {

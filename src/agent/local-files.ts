@@ -14,6 +14,7 @@ export class LocalFiles {
   awaitsStreams: boolean;
   readonly #configFile: string;
   #stamp = "";
+  #configText: string | undefined;
 
   private constructor(configFile: string, config: AgentConfig, cluster: Cluster) {
     this.#configFile = configFile;
@@ -44,11 +45,19 @@ export class LocalFiles {
     }));
   }
 
+  /** Whether agent.toml has changed since `refresh` read it. */
+  async isOutdated(): Promise<boolean> {
+    const text = await readFile(this.#configFile, "utf8").catch(() => undefined);
+    return text !== undefined && text !== (this.#configText ?? text);
+  }
+
   /** After a failure, the previous values stay. @throws as `open` */
   async refresh(): Promise<void> {
+    this.#configText = undefined;
     const texts = await Promise.all(
       [this.#configFile, this.path("cluster")].map((file) => readFile(file, "utf8")),
     );
+    this.#configText = texts[0];
     const stamp = [...texts, ...(await readdir(this.dir))].join();
     if (stamp === this.#stamp) return;
     this.config = await readAgentConfig(this.#configFile);

@@ -18,12 +18,19 @@ const repeatMs = 30_000;
 export class Reloader {
   readonly #file: string;
   readonly #log: Logger;
+  readonly #isOutdated: () => Promise<boolean>;
   /** The configuration that the server has not confirmed yet. */
   #pending: { readonly probe: string; readonly since: number; signalledAt: number } | undefined;
   /** When the server was last found not to be running. */
   #absentAt = -Infinity;
 
-  constructor(file: string, log: Logger) {
+  /** `isOutdated` tells whether the settings have changed since the caller read them. */
+  constructor(
+    file: string,
+    log: Logger,
+    isOutdated: () => Promise<boolean> = () => Promise.resolve(false),
+  ) {
+    this.#isOutdated = isOutdated;
     this.#file = file;
     this.#log = log;
   }
@@ -81,6 +88,8 @@ export class Reloader {
           "replacing an edited server.conf; use thsm agent set",
         );
       }
+      // thsm join may have written a new address meanwhile, and is about to restart the server with it.
+      if (await this.#isOutdated()) return true;
       await rename(draft, this.#file);
     } finally {
       await rm(draft, { force: true });

@@ -1,6 +1,6 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -38,4 +38,25 @@ describe("an agent whose server was down", () => {
       expect(await ended).to.deep.equal([null, signal]);
     });
   }
+});
+
+describe("an agent whose settings change while it tests a new server.conf", () => {
+  it("keeps the file that thsm join has written", async () => {
+    const dir = await mkdtemp(join(tmpdir(), "thsm-reload-"));
+    const file = join(dir, "server.conf");
+    const joins = (): Promise<boolean> => writeFile(file, "port: 2").then(() => true);
+    const conf = {
+      text: "port: 1",
+      agent: { probe: "probe", pidFile: join(dir, "pid") },
+    } as ServerConf;
+    try {
+      const outcome = await new Reloader(file, silentLogger, joins)
+        .apply(conf, undefined)
+        .catch(String);
+      expect(outcome).to.include("cannot reload");
+      expect(await readFile(file, "utf8")).to.equal("port: 2");
+    } finally {
+      await rm(dir, { recursive: true });
+    }
+  });
 });

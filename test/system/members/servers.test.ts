@@ -230,6 +230,9 @@ describe("a cluster whose NATS servers change", function () {
     const { birthtimeMs } = await stat(store);
     const code = await change(await enroll("s2", 12));
     await rejoin(["s2"], code);
+    expect((await machines.log("s2")).match(/client connections on .*/g)?.at(-1)).to.include(
+      `${network}.12:`,
+    );
     await sign();
     for (const name of ["s1", "s3"]) await rejoin([name], code, "--settings");
     await rejoin(["n1", "n3", "n4", "client", "aud"], code, "--settings");
