@@ -51,6 +51,27 @@ describe("a cluster whose NATS servers change", function () {
     );
   }
 
+  /** As systemd would. nats-server 2.15.3 can crash once if an empty server replays a restore that it had led. */
+  async function startUntilCurrent(name: string): Promise<void> {
+    const exits = async (): Promise<number> =>
+      (await machines.log(name)).split("nats-server has stopped").length;
+    const known = await exits();
+    let hasCrashed = false;
+    await machines.start(name);
+    await eventually(
+      `the streams on ${name}`,
+      async () => {
+        if (!hasCrashed && (await exits()) > known) {
+          hasCrashed = true;
+          await machines.start(name);
+        }
+        const { text } = await machines.thsm("status", "--as", machines.at("aud", "auditor.toml"));
+        return /servers: 3 of 3/.test(text) && !text.includes("behind");
+      },
+      120_000,
+    );
+  }
+
   async function asAuditor<T>(read: (manager: JetStreamManager) => Promise<T>): Promise<T> {
     const { connection } = await openMember(machines.at("aud", "auditor.toml"));
     try {
@@ -216,8 +237,7 @@ describe("a cluster whose NATS servers change", function () {
       machines.approve(code, ["n1", "n3"]),
     ]);
     expect(joined.code, joined.text).to.equal(0);
-    await machines.start("s1");
-    await machines.status(/servers: 3 of 3/);
+    await startUntilCurrent("s1");
     await machines.start("n4");
     const { text } = await changing;
     expect(text, text).to.include("roster 2 is in force").and.not.include("WARNING");
