@@ -123,6 +123,13 @@ export class AgentConfig {
   readonly keyStorage?: number | undefined;
 
   @Setting(
+    "set on the server from which the cluster has grown, so that an agent of release 0.3.0, which would open the old store, does not start",
+  )
+  @IsOptional()
+  @IsBoolean()
+  readonly hasSecondStore?: boolean | undefined;
+
+  @Setting(
     "how long archived entries stay in the streams, in s, m, h or d; `thsm agent set --retention`",
   )
   @Matches(retentionForm)

@@ -12,6 +12,7 @@ import {
   type AgentConfig,
 } from "./agent-config.js";
 import { createLogin } from "./member-files.js";
+import { activeStore } from "./server-store.js";
 import { editsOf, serverConfOf, storageIn } from "./server-conf.js";
 
 /** As in agent.toml. An existing agent.toml keeps its `storeDir`, `storage`, `keyStorage` and `whenFull`. */
@@ -58,7 +59,7 @@ export async function installAgent(
   }
   const login = async (file: "login" | "receiptLogin"): Promise<string> =>
     old !== undefined && existsSync(at(file)) ? old[file] : await createLogin(at(file));
-  const config = agentConfigOf(old ?? { version: 1 }, settings, {
+  const merged = agentConfigOf(old ?? { version: 1 }, settings, {
     storeDir: old?.storeDir ?? settings.storeDir,
     storage: old?.storage ?? storageIn(found ?? "", settings.hosts.length) ?? settings.storage,
     keyStorage: (old ?? settings).keyStorage,
@@ -66,6 +67,8 @@ export async function installAgent(
     login: await login("login"),
     receiptLogin: await login("receiptLogin"),
   });
+  const hasSecondStore = activeStore(merged) !== merged.storeDir || undefined;
+  const config = agentConfigOf(merged, { hasSecondStore });
   // Only one agent does it: a stream that is created twice gets a new creation time, and nodes take it for replaced.
   if (isNew && old === undefined && found === undefined && config.host === config.hosts[0])
     await writeFileDurably(at("createStreams"), "", 0o644);

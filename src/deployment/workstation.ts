@@ -35,8 +35,8 @@ export interface Workstation {
   readonly rosters: readonly Roster[];
   /** The cluster may have no streams yet. */
   readonly isNew?: boolean;
-  /** The rosters have just been read from NATS. */
-  readonly isReached?: boolean;
+  /** The kind of NATS server that has answered, if one has. */
+  readonly reached?: "single" | "clustered" | undefined;
 }
 
 export interface WrittenBundle {

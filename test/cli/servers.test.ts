@@ -1,9 +1,11 @@
 /** @module The changes of NATS servers that `thsm cluster change` and `thsm join` refuse. No NATS server runs. */
+import { once } from "node:events";
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { agentFiles } from "../../src/deployment/agent-config.js";
+import { agentFiles, readAgentConfig } from "../../src/deployment/agent-config.js";
 import { parseBundle, type Bundle } from "../../src/deployment/bundle.js";
 import type { HostRole } from "../../src/deployment/layouts.js";
 import { partLine, readPart, type PublicPart } from "../../src/deployment/public-part.js";
@@ -20,7 +22,7 @@ import { findHosts } from "../../src/procedures/join/host.js";
 import { install } from "../../src/procedures/join/install.js";
 import { review } from "../../src/procedures/join/review.js";
 import { changeRoster } from "../../src/procedures/roster/change.js";
-import { planForServers } from "../../src/procedures/roster/servers.js";
+import { planForServers, requireAllServers } from "../../src/procedures/roster/servers.js";
 import { failure } from "../support/errors.js";
 
 describe("a change of the NATS servers", function () {
@@ -30,6 +32,7 @@ describe("a change of the NATS servers", function () {
     admin: Workstation,
     single: Bundle,
     grown: Bundle,
+    unaware: Bundle,
     s1: PublicPart,
     s2: PublicPart,
     s3: PublicPart;
@@ -93,9 +96,10 @@ describe("a change of the NATS servers", function () {
       bundles: true,
       dealerless: true,
     });
-    admin = { ...(await openWorkstation(at("admin"))), isReached: true };
+    admin = { ...(await openWorkstation(at("admin"))), reached: "single" };
     const parts = [...admin.parts, s2, s3];
     grown = await bundleOf({ ...admin, parts, plan: planForServers(admin, parts) });
+    unaware = await bundleOf({ ...admin, parts });
     single = await bundleOf(admin);
     await joinOn("s1", single);
   });
@@ -110,7 +114,21 @@ describe("a change of the NATS servers", function () {
     );
     expect(await adding(admin, s2, moved(s3, `${network}.1`))).to.include("its own address");
     expect(await adding(admin, s2, moved(s3, "s3.example"))).to.include("loopback");
-    expect(await adding({ ...admin, isReached: false }, s2, s3)).to.include("must work");
+    expect(await adding({ ...admin, reached: undefined }, s2, s3)).to.include("must work");
+  });
+
+  it("is refused by a workstation that was restored from before the cluster grew", async () => {
+    requireAllServers(admin);
+    const outdated = () => requireAllServers({ ...admin, reached: "clustered" });
+    expect(await refusal(outdated)).to.include("thsm cluster rebuild");
+  });
+
+  it("does not give the agent the server's certificate from a forged bundle", async () => {
+    const { certificates } = single.file;
+    const forged = { ...certificates, "s1 member": certificates["s1 server"]! };
+    const file = Object.assign({}, single.file, { certificates: forged });
+    const reviewed = await reviewOn("s1", { ...single, file });
+    expect([...reviewed.certificates.files.keys()]).to.deep.equal([]);
   });
 
   it("does not replace the only server together with a node", async () => {
@@ -126,20 +144,28 @@ describe("a change of the NATS servers", function () {
   });
 
   it("never opens the single server's store in a cluster, and can go back to it until the copy is complete", async () => {
-    const [reviewed, before] = [reviewOn("s1", grown), await conf("s1")];
+    const [reviewed, before] = [reviewOn("s1", unaware), await conf("s1")];
     await reviewed;
+    expect(await refusal(reviewOn("s1", grown), "ERR_CONFLICT")).to.include("store is mounted");
     await mkdir(streamFolder(at("s1-state"), "THSM_KEY"), { recursive: true });
     expect(await refusal(reviewOn("s1", grown), "ERR_CONFLICT")).to.include(
       "both new servers first",
     );
-    const unaware = await bundleOf({ ...admin, parts: [...admin.parts, s2, s3] });
     expect(await refusal(reviewOn("s1", unaware), "ERR_CONFLICT")).to.include("do not wait");
     await joinOn("s1", grown, reviewed);
     expect(await conf("s1"))
       .to.include(`store_dir: "${at("s1-state", "cluster")}"`)
       .and.include("STREAM.RESTORE");
+    const settings = () => readAgentConfig(at("s1", agentFiles.config));
+    const { hasSecondStore, routePort } = await settings();
+    expect(hasSecondStore).to.equal(true);
+    const peer = createServer().listen(routePort, `${network}.2`);
+    await once(peer, "listening");
+    const early = await refusal(reviewOn("s1", single), "ERR_CONFLICT").finally(() => peer.close());
+    expect(early).to.include("erase both new servers");
     await joinOn("s1", single);
     expect(await conf("s1")).to.equal(before);
+    expect((await settings()).hasSecondStore).to.equal(undefined);
     await joinOn("s1", grown, reviewed);
     await rm(at("s1", agentFiles.awaitStreams));
     await joinOn("s1", grown);

@@ -14,6 +14,7 @@ import { print, type GlobalOptions } from "../context.js";
 import { examine } from "../../diagnosis/host/examine.js";
 import { integerBetween } from "../parse.js";
 import { printMessage, prompted } from "../../process/terminal.js";
+import { requireSafeGrowth } from "../../procedures/join/growth.js";
 import { findHosts, type Host, asHost } from "../../procedures/join/host.js";
 import { install, type InstallOptions } from "../../procedures/join/install.js";
 import { prepareTakeover } from "../../procedures/join/packaged-server.js";
@@ -144,6 +145,8 @@ async function joinAs(
     const reviewed = await review(host, bundle, flags);
     if (reviewed.lines.length > 0 && !(isCovered && reviewed.isFresh))
       await confirm(host, reviewed, flags.code);
+    // A copy of the streams may have ended while the prompt waited.
+    if (role === "server") await requireSafeGrowth(host, bundle);
     const isPackaged = role === "server" && flags.services;
     const startsSyncing =
       isPackaged && (await prepareTakeover(host, bundle, reviewed.local.servers, flags.settings));

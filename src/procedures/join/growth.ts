@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { statfs } from "node:fs/promises";
+import { connect as connectTcp, type Socket } from "node:net";
 import { join } from "node:path";
 import { connect } from "node:tls";
 import { agentFiles, hostAndPort, readAgentConfig } from "../../deployment/agent-config.js";
@@ -26,39 +27,53 @@ export async function requireSafeGrowth({ dir, name }: Host, { file }: Bundle): 
   const { storeDir, hosts, routePort } = held;
   const others = serversIn(file).filter((one) => one.name !== name);
   const hasStreams = hasSingleStore(storeDir);
-  // Until the copy is complete, the single server's store is current, so the server can go back to it.
-  if (others.length + 1 < hosts.length && !(hasStreams && awaitsStreams(dir, held)))
+  if (others.length + 1 < hosts.length) {
+    // Until the copy is complete, the single server's store is current, so the server can go back to it.
+    if (!hasStreams || !awaitsStreams(dir, held))
+      refuse(
+        "the bundle has fewer NATS servers than this cluster. Run thsm cluster bundle. If the workstation was restored from before the cluster grew, run thsm cluster rebuild",
+      );
+    for (const peer of hosts.filter((one) => one !== held.host))
+      if ((await failureOf(connectTcp(routePort, peer), "connect")) === undefined)
+        refuse(`the NATS server at ${peer} still runs: erase both new servers before you go back`);
+  }
+  if (others.length === 0 || hosts.length > 1) return;
+  if (!hasStreams) {
+    // If the store is only hidden, as from a container without its volume, the clustered server would delete the streams.
+    if (file.nats.isGrowing !== true) return;
     refuse(
-      "the bundle has fewer NATS servers than this cluster, so it is outdated. Run thsm cluster bundle",
+      `${storeDir} has no streams, but the new servers wait for them. Run this command where that store is mounted`,
     );
-  if (others.length === 0 || hosts.length > 1 || !hasStreams) return;
+  }
   if (file.nats.isGrowing !== true)
     refuse(
       `${storeDir} has the streams of a single server, but the bundle's servers do not wait for them. If those servers have the current streams, stop this one, and move its store aside`,
     );
   for (const other of others) {
-    const reason = await routeFailure(hostOf(other), routePort, file.authorities[1]);
+    const route = { host: hostOf(other), port: routePort, ca: file.authorities[1] };
+    const reason = await failureOf(connect(route), "secureConnect");
     if (reason !== undefined)
       refuse(
         `${other.name} does not answer at ${hostAndPort(hostOf(other), routePort)} (${reason}). Run thsm join on both new servers first, and open that port between all three`,
       );
   }
   const stored = await filesIn(streamFolder(storeDir, ""));
-  const [needed, disk] = [stored.reduce((sum, { size }) => sum + size, 0), await statfs(storeDir)];
-  if (disk.bavail * disk.bsize < 1.1 * needed)
+  // NATS keeps each upload on its disk while it unpacks it.
+  const needed = 2 * stored.reduce((sum, { size }) => sum + size, 0);
+  const disk = await statfs(storeDir);
+  if (disk.bavail * disk.bsize < needed)
     refuse(
-      `${storeDir} lacks room for a second copy of the streams, which take ${Math.ceil(needed / 2 ** 20)} MiB: enlarge its file system`,
+      `copying the streams needs ${Math.ceil(needed / 2 ** 20)} MiB of free space in ${storeDir}, and as much on the new servers: enlarge the file system`,
     );
 }
 
-/** Why no server with a certificate from this CA answers there, if none does. */
-async function routeFailure(
-  host: string,
-  port: number,
-  ca: string | undefined,
+/** Why the connection does not get that far, if it does not. */
+async function failureOf(
+  socket: Socket,
+  event: "connect" | "secureConnect",
 ): Promise<string | undefined> {
-  const socket = connect({ host, port, ca }).on("error", () => undefined);
-  return await once(socket, "secureConnect", { signal: AbortSignal.timeout(handshakeMs) })
+  socket.on("error", () => undefined);
+  return await once(socket, event, { signal: AbortSignal.timeout(handshakeMs) })
     .then(() => undefined, reasonOf)
     .finally(() => socket.destroy());
 }

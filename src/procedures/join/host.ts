@@ -82,6 +82,8 @@ export interface CertificateUpdate {
   /** Path → content. */
   readonly files: ReadonlyMap<string, string>;
   readonly changesAuthority: boolean;
+  /** A server gets a certificate for other names or addresses. */
+  readonly changesHosts: boolean;
 }
 
 /**
@@ -94,7 +96,7 @@ export async function certificatesFor(
   { file: bundle }: Bundle,
 ): Promise<CertificateUpdate> {
   const files = new Map<string, string>();
-  let changesAuthority = false;
+  let [changesAuthority, changesHosts] = [false, false];
   const slots = role === "server" ? serverSlots(serversIn(bundle).length > 1) : [memberSlot];
   for (const { usage, file, caFile } of bundle.authorities.length > 0 ? slots : []) {
     const [pem, caPem] = [
@@ -132,9 +134,11 @@ export async function certificatesFor(
       held !== undefined &&
       reissueOf(held, pem, [ca], Date.now()) !== undefined &&
       Date.parse(next.validTo) > Date.parse(held.validTo);
+    // The agent's certificate has no host names.
     const isMoved =
-      held !== undefined && hosts !== undefined && !isFor(held, hosts) && isFor(next, hosts);
-    if (held?.verify(ca.publicKey) === true && !isRenewal && !isMoved) continue;
+      usage !== "member" && held && hosts && !isFor(held, hosts) && isFor(next, hosts);
+    if (isMoved === true) changesHosts = true;
+    if (held?.verify(ca.publicKey) === true && !isRenewal && isMoved !== true) continue;
     if (!(Date.parse(next.validFrom) <= Date.now() && Date.now() < Date.parse(next.validTo))) {
       throw new HsmError(
         "ERR_INVALID_ARGUMENT",
@@ -143,7 +147,7 @@ export async function certificatesFor(
     }
     files.set(join(dir, file), pem);
   }
-  return { files, changesAuthority };
+  return { files, changesAuthority, changesHosts };
 }
 
 function isFor(certificate: X509Certificate, hosts: readonly string[]): boolean {

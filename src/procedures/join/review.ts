@@ -114,6 +114,9 @@ export async function review(
         ]
       : []),
     ...(host.role === "server" ? await serverChanges(host, bundle) : []),
+    ...(certificates.changesHosts
+      ? [row("NATS", `a certificate for ${host.hosts?.join(", ")}`)]
+      : []),
     ...(takesSettings
       ? [
           row("SETTINGS", "this host has these settings:"),

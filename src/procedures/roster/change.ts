@@ -36,7 +36,7 @@ import {
   proposalOf,
   type ProposalFlags,
 } from "./proposal.js";
-import { planForServers, serverSteps } from "./servers.js";
+import { planForServers, requireAllServers, serverSteps } from "./servers.js";
 import { awaitRoster, leftovers } from "./wait.js";
 
 export interface RosterFlags extends ProposalFlags, KeysFlags {
@@ -81,6 +81,7 @@ export async function changeRoster(
   if (!isProposal && !changesSettings && !changesNetwork)
     refuse("nothing to change: see thsm cluster change --help");
   const held = await synced(flags.dir);
+  if (changesNetwork) requireAllServers(held);
   const workstation = await withChanges(held, given, flags);
   const { plan, rosters } = workstation;
   const servers = serverSteps(workstation, ofRole(given, "server"));
@@ -276,8 +277,9 @@ export async function synced(dir: string): Promise<Workstation> {
     return await withOperator(operatorFile(workstation.plan), ({ cluster, connection }) => {
       // A server of a growing cluster admits the workstation only once the streams are copied.
       const { isGrowing: _, ...grown } = workstation.plan;
-      const plan = connection.info?.cluster === undefined ? workstation.plan : grown;
-      return Promise.resolve({ ...workstation, plan, rosters: cluster.rosters, isReached: true });
+      const reached = connection.info?.cluster === undefined ? "single" : "clustered";
+      const plan = reached === "single" ? workstation.plan : grown;
+      return Promise.resolve({ ...workstation, plan, rosters: cluster.rosters, reached });
     });
   } catch (error) {
     if (!(error instanceof HsmError)) throw error;

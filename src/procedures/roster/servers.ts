@@ -8,7 +8,7 @@ import { isLoopback } from "../../identity/names.js";
 
 /** The plan for the servers in `parts`. @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function planForServers(
-  { plan, parts: held, isReached }: Workstation,
+  { plan, parts: held, reached }: Workstation,
   parts: readonly PublicPart[],
 ): ClusterPlan {
   const [before, after] = [ofRole(held, "server"), ofRole(parts, "server")];
@@ -27,7 +27,7 @@ export function planForServers(
   if (isGrowing && after.some(({ routeRequest }) => routeRequest === undefined))
     refuse("only a cluster with TLS can grow");
   // Otherwise there may be no streams, for which the new servers would wait forever.
-  if (isGrowing && isReached !== true)
+  if (isGrowing && reached === undefined)
     refuse("the NATS server must work before the cluster can grow: run thsm status");
   // The members' addresses now follow from the servers. No other server can listen on the address of this one.
   const { servers: _, ...rest } = plan;
@@ -36,6 +36,14 @@ export function planForServers(
     ...(before.some((one) => hostOf(one) === plan.listen) && { listen: "host" }),
     ...(isGrowing && { isGrowing }),
   };
+}
+
+/** A replacement from an outdated workstation would run alone, without streams. @throws HsmError `ERR_INVALID_ARGUMENT` */
+export function requireAllServers({ plan, parts, reached }: Workstation): void {
+  if (reached === "clustered" && plan.servers === undefined && ofRole(parts, "server").length === 1)
+    refuse(
+      "this directory knows one NATS server, but the cluster has grown: restore a newer backup, or run thsm cluster rebuild",
+    );
 }
 
 export function serverSteps({ plan, parts }: Workstation, given: readonly PublicPart[]): string[] {
