@@ -115,12 +115,14 @@ ${exitCodes}`,
       const saveCode = (code: string): Promise<void> =>
         codeOut === undefined ? Promise.resolve() : writeSecretFile(codeOut, `${code}\n`);
       const { code, ...created } = await createCustodian(out, name, saveCode);
+      // Scripts of earlier releases find the secret by its former name.
+      const term = process.stdout.isTTY ? "passphrase" : "code";
       const text = [
         `secret:      ${created.keyFile}`,
         `public:      ${created.publicFile}`,
         `fingerprint: ${created.fingerprint}`,
         ...(codeOut === undefined
-          ? [`passphrase (shown only once; store it separately from the key file): ${code}`]
+          ? [`${term} (shown only once; store it separately from the key file): ${code}`]
           : []),
       ];
       print(all, { ...created, ...(codeOut === undefined ? { code } : {}) }, text.join("\n"));

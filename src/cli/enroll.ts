@@ -69,9 +69,11 @@ export function withIdentityFlags(command: Command): Command {
     );
 }
 
+/** Scripts of earlier releases find the secret by the `term` "code". */
 export async function enroll(
   options: GlobalOptions,
   flags: IdentityOptions & { readonly line?: boolean },
+  term: "code" | "passphrase" = "passphrase",
 ): Promise<void> {
   if (flags.role === "client" && flags.recoveryOut === undefined && options.quiet === true) {
     printMessage(
@@ -84,7 +86,7 @@ export async function enroll(
     created.recoveryCode === undefined
       ? ""
       : `
-recovery passphrase (shown only once; do not store it on this host): ${created.recoveryCode}`;
+recovery ${term} (shown only once; do not store it on this host): ${created.recoveryCode}`;
   const approvals =
     created.identity === undefined
       ? ""

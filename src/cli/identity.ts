@@ -34,7 +34,7 @@ Example:
 
 ${exitCodes}`,
     )
-    .action((flags: IdentityOptions) => enroll(options(), flags));
+    .action((flags: IdentityOptions) => enroll(options(), flags, "code"));
   identity
     .command("show")
     .description("show the fingerprints of public files")

@@ -13,6 +13,7 @@ import {
   provisionCluster,
   provisionerConfigOf,
 } from "../procedures/cluster/provision.js";
+import { findWorkstation } from "../deployment/find-workstation.js";
 import { actingFor } from "../process/service-user.js";
 import { parseBytes } from "./bytes.js";
 import { print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
@@ -52,8 +53,8 @@ export function addProvision(parent: Command, program: Command): void {
       `
 Run this on the admin workstation. The agents create the streams of a new
 cluster, so you need the command only for lost streams. It is safe to repeat. It
-logs in with the provisioner.toml of --config or --dir. The default is
-${defaultConfig}, or else the workstation's own.
+logs in with the provisioner.toml of --config or --dir. The default is the
+workstation's own, or else ${defaultConfig}.
 Existing streams keep their capacity unless you specify --grow, which needs a
 temporary permission (thsm agent set --unlock).
 
@@ -72,7 +73,9 @@ ${exitCodes}`,
       if (options.config !== undefined && dir !== undefined) {
         warnOfUnusedFlag("--dir", "with --config");
       }
-      const configFile = actingFor(options.config ?? provisionerConfigOf(dir));
+      // The superseded `thsm provision` never chose a cluster by itself.
+      const found = parent === program ? undefined : findWorkstation();
+      const configFile = actingFor(options.config ?? provisionerConfigOf(dir ?? found));
       const provisioned = await provisionCluster({
         configFile,
         limits,

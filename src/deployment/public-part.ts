@@ -88,7 +88,8 @@ export function renderPart(part: PublicPart, directory?: string): string {
   const { role, name } = part;
   const isNamed = directory !== undefined && !/\p{Cc}/u.test(directory);
   const place = isNamed ? `${directoryComment}${directory}\n` : "";
-  return `# ${role} ${name} of a Threshold HSM cluster: public, for thsm cluster\n${place}${stringify(part)}`;
+  // The fingerprint covers this comment, so its wording must never change.
+  return `# ${role} ${name} of a Threshold HSM cluster: public, for thsm cluster create\n${place}${stringify(part)}`;
 }
 
 /** A truncated SHA-256 of the part's text, grouped so that two people can compare it by telephone. */

@@ -1,6 +1,6 @@
 /** @module The changes of NATS servers that `thsm cluster change` and `thsm join` refuse. No NATS server runs. */
 import { once } from "node:events";
-import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rename, rm } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -159,6 +159,9 @@ describe("a change of the NATS servers", function () {
     const settings = () => readAgentConfig(at("s1", agentFiles.config));
     const { hasSecondStore, routePort } = await settings();
     expect(hasSecondStore).to.equal(true);
+    await rename(at("s1-state"), at("unmounted"));
+    expect(await refusal(reviewOn("s1", grown), "ERR_CONFLICT")).to.include("has no store");
+    await rename(at("unmounted"), at("s1-state"));
     const peer = createServer().listen(routePort, `${network}.2`);
     await once(peer, "listening");
     const early = await refusal(reviewOn("s1", single), "ERR_CONFLICT").finally(() => peer.close());

@@ -45,6 +45,15 @@ describe("files as people save them", () => {
       (error: Error) => error.message,
     );
 
+  it("gives a public file the fingerprint that release 0.3.0 shows", async () => {
+    const file = await save(`version = 1
+role = "node"
+name = "n1"
+identity = "noauojQ1urmtMymWEk0A5p8sTDN2SsjBgu2DJXZ6kOA"
+login = "UDCTYRMY5FH7722MI3C2P4HWJW5RNNCQEYVKXP6W77KGIGIXEIK6IRWO"`);
+    expect(fingerprintOf(await readPart(file))).to.equal("aaf3 dc03 0d29 9b1a e2ae 8fc0 fba4 b270");
+  });
+
   it("gives the same identity from a line that a mail has wrapped and quoted", async () => {
     const part = await createMember({ dir, role: "node", name: "n1", tls: false });
     const quoted = partLine(part).replaceAll(/.{1,60}/g, "> $&\r\n");

@@ -1,5 +1,4 @@
 /** @module Creates the streams and each node's consumers, with a login that can do nothing else. */
-import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NatsConnection } from "nats";
@@ -11,7 +10,6 @@ import { connectNats } from "../../streams/connection.js";
 import { isTransient, provision, type Provisioned } from "../../streams/provision.js";
 import type { StreamLimits } from "../../streams/settings.js";
 import { printMessage } from "../../process/terminal.js";
-import { findWorkstation } from "../../deployment/find-workstation.js";
 import { provisioner } from "../../deployment/nats-permissions.js";
 
 export interface ProvisionOptions {
@@ -65,9 +63,8 @@ export async function connectProvisioner(configFile: string): Promise<NatsConnec
   return await login(await readProvisioner(configFile));
 }
 
-/** Returns the path of provisioner.toml in a cluster directory, or else the installed one, or else the workstation's. */
-export function provisionerConfigOf(given: string | undefined): string {
-  const dir = given ?? (existsSync(defaultConfig) ? undefined : findWorkstation());
+/** Returns the path of provisioner.toml in a cluster directory, or else the installed default. */
+export function provisionerConfigOf(dir: string | undefined): string {
   return dir === undefined ? defaultConfig : join(dir, "provisioner", "provisioner.toml");
 }
 

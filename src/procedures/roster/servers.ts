@@ -5,6 +5,7 @@ import type { PublicPart } from "../../deployment/public-part.js";
 import type { Workstation } from "../../deployment/workstation.js";
 import { HsmError } from "../../errors.js";
 import { isLoopback } from "../../identity/names.js";
+import { printWarning } from "../../process/terminal.js";
 
 /** The plan for the servers in `parts`. @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function planForServers(
@@ -40,9 +41,14 @@ export function planForServers(
 
 /** A replacement from an outdated workstation would run alone, without streams. @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function requireAllServers({ plan, parts, reached }: Workstation): void {
-  if (reached === "clustered" && plan.servers === undefined && ofRole(parts, "server").length === 1)
-    refuse(
-      "this directory knows one NATS server, but the cluster has grown: restore a newer backup, or run thsm cluster rebuild",
+  if (ofRole(parts, "server").length > 1) return;
+  const advice = "restore a newer backup of this directory, or run thsm cluster rebuild";
+  // The URLs of --server may belong to servers that someone else runs.
+  if (reached === "clustered" && plan.servers === undefined)
+    refuse(`this directory knows one NATS server, but the cluster has grown: ${advice}`);
+  if (reached !== "single")
+    printWarning(
+      `this directory knows one NATS server. If the cluster has grown to three, ${advice}`,
     );
 }
 
