@@ -208,6 +208,7 @@ async function resumeJournal(
     published: backlog.published,
     log,
     beforeConfirming,
+    wasRefused: (hash) => directory.wasRefused(hash),
   });
   undo.push(() => outbox.close());
   checkpoints.publishVia(outbox);

@@ -26,6 +26,8 @@ export interface PublishLimits {
   /** Default 15 s. */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
+  /** The stream must store the message even if it already has it. Each retry may then add a copy. */
+  readonly isRepeat?: boolean;
 }
 
 /** Every rejection of `publish` has this class. */
@@ -44,6 +46,7 @@ export class PublishError extends HsmError {
 
 interface PendingPublish {
   readonly message: SignedMessage;
+  readonly isRepeat: boolean;
   /** Both times are from the monotonic clock. */
   readonly deadline: number;
   retryAt: number;
@@ -151,6 +154,7 @@ export class Publisher {
       const deadline = performance.now() + (options.timeoutMs ?? defaultTimeoutMs);
       const waiting: PendingPublish = {
         message,
+        isRepeat: options.isRepeat === true,
         deadline,
         retryAt: 0,
         sentAt: 0,
@@ -188,9 +192,11 @@ export class Publisher {
     waiting.retryAt = now + (this.#isOldest(waiting) ? silentProbeMs : tryMs);
     const { message, renewals } = waiting;
     try {
+      const headers = messageHeaders(message, renewals);
+      if (waiting.isRepeat) headers.delete("Nats-Msg-Id");
       this.#connection.publish(message.subject, message.payload, {
         reply: `${this.#inbox}.${id}`,
-        headers: messageHeaders(message, renewals),
+        headers,
       });
       waiting.open += 1;
       waiting.sentAt = now;

@@ -35,6 +35,33 @@ describe("a node's outbox", () => {
     expect(synced).to.include("published");
   });
 
+  it("asks for another copy only of an event that the rules have refused", async () => {
+    const dir = mkdtempSync(join(tmpdir(), "thsm-outbox-"));
+    const { cluster, keys } = memoryCluster();
+    const own = { directory: join(dir, "journal"), key: keys.n1, cluster, log: silentLogger };
+    const journal = await Journal.open({ ...own, onFailure: () => undefined });
+    const [refused, repeats] = [new Set<string>(), [] as unknown[]];
+    const outbox = new NodeOutbox({
+      journal,
+      publisher: {
+        publish: (_, limits) => Promise.resolve({ seq: repeats.push(limits?.isRepeat) }),
+      },
+      markerPath: join(dir, "published"),
+      published: 0,
+      log: silentLogger,
+      wasRefused: (hash) => refused.has(hash),
+    });
+    const body = { time: new Date().toISOString() };
+    const { entry, stored } = await outbox.append(streamNames.keys, "key", body);
+    await stored;
+    refused.add(entry.message.hash);
+    await outbox.publish(entry);
+    await outbox.close();
+    await journal.close();
+    rmSync(dir, { recursive: true });
+    expect(repeats).to.deep.equal([false, true]);
+  });
+
   it("brings shares to their stream while another one has no room", async () => {
     const dir = mkdtempSync(join(tmpdir(), "thsm-outbox-"));
     const { cluster, keys } = memoryCluster();

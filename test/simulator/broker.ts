@@ -58,8 +58,8 @@ export class Broker {
     return Math.min(this.storeOf(member).messages.length, this.frozen.get(member) ?? Infinity);
   }
 
-  /** Stores a member's event, unless its history has that event already. */
-  publish(member: string, message: SignedMessage): void {
+  /** Stores a member's event, unless its history has that event already. `isRepeat` is as in the product's `Publisher`. */
+  publish(member: string, message: SignedMessage, isRepeat = false): void {
     const isKnown = this.archive.has(message.hash);
     if (!isKnown) this.beforeStoring?.(message);
     this.archive.set(message.hash, message);
@@ -67,7 +67,7 @@ export class Broker {
     if (this.intercept?.(message.payload, () => this.append(store, message)) === true) return;
     const withheld = this.withheld.get(member);
     if (withheld !== undefined) withheld.push(message);
-    else if (!isKnown || store.messages.every(({ hash }) => hash !== message.hash)) {
+    else if (!isKnown || isRepeat || store.messages.every(({ hash }) => hash !== message.hash)) {
       this.append(store, message);
     }
   }

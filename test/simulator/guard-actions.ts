@@ -187,7 +187,9 @@ async function moveUnderGuard(
   lost: string[],
   isApproved: boolean,
   terms: Partial<GuardStatement> = {},
-): Promise<string> {
+): Promise<string | undefined> {
+  // The threshold of the attacker's dealing may be too low for more nodes. `thsm key redeal` refuses such a move.
+  if (!hasMajority(sharing)) return undefined;
   const { world, client } = key;
   const done = await submitGuard(
     key,

@@ -8,7 +8,7 @@
  * With `--directed`, the numbers are the points of the fault in each series of `directed.ts` whose name contains TEXT.
  * `--sample` runs only one of those points in each series.
  * `--scenarios` runs those of `scenarios.ts` whose name contains TEXT.
- * For a seed that violates an invariant, it prints the shrunk steps to stderr and exits with 1.
+ * For a seed that violates an invariant, it prints the shrunk steps to stderr and exits with 1. An exception counts as a violation.
  * `--trace` adds every event and log line of those steps, and `--keep-going` continues after a violation.
  * `--mutate NAME` first removes that safety check of `mutations.ts`. It prints steps only with `--trace`.
  */

@@ -87,6 +87,18 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "? store.shares",
     "? []",
   ),
+  "accepting a history discards the snapshot": one(
+    "snapshot of a false history",
+    "node/storage/history-guard.js",
+    "await rm(join(dataDir, nodeSnapshotName), { force: true });",
+    "",
+  ),
+  "a refused event is stored again": one(
+    "confirmations stored too early",
+    "node/keys/key-directory.js",
+    "this.#refused.has(hash)",
+    "false",
+  ),
   "a revival closes the deletion delay": one(40, rule, " || isClosed(id)", ""),
   "undestroyable keys wait for the administrator": one(1236, rule, "isUndestroyable || ", ""),
   "deletion delay after a restore": one(1236, rule, 'found = "restore"', 'return "handover"'),

@@ -329,7 +329,7 @@ export class SimulatedNode {
     for (const [index, message] of this.#journal.entries()) {
       if (index < this.#published && (index < stored || timeOf(message) < since)) continue;
       directory.noteJournaled(message);
-      this.#world.broker.publish(this.name, message);
+      this.#world.broker.publish(this.name, message, directory.wasRefused(message.hash));
     }
     this.#published = this.#journal.length;
   }

@@ -274,6 +274,55 @@ async function vetoHiddenFromNewHolder(world: World): Promise<void> {
   requirePremise(!written.closedBy.has("n3"), "n3 never reads the veto");
 }
 
+/** The nodes save snapshots while NATS hides the key's proposal. The true history ends with the same event. */
+async function snapshotOfFalseHistory(world: World): Promise<void> {
+  const original = copyOf(world.broker.main);
+  const { messages } = original;
+  const { seq } = messages.find((one) => bodyOf(one).type === "proposed")!;
+  for (const node of world.nodes) {
+    node.stop();
+    node.disk.files.delete("/keys.snapshot");
+  }
+  const altered = messages.with(seq - 1, { ...messages[0]!, seq });
+  await show(world, { ...original, messages: altered }, true);
+  // A node saves its snapshot when it next finds nothing to read.
+  for (const node of world.nodes) node.reconnect();
+  await seconds(world, 2);
+  requirePremise(
+    world.nodes.every(({ disk }) => disk.files.has("/keys.snapshot")),
+    "each node saves a snapshot",
+  );
+  await show(
+    world,
+    { ...original, messages: world.broker.main.messages.with(seq - 1, messages[seq - 1]!) },
+    true,
+  );
+  requireSigning(world);
+}
+
+/** The nodes publish their confirmations of a guard in a store that lacks the key. A recovery then appends the guard, but not those. */
+async function confirmationsTooEarly(world: World): Promise<void> {
+  const { broker } = world;
+  const key = new Ceremonies(world, world.clients.get("alice")!, recordOf(world)!);
+  await key.submit(key.guard(approvers), three);
+  await seconds(world, 2);
+  requirePremise(recordOf(world)!.wasGuarded, "the guard comes into force");
+  const { messages } = broker.main;
+  const at = (type: string): number => messages.findIndex((one) => bodyOf(one).type === type);
+  await show(world, { ...broker.main, messages: messages.slice(0, at("proposed")) }, true);
+  requirePremise(
+    broker.main.messages.some((one) => bodyOf(one).type === "guard-confirmed"),
+    "the nodes publish their confirmations again",
+  );
+  for (const node of world.nodes) node.stop();
+  for (const message of messages.slice(at("proposed"), at("guard-confirmed")))
+    broker.append(broker.main, message);
+  await show(world, broker.main, true);
+  await seconds(world, 2);
+  if (recordOf(world)?.wasGuarded !== true)
+    world.violate("recovery", "a guard that the nodes have stored stays pending");
+}
+
 const [two, three] = [
   ["n1", "n2"],
   ["n1", "n2", "n3"],
@@ -287,6 +336,8 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   "destruction in a false history": withKey(three, destructionInFalseHistory),
   "lost record of activity": withKey(three, lostActivityRecord),
   "veto hidden from a new holder": withKey(two, vetoHiddenFromNewHolder, { hasGuards: true }),
+  "snapshot of a false history": withKey(three, snapshotOfFalseHistory, { snapshotInterval: 1 }),
+  "confirmations stored too early": withKey(three, confirmationsTooEarly, { hasGuards: true }),
   "wrong record": withKey(three, wrongRecord),
   "padded key log": withKey(three, paddedKeyLog, { hostileNodes: 1 }),
   "forged confirmation, no spare share": withKey(two, forgedConfirmation),

@@ -1,5 +1,6 @@
 /** @module Runs one plan, and shrinks a plan that violates an invariant. */
 import { hash as digestOf } from "node:crypto";
+import { describeError } from "../../src/errors.js";
 import { Dice } from "./dice.js";
 import { actions, type Plan } from "./plan.js";
 import { usePlatform } from "./platform.js";
@@ -21,6 +22,19 @@ export async function simulate(plan: Plan, trace?: (line: string) => void): Prom
   const world = new World(plan.setup, trace);
   usePlatform(world);
   const story: string[] = [];
+  try {
+    await play(world, plan, story);
+  } catch (error) {
+    if (error instanceof Error) trace?.(`    ${error.stack}`);
+    world.violate("defect", `the run throws: ${describeError(error)}`);
+  }
+  const digest = digestOf("sha256", [...world.ledger.events.keys()].join(), "hex");
+  const settled = world.ledger.settled.flatMap(({ body }) => body.purpose ?? []);
+  return { violation: world.violation, story, settled, reached: world.reached, digest };
+}
+
+async function play(world: World, plan: Plan, story: string[]): Promise<void> {
+  const { trace } = world;
   for (const node of world.nodes) world.startNode(node);
   for (const name of world.members) world.startClient(name);
   await world.run();
@@ -45,9 +59,6 @@ export async function simulate(plan: Plan, trace?: (line: string) => void): Prom
     await checkRecovery(world);
     world.protections.check();
   }
-  const digest = digestOf("sha256", [...world.ledger.events.keys()].join(), "hex");
-  const settled = world.ledger.settled.flatMap(({ body }) => body.purpose ?? []);
-  return { violation: world.violation, story, settled, reached: world.reached, digest };
 }
 
 /** Removes steps and overlaps for as long as the same invariant is violated. */

@@ -81,6 +81,14 @@ describe("publishing into a stream", () => {
     expect(error.message).to.include("already holds another message");
   });
 
+  it("stores a key event again within the duplicate window only if it is asked to", async () => {
+    const subject = formatSubject({ kind: "key", key: randomId() });
+    const message = signMessage(cluster.key("alice"), streamNames.keys, subject, {});
+    const { seq } = await publisher.publish(message);
+    expect(await publisher.publish(message)).to.deep.equal({ seq });
+    expect(await publisher.publish(message, { isRepeat: true })).to.deep.equal({ seq: seq + 1 });
+  });
+
   it("recognises its own message behind a write-once refusal", async () => {
     const message = request(cluster.key("alice"));
     const { seq } = await publisher.publish(message);

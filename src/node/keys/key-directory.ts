@@ -67,6 +67,8 @@ export class KeyDirectory {
   readonly #unstored = new Set<string>();
   /** Hashes of the messages that this process has journaled, or found unpublished at its start. */
   readonly #journaled: PackedHashes = new Map();
+  /** Hashes of this node's events that this process has read, and that the rules have refused. */
+  readonly #refused = new Set<string>();
   #isCaughtUp = false;
   readonly #spared = new Set<string>();
   #reportedMs = -Infinity;
@@ -157,6 +159,11 @@ export class KeyDirectory {
     return this.#unstored.has(hash + step) || hasHash(this.#steps, hash + step);
   }
 
+  /** After a loss of the store, the node may have published this event before the recovery of the one that it refers to. */
+  wasRefused(hash: string): boolean {
+    return this.#refused.has(hash);
+  }
+
   /** This node's newest message on THSM_KEY. */
   get lastOwn(): StoredMessage | undefined {
     return this.#lastOwn;
@@ -182,6 +189,7 @@ export class KeyDirectory {
       this.#apply(message);
     } catch (error) {
       if (!(error instanceof HsmError)) throw error;
+      if (this.#lastOwn === message) this.#refused.add(message.hash);
       this.#ignore(error.code, error.message);
     }
   }
@@ -235,6 +243,7 @@ export class KeyDirectory {
       );
     const before = this.#lives.get(event.key);
     const { record } = this.#lives.take(event, message.hash);
+    this.#refused.delete(message.hash);
     if (isOwn) this.#remember(event, true);
     if (record === undefined) return;
     const changed = this.#update(record, before);

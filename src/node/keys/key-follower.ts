@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import type { Cluster } from "../../identity/cluster.js";
 import { StreamFollower, type FollowOptions } from "../../streams/follow.js";
-import { SnapshotFile } from "../../streams/snapshot-file.js";
+import { nodeSnapshotName, SnapshotFile } from "../../streams/snapshot-file.js";
 import { Snapshots, type Projection } from "../../streams/snapshots.js";
 import { allKeys, streamNames } from "../../streams/wire/subjects.js";
 import type { DirectoryState, KeyDirectory } from "./key-directory.js";
@@ -30,7 +30,7 @@ export interface NodeKeyState {
 export function followKeys(options: KeyFollowerOptions): StreamFollower {
   const { cluster, node, dataDir, keyLog, directory, reader, log } = options;
   const snapshots = new Snapshots<NodeKeyState>({
-    file: new SnapshotFile(join(dataDir, "keys.snapshot"), cluster, `node ${node}`),
+    file: new SnapshotFile(join(dataDir, nodeSnapshotName), cluster, `node ${node}`),
     projection: nodeProjection(options),
     interval: options.snapshotInterval,
     reader,

@@ -15,6 +15,7 @@ import type { StoredMessage } from "../../streams/wire/envelope.js";
 import { IsCount, IsText } from "../../streams/wire/fields.js";
 import { ReadDenied } from "../../streams/questions.js";
 import type { StreamReader, StreamState } from "../../streams/read.js";
+import { nodeSnapshotName } from "../../streams/snapshot-file.js";
 import type { StreamUsage } from "../../streams/stream-usage.js";
 import { streamNames, type StreamName } from "../../streams/wire/subjects.js";
 import { parseJson, validated } from "../../validation/validate.js";
@@ -61,6 +62,8 @@ function fileIn(dataDir: string): string {
 
 /** Makes the node accept whatever the streams hold at its next start. */
 export async function acceptHistory(dataDir: string): Promise<void> {
+  // A start compares only the snapshot's last event with the stream, so it could continue the history that is given up.
+  await rm(join(dataDir, nodeSnapshotName), { force: true });
   await rm(fileIn(dataDir), { force: true });
   await forgetCheckpoints(dataDir);
 }

@@ -59,6 +59,8 @@ export interface NodeOutboxOptions {
   readonly log: Logger;
   /** Must resolve before the node confirms a dealing. If it rejects, no confirmation is journaled. */
   readonly beforeConfirming?: () => Promise<void>;
+  /** Whether the stream has this message in a place where it does not count. NATS would drop it as a duplicate. */
+  readonly wasRefused?: (hash: string) => boolean;
 }
 
 export class NodeOutbox {
@@ -181,11 +183,12 @@ export class NodeOutbox {
   }
 
   async #deliver(lane: Lane, { entry, resolve, reject }: Item): Promise<void> {
-    const { publisher, log } = this.#options;
+    const { publisher, log, wasRefused } = this.#options;
     const { signal } = this.#closing;
+    const isRepeat = wasRefused?.(entry.message.hash) === true;
     for (let retryMs = firstRetryMs; !signal.aborted; retryMs = nextRetry(retryMs)) {
       try {
-        await publisher.publish(entry.message, { timeoutMs: tryMs, signal });
+        await publisher.publish(entry.message, { timeoutMs: tryMs, signal, isRepeat });
         if (lane.error !== undefined)
           log.info({ event: "publishing-works-again", n: entry.n }, "publishing works again");
         lane.error = undefined;
