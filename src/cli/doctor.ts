@@ -5,6 +5,7 @@
  */
 import type { Command } from "commander";
 import { oneLine } from "../util/one-line.js";
+import { printIfTerminal } from "../process/terminal.js";
 import { print, type GlobalOptions, warnOfUnusedFlag } from "./context.js";
 import { examine, type DoctorOptions } from "../diagnosis/host/examine.js";
 import type { DoctorFinding } from "../diagnosis/host/doctor-run.js";
@@ -86,6 +87,7 @@ Exit codes:
       if (options.json === true || lines.length > 0) {
         print(options, { version: 1, findings, looked, notes }, lines.join("\n"));
       }
+      if (findings.length === 0 && options.quiet !== true) printIfTerminal("no findings");
       process.exitCode = findings.length === 0 ? 0 : 3;
     });
 }

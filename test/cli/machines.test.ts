@@ -79,6 +79,16 @@ describe("a machine's report", () => {
     expect(codesOf({ findings, time: ago(101), mayBeOffline: true })).to.deep.equal([]);
   });
 
+  it("is not missed in the first minute after its machine or most nodes have booted", () => {
+    const overdue = reports({ name: "n1", role: "node", time: ago(600) });
+    const missed = (...beats: number[]): number => {
+      const nodes = beats.map((beat, i) => ({ node: `n${i + 1}`, alive: true, beat }));
+      return findingsOfMachines(overdue, [], nodes).length;
+    };
+    expect([missed(6, 900, 900), missed(900, 6, 6)]).to.deep.equal([0, 0]);
+    expect([missed(900, 6, 900), missed(61, 61, 61)]).to.deep.equal([1, 1]);
+  });
+
   it("is overruled within seconds if its daemon falls silent", () => {
     const found = (ms: number, fields = {}) =>
       findingsOfPulses(reports(fields), new Map([["ns", ms]]));
@@ -139,7 +149,7 @@ describe("a machine's report", () => {
     expect(
       findingsOfBackups(reports({ backups: keyId.slice(0, 8) }), keys("active", ago(60))),
     ).to.deep.equal([]);
-    expect(findingsOfBackups(reports({ backups: "" }), keys("active", ago(5)))).to.deep.equal([]);
+    expect(findingsOfBackups(reports({ backups: "" }), keys("active", ago(25)))).to.deep.equal([]);
   });
 });
 

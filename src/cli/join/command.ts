@@ -116,7 +116,7 @@ Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
         ...(others.size === 0
           ? []
           : [
-              `note: the doctor reports ${[...others].join(", ")}, as it may until all machines have joined. Run thsm doctor then`,
+              `note: some checks fail until all machines have joined (${[...others].join(", ")}). Run thsm doctor then`,
             ]),
       ];
       print(program.opts<GlobalOptions>(), { joined, findings }, lines.join("\n"));

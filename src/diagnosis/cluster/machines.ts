@@ -17,6 +17,7 @@ import { listText } from "../../util/key-groups.js";
 
 /** A timer reports every 30 seconds, and a check can take longer than that. */
 export const overdueMs = 100_000;
+const firstReportMs = 60_000;
 
 export interface Reports {
   readonly all: readonly MachineReport[];
@@ -121,7 +122,7 @@ export function findingsIn({
 export function findingsOfMachines(
   reports: Reports,
   known: readonly StatusFinding[],
-  nodes: readonly Pick<NodeStatus, "node" | "alive">[] = [],
+  nodes: readonly Pick<NodeStatus, "node" | "alive" | "beat">[] = [],
 ): StatusFinding[] {
   const has = (code: string, node?: string): boolean =>
     known.some((one) => one.code === code && (node === undefined || one.node === node));
@@ -133,8 +134,13 @@ export function findingsOfMachines(
     if (code === "certificate-ends") return !has(code) || !reports.own.includes(machine);
     return code !== "agent-warning" || !(has(code) || has("agent-down"));
   };
+  // A machine that has just booted has not reported yet. After a power cut, none has.
+  const booted = nodes.filter(({ alive, beat = Infinity }) => alive && beat * 1000 < firstReportMs);
+  const isExcused = ({ name }: MachineReport): boolean =>
+    2 * booted.length > nodes.length || booted.some(({ node }) => node === name);
   const missing = reports.all
     .filter((report) => !report.mayBeOffline && ageOf(report, reports) > overdueMs)
+    .filter((report) => !isExcused(report))
     .map((report): StatusFinding => {
       const cause = nodes.some(({ node, alive }) => alive && node === report.name)
         ? "the node runs, but may be unable to start again, because a new process cannot log in to NATS with its files. Otherwise"
@@ -239,8 +245,8 @@ export function findingsOfBackups(
   });
 }
 
-/** Covers the difference between two clocks. */
-const writtenMs = 2000;
+/** Covers the difference between two clocks, and the checks between the listing of the directory and the report. */
+const writtenMs = 30_000;
 
 /**
  * The cluster's verdict, corrected by the faults of this host, and of all name servers of a token. Another host's report

@@ -33,7 +33,7 @@ import { checkNode } from "./node.js";
 import { asOwner, canBecome, currentUser, userNamed } from "../../process/users.js";
 import { isRightPin, readPin } from "./pin.js";
 import { findConfigFiles, type ConfigFile } from "./config-files.js";
-import { loadModule, checkP11Kit, trySigning } from "./programs.js";
+import { installedModule, loadModule, checkP11Kit, trySigning } from "./programs.js";
 import { DoctorRun, hardeningCodes, type Purpose } from "./doctor-run.js";
 import { applyCommand, findService } from "./service.js";
 import { checkPlan } from "./workstation.js";
@@ -231,7 +231,9 @@ async function checkModule(
       readModuleConfig(run, currentUser(), path, client, daemon?.config?.socket),
     );
   }
-  if (paths.length > 0 || module !== undefined) {
+  // A ceremony host has no application, and so needs no module.
+  const isNeeded = hasApplicationUsers() || existsSync(installedModule());
+  if ((paths.length > 0 && isNeeded) || module !== undefined) {
     await run.passes("the module", async () => {
       if ((await loadModule(run, module)) && !run.isLight) await checkP11Kit(run);
     });

@@ -75,7 +75,7 @@ export async function checkZones(
     run.report("KNOT_ZONE", text, restore(user, database));
   }
   if (stuck.length > 0) {
-    const text = `these zones are not loaded in Knot, or are no longer being signed (${listText(stuck, maxZonesNamed)}). Correct any other findings first. Knot must then be restarted; if the zone fails again, its log says why`;
+    const text = `these zones are not loaded in Knot, or are no longer being signed (${listText(stuck, maxZonesNamed)}). Correct any other findings first. A zone that failed at Knot's start then loads within 30 s, and one with an offline KSK after its first SKR. Otherwise restart Knot, and read its log`;
     run.report("KNOT_ZONE", text, restart);
   } else if (status?.code !== 0) {
     const why =

@@ -84,7 +84,7 @@ export async function changeRoster(
   if (changesNetwork) requireAllServers(held);
   const workstation = await withChanges(held, given, flags);
   const { plan, rosters } = workstation;
-  const servers = serverSteps(workstation, ofRole(given, "server"));
+  const servers = serverSteps(workstation, ofRole(given, "server"), held.parts);
   // The nodes approve through NATS, so the other servers must keep it running.
   if (isProposal && changesNetwork && (plan.isGrowing ?? ofRole(held.parts, "server").length === 1))
     refuse(
@@ -116,11 +116,7 @@ export async function changeRoster(
     name: part.name,
     fingerprint: fingerprintOf(part),
   }));
-  const steps = [
-    ...servers.map((step) => `${step}. One thsm join installs all roles of a machine`),
-    ...settingsSteps,
-    ...stepsAfter(before, next),
-  ];
+  const steps = [...servers, ...settingsSteps, ...stepsAfter(before, next)];
   const result =
     flags.byHand === true
       ? await writeBundle({ ...workstation, rosters: [...earlier, next] }, [

@@ -52,7 +52,12 @@ export function requireAllServers({ plan, parts, reached }: Workstation): void {
     );
 }
 
-export function serverSteps({ plan, parts }: Workstation, given: readonly PublicPart[]): string[] {
+/** `held` are the parts before the change. */
+export function serverSteps(
+  { plan, parts }: Workstation,
+  given: readonly PublicPart[],
+  held: readonly PublicPart[],
+): string[] {
   const [original, ...added] = ofRole(parts, "server").map(({ name }) => name);
   if (plan.isGrowing === true && given.length > 0)
     return [
@@ -61,10 +66,15 @@ export function serverSteps({ plan, parts }: Workstation, given: readonly Public
       "When thsm status shows three working servers, run thsm join --settings with the bundle on every machine, one after the other",
       "Run thsm cluster bundle here, which ends the change. Back up this directory, because it has a new CA for the routes",
     ];
-  return given.map(
-    ({ name }) =>
-      `Run thsm join with the bundle on ${name}. If its address has changed, also run thsm join --settings on all other machines`,
-  );
+  const hosts = new Set(ofRole(held, "server").map(hostOf));
+  // A repeated command no longer sees the former address.
+  const condition = given.every((one) => hosts.has(hostOf(one)))
+    ? "If its address has changed, run"
+    : "Its address has changed, so run";
+  return given.flatMap(({ name }) => [
+    `Run thsm join with the bundle on ${name}, unless you have done so`,
+    `${condition} thsm join --settings with the bundle on all other machines, except this workstation. Until then, status warns that they cannot reach ${name}`,
+  ]);
 }
 
 function refuse(text: string): never {

@@ -155,7 +155,7 @@ describe("after a power cut", function () {
     before(async () => {
       await machine.succeed("mkdir", ["-p", "/run/knot", "/var/lib/knot"]);
       await machine.succeed("mount", ["-t", "tmpfs", "tmpfs", "/var/lib/knot"]);
-      knot = guide("knot", { ed25519: "ecdsap256sha256" });
+      knot = guide("knot", { rsasha256: "ecdsap256sha256" });
       await knot.follow("Configure");
       await knot.follow("Create a zone");
       const { text: conf } = await machine.succeed("cat", ["/etc/knot/knot.conf"]);

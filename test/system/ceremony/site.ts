@@ -97,7 +97,7 @@ export class Site {
     const cluster = this.#cluster;
     const changes = {
       ksk1: label,
-      "--algorithm ed25519": `--algorithm ${algorithm}`,
+      "--algorithm rsa": `--algorithm ${algorithm}`,
       "--quorum 2": `--quorum 2 ${guardFlags}`,
     };
     const guide = (more: Changes = {}): Guide =>
@@ -256,7 +256,7 @@ function serverChanges(algorithm: Algorithm, port: number, controlPort: number):
     "knotc -b": "knotc -c /etc/knot/knot.conf -b",
     "chgrp bind": "chgrp root",
     "recursion no;": "recursion no; notify no;",
-    "algorithm: ed25519": `algorithm: ${algorithm}`,
+    "algorithm: rsasha256": `algorithm: ${algorithm}`,
     ...(algorithm === "rsasha256" ? {} : { "rsasha256 2048": algorithm }),
     ...(algorithm === "ed25519" ? { 'sk key-store "thsm"': "sk" } : {}),
   };

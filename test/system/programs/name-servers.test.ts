@@ -37,9 +37,8 @@ describe("name servers of Debian", function () {
 
   describe("Knot DNS", () => {
     const knot = version(/version ([\d.]+)/, "knotd", "--version");
-    // The last step changes to the guide's algorithm.
     const rsa = "algorithm: rsasha256\n    ksk-size: 1024\n    zsk-size: 1024";
-    const fast = { "algorithm: ed25519": rsa, " 1h": " 1s" };
+    const fast = { "algorithm: rsasha256": rsa, " 1h": " 1s" };
     let server: Running;
     let first: string[];
     const step = rowsOf(procedure());
@@ -138,7 +137,7 @@ describe("name servers of Debian", function () {
 
     before(async () => {
       await resetKnot();
-      const own = guide("knot");
+      const own = guide("knot", { rsasha256: "ecdsap256sha256" });
       await own.follow("Configure");
       await own.follow("Create a zone");
       await machine.succeed("mkdir", ["-p", "/etc/bind/keys"]);
