@@ -37,10 +37,11 @@ export function hasSingleStore(storeDir: string): boolean {
   );
 }
 
-/** The disk decides, so that neither an edit nor the loss of agent.toml exposes the first store. */
-export function activeStore({ storeDir, hosts }: AgentConfig): string {
+/** The disk counts too, so that neither an edit nor the loss of agent.toml exposes the first store. */
+export function activeStore({ storeDir, hosts, hasSecondStore }: AgentConfig): string {
   const second = join(storeDir, "cluster");
-  return hosts.length > 1 && (hasSingleStore(storeDir) || existsSync(second)) ? second : storeDir;
+  const isSecond = hasSecondStore === true || hasSingleStore(storeDir) || existsSync(second);
+  return hosts.length > 1 && isSecond ? second : storeDir;
 }
 
 /** Whether this server admits only its agent, because the streams of the single server have yet to be copied. */

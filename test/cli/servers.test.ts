@@ -160,7 +160,9 @@ describe("a change of the NATS servers", function () {
     const { hasSecondStore, routePort } = await settings();
     expect(hasSecondStore).to.equal(true);
     await rename(at("s1-state"), at("unmounted"));
-    expect(await refusal(reviewOn("s1", grown), "ERR_CONFLICT")).to.include("has no store");
+    await joinOn("s1", grown);
+    expect(await conf("s1")).to.include(`store_dir: "${at("s1-state", "cluster")}"`);
+    await rm(at("s1-state"), { recursive: true, force: true });
     await rename(at("unmounted"), at("s1-state"));
     const peer = createServer().listen(routePort, `${network}.2`);
     await once(peer, "listening");

@@ -237,6 +237,8 @@ async function checkModule(
     await run.passes("the module", async () => {
       if ((await loadModule(run, module)) && !run.isLight) await checkP11Kit(run);
     });
+  } else if (paths.length > 0) {
+    run.note("the PKCS#11 module is not installed, so only thsm can use the keys on this host");
   }
   return paths.includes(usual) ? usual : paths[0];
 }

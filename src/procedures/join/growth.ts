@@ -9,7 +9,6 @@ import { agentFiles, hostAndPort, readAgentConfig } from "../../deployment/agent
 import { serversIn, type Bundle } from "../../deployment/bundle.js";
 import { hostOf } from "../../deployment/nats-files.js";
 import {
-  activeStore,
   awaitsStreams,
   filesIn,
   hasSingleStore,
@@ -38,10 +37,6 @@ export async function requireSafeGrowth({ dir, name }: Host, { file }: Bundle): 
       if ((await failureOf(connectTcp(routePort, peer), "connect")) === undefined)
         refuse(`the NATS server at ${peer} still runs: erase both new servers before you go back`);
   }
-  if (held.hasSecondStore === true && activeStore(held) === storeDir)
-    refuse(
-      `${storeDir} has no store. Run this command where it is mounted. If it is lost, create ${join(storeDir, "cluster")} for the server's user`,
-    );
   if (others.length === 0 || hosts.length > 1) return;
   if (!hasStreams) {
     // If the store is only hidden, as from a container without its volume, the clustered server would delete the streams.

@@ -52,6 +52,15 @@ needs(...machine).describe("the packages under systemd", function () {
     await expectSilence();
   });
 
+  step("need no module on a client without an application, such as a ceremony host", async () => {
+    const doctor = (): Promise<string> => hosts.on("ns", 'thsm doctor; echo "exit code $?"');
+    await hosts.on("ns", "dpkg --remove threshold-hsm-module");
+    expect(await doctor()).to.match(/^MODULE [^]*exit code 3$/m);
+    await hosts.on("ns", "gpasswd --delete knot thsm");
+    expect(await doctor()).to.match(/^note: the PKCS#11 module is not installed.*\nexit code 0$/);
+    await hosts.on("ns", "adduser knot thsm; dpkg --install /packages/threshold-hsm-module_*.deb");
+  });
+
   step("let Knot sign, and back up its keys", async () => {
     await hosts.configureKnot();
     await hosts.sign();
