@@ -65,7 +65,7 @@ endif
 	install -D -m 644 -t "$(DESTDIR)$(PREFIX)/share/man/man8" dist/share/man/man8/*
 	install -D -m 644 -t "$(DESTDIR)$(PREFIX)/share/bash-completion/completions" dist/share/bash-completion/*/thsm
 	install -D -m 644 -t "$(DESTDIR)$(ZSH_COMPLETIONS)" dist/share/zsh/*/_thsm
-	for page in *.md docs/*.md docs/*/* nats/* compose/README.md; do \
+	for page in LICENSE *.md docs/*.md docs/*/* nats/* compose/README.md test/*.md test/*/README.md tools/README.md; do \
 	  install -D -m 644 "$$page" "$(DESTDIR)$(DOC)/$$page" || exit 1; \
 	done
 
