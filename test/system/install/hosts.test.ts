@@ -53,7 +53,8 @@ needs(...machine).describe("the packages under systemd", function () {
   });
 
   step("need no module on a client without an application, such as a ceremony host", async () => {
-    const doctor = (): Promise<string> => hosts.on("ns", 'thsm doctor; echo "exit code $?"');
+    const doctor = (): Promise<string> =>
+      hosts.on("ns", 'thsm doctor && echo "exit code 0" || echo "exit code $?"');
     await hosts.on("ns", "dpkg --remove threshold-hsm-module");
     expect(await doctor()).to.match(/^MODULE [^]*exit code 3$/m);
     await hosts.on("ns", "gpasswd --delete knot thsm");
