@@ -49,7 +49,7 @@ export async function moveStreams(move: Move): Promise<void> {
     const copies = [];
     for (const stream of keptStreams) copies.push(await restore(move, stream));
     await replicated(manager, copies);
-    // Its sealed shares expire after two minutes, and their dealings have failed by now.
+    // Its encrypted shares expire after two minutes, and their dealings have failed by now.
     await call(
       move,
       `$JS.API.STREAM.CREATE.${streamNames.deals}`,

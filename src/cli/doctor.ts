@@ -66,7 +66,7 @@ Examples:
   thsm doctor --pin-file pin.txt --sign example.org /etc/thsm/client.toml
 
 Exit codes:
-  0  no findings; nothing but notes is printed
+  0  no findings; only notes go to standard output
   1  usage error
   2  no Threshold HSM configuration was found
   3  at least one finding`,

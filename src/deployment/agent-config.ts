@@ -123,7 +123,7 @@ export class AgentConfig {
   readonly keyStorage?: number | undefined;
 
   @Setting(
-    "set on the server from which the cluster has grown, so that an agent of release 0.3.0, which would open the old store, does not start",
+    "`thsm join` sets this on the server from which the cluster has grown, which then uses the folder `cluster` of its store; release 0.3.0 would open the old store, and rejects the setting",
   )
   @IsOptional()
   @IsBoolean()

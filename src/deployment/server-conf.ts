@@ -51,8 +51,7 @@ export async function serverConfOf(
   const names = agentNames(config);
   const nodes = (isAdmitted: boolean): string[] =>
     cluster.nodes.filter((node) => mayLogIn(node, nowMs) === isAdmitted).map(({ name }) => name);
-  const part = hasSingleStore(config.storeDir) ? "copies" : "waits";
-  const growth: AgentInput["growth"] = awaitsStreams(dir, config) ? part : undefined;
+  const growth = growthOf(dir, config);
   const own = {
     serverName: config.name,
     user: { name: names.user, nkey: config.login },
@@ -74,6 +73,11 @@ export async function serverConfOf(
   const agent = { ...own, probe: `_INBOX_${names.user}.loaded.${digest}` };
   const body = renderNatsConfig({ ...input, agent });
   return { text: body + checksumLine(body), agent, omitted };
+}
+
+function growthOf(dir: string, config: AgentConfig): AgentInput["growth"] {
+  if (!awaitsStreams(dir, config)) return undefined;
+  return hasSingleStore(config.storeDir) ? "copies" : "waits";
 }
 
 type Users = Pick<NatsConfigInput, `${Role | "archiver"}s`>;

@@ -223,7 +223,7 @@ describe("a PIN", function () {
     await lock.open("1234");
   });
 
-  it("is not kept waiting by whoever tries recovery passphrases", async () => {
+  it("does not wait for a caller that tries recovery passphrases", async () => {
     await createIdentity();
     const lock = await lockOf();
     let tried = 0;

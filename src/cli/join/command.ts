@@ -143,10 +143,11 @@ async function joinAs(
   const marker = join(dir, "join.restart");
   const { roster, isFresh } = await asHost(dir, async () => {
     const reviewed = await review(host, bundle, flags);
-    if (reviewed.lines.length > 0 && !(isCovered && reviewed.isFresh))
+    if (reviewed.lines.length > 0 && !(isCovered && reviewed.isFresh)) {
       await confirm(host, reviewed, flags.code);
-    // A copy of the streams may have ended while the prompt waited.
-    if (role === "server") await requireSafeGrowth(host, bundle);
+      // A copy of the streams may have ended while the prompt waited.
+      if (role === "server") await requireSafeGrowth(host, bundle);
+    }
     const isPackaged = role === "server" && flags.services;
     const startsSyncing =
       isPackaged && (await prepareTakeover(host, bundle, reviewed.local.servers, flags.settings));

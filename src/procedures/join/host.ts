@@ -136,9 +136,13 @@ export async function certificatesFor(
       Date.parse(next.validTo) > Date.parse(held.validTo);
     // The agent's certificate has no host names.
     const isMoved =
-      usage !== "member" && held && hosts && !isFor(held, hosts) && isFor(next, hosts);
-    if (isMoved === true) changesHosts = true;
-    if (held?.verify(ca.publicKey) === true && !isRenewal && isMoved !== true) continue;
+      usage !== "member" &&
+      held !== undefined &&
+      hosts !== undefined &&
+      !isFor(held, hosts) &&
+      isFor(next, hosts);
+    changesHosts ||= isMoved;
+    if (held?.verify(ca.publicKey) === true && !isRenewal && !isMoved) continue;
     if (!(Date.parse(next.validFrom) <= Date.now() && Date.now() < Date.parse(next.validTo))) {
       throw new HsmError(
         "ERR_INVALID_ARGUMENT",

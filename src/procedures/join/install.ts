@@ -15,7 +15,7 @@ import type { Roster } from "../../identity/roster.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
 import { newestOf } from "../roster/proposal.js";
-import { printMessage } from "../../process/terminal.js";
+import { printMessage, printWarning } from "../../process/terminal.js";
 import { followRosters } from "../../members/member.js";
 import { layouts } from "../../deployment/layouts.js";
 import { rm } from "../../process/files.js";
@@ -51,8 +51,8 @@ export async function install(
     !isCopying &&
     review.local.servers.toSorted().join() !== bundle.cluster.servers.toSorted().join()
   )
-    printMessage(
-      `warning: ${host.name} keeps the NATS addresses ${review.local.servers.join(", ")}, but the bundle has others. To use them, repeat this command with --settings`,
+    printWarning(
+      `${host.name} keeps the NATS addresses ${review.local.servers.join(", ")}, but the bundle has others. To use them, repeat this command with --settings`,
     );
   // The doctor reports a service that is older than its cluster.toml.
   if (review.needsRestart || role === "server") await writeClusterToml(dir, review.local, rosters);
