@@ -4,7 +4,10 @@
  */
 import { availableParallelism, cpus } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
+import { stretchTimeouts } from "./timeouts.js";
 
+/** As `--jobs` in package.json. Files that were admitted while they waited can all compute at once. */
+const mostFiles = 4;
 const sampleMs = 2000;
 const leastIdleCores = 0.4;
 const longestWaitMs = 900_000;
@@ -28,6 +31,7 @@ function idleMs(): number {
 export const mochaHooks: Mocha.RootHookObject = {
   async beforeAll(this: Mocha.Context) {
     this.timeout(2 * longestWaitMs);
+    if (this.test?.parent !== undefined) stretchTimeouts(this.test.parent, mostFiles);
     await awaitIdleProcessor();
   },
 };

@@ -262,7 +262,7 @@ export class AgentCluster {
     what: string,
     condition: () => Promise<T | undefined> | T | undefined,
   ): Promise<T> {
-    return await eventually(what, condition, 45_000).catch((cause: Error) => {
+    return await eventually(what, condition, 120_000).catch((cause: Error) => {
       const logs = [...this.logs].map(([name, text]) => `--- ${name}\n${text.slice(-800)}`);
       throw new Error([cause.message, ...logs].join("\n"));
     });

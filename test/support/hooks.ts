@@ -7,6 +7,7 @@ import * as fc from "fast-check";
 import { packageFolder } from "../../src/package.js";
 import { seed } from "./random.js";
 import { isSlow } from "./slow.js";
+import { stretchTimeouts } from "./timeouts.js";
 
 // Mocha's workers inherit the seed, so that one number repeats the whole run.
 process.env["THSM_SEED"] = String(seed);
@@ -27,10 +28,7 @@ export const mochaHooks: Mocha.RootHookObject = {
     // `THSM_TEST_ORDER=reverse` exposes a test that relies on an earlier test.
     const root = this.test?.parent;
     if (process.env["THSM_TEST_ORDER"] === "reverse" && root !== undefined) reverse(root);
-  },
-  beforeEach(this: Mocha.Context) {
-    // A test's timeout is meant for its short loop. The long one does many times the work.
-    if (isSlow) this.currentTest?.timeout(this.currentTest.timeout() * 10);
+    if (isSlow && root !== undefined) stretchTimeouts(root, 10);
   },
 };
 

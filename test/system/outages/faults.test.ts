@@ -9,13 +9,15 @@ const program = fileURLToPath(new URL("../../../tools/faults/main.js", import.me
 describe("one server in trouble", function () {
   this.timeout(300_000);
 
-  it("is not felt by whoever signs, and leaves a clean history", async () => {
+  it("is not felt by whoever signs, and leaves a clean history", async function () {
     const newest = natsServers.at(-1) ?? "";
     const version = await succeed(newest, ["--version"]);
     // A leader of 2.9 that was away forgets what others have stored meanwhile.
     const faults = version.text.includes("v2.9.") ? ["--only", "kill-leader"] : [];
     const how = ["--small", "--bits", "1024", "--nats", newest, ...faults];
-    const { code, text } = await run(process.execPath, [program, ...how]);
+    // A run that hangs ends before the test does, so that its output shows where.
+    const timeoutMs = this.timeout() - 10_000;
+    const { code, text } = await run(process.execPath, [program, ...how], { timeoutMs });
     expect(code, text).to.equal(0);
     expect(text).to.match(/[1-9]\d* signatures; [1-9]/);
   });
