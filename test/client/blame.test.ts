@@ -268,13 +268,13 @@ describe("a lying node among five", function () {
   // Grace, charge and withdrawal take their seconds.
   needs(slow).it("is a suspect no more when its missing shares turn up", async () => {
     const three = nodeOf(3);
-    three.withheld.length = 0;
-    three.isPastStream = true;
     const client = await open();
     try {
       await eventually(
         "the charge",
         async () => {
+          // A client watches a limited number of missing shares, and keeps its suspicion if there are more.
+          three.isPastStream = three.withheld.length < 8;
           await sign(client, 1);
           return (await standings("n3"))[0] !== undefined || undefined;
         },
@@ -284,7 +284,6 @@ describe("a lying node among five", function () {
       const lifted = async (): Promise<true | undefined> =>
         (await standings("n3")).length === 0 || undefined;
       await eventually("the withdrawal", lifted, 30_000);
-      three.isPastStream = false;
       three.asked.length = 0;
       await eventually("it is asked again", async () => {
         await sign(client, 3);

@@ -63,9 +63,8 @@ needs(slow).describe("a broker that hides from nodes that their new shares sign"
   for (const [kind, renew] of Object.entries(ways)) {
     scenario(`has them sign with the previous shares, when they are ${kind}`, async () => {
       const before = (await now())?.epoch ?? 0;
-      const hidden = `"type":"${kind}-activated"`;
       place.proxy.lie = (packet, { member }) =>
-        victims.includes(member) && packet.way === "down" && packet.payload.includes(hidden)
+        victims.includes(member) && packet.way === "down" && isActivation(packet)
           ? [gone(packet)]
           : [packet];
       const made = await renew();
@@ -76,7 +75,9 @@ needs(slow).describe("a broker that hides from nodes that their new shares sign"
       place.proxy.lie = undefined;
       expect(await sign(30_000)).to.equal("signed");
       const again = await renew();
-      expect(again).to.deep.include({ pending: [] });
+      // No later shares descend from those that were given up, so only an administrator erases them.
+      expect(again?.pending).to.have.members(["n1", "n2"]);
+      expect(again?.retaining).to.have.members(["n1", "n2"]);
       expect(again?.failure).to.equal(undefined);
       expect(await sign(30_000)).to.equal("signed");
     });
@@ -88,6 +89,11 @@ needs(slow).describe("a broker that hides from nodes that their new shares sign"
     expect(wrong.map(({ text }) => text)).to.deep.equal([]);
   });
 });
+
+/** The cluster's features decide whether the nodes or a dealer make the new shares. */
+function isActivation({ payload }: Packet): boolean {
+  return /"type":"(joint|refreshed|redealt)-activated"/.test(payload.toString());
+}
 
 /** The server's answer for a message that was deleted. */
 function gone(packet: Packet): Packet {
