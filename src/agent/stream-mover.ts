@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { JetStreamManager, StreamInfo } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
+import { maxPayload } from "../deployment/nats-config.js";
 import { filesIn, hasSingleStore, streamFolder } from "../deployment/server-store.js";
 import { HsmError } from "../errors.js";
 import { syncDirectory } from "../identity/secret-file.js";
@@ -28,6 +29,8 @@ export interface Move {
 type Reply = StreamInfo & { deliver_subject?: string; error?: { description: string } };
 
 const callMs = 15_000;
+/** Each chunk costs a round trip, possibly to another site. A server may add headers to it. */
+const chunkBytes = maxPayload - 4096;
 /** After the last frame, the server may read the whole stream, at no less than this many bytes per millisecond. */
 const slowestDisk = 10_000;
 /** A replica looks current until it has noticed what it lacks. */
@@ -90,11 +93,24 @@ async function restore(move: Move, stream: string): Promise<StreamInfo> {
     request,
   );
   let bytes = 0;
-  for await (const frame of archiveOf(streamFolder(files.config.storeDir, stream))) {
-    await call(move, subject, frame);
-    bytes += frame.length;
+  for await (const chunk of chunksOf(archiveOf(streamFolder(files.config.storeDir, stream)))) {
+    await call(move, subject, chunk);
+    bytes += chunk.length;
   }
   return await call(move, subject, Buffer.alloc(0), callMs + bytes / slowestDisk);
+}
+
+async function* chunksOf(frames: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  let [pending, bytes]: [Buffer[], number] = [[], 0];
+  for await (const frame of frames) {
+    if (bytes + frame.length > chunkBytes) {
+      yield Buffer.concat(pending);
+      [pending, bytes] = [[], 0];
+    }
+    pending.push(frame);
+    bytes += frame.length;
+  }
+  yield Buffer.concat(pending);
 }
 
 /** The settings that the stream had, but with three replicas. */
