@@ -160,12 +160,12 @@ describe("the standing of a cluster", () => {
         isConnected: false,
         streams: undefined,
       },
-      "NO SIGNING; nodes: nobody can say of 3; NATS servers: 0 of 3 work, 2 needed, away: host0:4222 host1:4222 host2:4222",
+      "NO SIGNING; nodes: state of all 3 unknown; NATS servers: 0 of 3 work, 2 needed, away: host0:4222 host1:4222 host2:4222",
     ],
     [
       "a member that is not let in",
       { isConnected: false, keys: undefined, streams: undefined },
-      `CANNOT SEE WHETHER SIGNING WORKS; nodes: nobody can say of 3; ${threeServers}`,
+      `CANNOT SEE WHETHER SIGNING WORKS; nodes: state of all 3 unknown; ${threeServers}`,
     ],
   ];
   for (const [what, facts, summary] of cases) {

@@ -186,7 +186,11 @@ function describeResult(signed: SignedStatement, progress: StatementProgress): s
   if (awaits === undefined) return `${nameOf(signed)} ${stepOf(signed, progress)}`;
   const reason =
     failure === undefined ? stepOf(signed, progress) : `the ${awaits} failed: ${failure}`;
-  return oneLine(`${nameOf(signed)} is NOT complete: ${reason}. Repeat this command to finish`);
+  // While the command waits, the nodes are usually just being approved one after the other.
+  const advice = awaits === "receipts" ? " Start, upgrade or retire any other node." : "";
+  return oneLine(
+    `${nameOf(signed)} is NOT complete: ${reason}.${advice} Repeat this command to finish`,
+  );
 }
 
 function stepOf(
@@ -208,7 +212,7 @@ function stepOf(
     case "confirmations":
       return `not in force yet; each of ${names} ${condition}`;
     case "receipts":
-      return `in force, but not stored by ${names}; each holder ${condition}. Start, upgrade or retire any other node`;
+      return `in force, and not yet stored by ${names}; each holder ${condition}`;
     case "refresh":
       return "refreshing the shares, so that no earlier release can use them";
     case "move":

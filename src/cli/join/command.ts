@@ -107,11 +107,9 @@ Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
         : {};
       const local = findings.filter(({ code }) => localFinding.test(code));
       const others = new Set(findings.flatMap((one) => (local.includes(one) ? [] : one.code)));
+      const newest = Math.max(...joined.map(({ roster }) => roster));
       const lines = [
-        ...joined.map(
-          ({ role, name, roster, fingerprint, units }) =>
-            `${role} ${name} has roster ${roster}, fingerprint ${fingerprint}${units.length > 0 ? `; started ${units.join(", ")}` : ""}`,
-        ),
+        ...joined.map((one) => describeJoined(one, newest)),
         ...local.map(formatDoctorFinding),
         ...(others.size === 0
           ? []
@@ -128,6 +126,18 @@ interface Joined extends Pick<Host, "role" | "name" | "dir"> {
   readonly roster: number;
   readonly fingerprint: string;
   readonly units: readonly string[];
+}
+
+/** A server starts before the nodes approve the roster that admits the node beside it. */
+function describeJoined(
+  { role, name, roster, fingerprint, units }: Joined,
+  newest: number,
+): string {
+  const state =
+    role === "server" && roster < newest
+      ? `gets roster ${newest} from its agent`
+      : `has roster ${roster}, fingerprint ${fingerprint}`;
+  return `${role} ${name} ${state}${units.length > 0 ? `; started ${units.join(", ")}` : ""}`;
 }
 
 /** `isCovered`: the administrator has confirmed a code that suffices for a first installation of this host. */

@@ -291,7 +291,7 @@ function serversText({
 }
 
 function reserveText({ total, present, needed = 0, spare, away }: Reserve): string {
-  if (present === undefined) return `nobody can say of ${total}`;
+  if (present === undefined) return `state of all ${total} unknown`;
   const reserve =
     spare === undefined ? [] : [spare < 0 ? `${needed} needed` : `${spare || "none"} may fail`];
   return [`${present} of ${total} work`, ...reserve, ...list("away", away)].join(", ");

@@ -217,8 +217,8 @@ bool key_template_decrypts(const struct key_template *key)
 void key_template_report(const struct key_template *key)
 {
   if (key->type == CKK_RSA && key->decrypts == YES && key->signs == YES) {
-    notice("the new key signs, but does not decrypt: its template has both CKA_SIGN and CKA_DECRYPT, and a key has only "
-           "one purpose. For a key that decrypts, leave out CKA_SIGN (pkcs11-tool --usage-decrypt)");
+    notice("the new key is a signing key, which is what a name server needs. A key has only one purpose: for one "
+           "that decrypts, set CKA_DECRYPT without CKA_SIGN (pkcs11-tool --usage-decrypt)");
   }
   for (size_t i = 0; i < key->not_kept_count; i++) {
     notice("the new key pair has the token's own value of %s, not the one in its template",

@@ -173,7 +173,9 @@ describe("the commands for guards", function () {
       thsm(0, onNode("n2", `approve --guard ${id}`)),
     ]);
     await eventually("the guard", async () => (await currentKey(client, key)).guard);
-    expect(await thsm(3, "statement submit g1 --wait 0")).to.match(/not stored by .*n3/);
+    expect(await thsm(3, "statement submit g1 --wait 0")).to.match(
+      /not yet stored by .*n3.* Start, upgrade/,
+    );
     await Promise.all([thsm(0, "statement submit g1"), decideGuard(cluster, ["n3"], text)]);
     expect(await currentKey(client, key)).to.include({ epoch: 2, isUndestroyable: true });
     expect(await thsm(0, "key list")).to.include("guarded for example.com. by 2 of 3");
