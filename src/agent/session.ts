@@ -92,7 +92,7 @@ export async function runSession(context: AgentContext, signal: AbortSignal): Pr
     undo.push(() => auditors.close());
     context.warnings.set("connect", undefined);
     for (const one of [connection, auditors]) context.reports.serve(one);
-    const timer = setInterval(() => sendHeartbeat(context, connection), agentBeatMs);
+    const timer = setInterval(heartbeatOf(context, connection), agentBeatMs);
     undo.push(() => clearInterval(timer));
     const retentionMs = (): number => retentionMsOf(files.config);
     const trimmer = new Trimmer({
@@ -241,22 +241,27 @@ function whenFullWarning({ config }: Loaded, peers: readonly AgentBeat[]): strin
     : `it is set to evict, but ${other.server} is set to refuse, and the majority decides: run thsm agent set --when-full with the same mode on every server`;
 }
 
-function sendHeartbeat(
-  { files: { config }, loaded, warnings, suspended }: AgentContext,
-  connection: NatsConnection,
-): void {
-  const beat: AgentBeat = {
-    version: formatVersion,
-    server: config.name,
-    index: config.hosts.indexOf(config.host),
-    roster: loaded?.roster ?? "",
-    storage: loaded?.config.storage ?? 0,
-    keyStorage: loaded?.config.keyStorage ?? 0,
-    software: softwareVersion,
-    whenFull: modeOf(config),
-    suspended: suspended?.own ?? [],
-    warnings: warnings.all,
+function heartbeatOf(context: AgentContext, connection: NatsConnection): () => void {
+  let [state, sinceMs] = ["", 0];
+  return () => {
+    const { files, loaded, warnings, suspended } = context;
+    const { config } = files;
+    const current = `${connection.info?.server_id} ${loaded?.roster}`;
+    if (current !== state) [state, sinceMs] = [current, performance.now()];
+    const beat: AgentBeat = {
+      version: formatVersion,
+      server: config.name,
+      index: config.hosts.indexOf(config.host),
+      roster: loaded?.roster ?? "",
+      storage: loaded?.config.storage ?? 0,
+      keyStorage: loaded?.config.keyStorage ?? 0,
+      software: softwareVersion,
+      whenFull: modeOf(config),
+      suspended: suspended?.own ?? [],
+      unchangedMs: Math.floor(performance.now() - sinceMs),
+      warnings: warnings.all,
+    };
+    if (isConnected(connection))
+      connection.publish(agentBeatSubject(config.name), JSON.stringify(beat), { reply: agentMark });
   };
-  if (isConnected(connection))
-    connection.publish(agentBeatSubject(config.name), JSON.stringify(beat), { reply: agentMark });
 }

@@ -46,6 +46,8 @@ export class AgentBeat {
   @MayBeAbsent() @IsList(memberName, 0, 1024, 64) readonly suspended?: readonly string[];
   /** This server's setting. Release 0.3.0 neither sends nor reads it. */
   @MayBeAbsent() @IsIn(whenFullModes) readonly whenFull?: WhenFull;
+  /** The time since the server was seen to start, or to admit other members. Release 0.3.0 neither sends nor reads it. */
+  @MayBeAbsent() @IsInt() readonly unchangedMs?: number;
   @IsArray()
   @ArrayMaxSize(16)
   @IsString({ each: true })
@@ -60,7 +62,7 @@ export function onAgentBeat(
   onDenied?: () => void,
 ): Subscription {
   const fields = new Set(Object.keys(new AgentBeat()));
-  const newer = new Set(["software", "suspended", "whenFull", "keyStorage"]);
+  const newer = new Set(["software", "suspended", "whenFull", "keyStorage", "unchangedMs"]);
   const markedAtMs = new Map<number | string, number>();
   return connection.subscribe(agentBeatSubject("*"), {
     callback(error, message) {

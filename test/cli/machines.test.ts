@@ -89,6 +89,17 @@ describe("a machine's report", () => {
     expect([missed(900, 6, 900), missed(61, 61, 61)]).to.deep.equal([1, 1]);
   });
 
+  it("says nothing about a NATS server that has started or loaded a roster since", () => {
+    const findings = ["server-away SERVER_REFUSES ns cannot connect", "unit-fault UNIT it failed"];
+    const codes = (unchangedMs: number, own: string[] = []): string[] =>
+      findingsOfMachines({ ...reports({ findings }), own }, [], [], unchangedMs).map(
+        ({ code }) => code,
+      );
+    expect(codes(5000)).to.deep.equal(["unit-fault"]);
+    expect(codes(40_000)).to.deep.equal(["server-away", "unit-fault"]);
+    expect(codes(5000, ["ns"])).to.deep.equal(["server-away", "unit-fault"]);
+  });
+
   it("is overruled within seconds if its daemon falls silent", () => {
     const found = (ms: number, fields = {}) =>
       findingsOfPulses(reports(fields), new Map([["ns", ms]]));

@@ -9,7 +9,10 @@ import type { ClusterStatus } from "./types.js";
 
 const listenMs = 6 * agentBeatMs;
 
-export type AgentsSeen = Pick<ClusterStatus, "agents" | "findings">;
+export interface AgentsSeen extends Pick<ClusterStatus, "agents" | "findings"> {
+  /** The time since a server last started or loaded a roster. */
+  readonly unchangedMs?: number;
+}
 
 /** Listens to the agents of the servers that have greeted. A server.conf of release 0.3.0 lets only operators hear them. */
 export async function observeAgents(
@@ -60,5 +63,6 @@ export async function observeAgents(
     const text = `${who} has not applied this host's roster ${cluster.roster?.version}${has}: run thsm doctor on its host. A change by hand needs thsm join there`;
     return [{ code: "agent-behind", text }, ...warnings];
   });
-  return { agents, findings };
+  const unchangedMs = Math.min(...[...beats.values()].map((one) => one.unchangedMs ?? Infinity));
+  return { agents, findings, unchangedMs };
 }

@@ -18,6 +18,8 @@ import { listText } from "../../util/key-groups.js";
 /** A timer reports every 30 seconds, and a check can take longer than that. */
 export const overdueMs = 100_000;
 const firstReportMs = 60_000;
+/** A report can describe a connection that failed this long before it. */
+const checkMs = 15_000;
 
 export interface Reports {
   readonly all: readonly MachineReport[];
@@ -118,19 +120,24 @@ export function findingsIn({
   });
 }
 
-/** `known` are the warnings that status has found itself. They are newer than any report. */
+/**
+ * `known` are the warnings that status has found itself. They are newer than any report. `unchangedMs` is the time since
+ * a NATS server last started or loaded a roster.
+ */
 export function findingsOfMachines(
   reports: Reports,
   known: readonly StatusFinding[],
   nodes: readonly Pick<NodeStatus, "node" | "alive" | "beat">[] = [],
+  unchangedMs: number = Infinity,
 ): StatusFinding[] {
   const has = (code: string, node?: string): boolean =>
     known.some((one) => one.code === code && (node === undefined || one.node === node));
-  const isNews = ({ code, machine = "" }: StatusFinding): boolean => {
+  const isNews = ({ code, machine = "" }: StatusFinding, ageMs: number): boolean => {
     // The report adds the cause, but the node may be back by now.
     if (code === "node-away") return has(code, machine);
-    // Every machine notices a server that is down.
-    if (code === "server-away") return !has(code);
+    // Every machine notices a server that is down. Its report outlasts the server's return.
+    if (code === "server-away")
+      return !has(code) && (reports.own.includes(machine) || ageMs + checkMs < unchangedMs);
     if (code === "certificate-ends") return !has(code) || !reports.own.includes(machine);
     return code !== "agent-warning" || !(has(code) || has("agent-down"));
   };
@@ -148,7 +155,10 @@ export function findingsOfMachines(
       const text = `${report.role} ${report.name} has not reported for ${roundedSpan(ageOf(report, reports) / 1000)}: ${cause} its clock is off, or thsm-report.timer does not run. Run thsm doctor there before you restart anything`;
       return { code: "report-missing", machine: report.name, text };
     });
-  return [...currentOf(reports).flatMap(findingsIn).filter(isNews), ...missing];
+  const reported = currentOf(reports).flatMap((report) =>
+    findingsIn(report).filter((one) => isNews(one, ageOf(report, reports))),
+  );
+  return [...reported, ...missing];
 }
 
 /** Longer than a restart of the daemon, or its change to another NATS server. */

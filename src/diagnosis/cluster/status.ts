@@ -309,7 +309,7 @@ async function collectStatus(
   ];
   const findings = [
     ...direct,
-    ...findingsOfMachines(reports, direct, nodes),
+    ...findingsOfMachines(reports, direct, nodes, observed.agents.unchangedMs),
     ...(hasOldAgent ? [] : findingsOfPulses(reports, (await relayed).silences)),
     ...(lives ? [...findingsOfZones(reports, lives), ...findingsOfBackups(reports, lives)] : []),
   ];

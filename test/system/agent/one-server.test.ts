@@ -130,6 +130,7 @@ describe("an agent", function () {
     for (const beat of heard.filter(({ server }) => server === "s9"))
       expect([beat.index, beat.suspended, beat.whenFull]).to.deep.equal([1, undefined, undefined]);
     expect(heard[0]).to.include({ server: "s1", whenFull: "refuse" });
+    expect(heard[0]?.unchangedMs).to.be.at.least(0);
   });
 
   step("applies a roster from its own file, and replaces an edited server.conf", async () => {
