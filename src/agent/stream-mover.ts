@@ -29,8 +29,9 @@ export interface Move {
 type Reply = StreamInfo & { deliver_subject?: string; error?: { description: string } };
 
 const callMs = 15_000;
-/** Each chunk costs a round trip, possibly to another site. A server may add headers to it. */
-const chunkBytes = maxPayload - 4096;
+/** Leaves room for the frame that exceeds it. */
+const largestChunk = maxPayload - (1 << 17);
+const quickMs = 500;
 /** After the last frame, the server may read the whole stream, at no less than this many bytes per millisecond. */
 const slowestDisk = 10_000;
 /** A replica looks current until it has noticed what it lacks. */
@@ -92,25 +93,29 @@ async function restore(move: Move, stream: string): Promise<StreamInfo> {
     `$JS.API.STREAM.RESTORE.${stream}`,
     request,
   );
-  let bytes = 0;
-  for await (const chunk of chunksOf(archiveOf(streamFolder(files.config.storeDir, stream)))) {
-    await call(move, subject, chunk);
-    bytes += chunk.length;
-  }
+  const bytes = await send(move, subject, archiveOf(streamFolder(files.config.storeDir, stream)));
   return await call(move, subject, Buffer.alloc(0), callMs + bytes / slowestDisk);
 }
 
-async function* chunksOf(frames: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  let [pending, bytes]: [Buffer[], number] = [[], 0];
+/**
+ * Returns the number of bytes. Each chunk costs a round trip, but the server gives up after five seconds without a whole one.
+ * So chunks grow only while they are quick.
+ */
+async function send(move: Move, subject: string, frames: AsyncIterable<Buffer>): Promise<number> {
+  const pending: Buffer[] = [];
+  let [read, sent, chunkBytes] = [0, 0, 0];
   for await (const frame of frames) {
-    if (bytes + frame.length > chunkBytes) {
-      yield Buffer.concat(pending);
-      [pending, bytes] = [[], 0];
-    }
     pending.push(frame);
-    bytes += frame.length;
+    read += frame.length;
+    if (read - sent < chunkBytes) continue;
+    const startMs = performance.now();
+    await call(move, subject, Buffer.concat(pending.splice(0)));
+    const isQuick = performance.now() - startMs < quickMs;
+    [chunkBytes, sent] = [isQuick ? Math.min(2 * (read - sent), largestChunk) : 0, read];
   }
-  yield Buffer.concat(pending);
+  // An empty chunk ends the restore.
+  if (pending.length > 0) await call(move, subject, Buffer.concat(pending));
+  return read;
 }
 
 /** The settings that the stream had, but with three replicas. */

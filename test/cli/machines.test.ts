@@ -89,15 +89,25 @@ describe("a machine's report", () => {
     expect([missed(900, 6, 900), missed(61, 61, 61)]).to.deep.equal([1, 1]);
   });
 
-  it("says nothing about a NATS server that has started or loaded a roster since", () => {
-    const findings = ["server-away SERVER_REFUSES ns cannot connect", "unit-fault UNIT it failed"];
-    const codes = (unchangedMs: number, own: string[] = []): string[] =>
-      findingsOfMachines({ ...reports({ findings }), own }, [], [], unchangedMs).map(
-        ({ code }) => code,
-      );
-    expect(codes(5000)).to.deep.equal(["unit-fault"]);
-    expect(codes(40_000)).to.deep.equal(["server-away", "unit-fault"]);
-    expect(codes(5000, ["ns"])).to.deep.equal(["server-away", "unit-fault"]);
+  it("does not call a NATS server unreachable that has started or loaded a roster since", () => {
+    const findings = [
+      "server-away SERVER_REFUSES ns cannot connect to the NATS server a:4222: it refuses the login",
+      "server-away SERVER_AWAY the NATS server b:4222 is unreachable: no answer",
+      "server-away CERTIFICATE_CA ns cannot connect to the NATS server a:4222: another CA",
+    ];
+    const causes = (unchangedMs: Record<string, number>, own: string[] = []) =>
+      findingsOfMachines(
+        { ...reports({ findings }), own },
+        [],
+        [],
+        new Map(Object.entries(unchangedMs)),
+      ).map(({ cause }) => cause);
+    expect(causes({ "a:4222": 5000 })).to.deep.equal(["SERVER_AWAY", "CERTIFICATE_CA"]);
+    expect(causes({ "a:4222": 40_000, "b:4222": 5000 })).to.deep.equal([
+      "SERVER_REFUSES",
+      "CERTIFICATE_CA",
+    ]);
+    expect(causes({ "a:4222": 5000, "b:4222": 5000 }, ["ns"])).to.have.lengthOf(3);
   });
 
   it("is overruled within seconds if its daemon falls silent", () => {

@@ -10,8 +10,8 @@ import type { ClusterStatus } from "./types.js";
 const listenMs = 6 * agentBeatMs;
 
 export interface AgentsSeen extends Pick<ClusterStatus, "agents" | "findings"> {
-  /** The time since a server last started or loaded a roster. */
-  readonly unchangedMs?: number;
+  /** A server's address → the time since it last started or loaded a roster. */
+  readonly unchangedMs?: ReadonlyMap<string, number>;
 }
 
 /** Listens to the agents of the servers that have greeted. A server.conf of release 0.3.0 lets only operators hear them. */
@@ -63,6 +63,8 @@ export async function observeAgents(
     const text = `${who} has not applied this host's roster ${cluster.roster?.version}${has}: run thsm doctor on its host. A change by hand needs thsm join there`;
     return [{ code: "agent-behind", text }, ...warnings];
   });
-  const unchangedMs = Math.min(...[...beats.values()].map((one) => one.unchangedMs ?? Infinity));
+  const unchangedMs = new Map(
+    [...servers].map(([name, url]) => [addressOf(url), beats.get(name)?.unchangedMs ?? Infinity]),
+  );
   return { agents, findings, unchangedMs };
 }

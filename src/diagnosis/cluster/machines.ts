@@ -121,23 +121,27 @@ export function findingsIn({
 }
 
 /**
- * `known` are the warnings that status has found itself. They are newer than any report. `unchangedMs` is the time since
- * a NATS server last started or loaded a roster.
+ * `known` are the warnings that status has found itself. They are newer than any report. `unchangedMs` has the time since
+ * each NATS server, by its address, last started or loaded a roster.
  */
 export function findingsOfMachines(
   reports: Reports,
   known: readonly StatusFinding[],
   nodes: readonly Pick<NodeStatus, "node" | "alive" | "beat">[] = [],
-  unchangedMs: number = Infinity,
+  unchangedMs: ReadonlyMap<string, number> = new Map(),
 ): StatusFinding[] {
   const has = (code: string, node?: string): boolean =>
     known.some((one) => one.code === code && (node === undefined || one.node === node));
-  const isNews = ({ code, machine = "" }: StatusFinding, ageMs: number): boolean => {
+  // A report that a server is unreachable outlasts that server's return.
+  const isOutdated = ({ cause = "", machine = "", text }: StatusFinding, ageMs: number): boolean =>
+    ["SERVER_AWAY", "SERVER_REFUSES"].includes(cause) &&
+    !reports.own.includes(machine) &&
+    (unchangedMs.get(/NATS server (\S+:\d+)/.exec(text)?.[1] ?? "") ?? Infinity) < ageMs + checkMs;
+  const isNews = ({ code, machine = "" }: StatusFinding): boolean => {
     // The report adds the cause, but the node may be back by now.
     if (code === "node-away") return has(code, machine);
-    // Every machine notices a server that is down. Its report outlasts the server's return.
-    if (code === "server-away")
-      return !has(code) && (reports.own.includes(machine) || ageMs + checkMs < unchangedMs);
+    // Every machine notices a server that is down.
+    if (code === "server-away") return !has(code);
     if (code === "certificate-ends") return !has(code) || !reports.own.includes(machine);
     return code !== "agent-warning" || !(has(code) || has("agent-down"));
   };
@@ -156,7 +160,7 @@ export function findingsOfMachines(
       return { code: "report-missing", machine: report.name, text };
     });
   const reported = currentOf(reports).flatMap((report) =>
-    findingsIn(report).filter((one) => isNews(one, ageOf(report, reports))),
+    findingsIn(report).filter((one) => isNews(one) && !isOutdated(one, ageOf(report, reports))),
   );
   return [...reported, ...missing];
 }

@@ -6,23 +6,21 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import { isSlow } from "../../support/slow.js";
+import { needs, root, slow } from "../../support/needs.js";
 
 const script = fileURLToPath(new URL("../../../../test/containers/run.sh", import.meta.url));
 
-if (isSlow && process.geteuid?.() === 0) {
-  describe("the containers of compose/", () => {
-    for (const [file, what] of [
-      ["single", "lose two nodes"],
-      ["cluster", "lose a NATS server, two nodes and the daemon"],
-      ["init", "lose the same without a roster"],
-    ] as const) {
-      it(`sign a zone, ${what}, sign it again, and leave a clean history`, async function () {
-        this.timeout(1_300_000);
-        const run = spawn(script, [file], { stdio: ["ignore", "inherit", "inherit"] });
-        const [code] = (await once(run, "close")) as [number | null];
-        expect(code).to.equal(0);
-      });
-    }
-  });
-}
+needs(slow, root).describe("the containers of compose/", () => {
+  for (const [file, what] of [
+    ["single", "lose two nodes"],
+    ["cluster", "lose a NATS server, two nodes and the daemon"],
+    ["init", "lose the same without a roster"],
+  ] as const) {
+    it(`sign a zone, ${what}, sign it again, and leave a clean history`, async function () {
+      this.timeout(1_300_000);
+      const run = spawn(script, [file], { stdio: ["ignore", "inherit", "inherit"] });
+      const [code] = (await once(run, "close")) as [number | null];
+      expect(code).to.equal(0);
+    });
+  }
+});
