@@ -2,9 +2,13 @@
 import { reasonOf } from "../errors.js";
 import type { Logger } from "../log.js";
 
+/** A reason can contain a number that changes with every attempt. */
+const logEveryMs = 30_000;
+
 export class Warnings {
   readonly #log: Logger;
   readonly #texts = new Map<string, string>();
+  readonly #logged = new Map<string, { reason: string; atMs: number }>();
   readonly #failingSince = new Map<string, number>();
 
   constructor(log: Logger) {
@@ -17,8 +21,13 @@ export class Warnings {
 
   set(task: string, reason: string | undefined): void {
     if (reason === undefined) return void this.#texts.delete(task);
-    if (!this.#texts.has(task))
+    // During a growth nobody can log in to ask, so the log must have the current reason.
+    const last = this.#texts.has(task) ? this.#logged.get(task) : undefined;
+    const atMs = performance.now();
+    if (last === undefined || (last.reason !== reason && atMs - last.atMs >= logEveryMs)) {
       this.#log.warn({ event: "agent-warning", task, reason }, "the NATS server needs attention");
+      this.#logged.set(task, { reason, atMs });
+    }
     this.#texts.set(task, reason);
   }
 

@@ -69,6 +69,17 @@ describe("diagnosis", () => {
     expect(round.logged[0]).to.include(policy).and.include("thsm key show");
   });
 
+  it("does not note a failed round, which the client repeats", () => {
+    const noted = (code: string): string[] => {
+      const run = new DoctorRun();
+      const line = JSON.stringify({ level: 40, time: new Date(), event: "node-refused", code });
+      noteProblems(run, "thsm-pkcs11d", eventsOf([line], 0));
+      return run.logged;
+    };
+    expect(noted("ERR_ROUND_FAILED")).to.deep.equal([]);
+    expect(noted("ERR_EXPIRED")).to.have.length(1);
+  });
+
   it("ignores no flag", async () => {
     const client = "identity create --role client --name a --out /dev/null/a";
     // No file exists below /dev/null, so a command that continues after its warning fails with 2.

@@ -257,13 +257,18 @@ export class AgentCluster {
       );
   }
 
-  /** As `eventually`, with the end of each log in the error. */
+  /** As `eventually`, with the last warning and the end of each log in the error. */
   async until<T>(
     what: string,
     condition: () => Promise<T | undefined> | T | undefined,
   ): Promise<T> {
     return await eventually(what, condition, 120_000).catch((cause: Error) => {
-      const logs = [...this.logs].map(([name, text]) => `--- ${name}\n${text.slice(-800)}`);
+      // An agent does not repeat a warning.
+      const warningIn = (text: string): string =>
+        text.match(/^.*"agent-warning".*\n/gm)?.at(-1) ?? "";
+      const logs = [...this.logs].map(
+        ([name, text]) => `--- ${name}\n${warningIn(text)}${text.slice(-800)}`,
+      );
       throw new Error([cause.message, ...logs].join("\n"));
     });
   }

@@ -99,6 +99,7 @@ export interface LogEvent {
   readonly level: number;
   readonly timeMs: number;
   readonly event: string;
+  readonly code: string;
   /** The message with its error or reason. */
   readonly text: string;
 }
@@ -119,7 +120,9 @@ export function eventsOf(lines: readonly string[], sinceMs: number): LogEvent[] 
     const timeMs = Date.parse(field("time"));
     const text = ["msg", "error", "reason"].map(field).filter(Boolean).join(": ");
     const level = Number(field("level"));
-    return timeMs >= sinceMs ? [{ level, timeMs, event: field("event"), text }] : [];
+    return timeMs >= sinceMs
+      ? [{ level, timeMs, event: field("event"), code: field("code"), text }]
+      : [];
   });
 }
 
@@ -127,7 +130,9 @@ export function eventsOf(lines: readonly string[], sinceMs: number): LogEvent[] 
 export function noteProblems(run: DoctorRun, program: string, events: readonly LogEvent[]): void {
   const latest = new Map<string, LogEvent>();
   for (const one of events) {
-    const { level, timeMs, event, text } = one;
+    const { level, timeMs, event, code, text } = one;
+    // The client repeats a round that a slow or restarting node has missed. A call that fails is logged by itself.
+    if (event === "node-refused" && code === "ERR_ROUND_FAILED") continue;
     const isRefusal = /ERR_|Permissions Violation/.test(text) || event.includes("refus");
     const isProblem = level >= errorLevel || (level >= warnLevel && isRefusal);
     // The metrics endpoint is opened only at start-up, so that error stays current.
