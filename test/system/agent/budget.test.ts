@@ -97,7 +97,7 @@ describe("the budget of a login", function () {
     await site.until("bob's login", () => site.connect("bob").catch(() => undefined));
   });
 
-  needs(slow).it("frees a full server that does not admit its agent", async () => {
+  needs(slow).using(step)("frees a full server that does not admit its agent", async () => {
     await site.stop("agent-s1");
     misuse("alice", "hold", "300");
     await site.until("a full server", () => site.logs.get("s1")?.includes("maximum connections"));
