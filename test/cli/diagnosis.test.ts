@@ -71,10 +71,10 @@ describe("diagnosis", () => {
 
   it("does not note a failed round, which the client repeats", () => {
     const noted = (code: string): string[] => {
-      const run = new DoctorRun();
+      const doctor = new DoctorRun();
       const line = JSON.stringify({ level: 40, time: new Date(), event: "node-refused", code });
-      noteProblems(run, "thsm-pkcs11d", eventsOf([line], 0));
-      return run.logged;
+      noteProblems(doctor, "thsm-pkcs11d", eventsOf([line], 0));
+      return doctor.logged;
     };
     expect(noted("ERR_ROUND_FAILED")).to.deep.equal([]);
     expect(noted("ERR_EXPIRED")).to.have.length(1);

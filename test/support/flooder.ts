@@ -1,5 +1,5 @@
 /**
- * @module A runaway program with a member's login. It stops after a minute, or after `most` messages or connections.
+ * @module A runaway program with a member's login. It stops after `most` messages or connections, and exits after a fixed time.
  * usage: flooder MEMBER_DIR NAME SERVER[,SERVER…] publish|hold|churn MOST [SUBJECT]
  */
 import { join } from "node:path";
@@ -8,7 +8,8 @@ import { connect, type NatsConnection } from "nats";
 import { readLogin } from "../../src/streams/login.js";
 
 const [dir = "", name = "", servers = "", mode, most, subject = ""] = process.argv.slice(2);
-setTimeout(() => process.exit(), 60_000);
+// On a busy machine, some hundred logins take more than a minute.
+setTimeout(() => process.exit(), mode === "hold" ? 300_000 : 60_000);
 
 // The library's authenticator is so slow that a busy machine would not exceed a budget with it.
 const authenticator = await readLogin(join(dir, "login.nk"));

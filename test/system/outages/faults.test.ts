@@ -9,7 +9,7 @@ const program = fileURLToPath(new URL("../../../tools/faults/main.js", import.me
 describe("one server in trouble", function () {
   this.timeout(300_000);
 
-  it("is not felt by whoever signs, and leaves a clean history", async function () {
+  it("does not interrupt signing, and leaves a clean history", async function () {
     const newest = natsServers.at(-1) ?? "";
     const version = await succeed(newest, ["--version"]);
     // A leader of 2.9 that was away forgets what others have stored meanwhile.
