@@ -28,6 +28,7 @@ import { StreamReader } from "../streams/read.js";
 import { Renewals } from "../streams/renewals.js";
 import { formatBytes } from "../util/byte-sizes.js";
 import { TopicReader, syncRosters } from "../streams/topic-reader.js";
+import { LastChange } from "./last-change.js";
 import { LeaderPlacer } from "./leader-placer.js";
 import type { LocalFiles } from "./local-files.js";
 import { StreamKeeper, type StreamGoal } from "./stream-keeper.js";
@@ -242,23 +243,22 @@ function whenFullWarning({ config }: Loaded, peers: readonly AgentBeat[]): strin
 }
 
 function heartbeatOf(context: AgentContext, connection: NatsConnection): () => void {
-  let [state, sinceMs] = ["", 0];
+  const lastChange = new LastChange();
   return () => {
     const { files, loaded, warnings, suspended } = context;
     const { config } = files;
-    const current = `${connection.info?.server_id} ${loaded?.roster}`;
-    if (current !== state) [state, sinceMs] = [current, performance.now()];
+    const roster = loaded?.roster ?? "";
     const beat: AgentBeat = {
       version: formatVersion,
       server: config.name,
       index: config.hosts.indexOf(config.host),
-      roster: loaded?.roster ?? "",
+      roster,
       storage: loaded?.config.storage ?? 0,
       keyStorage: loaded?.config.keyStorage ?? 0,
       software: softwareVersion,
       whenFull: modeOf(config),
       suspended: suspended?.own ?? [],
-      unchangedMs: Math.floor(performance.now() - sinceMs),
+      unchangedMs: lastChange.observe(connection.info?.server_id ?? "", roster, performance.now()),
       warnings: warnings.all,
     };
     if (isConnected(connection))
