@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { filesIn, type StoredFile } from "../deployment/server-store.js";
 
 /** The most that a frame may hold. */
-const frameBytes = 1 << 16;
+export const frameBytes: number = 1 << 16;
 const tarBlock = 512;
 const streamIdentifier = Buffer.from("\xff\x06\0\0sNaPpY", "latin1");
 const crc32cTable = Int32Array.from({ length: 256 }, (_, byte) => {

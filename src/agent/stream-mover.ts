@@ -16,7 +16,7 @@ import { rm } from "../process/files.js";
 import { keepsUp } from "../streams/replicas.js";
 import { keptStreams, streamNames } from "../streams/wire/subjects.js";
 import type { LocalFiles } from "./local-files.js";
-import { archiveOf } from "./store-archive.js";
+import { archiveOf, frameBytes } from "./store-archive.js";
 import { existingStreams } from "./stream-keeper.js";
 
 export interface Move {
@@ -29,8 +29,8 @@ export interface Move {
 type Reply = StreamInfo & { deliver_subject?: string; error?: { description: string } };
 
 const callMs = 15_000;
-/** Leaves room for the frame that exceeds it. */
-const largestChunk = maxPayload - (1 << 17);
+/** Leaves room for the frame that exceeds it, with its header. */
+const largestChunk = maxPayload - 2 * frameBytes;
 const quickMs = 500;
 /** After the last frame, the server may read the whole stream, at no less than this many bytes per millisecond. */
 const slowestDisk = 10_000;

@@ -46,7 +46,7 @@ export class AgentBeat {
   @MayBeAbsent() @IsList(memberName, 0, 1024, 64) readonly suspended?: readonly string[];
   /** This server's setting. Release 0.3.0 neither sends nor reads it. */
   @MayBeAbsent() @IsIn(whenFullModes) readonly whenFull?: WhenFull;
-  /** The time since the server was seen to start, or to admit other members. Release 0.3.0 neither sends nor reads it. */
+  /** The time since the server or its agent started, or a roster was loaded. Release 0.3.0 neither sends nor reads it. */
   @MayBeAbsent() @IsInt() readonly unchangedMs?: number;
   @IsArray()
   @ArrayMaxSize(16)
