@@ -1,6 +1,7 @@
 /**
  * @module Copies the streams of a single server into the cluster of three that it has joined. The servers admit no member
- * until all five streams exist, and THSM_DEAL is created last. Before that, any failure only makes the copy start again.
+ * until all five streams exist, and THSM_DEAL is created last.
+ * Until the copy is complete, any failure only makes it start again.
  */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -8,9 +9,15 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { JetStreamManager, StreamInfo } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { maxPayload } from "../deployment/nats-config.js";
-import { filesIn, hasSingleStore, streamFolder } from "../deployment/server-store.js";
+import {
+  copiedMark,
+  filesIn,
+  hasSingleStore,
+  isCopied,
+  streamFolder,
+} from "../deployment/server-store.js";
 import { HsmError } from "../errors.js";
-import { syncDirectory } from "../identity/secret-file.js";
+import { syncDirectory, writeFileDurably } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { rm } from "../process/files.js";
 import { keepsUp } from "../streams/replicas.js";
@@ -26,7 +33,10 @@ export interface Move {
   readonly log: Logger;
 }
 
-type Reply = StreamInfo & { deliver_subject?: string; error?: { description: string } };
+type Reply = StreamInfo & {
+  deliver_subject?: string;
+  error?: { description: string; err_code?: number };
+};
 
 const callMs = 15_000;
 /** Leaves room for the frame that exceeds it, with its header. */
@@ -37,6 +47,8 @@ const slowestDisk = 10_000;
 /** A replica looks current until it has noticed what it lacks. */
 const steadySeconds = 3;
 const stalledSeconds = 60;
+/** JetStream's code for a restore of a stream that is assigned already. */
+const nameInUse = 10_130;
 
 /** Lets the server admit members once the streams exist. @throws HsmError `ERR_BROKER` until then, and what JetStream throws */
 export async function moveStreams(move: Move): Promise<void> {
@@ -49,10 +61,11 @@ export async function moveStreams(move: Move): Promise<void> {
       fail(
         `this server admits no member until the original server has joined and copied its streams. Only if that server's store is lost, remove ${files.path("awaitStreams")}, and see docs/repair/recovery.md`,
       );
-    await discard(move);
-    const copies = [];
-    for (const stream of keptStreams) copies.push(await restore(move, stream));
-    await replicated(manager, copies);
+    if (!(await isCopied(files.path("awaitStreams")))) await copy(move);
+    else if ((await existingStreams(manager, keptStreams)).size < keptStreams.length)
+      fail(
+        `the streams were copied, but not all are found: start all three servers. Only if their stores are lost, empty ${files.path("awaitStreams")}, which copies the single server's store again`,
+      );
     // Its encrypted shares expire after two minutes, and their dealings have failed by now.
     await call(
       move,
@@ -62,6 +75,14 @@ export async function moveStreams(move: Move): Promise<void> {
   }
   await rm(files.path("awaitStreams"), { force: true });
   await syncDirectory(files.dir);
+}
+
+async function copy(move: Move): Promise<void> {
+  await discard(move);
+  const copies = [];
+  for (const stream of keptStreams) copies.push(await restore(move, stream));
+  await replicated(move.manager, copies);
+  await writeFileDurably(move.files.path("awaitStreams"), copiedMark, 0o644);
 }
 
 /** Removes the remains of an earlier attempt. */
@@ -88,13 +109,19 @@ async function restore(move: Move, stream: string): Promise<StreamInfo> {
   const { files, log } = move;
   log.info({ event: "stream-copying", stream }, "copying a stream to the three servers");
   const request = { config: await configOf(move, stream), state: {} };
-  const { deliver_subject: subject = "" } = await call(
-    move,
-    `$JS.API.STREAM.RESTORE.${stream}`,
-    request,
-  );
+  const reply = await ask(move, `$JS.API.STREAM.RESTORE.${stream}`, request);
+  if (reply.error?.err_code === nameInUse) await removeAssignment(move, stream);
+  // A server that wins the stream's first election instead of the receiver answers without a subject.
+  const subject = accepted(reply).deliver_subject ?? fail(`no server receives ${stream}`);
   const bytes = await send(move, subject, archiveOf(streamFolder(files.config.storeDir, stream)));
   return await call(move, subject, Buffer.alloc(0), callMs + bytes / slowestDisk);
+}
+
+/** A failed restore can leave a stream's assignment, which JetStream reports as no stream but which blocks every further restore. */
+async function removeAssignment({ manager }: Move, stream: string): Promise<void> {
+  if ((await existingStreams(manager, [stream, streamNames.deals])).size > 0) return;
+  await manager.streams.delete(stream);
+  fail("an earlier copy is still being removed");
 }
 
 /**
@@ -145,7 +172,11 @@ async function replicated(manager: JetStreamManager, copies: readonly StreamInfo
   }
 }
 
-async function call(
+async function call(move: Move, subject: string, body: object, timeout?: number): Promise<Reply> {
+  return accepted(await ask(move, subject, body, timeout));
+}
+
+async function ask(
   { connection }: Move,
   subject: string,
   body: object,
@@ -154,6 +185,10 @@ async function call(
   const payload = Buffer.isBuffer(body) ? body : JSON.stringify(body);
   const { data } = await connection.request(subject, payload, { timeout });
   const reply: Reply = JSON.parse(Buffer.from(data).toString() || "{}");
+  return reply;
+}
+
+function accepted(reply: Reply): Reply {
   if (reply.error === undefined) return reply;
   return fail(
     `${reply.error.description}. All three servers must run, with the same thsm agent set --storage`,

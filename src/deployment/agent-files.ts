@@ -72,7 +72,9 @@ export async function installAgent(
   // Only one agent does it: a stream that is created twice gets a new creation time, and nodes take it for replaced.
   if (isNew && old === undefined && found === undefined && config.host === config.hosts[0])
     await writeFileDurably(at("createStreams"), "", 0o644);
-  if (config.hosts.length > 1 && (old === undefined ? isGrowing : old.hosts.length === 1))
+  const grows = config.hosts.length > 1 && (old === undefined ? isGrowing : old.hosts.length === 1);
+  // An existing file may say that the copy is complete.
+  if (grows && !existsSync(at("awaitStreams")))
     await writeFileDurably(at("awaitStreams"), "", 0o644);
   const conf = await serverConfOf(dir, config, cluster);
   const edits = found === undefined ? [] : editsOf(found, conf, newLogins);

@@ -3,7 +3,7 @@
  * orphans, after 30 s. So it gets a second store, and never opens the first one again.
  */
 import { existsSync } from "node:fs";
-import { readdir, stat } from "node:fs/promises";
+import { readdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { streamNames } from "../streams/wire/subjects.js";
 import { agentFiles, type AgentConfig } from "./agent-config.js";
@@ -47,4 +47,11 @@ export function activeStore({ storeDir, hosts, hasSecondStore }: AgentConfig): s
 /** Whether this server admits only its agent, because the streams of the single server have yet to be copied. */
 export function awaitsStreams(dir: string, { hosts }: AgentConfig): boolean {
   return hosts.length > 1 && existsSync(join(dir, agentFiles.awaitStreams));
+}
+
+/** The content of `awaitStreams` once the copy is complete. The other servers may then admit members, so the copy must stay. */
+export const copiedMark = "copied\n";
+
+export async function isCopied(awaitStreams: string): Promise<boolean> {
+  return (await readFile(awaitStreams, "utf8")) === copiedMark;
 }

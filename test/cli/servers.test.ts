@@ -1,6 +1,6 @@
 /** @module The changes of NATS servers that `thsm cluster change` and `thsm join` refuse. No NATS server runs. */
 import { once } from "node:events";
-import { mkdir, mkdtemp, readFile, rename, rm } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ import { agentFiles, readAgentConfig } from "../../src/deployment/agent-config.j
 import { parseBundle, type Bundle } from "../../src/deployment/bundle.js";
 import type { HostRole } from "../../src/deployment/layouts.js";
 import { partLine, readPart, type PublicPart } from "../../src/deployment/public-part.js";
-import { streamFolder } from "../../src/deployment/server-store.js";
+import { copiedMark, streamFolder } from "../../src/deployment/server-store.js";
 import {
   openWorkstation,
   saveWorkstation,
@@ -168,6 +168,12 @@ describe("a change of the NATS servers", function () {
     await once(peer, "listening");
     const early = await refusal(reviewOn("s1", single), "ERR_CONFLICT").finally(() => peer.close());
     expect(early).to.include("erase both new servers");
+    await writeFile(at("s1", agentFiles.awaitStreams), copiedMark);
+    await rename(at("s1", agentFiles.config), at("lost.toml"));
+    await joinOn("s1", grown, reviewed);
+    await rename(at("lost.toml"), at("s1", agentFiles.config));
+    expect(await refusal(reviewOn("s1", single), "ERR_CONFLICT")).to.include("already copied");
+    await writeFile(at("s1", agentFiles.awaitStreams), "");
     await joinOn("s1", single);
     expect(await conf("s1")).to.equal(before);
     expect((await settings()).hasSecondStore).to.equal(undefined);

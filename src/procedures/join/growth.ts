@@ -12,6 +12,7 @@ import {
   awaitsStreams,
   filesIn,
   hasSingleStore,
+  isCopied,
   streamFolder,
 } from "../../deployment/server-store.js";
 import { HsmError, reasonOf } from "../../errors.js";
@@ -32,6 +33,11 @@ export async function requireSafeGrowth({ dir, name }: Host, { file }: Bundle): 
     if (!hasStreams || !awaitsStreams(dir, held))
       refuse(
         "the bundle has fewer NATS servers than this cluster. Run thsm cluster bundle. If the workstation was restored from before the cluster grew, run thsm cluster rebuild",
+      );
+    const marker = join(dir, agentFiles.awaitStreams);
+    if (await isCopied(marker))
+      refuse(
+        `the streams are already copied, and the new servers may have newer entries: start all three servers to finish. Only if their stores are lost, empty ${marker}`,
       );
     for (const peer of hosts.filter((one) => one !== held.host))
       if ((await failureOf(connectTcp(routePort, peer), "connect")) === undefined)
