@@ -84,7 +84,8 @@ async function claimDirectory(files: LocalFiles): Promise<void> {
   try {
     await lockDirectory(files.dir, agentFiles.lock);
     await rm(files.path("state"), { force: true });
-    for (const name of [agentFiles.state, agentFiles.reports, `${agentFiles.serverConf}.new`])
+    const { state, reports, awaitStreams, serverConf } = agentFiles;
+    for (const name of [state, reports, awaitStreams, `${serverConf}.new`])
       await eraseDrafts(files.dir, name);
   } catch (error) {
     throw asHsmError(
@@ -148,6 +149,7 @@ async function configure(context: AgentContext, reloader: Reloader): Promise<boo
       "the server has loaded the current server.conf",
     );
   context.loaded = { config, roster, agent: conf.agent };
+  context.reports.resubscribe();
   return true;
 }
 

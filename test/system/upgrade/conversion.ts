@@ -9,11 +9,11 @@ import { servers, type Machines } from "../../support/joined-cluster.js";
 
 export async function withWorkstation<T>(
   machines: Machines,
-  work: (connection: NatsConnection) => Promise<T>,
+  work: (connection: NatsConnection, name: string) => Promise<T>,
 ): Promise<T> {
-  const { connection } = await openMember(machines.at("admin/workstation/operator.toml"));
+  const { connection, name } = await openMember(machines.at("admin/workstation/operator.toml"));
   try {
-    return await work(connection);
+    return await work(connection, name);
   } finally {
     await connection.close();
   }

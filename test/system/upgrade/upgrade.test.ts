@@ -3,7 +3,9 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { areAllUpgraded } from "../../../src/agent/upgrade-watch.js";
 import { packageFolder, softwareVersion } from "../../../src/package.js";
+import { askForReports, reportSubjects } from "../../../src/streams/report-relay.js";
 import { previous, previousBuild } from "../../released/releases.js";
+import { eventually } from "../../support/eventually.js";
 import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";
 import type { Knot } from "../../support/knot.js";
 import { needs, releasedBuild, slow } from "../../support/needs.js";
@@ -12,6 +14,7 @@ import { procedure } from "../../support/steps.js";
 import { convert, streamsThat, withWorkstation } from "./conversion.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 
+const ignore = (): void => undefined;
 const title = `an upgrade from release ${previous.version} while Knot signs`;
 needs(releasedBuild(previous.commit)).describe(title, function () {
   this.timeout(900_000);
@@ -33,7 +36,10 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
     for (const name of names) {
       await knot.whileSigning(async () => {
         await machines.start(name);
-        if (servers.includes(name)) await machines.status(/^SIGNING WORKS.*servers: 3 of 3/);
+        if (!servers.includes(name)) return;
+        await machines.status(/^SIGNING WORKS.*servers: 3 of 3/);
+        // The agent reloads its server, which can delay the agent's own login by six seconds.
+        await eventually("three agents", async () => (await status()).agents?.length === 3, 60_000);
       });
     }
   };
@@ -90,6 +96,19 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
       [...nodes, ...servers].map(() => softwareVersion),
     );
   });
+
+  step("has agents that relay reports without another restart", () =>
+    withWorkstation(machines, async (connection, name) => {
+      const relaying = new Set();
+      connection.subscribe(reportSubjects(name).relay, {
+        callback: (_, { headers }) => void relaying.add(headers?.get("Thsm-Server")),
+      });
+      await eventually("an answer of each agent", async () => {
+        await askForReports(connection, name, servers.length, ignore, ignore);
+        return servers.every((server) => relaying.has(server));
+      });
+    }),
+  );
 
   step("stops republishing, and then evicts, without a failed signature", async () => {
     await knot.whileSigning(() => convert(machines));
