@@ -11,7 +11,7 @@ import {
   type ConnectionOptions,
   type NatsConnection,
 } from "nats";
-import { describeError, HsmError } from "../errors.js";
+import { codeOf, describeError, HsmError } from "../errors.js";
 import { readSecretFile } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { dayMs } from "../util/durations.js";
@@ -239,9 +239,11 @@ async function hiddenCauseOf(
   return causes.find((one) => one !== undefined);
 }
 
-/** The server was reachable, but it or this process was too busy: a server allows two seconds for a login. */
+/** The server was reachable, but it or this process was too busy: a server allows two seconds for the TLS handshake, and a few for the login. */
 function isLoginTimeout(cause: unknown): boolean {
   if (cause instanceof TimeoutError) return true;
+  // Node.js reports a connection that the server closes during the handshake as reset.
+  if (codeOf(cause) === "ECONNRESET") return true;
   return cause instanceof AuthorizationError && cause.message === "Authentication Timeout";
 }
 
