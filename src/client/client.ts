@@ -74,12 +74,14 @@ import { Session } from "./session.js";
 import { endSessionKey, makePermanent } from "./keys/session-keys.js";
 import { track } from "./signing/session-record.js";
 import { objectOf, relabelObject, removeObject, storeObject } from "./token-objects.js";
-import { within } from "./deadline.js";
+import { whileAdvancing, within } from "./deadline.js";
 import { Replacements } from "./redeal/replacements.js";
 import { sendPulses } from "../streams/report-relay.js";
 
 const keygenMs = 1_200_000;
 const connectMs = 10_000;
+/** Bounds the first reading of THSM_KEY, which a hostile broker could prolong event by event. */
+const readingMs = 1_200_000;
 const retryMs = 500;
 /** How long `close` waits for key operations in progress to be cancelled. */
 const abandonMs = 3000;
@@ -96,6 +98,8 @@ export class Client implements HsmClient {
   /** Why the client is not ready yet. */
   #notReadyReason: () => string = () =>
     `this client is still connecting to NATS at ${this.#cluster.servers.join(", ")}: try again`;
+  #eventsRead: () => number = () => 0;
+  readonly #onSlowStart: ((events: number) => void) | undefined;
   #overdue: OverdueKeys | undefined;
   #expiring: ExpiringKeys | undefined;
   #replacements: Replacements | undefined;
@@ -114,12 +118,14 @@ export class Client implements HsmClient {
     identity: IdentityLock,
     log: Logger,
     followsReplacements: boolean = false,
+    onSlowStart?: (events: number) => void,
   ) {
     this.name = config.name;
     this.#config = config;
     this.#cluster = cluster;
     this.#identity = identity;
     this.#log = log;
+    this.#onSlowStart = onSlowStart;
     this.#maker = new KeyMaker({
       config,
       cluster,
@@ -565,6 +571,7 @@ export class Client implements HsmClient {
       onFailure,
     );
     this.#notReadyReason = () => this.#whyUnread(bus);
+    this.#eventsRead = () => bus.keys.applied;
     for (let isFirst = true; ; isFirst = false) {
       try {
         const loading = Promise.all([bus.keys.catchUp(), bus.book.load()]);
@@ -601,13 +608,24 @@ export class Client implements HsmClient {
     return bus;
   }
 
-  /** Waits for the first connection. A longer `timeoutMs` extends the wait at most to the signing timeout. */
-  async #ready({ signal, timeoutMs = connectMs }: CallOptions): Promise<Bus> {
+  /**
+   * Waits for the first connection. A longer `timeoutMs` extends the wait at most to the signing timeout.
+   * With `onSlowStart`, the wait starts again if the client has read more events meanwhile.
+   */
+  async #ready({ signal, timeoutMs }: CallOptions): Promise<Bus> {
     if (this.#closing.signal.aborted) throw new HsmError("ERR_ABORTED", "the client is closed");
-    return await within(this.#opening, {
-      deadlineMs: Date.now() + Math.min(timeoutMs, Math.max(connectMs, this.#config.timeoutMs)),
-      signal,
-      late: () => new HsmError("ERR_BROKER_UNREACHABLE", this.#notReadyReason()),
+    const waitMs = Math.min(timeoutMs ?? connectMs, Math.max(connectMs, this.#config.timeoutMs));
+    const late = (): HsmError => new HsmError("ERR_BROKER_UNREACHABLE", this.#notReadyReason());
+    const report = this.#onSlowStart;
+    if (report === undefined)
+      return await within(this.#opening, { deadlineMs: Date.now() + waitMs, signal, late });
+    const deadlineMs = Date.now() + Math.min(timeoutMs ?? readingMs, readingMs);
+    let events = this.#eventsRead();
+    return await whileAdvancing(this.#opening, { deadlineMs, signal, late }, waitMs, () => {
+      if (this.#eventsRead() === events) return false;
+      events = this.#eventsRead();
+      report(events);
+      return true;
     });
   }
 

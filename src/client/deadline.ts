@@ -46,6 +46,26 @@ export function within<T>(work: Promise<T>, { deadlineMs, signal, late }: Limits
   });
 }
 
+/** Like `within`, but it also fails as soon as `hasAdvanced`, which it calls every `intervalMs`, returns false. */
+export async function whileAdvancing<T>(
+  work: Promise<T>,
+  limits: Limits,
+  intervalMs: number,
+  hasAdvanced: () => boolean,
+): Promise<T> {
+  let timer;
+  const stalled = new Promise<never>((_, reject) => {
+    timer = setInterval(() => {
+      if (!hasAdvanced()) reject(limits.late());
+    }, intervalMs);
+  });
+  try {
+    return await within(Promise.race([work, stalled]), limits);
+  } finally {
+    clearInterval(timer);
+  }
+}
+
 /** Resolves when all promises have settled, or after `timeMs`. Leaves no timer that would delay the exit. */
 export async function atMost(timeMs: number, promises: Iterable<Promise<unknown>>): Promise<void> {
   let timer;

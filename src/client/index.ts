@@ -52,6 +52,11 @@ export interface ConnectOptions {
   readonly log?: Logger;
   /** While it is unlocked, the client reshares the keys of nodes that the roster has replaced, as the daemon does. */
   readonly followsReplacements?: boolean;
+  /**
+   * Without this function, a call waits only briefly for the client's first reading of the keys. With it, a call waits
+   * while the reading advances, for up to 20 minutes or its `timeoutMs`. The function receives the number of events read.
+   */
+  readonly onSlowStart?: (events: number) => void;
 }
 
 /**
@@ -63,6 +68,7 @@ export async function connect({
   configFile,
   log = silentLogger,
   followsReplacements = false,
+  onSlowStart,
 }: ConnectOptions): Promise<HsmClient> {
   const config = await readClientConfig(configFile);
   const cluster = await readCluster(config.cluster);
@@ -78,7 +84,7 @@ export async function connect({
       `${config.identityFile} is not the identity that ${config.cluster} lists for client ${config.name}`,
     );
   }
-  return new Client(config, cluster, identity, log, followsReplacements);
+  return new Client(config, cluster, identity, log, followsReplacements, onSlowStart);
 }
 
 /** What is read only later. A PIN's file may be another process's alone; then there is nothing to say. */

@@ -5,6 +5,7 @@ import { HsmError } from "../errors.js";
 import { createLogger } from "../log.js";
 import { ownOperator } from "../deployment/find-workstation.js";
 import { actingFor } from "../process/service-user.js";
+import { showSlowStart } from "../process/slow-start.js";
 
 export interface ClientChoice {
   readonly config?: string;
@@ -43,7 +44,11 @@ export async function withClient<T>(
   action: (client: HsmClient) => Promise<T>,
 ): Promise<T> {
   const log = createLogger("thsm", options.debug === true ? "debug" : "error");
-  const client = await connect({ configFile: configFile(options), log });
+  const client = await connect({
+    configFile: configFile(options),
+    log,
+    onSlowStart: showSlowStart,
+  });
   try {
     return await action(client);
   } finally {

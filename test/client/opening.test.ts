@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { connect } from "../../src/client/index.js";
 import { silentLogger } from "../../src/log.js";
+import { withClient } from "../../src/procedures/member-config.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
@@ -13,13 +14,18 @@ import { eventually } from "../support/eventually.js";
 import { NatsProxy } from "../support/proxy.js";
 
 describe("a client that has many keys to read", () => {
-  it("says so to who cannot wait, and does not blame NATS", async () => {
-    const cluster = await startCluster({ nodes: ["n1", "n2"] });
-    const proxy = await NatsProxy.start(cluster.server.url);
-    after(async () => {
-      proxy.close();
-      await cluster.stop();
-    });
+  let cluster: Awaited<ReturnType<typeof startCluster>>;
+  let proxy: NatsProxy;
+  let configFile: string;
+  let release: () => void;
+  afterEach(async () => {
+    proxy.close();
+    await cluster.stop();
+  });
+
+  beforeEach(async () => {
+    cluster = await startCluster({ nodes: ["n1", "n2"] });
+    proxy = await NatsProxy.start(cluster.server.url);
     const connection = await cluster.connect("alice");
     const publisher = new Publisher(connection, new StreamReader(connection), "alice");
     for (const digit of "12") {
@@ -31,14 +37,33 @@ describe("a client that has many keys to read", () => {
     const text = await readFile(members, "utf8");
     await writeFile(members, text.replace(cluster.server.url, `nats://127.0.0.1:${proxy.port}`));
     // As an old server does, the proxy answers a request for a batch with its first message.
-    proxy.lie = (packet) => {
+    const held: (() => void)[] = [];
+    release = () => {
+      proxy.lie = undefined;
+      for (const pass of held) pass();
+    };
+    proxy.lie = (packet, link) => {
       const query = packet.payload.toString();
       if (query === '{"seq":1,"batch":2}')
         return [{ ...packet, payload: Buffer.from('{"seq":1}') }];
-      return query === '{"seq":2}' ? [] : [packet];
+      if (query !== '{"seq":2}') return [packet];
+      held.push(() => link.pass(packet));
+      return [];
     };
+    configFile = await cluster.clientConfig("alice");
+  });
 
-    const configFile = await cluster.clientConfig("alice");
+  it("keeps a command waiting for as long as the reading advances", async () => {
+    const keys = await withClient({ config: configFile }, (client) => {
+      const asked = client.keys("zones");
+      // Timers fire in order, so the second event arrives after the call's first ten seconds.
+      setTimeout(release, 10_001);
+      return asked;
+    });
+    expect(keys).to.deep.equal([]);
+  });
+
+  it("says so to who cannot wait, and does not blame NATS", async () => {
     const client = await connect({ configFile, log: silentLogger });
     try {
       const messages: string[] = [];
@@ -50,7 +75,7 @@ describe("a client that has many keys to read", () => {
       });
       expect(told).to.equal("this client is still reading the keys, at event 1: try again");
       expect(messages.join()).not.to.contain("does not answer");
-      proxy.lie = undefined;
+      release();
       expect(await client.keys("zones")).to.deep.equal([]);
     } finally {
       await client.close();
