@@ -44,13 +44,6 @@ describe(`a key's life, with a death at ${isSlow ? "each" : `some`} of its steps
   });
   after(() => stage.close());
 
-  /** A key without any accident. */
-  async function deal(): Promise<string> {
-    const made = await stage.ask({ op: "deal" });
-    if (made?.key === undefined) throw new Error(`no key was made: ${made?.error}`);
-    return made.key;
-  }
-
   /** Deals, or destroys, until the point has come and the victim is dead. */
   async function strike(
     crash: Crash,
@@ -135,7 +128,7 @@ describe(`a key's life, with a death at ${isSlow ? "each" : `some`} of its steps
   for (const crash of chosen) {
     const { victim, event, count, stage: when, phase } = crash;
     scenario(`${victim} dies when ${event} ${count} is ${when}`, async () => {
-      const known = phase === "destroy" ? await deal() : undefined;
+      const known = phase === "destroy" ? await stage.generateKey() : undefined;
       wasServerKilled ||= victim === "nats";
       // No sealed share of this scenario is older than this.
       const beganMs = Date.now();

@@ -70,7 +70,16 @@ const inDealing = oneOrAll(
 /** A cluster and its key. */
 interface Place {
   readonly stage: Stage;
-  readonly key: string;
+  key: string;
+  resharingCases: number;
+}
+
+/** Each resharing lengthens the shares of an RSA key, and one key would reach the limit during the full run. */
+async function replaceWornKey(place: Place): Promise<void> {
+  if (++place.resharingCases % 10 !== 0) return;
+  const destroyed = await place.stage.ask({ op: "destroy", key: place.key });
+  expect(destroyed?.error).to.equal(undefined);
+  place.key = await place.stage.generateKey();
 }
 
 async function expectSigns({ stage, key }: Place): Promise<void> {
@@ -147,10 +156,9 @@ describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of
         Stage.set({ parties: nodes.length, threshold, dealerless: i === lanes }, enrollmentMs),
       );
       used.push(stage);
-      const made = await stage.ask({ op: "deal" });
-      if (made?.key === undefined) throw new Error(`no key was made: ${made?.error}`);
+      const key = await stage.generateKey();
       void approveAll(stage.cluster, nodes.slice(0, threshold), approving.signal);
-      return { stage, key: made.key };
+      return { stage, key, resharingCases: 0 };
     }),
   );
 
@@ -165,6 +173,7 @@ describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of
   for (const crash of chosen) {
     const { victim, event, count, stage: when, phase } = crash;
     onNextLane(`${phase}: ${victim} dies when ${event} ${count} is ${when}`, async (place) => {
+      if (phase === "redeal" && event.startsWith("joint-")) await replaceWornKey(place);
       const { asked } = await begin(place, crash);
       await place.stage.revive(victim);
       await expectSigns(place);

@@ -139,6 +139,13 @@ export class Stage {
     await session.close();
   }
 
+  /** A key without any accident. */
+  async generateKey(): Promise<string> {
+    const made = await this.ask({ op: "deal" });
+    if (made?.key === undefined) throw new Error(`no key was made: ${made?.error}`);
+    return made.key;
+  }
+
   /** Undefined when the dealer has died over it. */
   async ask(order: ToDealer): Promise<FromDealer | undefined> {
     const dealer = this.#dealer;

@@ -17,7 +17,8 @@ import { startRig, type Rig } from "./rig.js";
 const capacity = isSlow ? 4000 : 200;
 
 describe("a cluster that archives unattended", function () {
-  this.timeout(isSlow ? 1_800_000 : 300_000);
+  // The long run makes about 40,000 signatures, which take about an hour of processor time.
+  this.timeout(isSlow ? 3 * 3_600_000 : 300_000);
   let rig: Rig;
   let archiver: ChildProcess;
   let signed = 0;

@@ -61,6 +61,6 @@ describe("npm run bench", function () {
   );
 
   needs(slow, installed("softhsm2-util")).it("rolls ZSKs while it replaces a node", async () => {
-    expect(await bench("zones", "--zones", "2")).to.match(/times as long[^]*the audit is clean/);
+    expect(await bench("zones", "--zones", "2")).to.match(/the audit is clean[^]*times as long/);
   });
 });

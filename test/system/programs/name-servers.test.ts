@@ -41,10 +41,13 @@ describe("name servers of Debian", function () {
     const fast = { "algorithm: rsasha256": rsa, " 1h": " 1s" };
     let server: Running;
     let first: string[];
+    let foreign: string[];
+    const zoneKeys = async (): Promise<string[]> =>
+      (await activeKeys()).filter((key) => !foreign.includes(key));
     const step = rowsOf(procedure());
 
     before(async () => {
-      const others = await activeKeys();
+      foreign = await activeKeys();
       await resetKnot();
       const soon = {
         ": 365d": ": 8s",
@@ -57,7 +60,7 @@ describe("name servers of Debian", function () {
       server = await rolling.start("Start");
       await until("Knot has signed", () => server.said.includes("successfully signed"), 120_000);
       await until("the first two keys are known", async () => {
-        first = (await activeKeys()).filter((key) => !others.includes(key));
+        first = await zoneKeys();
         return first.length >= 2;
       });
     });
@@ -75,17 +78,19 @@ describe("name servers of Debian", function () {
       await machine.succeed("knotc", ["-b", "reload"]);
       await quiet();
       for (const title of ["Roll the ZSK", "Roll the KSK"]) {
-        const [said, others] = [server.said.length, await activeKeys()];
+        const [said, before] = [server.said.length, await zoneKeys()];
+        expect(before).to.have.length(2);
         await told.follow(title);
         if (title === "Roll the KSK") {
-          await until("Knot waits for the parent", () =>
-            /waiting for conf/.test(server.said.slice(said)),
-          );
+          await until("Knot waits for the parent", () => {
+            expect(server.said.slice(said)).not.to.contain("ignoring forced");
+            return /waiting for conf/.test(server.said.slice(said));
+          });
           await told.follow("Confirm the new DS record");
         }
         await until(`${title} has ended`, async () => {
-          const now = await activeKeys();
-          return others.some((key) => !now.includes(key)) && now.length === others.length;
+          const now = await zoneKeys();
+          return before.some((key) => !now.includes(key)) && now.length === 2;
         });
       }
       await checkZone();
@@ -111,7 +116,8 @@ describe("name servers of Debian", function () {
         if (/waiting for confirmation(?!.*confirmed)/s.test(server.said)) {
           await guide("knot").attempt("Confirm the new DS record");
         }
-        return (await keys()).trim().split("\n").length === 2;
+        // Knot deletes a key from its database first, and from the token afterwards.
+        return (await keys()).trim().split("\n").length === 2 && (await zoneKeys()).length === 2;
       });
     }
 
@@ -416,13 +422,23 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
         const pidFile = "/run/opendnssec/signerd.pid";
         const lives = async (): Promise<boolean> =>
           (await machine.run("sh", ["-c", `kill -0 $(cat ${pidFile})`])).code === 0;
-        const isIdle = async (): Promise<boolean> =>
-          (await machine.run("timeout", ["2", "ods-signer", "queue"])).text.includes(
-            "will [sign] zone",
-          );
-        // It keeps standard error for as long as it runs.
-        await machine.succeed("sh", ["-c", "ods-signerd >/dev/null 2>&1"]);
-        await until("the signer knows its zone", isIdle, 120_000);
+        // ods-signerd hangs if the signal finds it signing. Its list omits a zone that it is working on.
+        const isIdle = async (): Promise<boolean> => {
+          const { text } = await machine.run("timeout", ["2", "ods-signer", "queue"]);
+          const tasks = [...text.matchAll(/On (.+) I will \[sign\] zone/g)];
+          const soon = Date.now() + 10_000;
+          return tasks.length === 2 && tasks.every(([, time = ""]) => Date.parse(time) > soon);
+        };
+        const log = "/run/opendnssec/signerd.log";
+        // Version 2.1.12 starts its first thread before it has a key for thread-local data. That thread can overwrite
+        // the data of libxml2, and then crashes on exit with any token. The crash handler can hang.
+        const hasCrashed = async (): Promise<boolean> => {
+          // The stack of the thread that has crashed comes before those of the others.
+          const { text } = await machine.run("sed", ["/^Threaddump/q", log]);
+          return /xmlResetError|janitor_thread_join/.test(text);
+        };
+        await machine.succeed("sh", ["-c", `ods-signerd --no-daemon >${log} 2>&1 &`]);
+        await until("the signer knows both zones", isIdle, 120_000);
         // Three hundred names, each with records of its own: they cannot wait one after the other.
         const names = 'for i in $(seq 300); do echo "h$i A 192.0.2.3"; done';
         const zone = "/var/lib/opendnssec/unsigned/example.com";
@@ -433,13 +449,16 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
         const nats = (await cluster.processes.find("nats")) ?? expect.fail("no nats-server");
         process.kill(nats, "SIGSTOP");
         try {
-          // Not only what it has no signatures of. Neither answers while the signer waits.
-          await machine.run("timeout", ["10", "ods-signer", "clear", "example.com"]);
+          // Only one command: a second would sign the zone again, in a task that the list does not show.
           await machine.run("timeout", ["10", "ods-signer", "sign", "example.com"]);
           await until("the signer waits for the token", async () => !(await isIdle()));
-          await until("the zone is given up", isIdle, 120_000);
+          // The daemon lets signatures wait during the first two minutes of an outage.
+          await until("the zone is given up", isIdle, 240_000);
           await machine.succeed("sh", ["-c", `kill -TERM $(cat ${pidFile})`]);
-          await until("the signer has ended", async () => !(await lives()), 30_000);
+          const hasEnded = async (): Promise<boolean> => !(await lives()) || (await hasCrashed());
+          await until("the signer has ended", hasEnded, 30_000).catch(async (cause: unknown) => {
+            throw new Error((await machine.run("tail", ["-n", "60", log])).text, { cause });
+          });
         } finally {
           process.kill(nats, "SIGCONT");
           await killDaemons();
