@@ -481,7 +481,7 @@ export interface RestoreOptions extends Omit<RedealOptions, "wishes" | "backup">
   readonly isRehearsal?: boolean;
   /** Restore the keys that are not recorded in the audit log, as new keys on all nodes. */
   readonly asNew?: boolean;
-  /** Lock the new keys until they have a guard. This is implied if the backup or the audit log shows a lock or guard. */
+  /** Lock the new keys until they have a guard, and refuse a recorded key that has no lock. This is implied if the backup or the audit log shows a lock or guard. */
   readonly locked?: boolean;
   /** Backup files of destroyed keys to restore as new keys. Each must also be in `backups`. */
   readonly revived?: readonly string[];

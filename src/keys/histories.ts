@@ -115,15 +115,16 @@ function isBetter(earlier: Version, later: Version): boolean {
   if (dealingsOf(old)[0]?.hash !== dealingsOf(next)[0]?.hash) return isInUse(old) && !isInUse(next);
   // The nodes hold the shares of the dealing that they activated last.
   if (old.dealing.hash !== next.dealing.hash) {
-    return [next.dealing.hash, ...basesOfStagedRestores(next, old)].some((one) =>
-      hasReplaced(earlier, one),
-    );
+    const staged = basesOfStagedRestores(next, old);
+    // An inserted backup invalidates the guard. Only an administrator erases the shares that such a restore replaces.
+    if (old.wasGuarded && !next.wasGuarded && staged.includes(old.dealing.hash)) return true;
+    return [next.dealing.hash, ...staged].some((one) => hasReplaced(earlier, one));
   }
+  // The nodes sign nothing in a history without their guard. They keep a guarded key's shares even if it is destroyed.
+  if (old.wasGuarded !== next.wasGuarded) return old.wasGuarded;
   if ([...earlier.decisions].every((hash) => later.decisions.has(hash))) return false;
   // The later history has lost decisions. In doubt the key stays, because a client can destroy it again.
   if (isInUse(old) !== isInUse(next)) return isInUse(old);
-  // The nodes have stored the guard, and sign nothing in a history without it.
-  if (old.wasGuarded !== next.wasGuarded) return old.wasGuarded;
   const [had, has] = [guardIdsOf(old), guardIdsOf(next)];
   // After a rollback, the nodes may have stored a veto of that guard instead.
   const isVetoed = had.some((id) => vetoOf(next, id)?.hash !== undefined);

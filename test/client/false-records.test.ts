@@ -1,13 +1,13 @@
-/** @module A client's false record on THSM_KEY must not block another client's import or restore. */
+/** @module A client's false record on THSM_KEY must neither block nor weaken another client's import or restore. */
 import { generateKeyPairSync } from "node:crypto";
 import { mkdtempSync } from "node:fs";
-import { rm, writeFile } from "node:fs/promises";
+import { readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { importKey } from "../../src/client/import/import-key.js";
 import { restoreKeys } from "../../src/client/restore/restore.js";
-import { sealBackup } from "../../src/custodians/backup.js";
+import { backupHash, sealBackup } from "../../src/custodians/backup.js";
 import { custodianOf } from "../../src/custodians/custodian-key.js";
 import { HsmError } from "../../src/errors.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
@@ -22,30 +22,22 @@ const proceed = (): never => {
   throw new HsmError("ERR_ABORTED", "the checks have passed");
 };
 
-describe("a false record by a client of another token", () => {
+function keysWith(records: readonly { keyId: unknown }[], publicKey: string): object {
+  return {
+    catchUp: () => Promise.resolve(),
+    summaries: () => records,
+    onChange: () => () => undefined,
+    record: (id: string) => records.find(({ keyId }) => keyId === id),
+    publicKey: () => publicKey,
+  };
+}
+
+describe("a false record by another client", () => {
   let dir: string;
   before(() => (dir = mkdtempSync(join(tmpdir(), "thsm-records-"))));
   after(() => rm(dir, { recursive: true }));
 
-  it("does not block an import, unlike a proposal of the token's own client", async () => {
-    const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 1024 });
-    const file = join(dir, "key.pem");
-    await writeFile(file, privateKey.export({ format: "pem", type: "pkcs8" }), { mode: 0o600 });
-    const { n: modulus } = publicKey.export({ format: "jwk" });
-    const importAfter = (client: string): Promise<unknown> => {
-      const keys = new KeyTracker(cluster);
-      keys.apply(
-        say(client, { ...proposal, client, modulus, expires: "9999-01-01T00:00:00.000Z" }),
-      );
-      const context = { bus: { keys: keys.table }, parties: 3, make: proceed };
-      const options = { token: "zones", label: "k", file, allowShort: true };
-      return importKey(context as never, options, signal);
-    };
-    await failure(importAfter("eve"), "ERR_ABORTED");
-    await failure(importAfter("bob"), "ERR_CONFLICT");
-  });
-
-  it("does not block a restore by taking the key's id, unlike the key itself", async () => {
+  async function writeBackup(more: object = {}): Promise<{ path: string; own: string }> {
     const custodians = await Promise.all(
       ["anna", "bert"].map((name, i) => custodianOf(name, Buffer.alloc(32, 50 + i))),
     );
@@ -66,12 +58,42 @@ describe("a false record by a client of another token", () => {
     const own = generateKeyPairSync("rsa", { modulusLength: 1024 })
       .publicKey.export({ format: "der", type: "spki" })
       .toString("base64url");
-    const about = { ...names, ...policy, algorithm: "rsa", scheme: "shoup", publicKey: own };
+    const about = {
+      ...names,
+      ...policy,
+      algorithm: "rsa",
+      scheme: "shoup",
+      publicKey: own,
+      ...more,
+    };
     const path = join(dir, "ksk.backup");
     await writeFile(
       path,
       await sealBackup(Buffer.alloc(32, 1), about as never, { custodians, opening: 2 }),
     );
+    return { path, own };
+  }
+
+  it("does not block an import, unlike a proposal of the token's own client", async () => {
+    const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 1024 });
+    const file = join(dir, "key.pem");
+    await writeFile(file, privateKey.export({ format: "pem", type: "pkcs8" }), { mode: 0o600 });
+    const { n: modulus } = publicKey.export({ format: "jwk" });
+    const importAfter = (client: string): Promise<unknown> => {
+      const keys = new KeyTracker(cluster);
+      keys.apply(
+        say(client, { ...proposal, client, modulus, expires: "9999-01-01T00:00:00.000Z" }),
+      );
+      const context = { bus: { keys: keys.table }, parties: 3, make: proceed };
+      const options = { token: "zones", label: "k", file, allowShort: true };
+      return importKey(context as never, options, signal);
+    };
+    await failure(importAfter("eve"), "ERR_ABORTED");
+    await failure(importAfter("bob"), "ERR_CONFLICT");
+  });
+
+  it("does not block a restore by taking the key's id, unlike the key itself", async () => {
+    const { path, own } = await writeBackup();
     let requires: unknown;
     const check = (options: { requires: unknown }): never => {
       ({ requires } = options);
@@ -82,19 +104,17 @@ describe("a false record by a client of another token", () => {
       const active = {
         state: "active",
         proposal,
-        keyId: names.key,
+        keyId: proposal["key"],
         dealing,
         backups: [],
         ...changes,
       };
-      const keys = {
-        catchUp: () => Promise.resolve(),
-        summaries: () => [active],
-        onChange: () => () => undefined,
-        record: () => active,
-        publicKey: () => publicKey,
+      const context = {
+        bus: { keys: keysWith([active], publicKey) },
+        cluster,
+        client: "alice",
+        check,
       };
-      const context = { bus: { keys }, cluster, client: "alice", check };
       const options = {
         backups: [path],
         exchange: dir,
@@ -112,5 +132,40 @@ describe("a false record by a client of another token", () => {
     expect(requires).to.include("guard");
     await failure(restoreBeside(own, { ...guarded, proposal: { token: "other" } }), "ERR_ABORTED");
     expect(requires).to.equal(undefined);
+  });
+
+  /** Restores a backup in place, which a key with another id has recorded. `first` changes the record under the backup's id. */
+  async function restoreUnderOtherId(file: object, first?: object): Promise<unknown> {
+    const { path, own } = await writeBackup(file);
+    const dealing = { hash: "d", state: "active", requires: [] };
+    const backups = [{ hash: backupHash(await readFile(path)), dealing: "d" }];
+    const other = {
+      state: "active",
+      proposal,
+      keyId: "f".repeat(32),
+      dealing,
+      others: [],
+      backups,
+    };
+    const guarded = { ...other, keyId: proposal["key"], wasGuarded: true, backups: [], ...first };
+    const keys = keysWith(first === undefined ? [other] : [other, guarded], own);
+    // The check of the token follows that of the lock.
+    const options = { backups: [path], exchange: dir, reason: "lost", token: "next" };
+    const restore = restoreKeys(
+      { bus: { keys }, cluster, client: "alice" } as never,
+      options,
+      signal,
+    );
+    return (await failure(restore, "ERR_INVALID_ARGUMENT")).message;
+  }
+
+  it("does not unlock a restored key by recording the backup of a guarded one", async () => {
+    expect(await restoreUnderOtherId({ requires: ["guard"] })).to.include("would not lock it");
+    expect(await restoreUnderOtherId({}, {})).to.include("would not lock it");
+  });
+
+  it("does not block a restore by claiming that the backup's key has a guard", async () => {
+    for (const claim of [{ dealing: { state: "proposed" } }, { proposal: { token: "other" } }])
+      expect(await restoreUnderOtherId({}, claim)).to.include("keeps its token");
   });
 });

@@ -49,7 +49,11 @@ export function batchesOf(isSlow: boolean): Readonly<Record<Family, readonly str
     plain: seeds(1, 200, Object.values(regressions).flat()),
     joint: seeds(1_000_000, 50, chosenJointSeeds),
     rosters: seeds(2_000_000, 50, chosenRosterSeeds),
-    guards: seeds(3_000_000, 50, [3_000_068, 3_000_088, 3_000_094, 3_000_254]),
+    guards: seeds(
+      3_000_000,
+      50,
+      [3_000_068, 3_000_088, 3_000_094, 3_000_254, 3_001_468, 3_001_700, 3_001_829],
+    ),
     mixed: seeds(4_000_000, 5, [4_000_009, 4_000_012, 4_000_053, 4_000_060]),
     directed: [...(isSlow ? ["1", "999"] : ["2", "22", "--sample"]), "--directed", ""],
   };

@@ -2,6 +2,7 @@
  * @module The invariant **exit**: after the faults, the steps in docs/keys/guards.md, “Failures”, end every warning of `thsm status`
  * about a key's guards, vetoes and moves. The retired and hostile nodes are gone for good, and in some runs an honest one is too.
  */
+import type { KeptShare } from "../../src/approvals/requests.js";
 import { parseStatement } from "../../src/ceremony/statement-text.js";
 import { draftMove } from "../../src/client/guard/draft.js";
 import { progressOf } from "../../src/client/guard/progress.js";
@@ -57,8 +58,10 @@ export async function checkCompletion(key: Ceremonies): Promise<void> {
       );
     } else await redealGuarded(key, nodes, gone);
     await wait(world, 1);
-    for (const node of world.nodes) {
-      for (const share of node.kept.filter(({ cause }) => cause === "restored")) {
+    const { hash, threshold } = key.record.dealing;
+    const signs = world.honest.filter((one) => one.signsWith(hash, "active")).length >= threshold;
+    for (const node of signs ? world.nodes : []) {
+      for (const share of node.kept.filter((one) => isErasable(one, record.keyId))) {
         await order(world, node, "erase", share);
         await seconds(world, 2);
       }
@@ -74,6 +77,16 @@ export async function checkCompletion(key: Ceremonies): Promise<void> {
   await world.run();
 }
 
+/** The warning about the guard says to erase these once the key signs. The store has been recovered, so no lost record will return. */
+function isErasable({ key, cause }: KeptShare, keyId: string): boolean {
+  const isLeftover = ["unrecorded", "superseded", "contradicted"].includes(cause);
+  return cause === "restored" || (isLeftover && key === keyId);
+}
+
+function lacksShare(node: SimulatedNode, dealing: string): boolean {
+  return node.isResponsive && node.trustsHistory && !node.signsWith(dealing, "active");
+}
+
 /** As many as leave the key a quorum. Undefined if the roster has retired too many holders, so that only a restore helps. */
 function victimsOf({ world, record }: Ceremonies): SimulatedNode[] | undefined {
   const serving = world.serving(world.nodes);
@@ -85,7 +98,7 @@ function victimsOf({ world, record }: Ceremonies): SimulatedNode[] | undefined {
     .find((dead) => holders.filter((one) => !dead.includes(one)).length >= world.setup.threshold);
 }
 
-/** `thsm key redeal --nodes --lost`, and `thsm ceremony submit` for the guard that it writes. */
+/** `thsm key redeal --nodes --lost --repair`, and `thsm ceremony submit` for the guard that it writes. */
 export async function redealGuarded(
   key: Ceremonies,
   nodes: string[],
@@ -93,7 +106,11 @@ export async function redealGuarded(
 ): Promise<void> {
   const { world, client } = key;
   const { cluster } = client.bus;
-  const request = { keyId: key.record.keyId, nodes, threshold: world.setup.threshold };
+  const { keyId, dealing } = key.record;
+  const repair = dealing.parties.filter(
+    (name) => nodes.includes(name) && lacksShare(world.node(name), dealing.hash),
+  );
+  const request = { keyId, nodes, threshold: world.setup.threshold, repair };
   try {
     const text = draftMove(cluster, key.record, { ...request, lost });
     if (text !== undefined)

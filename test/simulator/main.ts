@@ -10,6 +10,7 @@
  * `--scenarios` runs those of `scenarios.ts` whose name contains TEXT.
  * For a seed that violates an invariant, it prints the shrunk steps to stderr and exits with 1. An exception counts as a violation.
  * `--trace` adds every event and log line of those steps, and `--keep-going` continues after a violation.
+ * `--no-shrink` prints all steps, because shrinking a seed with guards can take minutes.
  * `--mutate NAME` first removes that safety check of `mutations.ts`. It prints steps only with `--trace`.
  */
 import { register } from "node:module";

@@ -94,7 +94,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "",
   ),
   "a refused event is stored again": one(
-    "confirmations stored too early",
+    "rollback: confirmations before their key",
     "node/keys/key-directory.js",
     "this.#refused.has(hash)",
     "false",
@@ -148,6 +148,12 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     " && !closed.includes(id)",
     "",
   ),
+  "a restore keeps the lock of a guarded key": one(
+    "rollback: restore after an erasure",
+    guardChecks,
+    "stored.needsGuard || stored.closed.includes(record.guardId)\n            ?",
+    "false ?",
+  ),
   "approvals outlive a move only with the attested vetoes": one(
     "veto hidden from a new holder",
     guardRules,
@@ -197,10 +203,10 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "withGuardId({ ...after, wasGuarded: false, dealing: { ...dealing, requires: [] } }, dealing.hash)",
   ),
   "protection: a recovery prefers the history with the guard": one(
-    4_000_053,
+    "rollback: one node remains",
     "keys/histories.js",
-    "if (old.wasGuarded !== next.wasGuarded)",
-    "return [...later.decisions].every((hash) => earlier.decisions.has(hash)); if (false)",
+    "old.wasGuarded !== next.wasGuarded",
+    "false",
   ),
   "console: a dealer must be allowed": one(verdicts, verdict, "!mayDeal.has(hash)", "false"),
   "console: a verdict has its kind": one(verdicts, verdict, "verdict.kind !== kind", "false"),

@@ -30,6 +30,7 @@ import {
 } from "./script.js";
 import { recoverStore } from "./store-recovery.js";
 import type { World } from "./world.js";
+import { rollbackScenarios } from "./rollback-scenarios.js";
 import { consoleScenarios } from "./console-scenarios.js";
 
 /** alice publishes a decision, and does not wait for the nodes. */
@@ -300,29 +301,6 @@ async function snapshotOfFalseHistory(world: World): Promise<void> {
   requireSigning(world);
 }
 
-/** The nodes publish their confirmations of a guard in a store that lacks the key. A recovery then appends the guard, but not those. */
-async function confirmationsTooEarly(world: World): Promise<void> {
-  const { broker } = world;
-  const key = new Ceremonies(world, world.clients.get("alice")!, recordOf(world)!);
-  await key.submit(key.guard(approvers), three);
-  await seconds(world, 2);
-  requirePremise(recordOf(world)!.wasGuarded, "the guard comes into force");
-  const { messages } = broker.main;
-  const at = (type: string): number => messages.findIndex((one) => bodyOf(one).type === type);
-  await show(world, { ...broker.main, messages: messages.slice(0, at("proposed")) }, true);
-  requirePremise(
-    broker.main.messages.some((one) => bodyOf(one).type === "guard-confirmed"),
-    "the nodes publish their confirmations again",
-  );
-  for (const node of world.nodes) node.stop();
-  for (const message of messages.slice(at("proposed"), at("guard-confirmed")))
-    broker.append(broker.main, message);
-  await show(world, broker.main, true);
-  await seconds(world, 2);
-  if (recordOf(world)?.wasGuarded !== true)
-    world.violate("recovery", "a guard that the nodes have stored stays pending");
-}
-
 const [two, three] = [
   ["n1", "n2"],
   ["n1", "n2", "n3"],
@@ -337,10 +315,10 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   "lost record of activity": withKey(three, lostActivityRecord),
   "veto hidden from a new holder": withKey(two, vetoHiddenFromNewHolder, { hasGuards: true }),
   "snapshot of a false history": withKey(three, snapshotOfFalseHistory, { snapshotInterval: 1 }),
-  "confirmations stored too early": withKey(three, confirmationsTooEarly, { hasGuards: true }),
   "wrong record": withKey(three, wrongRecord),
   "padded key log": withKey(three, paddedKeyLog, { hostileNodes: 1 }),
   "forged confirmation, no spare share": withKey(two, forgedConfirmation),
   "forged confirmation, hostile spare": withKey(three, forgedConfirmation, { hostileNodes: 1 }),
+  ...rollbackScenarios,
   ...consoleScenarios,
 };

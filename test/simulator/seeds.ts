@@ -27,6 +27,7 @@ const { values, positionals } = parseArgs({
     mutate: { type: "string" },
     sample: { type: "boolean" },
     trace: { type: "boolean" },
+    "no-shrink": { type: "boolean" },
     "keep-going": { type: "boolean" },
   },
   allowPositionals: true,
@@ -35,7 +36,7 @@ const [first = values.scenarios === undefined ? NaN : 0, count = 1] = positional
 const also = values.also?.split(",").map(Number) ?? [];
 if (![first, count, ...also].every((one) => Number.isSafeInteger(one))) {
   print(
-    "usage: main.js (FIRST [COUNT] [--also SEED,… | --directed TEXT [--sample]] | --scenarios TEXT) [--mutate NAME] [--trace] [--keep-going]",
+    "usage: main.js (FIRST [COUNT] [--also SEED,… | --directed TEXT [--sample]] | --scenarios TEXT) [--mutate NAME] [--trace] [--no-shrink] [--keep-going]",
   );
   process.exit(2);
 }
@@ -85,7 +86,7 @@ async function run(name: string, plan: Plan): Promise<Outcome> {
 async function report(name: string, failed: Plan, found: Violation): Promise<void> {
   summary.failed.push({ run: name, ...found });
   if (values.mutate !== undefined && values.trace !== true) return;
-  const plan = await shrink(failed, found);
+  const plan = values["no-shrink"] === true ? failed : await shrink(failed, found);
   const { violation = found, story } = await simulate(plan, values.trace ? print : undefined);
   print(`${name} violates "${violation.invariant}": ${violation.text}`);
   print(`  ${JSON.stringify(plan.setup)}`);

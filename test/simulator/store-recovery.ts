@@ -52,7 +52,7 @@ export async function recoverStore(
   return isRecovered;
 }
 
-async function logOf(world: World, { name, dataDir }: SimulatedNode): Promise<KeySource> {
+export async function logOf(world: World, { name, dataDir }: SimulatedNode): Promise<KeySource> {
   const messages: StoredMessage[] = [];
   for await (const message of readKeyLog(join(dataDir, keyLogName))) {
     if (message !== undefined) messages.push(message);

@@ -66,7 +66,7 @@ export function addRestore(
       )
       .option(selectionFlag, selectionFlags[selectionFlag])
       .option("--as-new", "restore unrecorded or destroyed keys under new ids")
-      .option("--locked", "with --as-new: the new keys sign nothing until they have a guard")
+      .option("--locked", "for a guarded KSK: it signs nothing until it has a new guard")
       .option(
         "--token <name>",
         "with --as-new: the token of the new keys (default: as in the backup)",
@@ -107,8 +107,8 @@ out the fingerprint, check that the parent zone has one of the DS records shown.
 A destroyed key is restored only if you specify its backup file itself, not a
 directory. See docs/keys/backup.md.
 
-A guarded key is locked afterwards, until it has a new guard. If the cluster has
-no record of it and the backup is older than its guard, you must add --locked.
+A guarded key is locked afterwards, until it has a new guard. Always add
+--locked for such a key, because the cluster may have lost its guard's record.
 
 Examples:
   thsm backup restore --rehearse --exchange /media/stick \\

@@ -144,7 +144,7 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
     throw new HsmError(
       "ERR_CONFLICT",
       `no response from ${names.join(", ")} within ${Math.round(limitMs / 1000)} s. Each must run this version with the current cluster.toml, and a client ` +
-        "needs a logged-in application. Use --lost for a node that is permanently gone, or --without to skip a client",
+        "needs a logged-in application. A node that refuses the request logs the reason. Use --lost only for a node that is permanently gone, or --without to skip a client",
     );
   }
 

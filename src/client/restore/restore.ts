@@ -77,10 +77,16 @@ async function restore(
     const backups = chosen.map(({ backup }) => ({ backup, isLocked: files.has(backup.file) }));
     return await restoreAsNew(context, backups, request, signal);
   }
-  if (options.locked === true && locked.length < chosen.length) {
+  // The record decides whether the new shares are locked. It may be rolled back, or be that of a decoy with the same public key.
+  const open = chosen.find(
+    ({ backup, record }) =>
+      !(record && needsGuard(record)) &&
+      (options.locked === true || isOfLockedKey(context, backup)),
+  );
+  if (open !== undefined) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      "--locked needs --as-new: to protect a recorded key, restore it and run thsm ceremony guard",
+      `${open.backup.path}: THSM_KEY shows key ${open.record?.keyId} without a guard, so this restore would not lock it. If the key had a guard, see docs/keys/guards.md. To add a first guard, restore the key without --locked, and run thsm ceremony guard`,
     );
   }
   const isMoved = chosen.some(
@@ -95,6 +101,16 @@ async function restore(
     backup,
   }));
   return await restoreActive(context, keys, request, signal);
+}
+
+/** Only the file's own key counts, because a false record must not block a restore. */
+function isOfLockedKey({ publicKeys }: IndexedContext, { file }: OpenedBackup): boolean {
+  const isOwn = ({ keyId, proposal, dealing }: KeyRecord): boolean =>
+    keyId === file.key && proposal.token === file.token && wasActivated(dealing.state);
+  return (
+    file.requires?.includes("guard") === true ||
+    publicKeys.find(file.publicKey).some((one) => isOwn(one) && needsGuard(one))
+  );
 }
 
 /** The backup may be older than the guard, and the key may have had several ids. */

@@ -74,7 +74,7 @@ function incompleteText(cluster: Cluster, record: KeyRecord): string | undefined
   if (awaits === "receipts")
     return `${start} ${nodes.join(", ")} has not stored it. Until then, that node signs no approved RRset: start or upgrade it, and run thsm node approve there`;
   if (awaits === "erasure")
-    return `${start} ${nodes.join(", ")} has a share from before the guard. Start that node, or see the warning about that share`;
+    return `${start} ${nodes.join(", ")} has a share from before the guard. Start that node, and follow any other warning about the key's shares. If the key then signs, run thsm node erase there. Erase nothing if that command prints DO NOT ERASE (docs/repair/recovery.md)`;
   return `${start} it awaits the key's ${awaits}. Repeat thsm ceremony submit (docs/keys/guards.md)`;
 }
 

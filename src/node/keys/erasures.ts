@@ -348,7 +348,19 @@ export class Erasures {
     // A node that rejected the dealing before it held a share owes no receipt.
     const isGone = entry.isWithdrawn || hasJustErased || this.#hasGivenUp(entry);
     const isOwed = entry.isDead || (entry.hasPublished("accept") && isGone);
-    if (!isOwed || entry.hasPublished("erase")) return;
+    if (isOwed && !entry.hasPublished("erase")) await this.#publishReceipt(entry);
+  }
+
+  /** The rules refuse a receipt that lists an unrecorded share. Call this when such a share is erased. */
+  async #repeatReceipts(key: string): Promise<void> {
+    for (const entry of this.#options.directory.entriesOf(key)) {
+      const isRefused = entry.hasPublished("erase") && !entry.dealing.erased.has(entry.party);
+      if (isRefused && entry.isDead && !this.#options.store.has(entry.binding))
+        await this.#publishReceipt(entry);
+    }
+  }
+
+  async #publishReceipt(entry: KeyEntry): Promise<void> {
     const listsShares = hasJointReceipts(entry.life.record, entry.dealing);
     await this.#events.publish(entry, "erase", listsShares ? { holds: this.#held(entry) } : {});
   }
@@ -435,6 +447,7 @@ export class Erasures {
             one.key === key && (one.proposal ?? "") === id;
           for (const one of await this.#withoutRecord(this.#unrecorded.filter(named))) {
             await this.#eraseFile(one);
+            await this.#repeatReceipts(key);
           }
         } else if (entry !== undefined && (await this.#options.vault.holds(entry.binding))) {
           const now = this.#erasureOf(entry);

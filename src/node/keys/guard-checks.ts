@@ -58,7 +58,7 @@ export class GuardChecks {
     const shown = guardInForce(record)?.id;
     if (stored.guard?.id === shown && (!stored.needsGuard || needsGuard(record))) return undefined;
     return shown === undefined || stored.bound.includes(shown)
-      ? "THSM_KEY does not show the guard that this node has stored: submit that guard again, or run thsm ceremony guard --recover"
+      ? "THSM_KEY does not show the guard that this node has stored: run thsm cluster recover, submit that guard again, or run thsm ceremony guard --recover"
       : "this node has not accepted the key's guard yet: its administrator must run thsm node approve";
   }
 
@@ -99,7 +99,7 @@ export class GuardChecks {
     );
   }
 
-  /** Why this node takes no part in the change. A node without a share of the key has nothing to protect. */
+  /** Why this node takes no part in the change. A node without a share of the key protects only its lock. */
   whyForbidden(record: KeyRecord, change: Change): string | undefined {
     const { guard, restored } = this.#state.of(record.keyId);
     const isRestore = change.kind === "redeal" && change.backup !== undefined;
@@ -114,8 +114,19 @@ export class GuardChecks {
     const { inventory, store } = this.#options;
     return (
       inventory.refusal ??
+      this.#whyUnlocked(record, change) ??
       (reason !== undefined && store.hasShareOf(record.keyId) ? reason : undefined)
     );
+  }
+
+  /** A restore ends any guard, so THSM_KEY may show another one. If it shows none, the new shares would not be locked. */
+  #whyUnlocked(record: KeyRecord, change: Change): string | undefined {
+    if (change.kind !== "redeal" || change.backup === undefined || needsGuard(record))
+      return undefined;
+    const stored = this.#state.of(record.keyId);
+    return stored.needsGuard || stored.closed.includes(record.guardId)
+      ? outdatedReason(record.keyId)
+      : undefined;
   }
 
   /** Whether the administrator has approved this request by approving the stored guard. */
@@ -157,6 +168,7 @@ export class GuardChecks {
       const more = dealing.isRestored && guard !== undefined ? [dealing.hash] : [];
       return await this.#state.update(key, { restored: [...restored, ...more] });
     }
+    refuseFor(this.#whyUnlocked(record, change));
     // An honest dealer has checked the guard that the attempt names. Any guard from before may be the broker's invention.
     const named = dealing.isRestored ? undefined : guardInForce(record);
     const isOutdated = closed.includes(record.guardId);

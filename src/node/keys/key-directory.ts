@@ -6,6 +6,7 @@ import { HsmError, type HsmErrorCode } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { holderNames, type PartyStep } from "../../keys/dealing.js";
 import { mistakesForSessionKey } from "../../keys/destruction.js";
+import { guardsOf, wasInForce } from "../../keys/guard-record.js";
 import { dealingsOf, dealingWith, isDead, type KeyRecord } from "../../keys/key-record.js";
 import type { KeyGroup, StoredKey } from "../../keys/key-table.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
@@ -216,11 +217,19 @@ export class KeyDirectory {
     if (event.type === "node-settings" && event.n > (this.#ownSettings?.n ?? -1))
       this.#ownSettings = event;
     const step = stepName(event);
-    // The stream refuses a step for a dealing that it has lost, so the step is due again if the dealing returns.
-    if (step === undefined || ("party" in event && !this.#entries.has(event.proposal))) return;
+    if (step === undefined || this.#lacksTargetOf(event)) return;
     if (isStored) addHash(this.#steps, step);
     if (hasHash(this.#steps, step)) this.#unstored.delete(step);
     else this.#unstored.add(step);
+  }
+
+  /** A step for a dealing or guard that the stream has lost does not count, so it is due again if that returns. */
+  #lacksTargetOf(event: KeyEvent): boolean {
+    if ("party" in event) return !this.#entries.has(event.proposal);
+    if (!isStep(event, "receipt") || event.type === "statement-closed") return false;
+    const record = this.#lives.get(event.key);
+    const guard = record && guardsOf(record).find(({ hash }) => hash === event.proposal);
+    return guard === undefined || (event.type === "guard-bound" && !wasInForce(guard));
   }
 
   #apply(message: StoredMessage): void {
