@@ -12,6 +12,7 @@ import { HsmError } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { holderNames } from "../../src/keys/dealing.js";
 import { guardInForce, guardsOf } from "../../src/keys/guard-record.js";
+import { canRedealFromEarlier } from "../../src/keys/redeal.js";
 import { order, rejectGuard } from "./administrator.js";
 import { Dealer } from "./dealer.js";
 import { approvers, type Ceremonies } from "./guard-actions.js";
@@ -106,9 +107,11 @@ export async function redealGuarded(
 ): Promise<void> {
   const { world, client } = key;
   const { cluster } = client.bus;
-  const { keyId, dealing } = key.record;
+  const { keyId, dealing, others } = key.record;
+  // Status suggests no repair if the present shares are too few. The redeal then needs the node's earlier share.
+  const usesEarlier = others.some((one) => canRedealFromEarlier(key.record, one, lost));
   const repair = dealing.parties.filter(
-    (name) => nodes.includes(name) && lacksShare(world.node(name), dealing.hash),
+    (name) => !usesEarlier && nodes.includes(name) && lacksShare(world.node(name), dealing.hash),
   );
   const request = { keyId, nodes, threshold: world.setup.threshold, repair };
   try {
