@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Readable, Writable } from "node:stream";
 import { findProgram } from "../../src/process/find-program.js";
+import { eventually } from "./eventually.js";
 
 /** `bin/setup --with-browser` installs one. */
 export const chromium: string | undefined = findProgram("chromium") ?? findProgram("google-chrome");
@@ -81,6 +82,13 @@ export class Browser {
       await Promise.all([this.send("Log.enable"), this.send("Runtime.enable")]);
     }
     await this.send("Page.navigate", { url });
+    // The reply comes when the page starts to arrive, and a script can read a partly parsed page.
+    const isLoaded = 'location.href !== "about:blank" && document.readyState === "complete"';
+    await eventually(
+      "the page has loaded",
+      async () => (await this.evaluate(isLoaded)) === true,
+      120_000,
+    );
   }
 
   async evaluate(expression: string): Promise<unknown> {
