@@ -77,7 +77,7 @@ describe("a package", function () {
     }
   });
 
-  needs(has("go"), has("dpkg-deb")).it("is released with checksums and an SBOM", async () => {
+  needs(slow, has("go"), has("dpkg-deb")).it("is released with checksums and an SBOM", async () => {
     const build = join(checkout, "packaging/build-release");
     await inDir(build, "out");
     const checked = await inDir("sh", "-c", "cd out && LC_ALL=C sha256sum --check SHA256SUMS");

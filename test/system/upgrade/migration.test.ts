@@ -4,12 +4,12 @@ import { expect } from "chai";
 import { packageFolder } from "../../../src/package.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import type { Knot } from "../../support/knot.js";
-import { needs, releasedBuild } from "../../support/needs.js";
+import { needs, releasedBuild, slow } from "../../support/needs.js";
 import { procedure } from "../../support/steps.js";
 import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";
 import { convert } from "./conversion.js";
 
-needs(releasedBuild(previous.commit)).describe(
+needs(releasedBuild(previous.commit), slow).describe(
   `the migration of a ${previous.version} cluster to a roster`,
   suite,
 );
