@@ -91,7 +91,7 @@ Examples:
   thsm audit verify --since 2026-03-01T00:00:00Z
   # Every night, from cron:
   thsm --quiet audit verify --auditor /etc/thsm/auditor.toml \\
-    --bookmark /var/lib/thsm/bookmark
+    --bookmark /archive/bookmark
 
 Exit codes:
   0  no findings
