@@ -38,6 +38,7 @@ import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { codeOfHash, proposalHash } from "../../src/identity/roster-change.js";
 import { readNodeConfig } from "../../src/node/config.js";
+import { packageFolder } from "../../src/package.js";
 import { programOf } from "../support/agents.js";
 import { failure } from "../support/errors.js";
 import { stepOf, type Change } from "../support/rosters.js";
@@ -179,6 +180,23 @@ describe("thsm join", function () {
       parts.filter(({ role }) => role !== "auditor"),
     );
     expect(await text("other/cluster.bundle")).not.to.include("whenFull");
+  });
+
+  it("asks once on a machine whose roles show the same lines", async () => {
+    const { code } = await reviewOn("n1", first);
+    const env = { ...process.env, LAYOUTS: JSON.stringify({ server: at("s1"), node: at("n1") }) };
+    const { text: printed } = await succeed(
+      process.execPath,
+      [
+        "--import",
+        join(packageFolder, "dist/test/support/other-layouts.js"),
+        join(packageFolder, "dist/src/cli/main.js"),
+        ...["join", at("admin/cluster.bundle"), "--no-services", "--code", code],
+      ],
+      { env },
+    );
+    expect(printed.match(/^code: /gm), printed).to.have.length(1);
+    expect([await versionOn("s1"), await versionOn("n1")]).to.deep.equal([1, 1]);
   });
 
   it("writes nothing without the code, and takes a bundle as editors save it", async () => {

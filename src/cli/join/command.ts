@@ -24,7 +24,7 @@ import {
   type Review,
   type ReviewOptions,
 } from "../../procedures/join/review.js";
-import { requireServices, startServices } from "../../procedures/join/services.js";
+import { reportAgain, requireServices, startServices } from "../../procedures/join/services.js";
 import { formatDoctorFinding } from "../doctor.js";
 import { layouts } from "../../deployment/layouts.js";
 import { rm } from "../../process/files.js";
@@ -88,14 +88,17 @@ Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
     .action(async (source: string, flags: JoinFlags) => {
       const bundle = parseBundle(await readBundle(source), source === "-" ? "the input" : source);
       const hosts = await findHosts(flags.dir && resolve(flags.dir));
+      // At an installation, NATS may not run yet, and no earlier report exists.
+      const installed = hosts.filter(({ dir }) => existsSync(join(dir, "cluster.toml")));
       const newcomer = await newcomerAmong(hosts, bundle);
       if (newcomer !== undefined) await confirm(newcomer.host, newcomer.review, flags.code);
       const joined = [];
+      const confirmed = new Set<string>();
       for (const host of hosts) {
         const isCovered =
           newcomer !== undefined && (host === newcomer.host || host.role === "server");
         const state = flags.state && resolve(flags.state);
-        joined.push(await joinAs(host, bundle, { ...flags, state }, isCovered));
+        joined.push(await joinAs(host, bundle, { ...flags, state }, isCovered, confirmed));
       }
       const { findings = [] } = flags.services
         ? await delay(startMs).then(() =>
@@ -105,6 +108,7 @@ Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
             ),
           )
         : {};
+      if (flags.services) await reportAgain(installed);
       const local = findings.filter(({ code }) => localFinding.test(code));
       const others = new Set(findings.flatMap((one) => (local.includes(one) ? [] : one.code)));
       const newest = Math.max(...joined.map(({ roster }) => roster));
@@ -140,12 +144,16 @@ function describeJoined(
   return `${role} ${name} ${state}${units.length > 0 ? `; started ${units.join(", ")}` : ""}`;
 }
 
-/** `isCovered`: the administrator has confirmed a code that suffices for a first installation of this host. */
+/**
+ * `isCovered`: the administrator has confirmed a code that suffices for a first installation of this host.
+ * `confirmed` has what they have confirmed for this machine's other roles.
+ */
 async function joinAs(
   host: Host,
   bundle: Bundle,
   flags: JoinFlags,
   isCovered: boolean,
+  confirmed: Set<string>,
 ): Promise<Joined> {
   const { role, name, dir } = host;
   if (flags.services) await requireServices(host, flags.state);
@@ -154,7 +162,9 @@ async function joinAs(
   const { roster, isFresh } = await asHost(dir, async () => {
     const reviewed = await review(host, bundle, flags);
     if (reviewed.lines.length > 0 && !(isCovered && reviewed.isFresh)) {
-      await confirm(host, reviewed, flags.code);
+      const shown = [reviewed.code, ...reviewed.lines].join("\n");
+      if (!confirmed.has(shown)) await confirm(host, reviewed, flags.code);
+      confirmed.add(shown);
       // A copy of the streams may have ended while the prompt waited.
       if (role === "server") await requireSafeGrowth(host, bundle);
     }

@@ -10,6 +10,7 @@ import { type Host, asHost } from "./host.js";
 import { layouts, reportTimer } from "../../deployment/layouts.js";
 
 const commandMs = 120_000;
+const reportService = "thsm-report.service";
 /** The users of the DNS servers that Debian packages. */
 const applicationUsers = ["knot", "bind", "pdns", "opendnssec"];
 
@@ -57,6 +58,13 @@ export async function startServices({ role, dir }: Host, restarts: boolean): Pro
   if (restarts && services.length > 0) await run("systemctl", "try-restart", ...services);
   await run("systemctl", "enable", "--now", ...units);
   await run("systemctl", "enable", "--now", reportTimer);
+}
+
+/** Until its next report, `thsm status` would show the faults that a host had before it joined. A failed report shows as missing. */
+export async function reportAgain(hosts: readonly Host[]): Promise<void> {
+  if (hosts.every(({ role }) => layouts[role].user === undefined)) return;
+  // A run that is in progress may have read the earlier files.
+  await succeeds("systemctl", "restart", reportService);
 }
 
 async function run(program: string, ...words: string[]): Promise<string> {

@@ -149,6 +149,14 @@ needs(...machine).describe("the packages under systemd", function () {
     expect(await hosts.on("ns", "thsm key list")).to.match(/\(example.com KSK \d+\)/);
   });
 
+  step("show no fault that thsm join has just corrected", async () => {
+    // The timer then waits ten seconds from its new start.
+    await hosts.on("n2", "systemctl stop thsm-report.timer");
+    await hosts.on("n2", "thsm join /etc/thsm/cluster.bundle; systemctl stop thsm-report.timer");
+    expect(await hosts.asAdmin("thsm status || :")).not.to.include("node n2 reports");
+    await hosts.on("n2", "systemctl start thsm-report.timer");
+  });
+
   slowStep(
     "show a frozen daemon, an untried unit, a damaged archive and an unsigned zone",
     async () => {
