@@ -31,6 +31,8 @@ export interface Application {
   readonly zones?: readonly string[];
   /** Knot only: the zones whose policy uses this keystore, but that it does not sign. */
   readonly unsigned?: readonly string[];
+  /** Knot only: the zones whose policy has an offline KSK. */
+  readonly offline?: readonly string[];
   /** Knot only: a policy lists another keystore beside this one, as Knot 3.5 allows. */
   readonly hasOtherKeystore?: boolean;
   /** Knot only: other files may have further settings. */
@@ -150,11 +152,15 @@ export async function knotOf(
       const wanted = zone.get("template") ?? "default";
       const template = section("template").find((one) => one.get("id") === wanted);
       const setting = (name: string): string | undefined => zone.get(name) ?? template?.get(name);
-      const isOurs = policies.some((one) => one.get("id") === setting("dnssec-policy"));
-      const isSigned = /^(on|true)$/.test(setting("dnssec-signing") ?? "");
+      const policy = policies.find((one) => one.get("id") === setting("dnssec-policy"));
+      const isSigned = isOn(setting("dnssec-signing"));
       const domain = zone.get("domain")?.toLowerCase() ?? "";
-      return isOurs && /^(\w[\w./-]*|\.)$/.test(domain)
-        ? { name: domain.replace(/\.?$/, "."), isSigned }
+      return policy !== undefined && /^(\w[\w./-]*|\.)$/.test(domain)
+        ? {
+            name: domain.replace(/\.?$/, "."),
+            isSigned,
+            isOffline: isOn(policy.get("offline-ksk")),
+          }
         : [];
     });
     return [
@@ -167,6 +173,7 @@ export async function knotOf(
         module,
         zones: configured.flatMap(({ name, isSigned }) => (isSigned ? name : [])),
         unsigned: configured.flatMap(({ name, isSigned }) => (isSigned ? [] : name)),
+        offline: configured.flatMap(({ name, isOffline }) => (isOffline ? name : [])),
         hasOtherKeystore: policies.some((one) => one.get("keystore")?.includes(",")),
         databases,
         hasIncludes: /^include:/m.test(text),
@@ -175,6 +182,10 @@ export async function knotOf(
       },
     ];
   });
+}
+
+function isOn(value: string = ""): boolean {
+  return value === "on" || value === "true";
 }
 
 /** Parses Knot's simplified YAML into items. Each item stores its section's name under the key "". */

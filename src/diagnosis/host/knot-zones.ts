@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { codeOf } from "../../errors.js";
 import { open } from "../../process/files.js";
 import { type Application, knotConfig } from "./applications.js";
-import { chain, chown, edit, runAs, shellQuote, restore } from "./fix-commands.js";
+import { chain, chown, comment, edit, runAs, shellQuote, restore } from "./fix-commands.js";
 import { asOwner, type Owner, canBecome } from "../../process/users.js";
 import { runProgram, type ProgramResult } from "./programs.js";
 import type { DoctorRun } from "./doctor-run.js";
@@ -19,6 +19,7 @@ const mostListed = 20;
 const maxZonesNamed = 10;
 /** Knot renews a signature when a tenth of its lifetime is left. */
 const lateFraction = 0.05;
+const noSerial = /serial: (-|none)/;
 
 /** `canLogIn`: Knot's login has just worked. */
 export async function checkZones(
@@ -63,7 +64,13 @@ export async function checkZones(
     "@",
     "RRSIG",
   ]);
-  if (stuck.length === 0) checkSignatures(run, signatures?.out ?? "", zones);
+  const waiting = await zonesBeforeFirstSkr(application, stuck, status?.out ?? "");
+  const failed = stuck.filter((zone) => !waiting.includes(zone));
+  if (waiting.length > 0) {
+    const text = `Knot cannot load ${listText(waiting, maxZonesNamed)} until you import an SKR for the offline KSK (docs/keys/ceremony.md)`;
+    run.reportRisk("KNOT_ZONE", text, comment("keymgr ZONE import-skr FILE, as Knot's user"));
+  }
+  if (failed.length === 0) checkSignatures(run, signatures?.out ?? "", zones);
   const [database = ""] = databases;
   if (
     signatures?.out.includes(" RRSIG ") === true &&
@@ -74,8 +81,8 @@ export async function checkZones(
     const text = `Knot's key database in ${database} is gone. Do not restart Knot, which would generate keys that match no DS record: put the directory back`;
     run.report("KNOT_ZONE", text, restore(user, database));
   }
-  if (stuck.length > 0) {
-    const text = `these zones are not loaded in Knot, or are no longer being signed (${listText(stuck, maxZonesNamed)}). Correct any other findings first. A zone that failed at Knot's start then loads within 30 s, and one with an offline KSK after its first SKR. Otherwise restart Knot, and read its log`;
+  if (failed.length > 0) {
+    const text = `these zones are not loaded in Knot, or are no longer being signed (${listText(failed, maxZonesNamed)}). Correct any other findings first. A zone that failed at Knot's start then loads within 30 s. One with an offline KSK also needs a current SKR. Otherwise restart Knot, and read its log`;
     run.report("KNOT_ZONE", text, restart);
   } else if (status?.code !== 0) {
     const why =
@@ -86,6 +93,26 @@ export async function checkZones(
       `after you have corrected the findings, run knotc zone-sign, so that Knot repeats what has failed; if that fails, run: ${restart}`,
     );
   }
+}
+
+/** Such a zone says nothing about the token. A zone whose SKR has run out still has its key sets, and so is not returned. */
+async function zonesBeforeFirstSkr(
+  { user, offline = [], databases: [database = ""] = [] }: Application,
+  stuck: readonly string[],
+  status: string,
+): Promise<string[]> {
+  // keymgr would create the database.
+  if (statOf(join(database, "data.mdb")) === undefined) return [];
+  const withoutSerial = status.split("\n").filter((line) => noSerial.test(line));
+  const unloaded = stuckZones(withoutSerial.join("\n"), offline).filter((zone) =>
+    stuck.includes(zone),
+  );
+  const found = [];
+  for (const zone of unloaded.slice(0, mostListed)) {
+    const result = await runKnotTool(user, "keymgr", ["-D", database, zone, "show-offline"]);
+    if (result?.code === 0 && result.out.trim() === "") found.push(zone);
+  }
+  return found;
 }
 
 async function checkDatabase(
@@ -116,7 +143,7 @@ export function stuckZones(status: string, zones: readonly string[]): string[] {
   const signed = new Set(zones);
   return status.split("\n").flatMap((line) => {
     const [, zone = "", fields = ""] = /^\[(\S+)\] (role: .*)$/.exec(line) ?? [];
-    const isStuck = /serial: (-|none)/.test(fields) || !/re-sign: (?!-|not )/.test(fields);
+    const isStuck = noSerial.test(fields) || !/re-sign: (?!-|not )/.test(fields);
     const isBusy = /: (running|pending)/.test(fields);
     return signed.has(zone) && isStuck && !isBusy ? [zone] : [];
   });

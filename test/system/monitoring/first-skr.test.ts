@@ -1,0 +1,102 @@
+/** @module What the doctor and status make of a zone with an offline KSK that a real Knot cannot load. */
+import { spawn, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { DoctorRun } from "../../../src/diagnosis/host/doctor-run.js";
+import { checkZones } from "../../../src/diagnosis/host/knot-zones.js";
+import { processesOf } from "../../../src/diagnosis/host/processes.js";
+import { findProgram } from "../../../src/process/find-program.js";
+import { currentUser } from "../../../src/process/users.js";
+import { eventually } from "../../support/eventually.js";
+import { run, succeed } from "../../support/run.js";
+import { procedure } from "../../support/steps.js";
+
+const zone = "example.com.";
+
+describe("a zone with an offline KSK that Knot has not loaded", () => {
+  const step = procedure();
+  let dir: string, knotd: ChildProcess;
+  const at = (name: string): string => join(dir, name);
+  const keymgr = async (config: string, ...words: string[]): Promise<Buffer> =>
+    (await succeed(findProgram("keymgr")!, ["-c", at(config), zone, ...words])).stdout;
+
+  const configure = (file: string, database: string): Promise<void> =>
+    writeFile(
+      at(file),
+      `server:
+  rundir: ${dir}
+database:
+  storage: ${dir}
+  kasp-db: ${database}
+policy:
+  - id: offline
+    manual: on
+    offline-ksk: on
+    dnskey-ttl: 1h
+    zone-max-ttl: 1h
+zone:
+  - domain: ${zone}
+    file: ${at("zone")}
+    dnssec-signing: on
+    dnssec-policy: offline
+`,
+    );
+
+  async function warnings(offline: string[]): Promise<string[]> {
+    const doctor = new DoctorRun("status");
+    const configFile = at("knot.conf");
+    const [running] = await processesOf("knotd", configFile);
+    const application = {
+      name: "Knot",
+      configFile,
+      user: currentUser(),
+      running,
+      zones: [zone],
+      offline,
+      databases: [at("keys")],
+      pin: undefined,
+    };
+    await doctor.about("knot-fault", () => checkZones(doctor, application, true));
+    return doctor.warnings.map(({ warning, text }) => `${warning} ${text}`);
+  }
+
+  before(async () => {
+    dir = await mkdtemp(join(tmpdir(), "thsm-skr-"));
+    await configure("knot.conf", "keys");
+    await configure("ksk.conf", "ksk");
+    await writeFile(at("zone"), "@ 3600 SOA ns.example.net. . 1 3600 600 86400 300\n");
+    knotd = spawn(findProgram("knotd")!, ["-c", at("knot.conf")], { stdio: "ignore" });
+    await eventually("a failed load", async () => {
+      const { text } = await run(findProgram("knotc")!, ["-c", at("knot.conf"), "zone-status"]);
+      return text.includes("serial: -") && !/running|pending/.test(text);
+    });
+  });
+  after(async () => {
+    knotd.kill();
+    await once(knotd, "exit");
+    await rm(dir, { recursive: true });
+  });
+
+  step("casts no doubt on signing before its first SKR", async () => {
+    expect((await warnings([zone])).join()).to.match(
+      /^knot-setup .* until you import an SKR [^,]*$/,
+    );
+    await keymgr("knot.conf", "pregenerate", "+30d");
+    expect((await warnings([zone])).join()).to.match(/^knot-setup [^,]*$/);
+  });
+
+  step("is a fault if its KSK is online", async () => {
+    expect((await warnings([])).join()).to.match(/^knot-fault these zones are not loaded/);
+  });
+
+  step("is a fault once it has had an SKR", async () => {
+    await keymgr("ksk.conf", "generate", "ksk=yes");
+    await writeFile(at("ksr"), await keymgr("knot.conf", "generate-ksr", "+0", "+30d"));
+    await writeFile(at("skr"), await keymgr("ksk.conf", "sign-ksr", at("ksr")));
+    await keymgr("knot.conf", "import-skr", at("skr"));
+    expect((await warnings([zone])).join()).to.match(/^knot-fault these zones are not loaded/);
+  });
+});
