@@ -212,7 +212,7 @@ function stepOf(
     case "confirmations":
       return `not in force yet; each of ${names} ${condition}`;
     case "receipts":
-      return `in force, and not yet stored by ${names}; each holder ${condition}`;
+      return `in force, and not yet stored by ${names}; any of them that has not accepted it yet ${condition}`;
     case "refresh":
       return "refreshing the shares, so that no earlier release can use them";
     case "move":
