@@ -195,6 +195,7 @@ describe("thsm join", function () {
       ],
       { env },
     );
+    expect(printed).to.include("This machine is server s1 and node n1");
     expect(printed.match(/^code: /gm), printed).to.have.length(1);
     expect([await versionOn("s1"), await versionOn("n1")]).to.deep.equal([1, 1]);
   });

@@ -92,6 +92,10 @@ Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
       const installed = hosts.filter(({ dir }) => existsSync(join(dir, "cluster.toml")));
       const newcomer = await newcomerAmong(hosts, bundle);
       if (newcomer !== undefined) await confirm(newcomer.host, newcomer.review, flags.code);
+      else if (hosts.length > 1)
+        printMessage(
+          `This machine is ${hosts.map(({ role, name }) => `${role} ${name}`).join(" and ")}. A confirmation covers each role that has the same lines.`,
+        );
       const joined = [];
       const confirmed = new Set<string>();
       for (const host of hosts) {

@@ -67,7 +67,7 @@ export async function checkZones(
   const waiting = await zonesBeforeFirstSkr(application, stuck, status?.out ?? "");
   const failed = stuck.filter((zone) => !waiting.includes(zone));
   if (waiting.length > 0) {
-    const text = `Knot cannot load ${listText(waiting, maxZonesNamed)} until you import an SKR for the offline KSK (docs/keys/ceremony.md)`;
+    const text = `Knot cannot load ${listText(waiting, maxZonesNamed)} until you import an SKR for the offline KSK (docs/keys/ceremony.md). If Knot has signed that zone before, restore its key database instead`;
     run.reportRisk("KNOT_ZONE", text, comment("keymgr ZONE import-skr FILE, as Knot's user"));
   }
   if (failed.length === 0) checkSignatures(run, signatures?.out ?? "", zones);
@@ -95,9 +95,12 @@ export async function checkZones(
   }
 }
 
-/** Such a zone says nothing about the token. A zone whose SKR has run out still has its key sets, and so is not returned. */
+/**
+ * Such a zone says nothing about the token. A zone whose SKR has run out still has its key sets, and one that has lost
+ * them is still in the journal.
+ */
 async function zonesBeforeFirstSkr(
-  { user, offline = [], databases: [database = ""] = [] }: Application,
+  { user, offline = [], databases: [database = "", journal = ""] = [] }: Application,
   stuck: readonly string[],
   status: string,
 ): Promise<string[]> {
@@ -107,8 +110,14 @@ async function zonesBeforeFirstSkr(
   const unloaded = stuckZones(withoutSerial.join("\n"), offline).filter((zone) =>
     stuck.includes(zone),
   );
+  const served =
+    unloaded.length === 0 || statOf(join(journal, "data.mdb")) === undefined
+      ? { code: 0, out: "" }
+      : await runKnotTool(user, "kjournalprint", ["-D", journal, "-z"]);
+  if (served?.code !== 0) return [];
+  const earlier = new Set(served.out.split("\n"));
   const found = [];
-  for (const zone of unloaded.slice(0, mostListed)) {
+  for (const zone of unloaded.filter((one) => !earlier.has(one)).slice(0, mostListed)) {
     const result = await runKnotTool(user, "keymgr", ["-D", database, zone, "show-offline"]);
     if (result?.code === 0 && result.out.trim() === "") found.push(zone);
   }

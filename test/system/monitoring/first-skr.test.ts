@@ -40,6 +40,8 @@ policy:
 zone:
   - domain: ${zone}
     file: ${at("zone")}
+    zonefile-sync: -1
+    zonefile-load: difference
     dnssec-signing: on
     dnssec-policy: offline
 `,
@@ -56,11 +58,23 @@ zone:
       running,
       zones: [zone],
       offline,
-      databases: [at("keys")],
+      databases: [at("keys"), at("journal")],
       pin: undefined,
     };
     await doctor.about("knot-fault", () => checkZones(doctor, application, true));
     return doctor.warnings.map(({ warning, text }) => `${warning} ${text}`);
+  }
+
+  async function start(state: RegExp): Promise<void> {
+    knotd = spawn(findProgram("knotd")!, ["-c", at("knot.conf")], { stdio: "ignore" });
+    await eventually(`a zone with ${state.source}`, async () => {
+      const { text } = await run(findProgram("knotc")!, ["-c", at("knot.conf"), "zone-status"]);
+      return state.test(text) && !/running|pending/.test(text);
+    });
+  }
+
+  async function stop(): Promise<void> {
+    if (knotd.kill()) await once(knotd, "exit");
   }
 
   before(async () => {
@@ -68,24 +82,19 @@ zone:
     await configure("knot.conf", "keys");
     await configure("ksk.conf", "ksk");
     await writeFile(at("zone"), "@ 3600 SOA ns.example.net. . 1 3600 600 86400 300\n");
-    knotd = spawn(findProgram("knotd")!, ["-c", at("knot.conf")], { stdio: "ignore" });
-    await eventually("a failed load", async () => {
-      const { text } = await run(findProgram("knotc")!, ["-c", at("knot.conf"), "zone-status"]);
-      return text.includes("serial: -") && !/running|pending/.test(text);
-    });
+    await start(/serial: -/);
   });
   after(async () => {
-    knotd.kill();
-    await once(knotd, "exit");
+    await stop();
     await rm(dir, { recursive: true });
   });
 
   step("casts no doubt on signing before its first SKR", async () => {
     expect((await warnings([zone])).join()).to.match(
-      /^knot-setup .* until you import an SKR [^,]*$/,
+      /^knot-setup .* until you import an SKR .*instead$/,
     );
     await keymgr("knot.conf", "pregenerate", "+30d");
-    expect((await warnings([zone])).join()).to.match(/^knot-setup [^,]*$/);
+    expect((await warnings([zone])).join()).to.match(/^knot-setup .*instead$/);
   });
 
   step("is a fault if its KSK is online", async () => {
@@ -97,6 +106,15 @@ zone:
     await writeFile(at("ksr"), await keymgr("knot.conf", "generate-ksr", "+0", "+30d"));
     await writeFile(at("skr"), await keymgr("ksk.conf", "sign-ksr", at("ksr")));
     await keymgr("knot.conf", "import-skr", at("skr"));
+    expect((await warnings([zone])).join()).to.match(/^knot-fault these zones are not loaded/);
+  });
+
+  step("is a fault if Knot has signed it, and then lost the key database", async () => {
+    await stop();
+    await start(/serial: \d/);
+    await stop();
+    await rm(at("keys"), { recursive: true });
+    await start(/serial: -/);
     expect((await warnings([zone])).join()).to.match(/^knot-fault these zones are not loaded/);
   });
 });
