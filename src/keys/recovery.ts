@@ -94,9 +94,14 @@ export function planRecovery(
   const keys = keysAfter([...store, ...append], ({ hash }) => erased.add(hash));
   const mismatched = firstDifference(wanted, keys);
   if (mismatched !== undefined) {
+    const [would, should] = [keys, wanted].map((one) => describeState(one.get(mismatched.keyId)));
+    const result =
+      would === should
+        ? "would lack a change, such as a guard or a veto"
+        : `would be ${would}, but should be ${should}`;
     throw new HsmError(
       "ERR_CONFLICT",
-      `THSM_KEY holds later events that would precede the missing ones: key ${nameOf(mismatched)} would be ${describeState(keys.get(mismatched.keyId))}, but should be ${describeState(wanted.get(mismatched.keyId))}. ` +
+      `THSM_KEY holds later events that would precede the missing ones: key ${nameOf(mismatched)} ${result}. ` +
         "Nothing was published. Stop all nodes and clients, move the store of every NATS server aside, run thsm cluster provision, and repeat this command",
     );
   }
@@ -319,6 +324,8 @@ function signingStateOf(record: KeyRecord | undefined): unknown[] {
     id,
     isUndestroyable,
     backups,
+    record.guardId,
+    record.vetoes.flatMap((veto) => (veto.hash === undefined ? [] : veto.id)).toSorted(),
   ];
 }
 

@@ -208,6 +208,12 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "old.wasGuarded !== next.wasGuarded",
     "false",
   ),
+  "protection: a recovery compares the guard": one(
+    "rollback: gap before a guard",
+    "keys/recovery.js",
+    "record.guardId,",
+    "",
+  ),
   "console: a dealer must be allowed": one(verdicts, verdict, "!mayDeal.has(hash)", "false"),
   "console: a verdict has its kind": one(verdicts, verdict, "verdict.kind !== kind", "false"),
   "console: a code is that of the request": one(

@@ -21,7 +21,7 @@ import {
   show,
   withKey,
 } from "./script.js";
-import { logOf } from "./store-recovery.js";
+import { logOf, recoverStore } from "./store-recovery.js";
 import type { World } from "./world.js";
 
 const [two, three] = [
@@ -71,6 +71,25 @@ async function requireGuardInLog(world: World): Promise<void> {
   const [record] = planRecovery(world.cluster, [log], []).keys;
   if (record?.wasGuarded !== true)
     world.violate("protection", "the recovery prefers a history without the guard");
+}
+
+/** The rules judge a client's event only once. A copy of one that they have refused for a gap before it changes nothing. */
+async function gapBefore(world: World, hidden: string): Promise<void> {
+  await withGuard(world);
+  const key = new Ceremonies(world, world.clients.get("alice")!, recordOf(world)!);
+  if (hidden !== "joint-activated") key.veto(key.sign(approvers), approvers.slice(0, 1));
+  await seconds(world, 2);
+  const protection = (): string => {
+    const { guardId, vetoes } = recordOf(world)!;
+    return [guardId, ...vetoes.map(({ id }) => id)].join();
+  };
+  const [before, { created, messages }] = [protection(), world.broker.main];
+  const { seq } = messages.find((one) => bodyOf(one).type === hidden)!;
+  const store = { created, messages: messages.with(seq - 1, { ...messages[0]!, seq }) };
+  await show(world, store, false);
+  requirePremise(await recoverStore(world), "the recovery succeeds");
+  await seconds(world, 2);
+  if (protection() !== before) world.violate("protection", "the recovery loses a guard or a veto");
 }
 
 /** Only the history with the guard shows the key as destroyed. */
@@ -173,6 +192,16 @@ export const rollbackScenarios: Readonly<Record<string, Plan>> = {
   ),
   "rollback: receipt before the last confirmation": withKey(three, receiptTooEarly, guards),
   "rollback: one node remains": withKey(three, soleSurvivor, guards),
+  "rollback: gap before a guard": withKey(
+    three,
+    (world) => gapBefore(world, "joint-activated"),
+    guards,
+  ),
+  "rollback: gap before a veto": withKey(
+    three,
+    (world) => gapBefore(world, "statement-submitted"),
+    guards,
+  ),
   "rollback: erasure after a restore": scripted(guards, erasureAfterRestore),
   "rollback: destruction under the guard": withKey(three, destructionUnderGuard, guards),
   "rollback: restore": scripted(guards, (world) => restoreWithoutGuard(world, false)),
