@@ -10,6 +10,8 @@ import { verifyMessage, type StoredMessage } from "../streams/wire/envelope.js";
 import { isStep, maxKeyPayloadBytes, type KeyEvent } from "../streams/wire/keys.js";
 import { parseSubject, streamNames } from "../streams/wire/subjects.js";
 import { wasActivated } from "./dealing.js";
+import { guardInForce } from "./guard-record.js";
+import { vetoedIn } from "./guard-succession.js";
 import { dealingWith, type KeyRecord } from "./key-record.js";
 import { KeyTracker, type KeyTrackerOptions } from "./key-tracker.js";
 
@@ -97,7 +99,7 @@ export function planRecovery(
     const [would, should] = [keys, wanted].map((one) => describeState(one.get(mismatched.keyId)));
     const result =
       would === should
-        ? "would lack a change, such as a guard or a veto"
+        ? "would differ from the key logs"
         : `would be ${would}, but should be ${should}`;
     throw new HsmError(
       "ERR_CONFLICT",
@@ -325,7 +327,7 @@ function signingStateOf(record: KeyRecord | undefined): unknown[] {
     isUndestroyable,
     backups,
     record.guardId,
-    record.vetoes.flatMap((veto) => (veto.hash === undefined ? [] : veto.id)).toSorted(),
+    vetoedIn(record),
   ];
 }
 
@@ -334,7 +336,12 @@ export function describeState(record: KeyRecord | undefined): string {
   const { epoch, parties, holders } = record.dealing;
   const nodes = holders.map((party) => parties[party - 1]).join(" ");
   const end = record.ends === undefined ? "" : `, to be destroyed at ${record.ends}`;
-  return `active (epoch ${epoch} on ${nodes}${end})`;
+  const guard = guardInForce(record);
+  const guarded =
+    guard === undefined
+      ? ""
+      : `, guard ${guard.id.slice(0, 8)}, vetoes: ${vetoedIn(record).length}`;
+  return `active (epoch ${epoch} on ${nodes}${guarded}${end})`;
 }
 
 function nameOf({ label, keyId }: KeyRecord): string {

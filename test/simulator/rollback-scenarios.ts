@@ -74,17 +74,18 @@ async function requireGuardInLog(world: World): Promise<void> {
 }
 
 /** The rules judge a client's event only once. A copy of one that they have refused for a gap before it changes nothing. */
-async function gapBefore(world: World, hidden: string): Promise<void> {
+async function gapBefore(world: World, refused: "guard" | "veto"): Promise<void> {
   await withGuard(world);
   const key = new Ceremonies(world, world.clients.get("alice")!, recordOf(world)!);
-  if (hidden !== "joint-activated") key.veto(key.sign(approvers), approvers.slice(0, 1));
+  if (refused === "guard") await withGuard(world);
+  else key.veto(key.sign(approvers), approvers.slice(0, 1));
   await seconds(world, 2);
   const protection = (): string => {
     const { guardId, vetoes } = recordOf(world)!;
     return [guardId, ...vetoes.map(({ id }) => id)].join();
   };
   const [before, { created, messages }] = [protection(), world.broker.main];
-  const { seq } = messages.find((one) => bodyOf(one).type === hidden)!;
+  const { seq } = messages.find((one) => bodyOf(one).type === "statement-submitted")!;
   const store = { created, messages: messages.with(seq - 1, { ...messages[0]!, seq }) };
   await show(world, store, false);
   requirePremise(await recoverStore(world), "the recovery succeeds");
@@ -192,16 +193,8 @@ export const rollbackScenarios: Readonly<Record<string, Plan>> = {
   ),
   "rollback: receipt before the last confirmation": withKey(three, receiptTooEarly, guards),
   "rollback: one node remains": withKey(three, soleSurvivor, guards),
-  "rollback: gap before a guard": withKey(
-    three,
-    (world) => gapBefore(world, "joint-activated"),
-    guards,
-  ),
-  "rollback: gap before a veto": withKey(
-    three,
-    (world) => gapBefore(world, "statement-submitted"),
-    guards,
-  ),
+  "rollback: gap before a guard": withKey(three, (world) => gapBefore(world, "guard"), guards),
+  "rollback: gap before a veto": withKey(three, (world) => gapBefore(world, "veto"), guards),
   "rollback: erasure after a restore": scripted(guards, erasureAfterRestore),
   "rollback: destruction under the guard": withKey(three, destructionUnderGuard, guards),
   "rollback: restore": scripted(guards, (world) => restoreWithoutGuard(world, false)),
