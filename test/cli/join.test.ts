@@ -191,7 +191,11 @@ describe("thsm join", function () {
         "--import",
         join(packageFolder, "dist/test/support/other-layouts.js"),
         join(packageFolder, "dist/src/cli/main.js"),
-        ...["join", at("admin/cluster.bundle"), "--no-services", "--code", code],
+        "join",
+        at("admin/cluster.bundle"),
+        "--no-services",
+        "--code",
+        code,
       ],
       { env },
     );
