@@ -174,7 +174,8 @@ needs(...machine).describe("the packages under systemd", function () {
         `mkdir /etc/systemd/system/thsm-node@node.service.d; cd $_
       printf '[Service]\\nMemoryDenyWriteExecute=yes\\n' >more.conf; systemctl daemon-reload`,
       );
-      await hosts.on("aud", "truncate -s 100 /var/lib/thsm-archive/000001/THSM_REQ.ndjson.gz");
+      // The first segment may have no request. Its file then has 20 bytes, and gzip ignores added zeros.
+      await hosts.on("aud", "truncate -s 10 /var/lib/thsm-archive/000001/THSM_REQ.ndjson.gz");
       await warns("dnssec-signing is off");
       await warns("more.conf changed after");
       await warns("thsm-archive.service has failed");
