@@ -10,6 +10,10 @@ export interface Store {
   readonly messages: StoredMessage[];
 }
 
+export function copyOf(store: Store): Store {
+  return { ...store, messages: [...store.messages] };
+}
+
 /** A process that is connected. */
 export interface Listener {
   readonly member: string;

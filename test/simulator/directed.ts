@@ -3,6 +3,7 @@
  * invariants, they require that the key signs as soon as the nodes run, that a retry succeeds, and that no stray share
  * is left.
  */
+import { copyOf } from "./broker.js";
 import { repair } from "./faults.js";
 import { wait } from "./operations.js";
 import type { Plan } from "./plan.js";
@@ -172,7 +173,7 @@ function twoHistories(
   return scripted({ nodes: 4, threshold: 3 }, async (world) => {
     const { broker, ledger } = world;
     await requireSuccess(world, () => generate(world, nodes));
-    const [original, fork] = [broker.main, { ...broker.main, messages: [...broker.main.messages] }];
+    const [original, fork] = [broker.main, copyOf(broker.main)];
     atMessage(world, point, () => {
       for (const member of [...world.nodeNames, "alice"]) broker.cut.add(member);
     });

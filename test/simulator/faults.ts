@@ -1,7 +1,7 @@
 /** @module What goes wrong with machines and with the broker. */
 import { pickClient, type Actions } from "./action.js";
 import { restartAccepting } from "./administrator.js";
-import type { Store } from "./broker.js";
+import { copyOf, type Store } from "./broker.js";
 import type { Dice } from "./dice.js";
 import { bodyOf } from "./members.js";
 import { wait } from "./operations.js";
@@ -134,7 +134,7 @@ export const brokerFaults: Actions = {
     run(world, dice) {
       const { broker } = world;
       const members = pickMembers(world, dice);
-      const fork = { ...broker.main, messages: [...broker.main.messages] };
+      const fork = copyOf(broker.main);
       for (const member of members) broker.forks.set(member, fork);
       broker.hasLied = broker.hasLostEvents = true;
       world.reach("two histories");

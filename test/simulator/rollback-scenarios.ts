@@ -5,7 +5,7 @@ import { guardGaps } from "../../src/keys/guard-record.js";
 import { planRecovery } from "../../src/keys/recovery.js";
 import { reasonAfter } from "../../src/streams/wire/erasures.js";
 import { order, restartAccepting } from "./administrator.js";
-import type { Store } from "./broker.js";
+import { copyOf, type Store } from "./broker.js";
 import { Dealer } from "./dealer.js";
 import { approvers, Ceremonies } from "./guard-actions.js";
 import { bodyOf } from "./members.js";
@@ -95,7 +95,7 @@ async function gapBefore(world: World, refused: "guard" | "veto"): Promise<void>
 
 /** Only the history with the guard shows the key as destroyed. */
 async function destructionUnderGuard(world: World): Promise<void> {
-  const before = { ...world.broker.main, messages: [...world.broker.main.messages] };
+  const before = copyOf(world.broker.main);
   await withGuard(world);
   const [alice, record] = [world.clients.get("alice")!, recordOf(world)!];
   const reason = reasonAfter(record.lastDecision, "simulated");
@@ -139,7 +139,7 @@ async function erasureAfterRestore(world: World): Promise<void> {
 async function loseRefresh(world: World, first?: () => Promise<unknown>): Promise<void> {
   await requireSuccess(world, () => generate(world, two, true));
   await world.tick(1000);
-  const before = { ...world.broker.main, messages: [...world.broker.main.messages] };
+  const before = copyOf(world.broker.main);
   await first?.();
   await requireSuccess(world, () => refresh(world));
   await show(world, before, true);

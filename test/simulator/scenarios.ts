@@ -8,7 +8,7 @@ import { reasonAfter } from "../../src/streams/wire/erasures.js";
 import type { StateReport } from "../../src/approvals/requests.js";
 import { AdminConsole } from "../support/console.js";
 import { asNode, proofOf } from "./attacker.js";
-import type { Store } from "./broker.js";
+import { copyOf } from "./broker.js";
 import { repair } from "./faults.js";
 import { approvers, Ceremonies } from "./guard-actions.js";
 import { JointAttempt } from "./joint-attempt.js";
@@ -46,10 +46,6 @@ const destruction = (last: string): Decision => ({
 });
 
 const revival = (after: string): Decision => ({ type: "revived", after });
-
-function copyOf(store: Store): Store {
-  return { ...store, messages: [...store.messages] };
-}
 
 function loseStore({ broker, clock }: World): void {
   broker.replace({ created: clock.time(), messages: [] });

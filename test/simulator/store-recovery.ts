@@ -6,7 +6,7 @@ import { planRecovery, type KeySource, type RecoveryPlan } from "../../src/keys/
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { keyLogName, readKeyLog } from "../../src/streams/key-log.js";
 import { restartAccepting } from "./administrator.js";
-import type { Store } from "./broker.js";
+import { copyOf, type Store } from "./broker.js";
 import type { Dice } from "./dice.js";
 import type { SimulatedNode } from "./node.js";
 import type { World } from "./world.js";
@@ -23,7 +23,7 @@ export async function recoverStore(
   const empty: Store = { created: clock.time(), messages: [] };
   // The refusals advise moving the store aside, and leaving out false or outdated logs.
   const attempts: [KeySource[], Store][] = [
-    [[...honest, ...hostile], { ...broker.main, messages: [...broker.main.messages] }],
+    [[...honest, ...hostile], copyOf(broker.main)],
     [[...honest, ...hostile], empty],
     [honest, empty],
   ];
