@@ -182,7 +182,8 @@ describe("thsm join", function () {
     expect(await text("other/cluster.bundle")).not.to.include("whenFull");
   });
 
-  it("asks once on a machine whose roles show the same lines", async () => {
+  /** Joins a machine that is server s1 and node n1, and returns how often the command asked. */
+  async function promptsOnTwoRoles(...flags: string[]): Promise<number> {
     const { code } = await reviewOn("n1", first);
     const env = { ...process.env, LAYOUTS: JSON.stringify({ server: at("s1"), node: at("n1") }) };
     const { text: printed } = await succeed(
@@ -196,12 +197,26 @@ describe("thsm join", function () {
         "--no-services",
         "--code",
         code,
+        ...flags,
       ],
       { env },
     );
     expect(printed).to.include("This machine is server s1 and node n1");
-    expect(printed.match(/^code: /gm), printed).to.have.length(1);
+    return printed.match(/^code: /gm)?.length ?? 0;
+  }
+
+  it("asks once on a machine whose roles show the same lines", async () => {
+    expect(await promptsOnTwoRoles()).to.equal(1);
     expect([await versionOn("s1"), await versionOn("n1")]).to.deep.equal([1, 1]);
+  });
+
+  it("asks again for a node only if it has lines that the server beside it had not", async () => {
+    await promptsOnTwoRoles();
+    const file = at("s1", "agent.toml");
+    await writeAgentConfig(file, agentConfigOf(await readAgentConfig(file), { port: 4999 }));
+    expect(await promptsOnTwoRoles("--settings"), "the server's port changes").to.equal(1);
+    await joinOn("n1", altered(first, { settings: { destroyDelayDays: 30 } }), { settings: true });
+    expect(await promptsOnTwoRoles("--settings"), "the node's settings change").to.equal(2);
   });
 
   it("writes nothing without the code, and takes a bundle as editors save it", async () => {

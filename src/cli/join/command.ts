@@ -166,9 +166,9 @@ async function joinAs(
   const { roster, isFresh } = await asHost(dir, async () => {
     const reviewed = await review(host, bundle, flags);
     if (reviewed.lines.length > 0 && !(isCovered && reviewed.isFresh)) {
-      const shown = [reviewed.code, ...reviewed.lines].join("\n");
-      if (!confirmed.has(shown)) await confirm(host, reviewed, flags.code);
-      confirmed.add(shown);
+      const { code, lines, ownLines = [] } = reviewed;
+      if (!confirmed.has([code, ...lines].join("\n"))) await confirm(host, reviewed, flags.code);
+      confirmed.add([code, ...lines.filter((line) => !ownLines.includes(line))].join("\n"));
       // A copy of the streams may have ended while the prompt waited.
       if (role === "server") await requireSafeGrowth(host, bundle);
     }

@@ -38,6 +38,8 @@ import { asHost, certificatesFor, swapped, type CertificateUpdate, type Host } f
 export interface Review {
   /** What the administrator must confirm. Empty if all is verified. */
   readonly lines: readonly string[];
+  /** Those of `lines` that only a NATS server can have. */
+  readonly ownLines?: readonly string[];
   readonly code: string;
   /** The roster that adds this host, if the code is that roster's. */
   readonly admission?: Roster | undefined;
@@ -97,6 +99,12 @@ export async function review(
       : continued(held.rosters, rosters, discardRosters);
   if (host.role !== "server") requireOwnMember(host, newestOf(merged.rosters));
   else await requireSafeGrowth(host, bundle);
+  const ownLines = [
+    ...(host.role === "server" ? await serverChanges(host, bundle) : []),
+    ...(certificates.changesHosts
+      ? [row("NATS", `a certificate for ${host.hosts?.join(", ")}`)]
+      : []),
+  ];
   const lines = [
     ...merged.lines,
     ...(certificates.changesAuthority
@@ -113,10 +121,7 @@ export async function review(
               )),
         ]
       : []),
-    ...(host.role === "server" ? await serverChanges(host, bundle) : []),
-    ...(certificates.changesHosts
-      ? [row("NATS", `a certificate for ${host.hosts?.join(", ")}`)]
-      : []),
+    ...ownLines,
     ...(takesSettings
       ? [
           row("SETTINGS", "this host has these settings:"),
@@ -140,6 +145,7 @@ export async function review(
   return {
     ...start,
     lines,
+    ownLines,
     rosters: merged.rosters,
     local: kept,
     isFresh: false,
