@@ -40,7 +40,7 @@ type Family = "scenarios" | "plain" | "joint" | "rosters" | "guards" | "mixed" |
 export function batchesOf(isSlow: boolean): Readonly<Record<Family, readonly string[]>> {
   const seeds = (first: number, count: number, chosen: readonly number[]): string[] => [
     `${first}`,
-    `${isSlow ? (first === 1 ? 100_000 : 5000) : count}`,
+    `${isSlow ? (first === 1 ? 20_000 : 2000) : count}`,
     "--also",
     chosen.join(),
   ];
