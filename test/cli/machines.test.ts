@@ -96,18 +96,36 @@ describe("a machine's report", () => {
       "server-away CERTIFICATE_CA ns cannot connect to the NATS server a:4222: another CA",
     ];
     const causes = (unchangedMs: Record<string, number>, own: string[] = []) =>
-      findingsOfMachines(
-        { ...reports({ findings }), own },
-        [],
-        [],
-        new Map(Object.entries(unchangedMs)),
-      ).map(({ cause }) => cause);
+      findingsOfMachines({ ...reports({ findings }), own }, [], [], {
+        unchangedMs: new Map(Object.entries(unchangedMs)),
+      }).map(({ cause }) => cause);
     expect(causes({ "a:4222": 5000 })).to.deep.equal(["SERVER_AWAY", "CERTIFICATE_CA"]);
     expect(causes({ "a:4222": 40_000, "b:4222": 5000 })).to.deep.equal([
       "SERVER_REFUSES",
       "CERTIFICATE_CA",
     ]);
     expect(causes({ "a:4222": 5000, "b:4222": 5000 }, ["ns"])).to.have.lengthOf(3);
+  });
+
+  it("states its age, unless this host has just made it", () => {
+    const findings = ["unit-fault UNIT it has failed"];
+    const textOf = (fields: Partial<MachineReport>, own: string[] = []) =>
+      findingsOfMachines({ ...reports({ findings, ...fields }), own }, [])[0]?.text;
+    expect(textOf({ time: ago(22) })).to.match(/^client ns reported 22 seconds ago: it has failed/);
+    expect(textOf({ time: ago(-5) })).to.match(/^client ns reported 0 seconds ago: /);
+    expect(textOf({}, ["ns"])).to.match(/^client ns reports: it has failed/);
+  });
+
+  it("leads to thsm join --settings if it names a NATS address that this host does not have", () => {
+    const findings = [
+      "server-away SERVER_REFUSES ns cannot connect to the NATS server old:4222: check the firewall",
+      "server-away SERVER_AWAY the NATS server b:4222 is unreachable: check the firewall",
+    ];
+    const addresses = ["a:4222", "b:4222"];
+    const [moved, current] = findingsOfMachines(reports({ findings }), [], [], { addresses });
+    expect(moved?.text).to.match(/old:4222.*thsm join --settings cluster.bundle on the host of ns/);
+    expect(moved).to.include({ code: "server-away", machine: "ns", cause: "SERVER_REFUSES" });
+    expect(current?.text).to.include("check the firewall").and.not.include("--settings");
   });
 
   it("is overruled within seconds if its daemon falls silent", () => {

@@ -106,37 +106,64 @@ export function deadlinesOf({ all }: Reports): Deadline[] {
   );
 }
 
+type Reported = Pick<MachineReport, "name" | "role" | "findings">;
+
 /** The findings in a report, as warnings. A machine speaks only for its own host. */
-export function findingsIn({
-  name,
-  role,
-  findings,
-}: Pick<MachineReport, "name" | "role" | "findings">): StatusFinding[] {
+export function findingsIn(report: Reported): StatusFinding[] {
+  return findingsAs(report, "reports");
+}
+
+function findingsAs({ name, role, findings }: Reported, verb: string): StatusFinding[] {
   return findings.map((line) => {
     const [given, cause = "", ...words] = line.split(" ");
     const code = hostCodes.find((one) => one === given) ?? "machine-fault";
-    const text = `${role} ${name} reports: ${words.join(" ")}. Run thsm doctor on its host`;
+    const text = `${role} ${name} ${verb}: ${words.join(" ")}. Run thsm doctor on its host`;
     return { code, machine: name, cause, text };
   });
 }
 
-/**
- * `known` are the warnings that status has found itself. They are newer than any report. `unchangedMs` has the time since
- * each NATS server, by its address, last started or loaded a roster.
- */
+/** The address of the NATS server that a machine could not use. */
+function failedAddressIn({ cause = "", text }: StatusFinding): string | undefined {
+  if (!["SERVER_AWAY", "SERVER_REFUSES"].includes(cause)) return undefined;
+  return /NATS server (\S+:\d+)/.exec(text)?.[1];
+}
+
+/** What this host knows about the NATS servers, by their addresses. */
+export interface KnownServers {
+  readonly addresses?: readonly string[];
+  /** The time since each last started or loaded a roster. */
+  readonly unchangedMs?: ReadonlyMap<string, number> | undefined;
+}
+
+/** The warnings from a current report. Each states the report's age, because its cause may have been corrected since. */
+function findingsOfReport(
+  report: MachineReport,
+  reports: Reports,
+  { addresses, unchangedMs }: KnownServers,
+): StatusFinding[] {
+  const { role, name, time } = report;
+  if (reports.own.includes(name)) return findingsIn(report);
+  const verb = `reported ${roundedSpan(Math.max(0, reports.nowMs - Date.parse(time)) / 1000)} ago`;
+  return findingsAs(report, verb).flatMap((finding) => {
+    const address = failedAddressIn(finding);
+    if (address === undefined) return finding;
+    // A report that a server is unreachable outlasts that server's return.
+    if ((unchangedMs?.get(address) ?? Infinity) < ageOf(report, reports) + checkMs) return [];
+    if (addresses?.includes(address) !== false) return finding;
+    const text = `${role} ${name} ${verb}: it cannot connect to ${address}, which is no NATS server in this host's cluster.toml. If a server has moved, run thsm join --settings cluster.bundle on the host of ${name}. Otherwise run thsm doctor there`;
+    return Object.assign(finding, { text });
+  });
+}
+
+/** `known` are the warnings that status has found itself. They are newer than any report. */
 export function findingsOfMachines(
   reports: Reports,
   known: readonly StatusFinding[],
   nodes: readonly Pick<NodeStatus, "node" | "alive" | "beat">[] = [],
-  unchangedMs: ReadonlyMap<string, number> = new Map(),
+  servers: KnownServers = {},
 ): StatusFinding[] {
   const has = (code: string, node?: string): boolean =>
     known.some((one) => one.code === code && (node === undefined || one.node === node));
-  // A report that a server is unreachable outlasts that server's return.
-  const isOutdated = ({ cause = "", machine = "", text }: StatusFinding, ageMs: number): boolean =>
-    ["SERVER_AWAY", "SERVER_REFUSES"].includes(cause) &&
-    !reports.own.includes(machine) &&
-    (unchangedMs.get(/NATS server (\S+:\d+)/.exec(text)?.[1] ?? "") ?? Infinity) < ageMs + checkMs;
   const isNews = ({ code, machine = "" }: StatusFinding): boolean => {
     // The report adds the cause, but the node may be back by now.
     if (code === "node-away") return has(code, machine);
@@ -160,7 +187,7 @@ export function findingsOfMachines(
       return { code: "report-missing", machine: report.name, text };
     });
   const reported = currentOf(reports).flatMap((report) =>
-    findingsIn(report).filter((one) => isNews(one) && !isOutdated(one, ageOf(report, reports))),
+    findingsOfReport(report, reports, servers).filter(isNews),
   );
   return [...reported, ...missing];
 }

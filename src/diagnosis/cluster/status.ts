@@ -22,7 +22,13 @@ import { notesOnBackups } from "./backups.js";
 import type { StatusFinding } from "../findings.js";
 import { exclusionOf, findingsOfMembers } from "./members.js";
 import { sharesOf } from "./shares.js";
-import { copiesOf, findingsOfStreams, statusOf, findingsOfReplicas } from "./streams.js";
+import {
+  areAllHeard,
+  copiesOf,
+  findingsOfStreams,
+  statusOf,
+  findingsOfReplicas,
+} from "./streams.js";
 import type { BlameStatus, ClusterStatus, Deadline, StreamStatus } from "./types.js";
 import { findingsOf, notesOf, findingsOfClocks } from "./warnings.js";
 import { unarchivedOf, archiveDeadlines } from "./archives.js";
@@ -304,12 +310,21 @@ async function collectStatus(
   // A daemon that uses such an agent's server cannot send pulses.
   const hasOldAgent = observed.agents.agents?.some(({ software }) => software === "0.3.0") === true;
   const direct = [
-    ...findingsOf({ ...found, olderShares, standing: ofCluster, greetings: greeted }),
+    ...findingsOf({
+      ...found,
+      olderShares,
+      standing: ofCluster,
+      greetings: greeted,
+      areAllHeard: areAllHeard(observed.streams),
+    }),
     ...judged,
   ];
   const findings = [
     ...direct,
-    ...findingsOfMachines(reports, direct, nodes, observed.agents.unchangedMs),
+    ...findingsOfMachines(reports, direct, nodes, {
+      addresses: greeted.map((one) => addressOf(one.server)),
+      unchangedMs: observed.agents.unchangedMs,
+    }),
     ...(hasOldAgent ? [] : findingsOfPulses(reports, (await relayed).silences)),
     ...(lives ? [...findingsOfZones(reports, lives), ...findingsOfBackups(reports, lives)] : []),
   ];

@@ -24,6 +24,8 @@ const unarchivedShare = 0.5;
 interface ServerView {
   readonly standing?: Standing;
   readonly greetings?: readonly Greeting[];
+  /** The servers hear each other, so a failed greeting probably has a cause on this host. */
+  readonly areAllHeard?: boolean;
 }
 
 /** The warnings that follow from the state of the servers, nodes and streams. */
@@ -34,15 +36,21 @@ export function findingsOf({
   olderShares = [],
   standing,
   greetings = [],
+  areAllHeard = false,
 }: Pick<ClusterStatus, "nodes" | "blames" | "streams"> &
   Partial<Pick<ClusterStatus, "olderShares">> &
   ServerView): StatusFinding[] {
   const isLast = standing?.servers.spare === 0;
+  const advice = areAllHeard
+    ? ". The servers still hear each other. If one has moved, run thsm join --settings cluster.bundle on this host. Otherwise run thsm doctor"
+    : "";
   return [
     ...coded(
       "server-away",
       greetings.flatMap(({ server, absence }) =>
-        absence === undefined ? [] : `NATS server ${addressOf(server)} is unreachable: ${absence}`,
+        absence === undefined
+          ? []
+          : `NATS server ${addressOf(server)} is unreachable: ${absence}${advice}`,
       ),
     ),
     ...(standing === undefined ? [] : findingsOfServers(standing.servers)),

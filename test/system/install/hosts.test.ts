@@ -142,10 +142,10 @@ needs(...machine).describe("the packages under systemd", function () {
     await hosts.report(["n2", "n3", "ns"]);
     const status = await hosts.asAdmin("thsm status || :");
     expect(status)
-      .to.match(/^WARNING node n3 reports: node n3 is not running/m)
-      .and.match(/^WARNING node n2 reports: thsm-node@node.service is disabled/m)
+      .to.match(/^WARNING node n3 reported .* ago: node n3 is not running/m)
+      .and.match(/^WARNING node n2 reported .* ago: thsm-node@node.service is disabled/m)
       .and.match(/^WARNING key example.com [KZ]SK \d+ .*the backup is not in/m);
-    expect(await hosts.on("n3", "thsm status || :")).to.include("node n2 reports");
+    expect(await hosts.on("n3", "thsm status || :")).to.include("node n2 reported");
     expect(await hosts.on("ns", "thsm key list")).to.match(/\(example.com KSK \d+\)/);
   });
 
@@ -153,7 +153,7 @@ needs(...machine).describe("the packages under systemd", function () {
     // The timer then waits ten seconds from its new start.
     await hosts.on("n2", "systemctl stop thsm-report.timer");
     await hosts.on("n2", "thsm join /etc/thsm/cluster.bundle; systemctl stop thsm-report.timer");
-    expect(await hosts.asAdmin("thsm status || :")).not.to.include("node n2 reports");
+    expect(await hosts.asAdmin("thsm status || :")).not.to.include("node n2 reported");
     await hosts.on("n2", "systemctl start thsm-report.timer");
   });
 
