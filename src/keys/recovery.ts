@@ -10,8 +10,8 @@ import { verifyMessage, type StoredMessage } from "../streams/wire/envelope.js";
 import { isStep, maxKeyPayloadBytes, type KeyEvent } from "../streams/wire/keys.js";
 import { parseSubject, streamNames } from "../streams/wire/subjects.js";
 import { wasActivated } from "./dealing.js";
-import { guardInForce } from "./guard-record.js";
-import { vetoedIn } from "./guard-succession.js";
+import { guardInForce, signStatementsOf, statementWith, vetoOf } from "./guard-record.js";
+import { vetoDigest, vetoedIn } from "./guard-succession.js";
 import { dealingWith, type KeyRecord } from "./key-record.js";
 import { KeyTracker, type KeyTrackerOptions } from "./key-tracker.js";
 
@@ -107,7 +107,11 @@ export function planRecovery(
         "Nothing was published. Stop all nodes and clients, move the store of every NATS server aside, run thsm cluster provision, and repeat this command",
     );
   }
-  warnings.push(...endingsInStore(keys, logged), ...lostDealings(keys, erased, merged));
+  warnings.push(
+    ...endingsInStore(keys, logged),
+    ...lostDealings(keys, erased, merged),
+    ...lostStatements(keys, wanted),
+  );
   return { append: append.map(({ message }) => message), keys: [...keys.values()], warnings };
 }
 
@@ -286,6 +290,28 @@ function lostDealings(keys: Keys, erased: ReadonlySet<string>, items: readonly I
 }
 
 /**
+ * The rules judge a client's event only once, so the copy of one that a gap has cancelled changes nothing. A new
+ * submission does, which is easier than a new store.
+ */
+function lostStatements(keys: Keys, wanted: Keys): string[] {
+  return [...wanted.values()].flatMap((record) => {
+    const result = keys.get(record.keyId);
+    if (result?.state !== "active") return [];
+    const approvals = signStatementsOf(record)
+      .filter(({ id, state }) => state === "in-force" && statementWith(result, id) === undefined)
+      .map(({ id }) => `the approvals of statement ${id}`);
+    const vetoes = record.vetoes.flatMap(({ id, vetoedBy, hash }) =>
+      vetoedBy
+        .filter((name) => hash === undefined && !vetoOf(result, id)?.vetoedBy.includes(name))
+        .map((name) => `${name}'s veto of statement ${id}`),
+    );
+    return [...approvals, ...vetoes].map(
+      (what) => `key ${nameOf(record)} has lost ${what}: repeat its thsm ceremony submit`,
+    );
+  });
+}
+
+/**
  * What must follow so that the store has all of `wanted` in order. An event that the store has too early is published
  * again. Each object has an order of its own, because another client's login may have to publish it later.
  */
@@ -337,10 +363,10 @@ export function describeState(record: KeyRecord | undefined): string {
   const nodes = holders.map((party) => parties[party - 1]).join(" ");
   const end = record.ends === undefined ? "" : `, to be destroyed at ${record.ends}`;
   const guard = guardInForce(record);
-  const guarded =
-    guard === undefined
-      ? ""
-      : `, guard ${guard.id.slice(0, 8)}, vetoes: ${vetoedIn(record).length}`;
+  const { length } = vetoedIn(record);
+  // Two histories may veto different statements.
+  const vetoes = length === 0 ? "0" : `${length} with digest ${vetoDigest(record).slice(0, 8)}`;
+  const guarded = guard === undefined ? "" : `, guard ${guard.id.slice(0, 8)}, vetoes: ${vetoes}`;
   return `active (epoch ${epoch} on ${nodes}${guarded}${end})`;
 }
 

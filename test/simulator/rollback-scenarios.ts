@@ -1,7 +1,7 @@
 /** @module Runs in which the store loses a guard or a dealing that the nodes have stored. */
 import { publishDecision } from "../../src/client/keys/decisions.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
-import { guardGaps } from "../../src/keys/guard-record.js";
+import { guardGaps, statementWith, vetoOf } from "../../src/keys/guard-record.js";
 import { planRecovery } from "../../src/keys/recovery.js";
 import { reasonAfter } from "../../src/streams/wire/erasures.js";
 import { order, restartAccepting } from "./administrator.js";
@@ -84,13 +84,52 @@ async function gapBefore(world: World, refused: "guard" | "veto"): Promise<void>
     const { guardId, vetoes } = recordOf(world)!;
     return [guardId, ...vetoes.map(({ id }) => id)].join();
   };
-  const [before, { created, messages }] = [protection(), world.broker.main];
-  const { seq } = messages.find((one) => bodyOf(one).type === "statement-submitted")!;
-  const store = { created, messages: messages.with(seq - 1, { ...messages[0]!, seq }) };
-  await show(world, store, false);
+  const before = protection();
+  await replaceSubmissions(world, 1);
   requirePremise(await recoverStore(world), "the recovery succeeds");
   await seconds(world, 2);
   if (protection() !== before) world.violate("protection", "the recovery loses a guard or a veto");
+}
+
+/** The store shows another message in place of each of the first submissions. */
+async function replaceSubmissions(world: World, count: number): Promise<void> {
+  const { created, messages } = world.broker.main;
+  const lost = messages.filter((one) => bodyOf(one).type === "statement-submitted").slice(0, count);
+  const shown = messages.map((one) =>
+    lost.includes(one) ? { ...messages[0]!, seq: one.seq } : one,
+  );
+  await show(world, { created, messages: shown }, false);
+}
+
+/** The recovery succeeds without approvals, or without a veto that is not final yet. It must say so, and its remedy must work. */
+async function gapBeforeStatement(world: World, lost: "approvals" | "veto"): Promise<void> {
+  await withGuard(world);
+  const ceremonies = () => new Ceremonies(world, world.clients.get("alice")!, recordOf(world)!);
+  const written =
+    lost === "veto"
+      ? ceremonies().guard([], { authority: "administrators" })
+      : ceremonies().sign(approvers);
+  const deliver = async (): Promise<void> => {
+    await ceremonies().submit(written);
+    if (lost === "veto") ceremonies().veto(written, approvers.slice(0, 1));
+    await seconds(world, 2);
+  };
+  const isThere = (): boolean =>
+    (lost === "veto" ? vetoOf : statementWith)(recordOf(world)!, written.id) !== undefined;
+  const warns = async (): Promise<boolean> => {
+    const logs = await Promise.all(world.nodes.map((node) => logOf(world, node)));
+    const { warnings } = planRecovery(world.cluster, logs, world.broker.main.messages);
+    return warnings.some((one) => one.includes(`${lost} of statement ${written.id}`));
+  };
+  await deliver();
+  requirePremise(isThere() && !(await warns()), "an intact store has the event, and no warning");
+  await replaceSubmissions(world, lost === "veto" ? 2 : 1);
+  if (!(await warns())) world.violate("protection", `the recovery does not name the lost ${lost}`);
+  requirePremise(await recoverStore(world), "the recovery succeeds");
+  await seconds(world, 2);
+  requirePremise(!isThere(), "the recovery loses the event");
+  await deliver();
+  if (!isThere()) world.violate("recovery", `a new submission does not bring back the ${lost}`);
 }
 
 /** Only the history with the guard shows the key as destroyed. */
@@ -194,6 +233,16 @@ export const rollbackScenarios: Readonly<Record<string, Plan>> = {
   "rollback: receipt before the last confirmation": withKey(three, receiptTooEarly, guards),
   "rollback: one node remains": withKey(three, soleSurvivor, guards),
   "rollback: gap before a guard": withKey(three, (world) => gapBefore(world, "guard"), guards),
+  "rollback: gap before approvals": withKey(
+    three,
+    (world) => gapBeforeStatement(world, "approvals"),
+    guards,
+  ),
+  "rollback: gap before the first of two vetoes": withKey(
+    three,
+    (world) => gapBeforeStatement(world, "veto"),
+    guards,
+  ),
   "rollback: gap before a veto": withKey(three, (world) => gapBefore(world, "veto"), guards),
   "rollback: erasure after a restore": scripted(guards, erasureAfterRestore),
   "rollback: destruction under the guard": withKey(three, destructionUnderGuard, guards),
