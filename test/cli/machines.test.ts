@@ -123,7 +123,7 @@ describe("a machine's report", () => {
     ];
     const addresses = ["a:4222", "b:4222"];
     const [moved, current] = findingsOfMachines(reports({ findings }), [], [], { addresses });
-    expect(moved?.text).to.match(/old:4222.*thsm join --settings cluster.bundle on the host of ns/);
+    expect(moved?.text).to.match(/old:4222.*thsm join --settings on the host of ns/);
     expect(moved).to.include({ code: "server-away", machine: "ns", cause: "SERVER_REFUSES" });
     expect(current?.text).to.include("check the firewall").and.not.include("--settings");
   });

@@ -1,7 +1,6 @@
 import { expect } from "chai";
 import { Heartbeat } from "../../src/streams/wire/beats.js";
 import { sharesPerSecond } from "../../src/diagnosis/cluster/heartbeats.js";
-import { areAllHeard } from "../../src/diagnosis/cluster/streams.js";
 import { findingsOf, notesOf } from "../../src/diagnosis/cluster/warnings.js";
 
 describe("the warnings of thsm status", () => {
@@ -17,20 +16,17 @@ describe("the warnings of thsm status", () => {
       Object.assign({ nodes: [node], blames: [], streams: [], server: "2.10.27" }, found),
     ).map(({ text }) => text);
 
-  it("suggest thsm join --settings if only this host misses a server", () => {
+  it("suggest a new bundle if this host misses a server that the others do not miss", () => {
     const greetings = [{ server: "tls://old:4222", absence: "no answer" }];
-    const adviseOn = (...replicas: object[]): boolean => {
-      const views = [{ info: { cluster: { leader: "nats-1", replicas } } }] as never;
-      const [text = ""] = warnings({ greetings, areAllHeard: areAllHeard({ views }) });
+    const advises = (found: object): boolean => {
+      const [text = ""] = warnings({ greetings, takesBundles: true, ...found });
       expect(text).to.include("NATS server old:4222 is unreachable: no answer");
       return text.includes("thsm join --settings");
     };
-    const heard = { active: 4e8, offline: false };
-    expect(adviseOn(heard, heard)).to.equal(true);
-    expect(adviseOn(heard, { ...heard, active: 3e9 }), "silent").to.equal(false);
-    expect(adviseOn(heard, { ...heard, active: 0 }), "never heard").to.equal(false);
-    expect(adviseOn(heard, { ...heard, offline: true }), "offline").to.equal(false);
-    expect(adviseOn(), "a single server").to.equal(false);
+    expect(advises({ streams: [stream(1)] })).to.equal(true);
+    expect(advises({ streams: undefined }), "a client sees no streams").to.equal(true);
+    expect(advises({ streams: [{ ...stream(1), away: ["nats-2"] }] })).to.equal(false);
+    expect(advises({ takesBundles: false })).to.equal(false);
   });
 
   const withSpareServers = (spare: number): object => ({

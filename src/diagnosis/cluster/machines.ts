@@ -13,6 +13,7 @@ import { roundedSpan } from "../../util/durations.js";
 import { withVerdict, type Standing } from "./health.js";
 import type { KeyOverview } from "./key-overview.js";
 import { type Deadline, type MachineStatus, type NodeStatus } from "./types.js";
+import { movedAdvice } from "./warnings.js";
 import { listText } from "../../util/key-groups.js";
 
 /** A timer reports every 30 seconds, and a check can take longer than that. */
@@ -150,7 +151,7 @@ function findingsOfReport(
     // A report that a server is unreachable outlasts that server's return.
     if ((unchangedMs?.get(address) ?? Infinity) < ageOf(report, reports) + checkMs) return [];
     if (addresses?.includes(address) !== false) return finding;
-    const text = `${role} ${name} ${verb}: it cannot connect to ${address}, which is no NATS server in this host's cluster.toml. If a server has moved, run thsm join --settings cluster.bundle on the host of ${name}. Otherwise run thsm doctor there`;
+    const text = `${role} ${name} ${verb}: it cannot connect to ${address}, which is no NATS server in this host's cluster.toml. ${movedAdvice(`the host of ${name}`)} there`;
     return Object.assign(finding, { text });
   });
 }

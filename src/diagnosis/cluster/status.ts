@@ -22,13 +22,7 @@ import { notesOnBackups } from "./backups.js";
 import type { StatusFinding } from "../findings.js";
 import { exclusionOf, findingsOfMembers } from "./members.js";
 import { sharesOf } from "./shares.js";
-import {
-  areAllHeard,
-  copiesOf,
-  findingsOfStreams,
-  statusOf,
-  findingsOfReplicas,
-} from "./streams.js";
+import { copiesOf, findingsOfStreams, statusOf, findingsOfReplicas } from "./streams.js";
 import type { BlameStatus, ClusterStatus, Deadline, StreamStatus } from "./types.js";
 import { findingsOf, notesOf, findingsOfClocks } from "./warnings.js";
 import { unarchivedOf, archiveDeadlines } from "./archives.js";
@@ -315,7 +309,7 @@ async function collectStatus(
       olderShares,
       standing: ofCluster,
       greetings: greeted,
-      areAllHeard: areAllHeard(observed.streams),
+      takesBundles: cluster.roster !== undefined && role !== "operator",
     }),
     ...judged,
   ];

@@ -207,20 +207,6 @@ export function copiesOf(view: StreamView, faults: readonly Fault[]): StreamCopi
   };
 }
 
-/** A leader hears from each replica every second. */
-const heardMs = 2000;
-
-/** Whether there are several NATS servers, and the streams' leaders have just heard from all of them. */
-export function areAllHeard({ views }: Pick<StreamsSeen, "views">): boolean {
-  const replicas = views.flatMap(({ info }) =>
-    info?.cluster?.leader ? (info.cluster.replicas ?? []) : [],
-  );
-  return (
-    replicas.length > 0 &&
-    replicas.every(({ offline, active }) => !offline && active > 0 && active < heardMs * nanosInMs)
-  );
-}
-
 /** `isEveryServerUp`: a server that does not even greet has its own warning. */
 export function findingsOfStreams(
   { views, denied, account }: StreamsSeen,

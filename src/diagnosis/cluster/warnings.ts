@@ -24,8 +24,12 @@ const unarchivedShare = 0.5;
 interface ServerView {
   readonly standing?: Standing;
   readonly greetings?: readonly Greeting[];
-  /** The servers hear each other, so a failed greeting probably has a cause on this host. */
-  readonly areAllHeard?: boolean;
+  /** This host has the servers' addresses from a bundle, which may be outdated. */
+  readonly takesBundles?: boolean;
+}
+
+export function movedAdvice(host: string): string {
+  return `If a server has a new address, run thsm join --settings on ${host}, with a new bundle from thsm cluster bundle. Otherwise run thsm doctor`;
 }
 
 /** The warnings that follow from the state of the servers, nodes and streams. */
@@ -36,14 +40,14 @@ export function findingsOf({
   olderShares = [],
   standing,
   greetings = [],
-  areAllHeard = false,
+  takesBundles = false,
 }: Pick<ClusterStatus, "nodes" | "blames" | "streams"> &
   Partial<Pick<ClusterStatus, "olderShares">> &
   ServerView): StatusFinding[] {
   const isLast = standing?.servers.spare === 0;
-  const advice = areAllHeard
-    ? ". The servers still hear each other. If one has moved, run thsm join --settings cluster.bundle on this host. Otherwise run thsm doctor"
-    : "";
+  const away = [...new Set(streams.flatMap((one) => one.away ?? []))];
+  // A server that the others miss too is down.
+  const advice = takesBundles && away.length === 0 ? `. ${movedAdvice("this host")}` : "";
   return [
     ...coded(
       "server-away",
@@ -70,7 +74,7 @@ export function findingsOf({
     ),
     ...coded(
       "server-away",
-      [...new Set(streams.flatMap(({ away = [] }) => away))].map(
+      away.map(
         (server) =>
           `NATS server ${server} is down or unreachable${isLast ? ": signing stops if one more server fails" : ""}`,
       ),
