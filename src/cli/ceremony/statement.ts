@@ -207,7 +207,7 @@ function stepOf(
       ? "must be running"
       : statement.authority === "approvers"
         ? "waits for the present guard's delay, or for thsm node approve"
-        : "needs thsm node approve, and waits for the delay of any present guard";
+        : "needs thsm node approve. If the key has an earlier guard, its delay applies too";
   switch (awaits) {
     case "confirmations":
       return `not in force yet; each of ${names} ${condition}`;

@@ -115,15 +115,18 @@ Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
       if (flags.services) await reportAgain(installed);
       const local = findings.filter(({ code }) => localFinding.test(code));
       const others = new Set(findings.flatMap((one) => (local.includes(one) ? [] : one.code)));
+      // The other machines' reports may be older than this command.
+      const failing = [...others].filter((code) => code !== "STATUS");
       const newest = Math.max(...joined.map(({ roster }) => roster));
       const lines = [
         ...joined.map((one) => describeJoined(one, newest)),
         ...local.map(formatDoctorFinding),
+        ...(failing.length === 0
+          ? []
+          : [`note: these checks may fail until all machines have joined: ${failing.join(", ")}`]),
         ...(others.size === 0
           ? []
-          : [
-              `note: some checks fail until all machines have joined (${[...others].join(", ")}). Run thsm doctor then`,
-            ]),
+          : ["note: run thsm status a minute after the last machine has joined"]),
       ];
       print(program.opts<GlobalOptions>(), { joined, findings }, lines.join("\n"));
       if (local.length > 0) process.exitCode = 3;
