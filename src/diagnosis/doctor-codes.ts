@@ -199,6 +199,10 @@ export const doctorCodes = {
       "Knot is not running, has not loaded a signed zone, has stopped signing it, or needs a key that the token lacks.",
     advice: "Correct the other findings, and restart Knot.",
   },
+  KNOT_NO_SKR: {
+    meaning: "Knot cannot load a new zone with an offline KSK, because it has never had an SKR.",
+    advice: "Finish the first ceremony: see docs/keys/ceremony.md.",
+  },
   UNIT: {
     meaning:
       "A systemd unit has failed, is disabled or stopped, or its timer has not started it for three days.",

@@ -6,6 +6,7 @@ import {
   findingsOfBackups,
   findingsOfMachines,
   findingsOfZones,
+  isPendingStep,
   type Reports,
   findingsOfPulses,
 } from "../../src/diagnosis/cluster/machines.js";
@@ -126,6 +127,26 @@ describe("a machine's report", () => {
     expect(moved?.text).to.match(/old:4222.*thsm join --settings on the host of ns/);
     expect(moved).to.include({ code: "server-away", machine: "ns", cause: "SERVER_REFUSES" });
     expect(current?.text).to.include("check the firewall").and.not.include("--settings");
+  });
+
+  it("names a moved server once for a host with two roles, and not for the workstation", () => {
+    const findings = ["n4", "aud"].map(
+      (name) => `server-away SERVER_REFUSES ${name} cannot connect to the NATS server old:4222: no`,
+    );
+    const found = (role: MachineReport["role"]) =>
+      findingsOfMachines(reports({ findings, role }), [], [], { addresses: ["a:4222"] });
+    expect(found("node")).to.have.lengthOf(1);
+    expect(found("operator")).to.deep.equal([]);
+  });
+
+  it("is only a note on other machines if a zone awaits its first SKR", () => {
+    const findings = ["knot-setup KNOT_NO_SKR import it", "knot-fault KNOT_ZONE not loaded"];
+    const areNotes = (own: string[]): boolean[] => {
+      const all = { ...reports({ findings }), own };
+      return findingsOfMachines(all, []).map((one) => isPendingStep(one, all));
+    };
+    expect(areNotes([])).to.deep.equal([true, false]);
+    expect(areNotes(["ns"])).to.deep.equal([false, false]);
   });
 
   it("is overruled within seconds if its daemon falls silent", () => {

@@ -151,7 +151,9 @@ function findingsOfReport(
     // A report that a server is unreachable outlasts that server's return.
     if ((unchangedMs?.get(address) ?? Infinity) < ageOf(report, reports) + checkMs) return [];
     if (addresses?.includes(address) !== false) return finding;
-    const text = `${role} ${name} ${verb}: it cannot connect to ${address}, which is no NATS server in this host's cluster.toml. ${movedAdvice(`the host of ${name}`)} there`;
+    // The workstation is the first to know of a move, and signing needs no operator.
+    if (role === "operator") return [];
+    const text = `${role} ${name} ${verb}: it cannot connect to ${address}, which is not a NATS server's address on the host where you ran this command. ${movedAdvice(`the host of ${name}`)} there`;
     return Object.assign(finding, { text });
   });
 }
@@ -190,7 +192,17 @@ export function findingsOfMachines(
   const reported = currentOf(reports).flatMap((report) =>
     findingsOfReport(report, reports, servers).filter(isNews),
   );
-  return [...reported, ...missing];
+  // Each role on a host tries the same servers.
+  const distinct = new Map(reported.map((one) => [one.text, one]));
+  return [...distinct.values(), ...missing];
+}
+
+/**
+ * Whether another machine reports a step of a procedure that is still to come. A first ceremony can take days, and
+ * nothing that has worked depends on it, so only the name server itself warns.
+ */
+export function isPendingStep({ cause, machine = "" }: StatusFinding, { own }: Reports): boolean {
+  return cause === "KNOT_NO_SKR" && !own.includes(machine);
 }
 
 /** Longer than a restart of the daemon, or its change to another NATS server. */

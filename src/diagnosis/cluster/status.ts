@@ -37,6 +37,7 @@ import {
   findingsOfBackups,
   findingsOfMachines,
   findingsOfZones,
+  isPendingStep,
   machinesOf,
   notesOnSilence,
   withHostFaults,
@@ -313,12 +314,13 @@ async function collectStatus(
     }),
     ...judged,
   ];
+  const reported = findingsOfMachines(reports, direct, nodes, {
+    addresses: greeted.map((one) => addressOf(one.server)),
+    unchangedMs: observed.agents.unchangedMs,
+  });
   const findings = [
     ...direct,
-    ...findingsOfMachines(reports, direct, nodes, {
-      addresses: greeted.map((one) => addressOf(one.server)),
-      unchangedMs: observed.agents.unchangedMs,
-    }),
+    ...reported.filter((one) => !isPendingStep(one, reports)),
     ...(hasOldAgent ? [] : findingsOfPulses(reports, (await relayed).silences)),
     ...(lives ? [...findingsOfZones(reports, lives), ...findingsOfBackups(reports, lives)] : []),
   ];
@@ -343,6 +345,7 @@ async function collectStatus(
     ...(lives ? notesOnBackups(lives.custody, hasCustodians, viewpoint.makesNoBackups) : []),
     ...observed.retiredConsumers,
     ...notesOnSilence(machines, observed.machines),
+    ...reported.flatMap((one) => (isPendingStep(one, reports) ? one.text : [])),
   ];
   return {
     version: 1,

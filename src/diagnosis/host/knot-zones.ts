@@ -64,11 +64,13 @@ export async function checkZones(
     "@",
     "RRSIG",
   ]);
-  const waiting = await zonesBeforeFirstSkr(application, stuck, status?.out ?? "");
+  const loaded = rememberLoaded(run, status?.out ?? "");
+  const neverLoaded = stuck.filter((zone) => !loaded.has(zone));
+  const waiting = await zonesBeforeFirstSkr(application, neverLoaded, status?.out ?? "");
   const failed = stuck.filter((zone) => !waiting.includes(zone));
   if (waiting.length > 0) {
-    const text = `Knot cannot load ${listText(waiting, maxZonesNamed)} until you import an SKR for the offline KSK (docs/keys/ceremony.md). If Knot has signed that zone before, restore its key database instead`;
-    run.reportRisk("KNOT_ZONE", text, comment("keymgr ZONE import-skr FILE, as Knot's user"));
+    const text = `Knot cannot load ${listText(waiting, maxZonesNamed)} until you import an SKR for the offline KSK (docs/keys/ceremony.md). If this is a rebuilt name server, restore Knot's key database instead`;
+    run.reportRisk("KNOT_NO_SKR", text, comment("keymgr ZONE import-skr FILE, as Knot's user"));
   }
   if (failed.length === 0) checkSignatures(run, signatures?.out ?? "", zones);
   const [database = ""] = databases;
@@ -93,6 +95,14 @@ export async function checkZones(
       `after you have corrected the findings, run knotc zone-sign, so that Knot repeats what has failed; if that fails, run: ${restart}`,
     );
   }
+}
+
+/** The zones that this run or an earlier report has seen signed. A loss of all of Knot's files leaves no other trace of them. */
+function rememberLoaded({ facts }: DoctorRun, status: string): Set<string> {
+  const lines = status.matchAll(/^\[(\S+)\] role: .*serial: \d.*re-sign: (?!-|not )/gm);
+  const now = new Set(Array.from(lines, ([, zone]) => zone));
+  facts.zones = facts.zones.map((one) => (now.has(one.zone) ? { ...one, wasLoaded: true } : one));
+  return new Set(facts.zones.flatMap(({ zone, wasLoaded }) => (wasLoaded === true ? zone : [])));
 }
 
 /**
@@ -243,6 +253,7 @@ async function listKeys(
     const isOnToken = ours.has(zone) && (hasOtherKeystore !== true || stuck.includes(zone));
     if (list !== undefined)
       known.set(zone, {
+        ...known.get(zone),
         zone,
         token: isOnToken ? token : undefined,
         keys: privateKeysOf(list),
