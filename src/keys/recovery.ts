@@ -10,10 +10,11 @@ import { verifyMessage, type StoredMessage } from "../streams/wire/envelope.js";
 import { isStep, maxKeyPayloadBytes, type KeyEvent } from "../streams/wire/keys.js";
 import { parseSubject, streamNames } from "../streams/wire/subjects.js";
 import { wasActivated } from "./dealing.js";
-import { guardInForce, signStatementsOf, statementWith, vetoOf } from "./guard-record.js";
+import { guardInForce } from "./guard-record.js";
 import { vetoDigest, vetoedIn } from "./guard-succession.js";
 import { dealingWith, type KeyRecord } from "./key-record.js";
 import { KeyTracker, type KeyTrackerOptions } from "./key-tracker.js";
+import { lostStatements } from "./lost-statements.js";
 
 /** A node's key log, or THSM_KEY of an export. It is not trusted. */
 export interface KeySource {
@@ -110,7 +111,7 @@ export function planRecovery(
   warnings.push(
     ...endingsInStore(keys, logged),
     ...lostDealings(keys, erased, merged),
-    ...lostStatements(keys, wanted),
+    ...lostInGaps(keys, wanted),
   );
   return { append: append.map(({ message }) => message), keys: [...keys.values()], warnings };
 }
@@ -289,25 +290,11 @@ function lostDealings(keys: Keys, erased: ReadonlySet<string>, items: readonly I
   return [...warnings];
 }
 
-/**
- * The rules judge a client's event only once, so the copy of one that a gap has cancelled changes nothing. A new
- * submission does, which is easier than a new store.
- */
-function lostStatements(keys: Keys, wanted: Keys): string[] {
+function lostInGaps(keys: Keys, wanted: Keys): string[] {
   return [...wanted.values()].flatMap((record) => {
     const result = keys.get(record.keyId);
     if (result?.state !== "active") return [];
-    const approvals = signStatementsOf(record)
-      .filter(({ id, state }) => state === "in-force" && statementWith(result, id) === undefined)
-      .map(({ id }) => `the approvals of statement ${id}`);
-    const vetoes = record.vetoes.flatMap(({ id, vetoedBy, hash }) =>
-      vetoedBy
-        .filter((name) => hash === undefined && !vetoOf(result, id)?.vetoedBy.includes(name))
-        .map((name) => `${name}'s veto of statement ${id}`),
-    );
-    return [...approvals, ...vetoes].map(
-      (what) => `key ${nameOf(record)} has lost ${what}: repeat its thsm ceremony submit`,
-    );
+    return lostStatements(record, result).map((what) => `key ${nameOf(record)} has lost ${what}`);
   });
 }
 

@@ -101,14 +101,17 @@ async function replaceSubmissions(world: World, count: number): Promise<void> {
   await show(world, { created, messages: shown }, false);
 }
 
-/** The recovery succeeds without approvals, or without a veto that is not final yet. It must say so, and its remedy must work. */
-async function gapBeforeStatement(world: World, lost: "approvals" | "veto"): Promise<void> {
+/** The recovery succeeds without approvals, a pending guard, or a veto that is not final yet. It must say so, and its remedy must work. */
+async function gapBeforeStatement(
+  world: World,
+  lost: "approvals" | "pending guard" | "veto",
+): Promise<void> {
   await withGuard(world);
   const ceremonies = () => new Ceremonies(world, world.clients.get("alice")!, recordOf(world)!);
   const written =
-    lost === "veto"
-      ? ceremonies().guard([], { authority: "administrators" })
-      : ceremonies().sign(approvers);
+    lost === "approvals"
+      ? ceremonies().sign(approvers)
+      : ceremonies().guard([], { authority: "administrators" });
   const deliver = async (): Promise<void> => {
     await ceremonies().submit(written);
     if (lost === "veto") ceremonies().veto(written, approvers.slice(0, 1));
@@ -119,7 +122,7 @@ async function gapBeforeStatement(world: World, lost: "approvals" | "veto"): Pro
   const warns = async (): Promise<boolean> => {
     const logs = await Promise.all(world.nodes.map((node) => logOf(world, node)));
     const { warnings } = planRecovery(world.cluster, logs, world.broker.main.messages);
-    return warnings.some((one) => one.includes(`${lost} of statement ${written.id}`));
+    return warnings.some((one) => new RegExp(`${lost} (of statement )?${written.id}`).test(one));
   };
   await deliver();
   requirePremise(isThere() && !(await warns()), "an intact store has the event, and no warning");
@@ -236,6 +239,11 @@ export const rollbackScenarios: Readonly<Record<string, Plan>> = {
   "rollback: gap before approvals": withKey(
     three,
     (world) => gapBeforeStatement(world, "approvals"),
+    guards,
+  ),
+  "rollback: gap before a pending guard": withKey(
+    three,
+    (world) => gapBeforeStatement(world, "pending guard"),
     guards,
   ),
   "rollback: gap before the first of two vetoes": withKey(
