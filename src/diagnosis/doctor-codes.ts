@@ -200,7 +200,8 @@ export const doctorCodes = {
     advice: "Correct the other findings, and restart Knot.",
   },
   KNOT_NO_SKR: {
-    meaning: "Knot cannot load a new zone with an offline KSK, because it has never had an SKR.",
+    meaning:
+      "Knot has ZSKs for a zone with an offline KSK, and cannot load it before its first SKR.",
     advice: "Finish the first ceremony: see docs/keys/ceremony.md.",
   },
   UNIT: {

@@ -123,7 +123,9 @@ Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
         ...local.map(formatDoctorFinding),
         ...(failing.length === 0
           ? []
-          : [`note: these checks may fail until all machines have joined: ${failing.join(", ")}`]),
+          : [
+              `note: these checks may fail until all machines have joined: ${failing.join(", ")}. Run thsm doctor here then`,
+            ]),
         ...(others.size === 0
           ? []
           : ["note: run thsm status a minute after the last machine has joined"]),

@@ -198,8 +198,8 @@ export function findingsOfMachines(
 }
 
 /**
- * Whether another machine reports a step of a procedure that is still to come. A first ceremony can take days, and
- * nothing that has worked depends on it, so only the name server itself warns.
+ * Whether another machine reports the next step of a procedure that its operator has begun. A first ceremony can take
+ * days, so only the name server itself warns.
  */
 export function isPendingStep({ cause, machine = "" }: StatusFinding, { own }: Reports): boolean {
   return cause === "KNOT_NO_SKR" && !own.includes(machine);

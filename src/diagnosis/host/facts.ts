@@ -43,8 +43,6 @@ interface Moment {
 
 export interface ListedZone extends Zone {
   readonly listedMs: number;
-  /** Knot has served it with signatures. */
-  readonly wasLoaded?: boolean;
 }
 
 const mostMoments = 32;

@@ -64,14 +64,9 @@ export async function checkZones(
     "@",
     "RRSIG",
   ]);
-  const loaded = rememberLoaded(run, status?.out ?? "");
-  const neverLoaded = stuck.filter((zone) => !loaded.has(zone));
-  const waiting = await zonesBeforeFirstSkr(application, neverLoaded, status?.out ?? "");
+  const waiting = await zonesBeforeFirstSkr(application, stuck, status?.out ?? "");
   const failed = stuck.filter((zone) => !waiting.includes(zone));
-  if (waiting.length > 0) {
-    const text = `Knot cannot load ${listText(waiting, maxZonesNamed)} until you import an SKR for the offline KSK (docs/keys/ceremony.md). If this is a rebuilt name server, restore Knot's key database instead`;
-    run.reportRisk("KNOT_NO_SKR", text, comment("keymgr ZONE import-skr FILE, as Knot's user"));
-  }
+  reportWaiting(run, waiting);
   if (failed.length === 0) checkSignatures(run, signatures?.out ?? "", zones);
   const [database = ""] = databases;
   if (
@@ -97,12 +92,24 @@ export async function checkZones(
   }
 }
 
-/** The zones that this run or an earlier report has seen signed. A loss of all of Knot's files leaves no other trace of them. */
-function rememberLoaded({ facts }: DoctorRun, status: string): Set<string> {
-  const lines = status.matchAll(/^\[(\S+)\] role: .*serial: \d.*re-sign: (?!-|not )/gm);
-  const now = new Set(Array.from(lines, ([, zone]) => zone));
-  facts.zones = facts.zones.map((one) => (now.has(one.zone) ? { ...one, wasLoaded: true } : one));
-  return new Set(facts.zones.flatMap(({ zone, wasLoaded }) => (wasLoaded === true ? zone : [])));
+/** Only an operator generates ZSKs for an offline KSK. A zone without any may have lost all its files. */
+function reportWaiting(run: DoctorRun, waiting: readonly string[]): void {
+  const withKeys = new Set(
+    run.facts.zones.flatMap(({ zone, keys }) => (keys.length > 0 ? zone : [])),
+  );
+  const report = (code: "KNOT_NO_SKR" | "KNOT_ZONE", zones: string[], caveat: string): void => {
+    if (zones.length === 0) return;
+    const text = `Knot cannot load ${listText(zones, maxZonesNamed)} until you import an SKR for the offline KSK (docs/keys/ceremony.md)${caveat}`;
+    run.reportRisk(code, text, comment("keymgr ZONE import-skr FILE, as Knot's user"));
+  };
+  const begun = waiting.filter((zone) => withKeys.has(zone));
+  const empty = waiting.filter((zone) => !withKeys.has(zone));
+  report("KNOT_NO_SKR", begun, "");
+  report(
+    "KNOT_ZONE",
+    empty,
+    ". If Knot has signed that zone before, restore its key database instead",
+  );
 }
 
 /**
@@ -253,7 +260,6 @@ async function listKeys(
     const isOnToken = ours.has(zone) && (hasOtherKeystore !== true || stuck.includes(zone));
     if (list !== undefined)
       known.set(zone, {
-        ...known.get(zone),
         zone,
         token: isOnToken ? token : undefined,
         keys: privateKeysOf(list),

@@ -1,4 +1,4 @@
-/** @module The keys of Knot's zones from earlier reports, because one run lists only a few zones. A `+` marks a zone that Knot has loaded. */
+/** @module The keys of Knot's zones from earlier reports, because one run lists only a few zones. */
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";
 import { writeFileDurably } from "../../identity/secret-file.js";
@@ -8,26 +8,19 @@ import { formatZone, parseZone } from "../key-names.js";
 import type { ListedZone } from "./facts.js";
 
 /** systemd creates the directory for thsm-report.service, and only root can write to it. */
-const savedFile = "/var/lib/thsm-report/zones";
+const file = "/var/lib/thsm-report/zones";
 const maxBytes = 32 << 20;
 
-export async function readSavedZones(file: string = savedFile): Promise<ListedZone[]> {
+export async function readSavedZones(): Promise<ListedZone[]> {
   const text = (await readSmallFile(file, maxBytes).catch(() => "")).toString();
-  return [...text.matchAll(/^(\d{1,13})(\+?) (.*)$/gm)].flatMap(([, time, mark, line = ""]) =>
-    zoneForm.test(line)
-      ? Object.assign(parseZone(line), { listedMs: Number(time), wasLoaded: mark === "+" })
-      : [],
+  return [...text.matchAll(/^(\d{1,13}) (.*)$/gm)].flatMap(([, time, line = ""]) =>
+    zoneForm.test(line) ? Object.assign(parseZone(line), { listedMs: Number(time) }) : [],
   );
 }
 
 /** The file is only a cache, so a failure is ignored. */
-export async function saveZones(
-  zones: readonly ListedZone[],
-  file: string = savedFile,
-): Promise<void> {
+export async function saveZones(zones: readonly ListedZone[]): Promise<void> {
   if (!existsSync(dirname(file)) || (zones.length === 0 && !existsSync(file))) return;
-  const lines = zones.map(
-    (one) => `${one.listedMs}${one.wasLoaded === true ? "+" : ""} ${formatZone(one)}\n`,
-  );
+  const lines = zones.map((one) => `${one.listedMs} ${formatZone(one)}\n`);
   await writeFileDurably(file, lines.join(""), 0o644).catch(() => undefined);
 }

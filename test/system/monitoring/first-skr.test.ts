@@ -8,7 +8,6 @@ import { expect } from "chai";
 import { DoctorRun } from "../../../src/diagnosis/host/doctor-run.js";
 import { checkZones } from "../../../src/diagnosis/host/knot-zones.js";
 import { processesOf } from "../../../src/diagnosis/host/processes.js";
-import { readSavedZones, saveZones } from "../../../src/diagnosis/host/saved-zones.js";
 import { findProgram } from "../../../src/process/find-program.js";
 import { currentUser } from "../../../src/process/users.js";
 import { eventually } from "../../support/eventually.js";
@@ -48,10 +47,8 @@ zone:
 `,
     );
 
-  /** With `remembers`, the run is like a machine's report. */
-  async function warnings(offline: string[], remembers = false): Promise<string[]> {
+  async function warnings(offline: string[]): Promise<string[]> {
     const doctor = new DoctorRun("status");
-    if (remembers) doctor.facts.zones = await readSavedZones(at("saved"));
     const configFile = at("knot.conf");
     const [running] = await processesOf("knotd", configFile);
     const application = {
@@ -65,8 +62,7 @@ zone:
       pin: undefined,
     };
     await doctor.about("knot-fault", () => checkZones(doctor, application, true));
-    if (remembers) await saveZones(doctor.facts.zones, at("saved"));
-    return doctor.warnings.map(({ warning, text }) => `${warning} ${text}`);
+    return doctor.warnings.map(({ warning, code, text }) => `${warning} ${code} ${text}`);
   }
 
   async function start(state: RegExp): Promise<void> {
@@ -94,15 +90,17 @@ zone:
   });
 
   step("casts no doubt on signing before its first SKR", async () => {
-    expect((await warnings([zone], true)).join()).to.match(
-      /^knot-setup .* until you import an SKR .*instead$/,
+    expect((await warnings([zone])).join()).to.match(
+      /^knot-setup KNOT_ZONE .* until you import an SKR .*instead$/,
     );
     await keymgr("knot.conf", "pregenerate", "+30d");
-    expect((await warnings([zone], true)).join()).to.match(/^knot-setup .*instead$/);
+    expect((await warnings([zone])).join()).to.match(/^knot-setup KNOT_NO_SKR .*ceremony.md\)$/);
   });
 
   step("is a fault if its KSK is online", async () => {
-    expect((await warnings([])).join()).to.match(/^knot-fault these zones are not loaded/);
+    expect((await warnings([])).join()).to.match(
+      /^knot-fault KNOT_ZONE these zones are not loaded/,
+    );
   });
 
   step("is a fault once it has had an SKR", async () => {
@@ -110,25 +108,26 @@ zone:
     await writeFile(at("ksr"), await keymgr("knot.conf", "generate-ksr", "+0", "+30d"));
     await writeFile(at("skr"), await keymgr("ksk.conf", "sign-ksr", at("ksr")));
     await keymgr("knot.conf", "import-skr", at("skr"));
-    expect((await warnings([zone])).join()).to.match(/^knot-fault these zones are not loaded/);
+    expect((await warnings([zone])).join()).to.match(
+      /^knot-fault KNOT_ZONE these zones are not loaded/,
+    );
   });
 
   step("is a fault if Knot has signed it, and then lost the key database", async () => {
     await stop();
     await start(/serial: \d/);
-    expect(await warnings([zone], true)).to.deep.equal([]);
     await stop();
     await rm(at("keys"), { recursive: true });
     await start(/serial: -/);
-    expect((await warnings([zone])).join()).to.match(/^knot-fault these zones are not loaded/);
+    expect((await warnings([zone])).join()).to.match(
+      /^knot-fault KNOT_ZONE these zones are not loaded/,
+    );
   });
 
-  step("is a fault if a report has seen it signed, and Knot has lost its journal too", async () => {
+  step("is still a warning on every machine if Knot has lost all its files", async () => {
     await stop();
     for (const name of ["keys", "journal", "timers"]) await rm(at(name), { recursive: true });
     await start(/serial: -/);
-    expect((await warnings([zone])).join(), "without the reports").to.match(/^knot-setup /);
-    for (const report of ["first", "second"])
-      expect((await warnings([zone], true)).join(), report).to.match(/^knot-fault these zones/);
+    expect((await warnings([zone])).join()).to.match(/^knot-setup KNOT_ZONE .*restore its key/);
   });
 });
