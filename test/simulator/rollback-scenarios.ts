@@ -111,7 +111,7 @@ async function gapBeforeStatement(
   const written =
     lost === "approvals"
       ? ceremonies().sign(approvers)
-      : ceremonies().guard([], { authority: "administrators" });
+      : ceremonies().guard(approvers.slice(2), { authority: "administrators" });
   const deliver = async (): Promise<void> => {
     await ceremonies().submit(written);
     if (lost === "veto") ceremonies().veto(written, approvers.slice(0, 1));
