@@ -4,6 +4,7 @@ import { basename, dirname, join, resolve } from "node:path";
 import { installedConfig, installedRoleOf, viewerRoles } from "../deployment/layouts.js";
 import type { MachineReport } from "../streams/machine-report.js";
 import { userFor } from "../process/service-user.js";
+import { statOf } from "../process/trust.js";
 import type { ClusterStatus } from "./cluster/types.js";
 import { doubtfulCodes, stoppingCodes } from "./findings.js";
 import { examine } from "./host/examine.js";
@@ -12,9 +13,13 @@ import { ownOperator } from "../deployment/find-workstation.js";
 
 const signingCodes = new Set([...stoppingCodes, ...doubtfulCodes, "knot-setup"]);
 
-/** The configuration with which this host sees most of the cluster. */
+/** The configuration with which this host sees most of the cluster. A user other than root gets their own, if they have one. */
 export function ownViewer(): string | undefined {
-  return viewerRoles.flatMap((role) => installedConfig(role) ?? [])[0] ?? ownOperator();
+  const installed = viewerRoles.flatMap((role) => installedConfig(role) ?? []);
+  const self = process.geteuid?.() ?? 0;
+  const isOwn = (file: string): boolean => self === 0 || statOf(file)?.uid === self;
+  const all = installed.some(isOwn) ? installed : installed.concat(ownOperator() ?? []);
+  return all.find(isOwn) ?? all[0];
 }
 
 /** Checks the whole host if the packages use `configFile`, and otherwise only a client and the daemon beside it. */

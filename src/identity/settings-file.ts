@@ -113,7 +113,11 @@ async function requireSafePermissions(path: string, { mode, uid, gid }: Stats): 
   const self = process.geteuid?.() ?? uid;
   if (uid !== self && uid !== 0 && self !== 0) {
     const what = `belongs to another user (uid ${uid}), who can modify it`;
-    throw wrongOwner(path, what, `; run: chown ${self} ${path}`);
+    throw wrongOwner(
+      path,
+      what,
+      `; if it is meant for that user, run this command as root, otherwise run: chown ${self} ${path}`,
+    );
   }
   if ((mode & 0o002) !== 0) {
     throw wrongMode(path, "is world-writable", "go-w");

@@ -86,7 +86,7 @@ describe("a file with settings", () => {
         process.seteuid?.(0),
       );
       expect(message).to.equal(
-        `${path} belongs to another user (uid 1), who can modify it; run: chown ${nobody} ${path}`,
+        `${path} belongs to another user (uid 1), who can modify it; if it is meant for that user, run this command as root, otherwise run: chown ${nobody} ${path}`,
       );
       // Debian's nogroup: nobody and others have it as their first group.
       chownSync(path, self, nobody);
