@@ -49,10 +49,16 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
 
 function machineLines({ machines = [] }: ClusterStatus): string[] {
   const groups = groupKeys(machines, ({ state }) => (state === "unknown" ? undefined : state));
+  // A report's state lags behind that of its machine.
+  const titles: Record<string, string> = {
+    reporting: "recent",
+    missing: "overdue",
+    offline: "optional",
+  };
   const parts = groups.map(
-    ([state, same]) => `${state}: ${same.map(({ name }) => name).join(" ")}`,
+    ([state, same]) => `${titles[state]}: ${same.map(({ name }) => name).join(" ")}`,
   );
-  return parts.length === 0 ? [] : [`machines ${parts.join("; ")}`];
+  return parts.length === 0 ? [] : [`machine reports ${parts.join("; ")}`];
 }
 
 /** One line for all keys that have the same threshold and the same usable nodes, the smallest margin first. */
