@@ -339,8 +339,8 @@ describe("the module at the daemon's limit", function () {
     const { code, stderr } = await outcome;
     expect(code, stderr).to.equal(0);
     // Nobody was refused anything, and a name server searches all the time.
-    // The only line is the notice about the template of the scenario's key.
-    expect(stderr).to.match(/^thsm-pkcs11: the new key is a signing key, .*\n$/);
+    // Its key's template also has CKA_DECRYPT, like Knot's.
+    expect(stderr).to.equal("");
   });
 
   it("answers CKR_DEVICE_MEMORY when it stays so", async () => {

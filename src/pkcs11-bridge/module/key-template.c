@@ -216,10 +216,7 @@ bool key_template_decrypts(const struct key_template *key)
 
 void key_template_report(const struct key_template *key)
 {
-  if (key->type == CKK_RSA && key->decrypts == YES && key->signs == YES) {
-    notice("the new key is a signing key, which is what a name server needs. A key has only one purpose: for one "
-           "that decrypts, set CKA_DECRYPT without CKA_SIGN (pkcs11-tool --usage-decrypt)");
-  }
+  /* GnuTLS also sets CKA_DECRYPT for every RSA signing key. Only an attempt to decrypt gets the explanation. */
   for (size_t i = 0; i < key->not_kept_count; i++) {
     notice("the new key pair has the token's own value of %s, not the one in its template",
            attribute_name(key->not_kept[i]).text);
