@@ -3,7 +3,6 @@
  * the copy of one that a gap has cancelled changes nothing. A new submission does, which is easier than a new store.
  */
 import { guardsOf, signStatementsOf, statementWith, vetoOf } from "./guard-record.js";
-import { possiblyApprovingGuards } from "./guard-succession.js";
 import type { KeyRecord } from "./key-record.js";
 
 /** What `wanted` has and `result` lacks, each with its remedy. The recovery refuses to lose a guard in force or a final veto. */
@@ -21,9 +20,7 @@ export function lostStatements(wanted: KeyRecord, result: KeyRecord): string[] {
     .filter(({ id, state }) => state === "pending" && statementWith(result, id) === undefined)
     .map(({ id }) => `the pending guard ${id}: submit it again only if you expect it`);
   const vetoes = wanted.vetoes
-    .filter(
-      ({ guard, hash }) => hash === undefined && possiblyApprovingGuards(result).includes(guard),
-    )
+    .filter(({ guard, hash }) => hash === undefined && guard === result.guardId)
     .flatMap(({ id, vetoedBy }) =>
       vetoedBy
         .filter((name) => vetoOf(result, id)?.vetoedBy.includes(name) !== true)
