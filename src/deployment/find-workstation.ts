@@ -14,14 +14,20 @@ export function findWorkstation(): string | undefined {
 /** The installed operator.toml, or that of an operator whose keys are in the cluster's directory. */
 export function ownOperator(): string | undefined {
   const dir = findWorkstation();
-  const folders =
-    dir === undefined
-      ? []
-      : readdirSync(dir)
-          .toSorted()
-          .map((name) => join(dir, name));
+  const folders = dir === undefined ? [] : foldersIn(dir);
   const own = folders.find((folder) =>
     ["operator.toml", "login.nk"].every((name) => existsSync(join(folder, name))),
   );
   return installedConfig("operator") ?? (own && join(own, "operator.toml"));
+}
+
+/** A user may be able to enter the directory, and not to list it. */
+function foldersIn(dir: string): string[] {
+  try {
+    return readdirSync(dir)
+      .toSorted()
+      .map((name) => join(dir, name));
+  } catch {
+    return [];
+  }
 }

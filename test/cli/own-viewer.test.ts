@@ -24,8 +24,12 @@ needs(root).describe("the status on a host with a client and a cluster's directo
 
   before(async () => {
     dir = await mkdtemp(join(tmpdir(), "thsm-viewer-"));
-    await chmod(dir, 0o755);
     await mkdir(join(dir, "cluster/workstation"), { recursive: true });
+    await chmod(dir, 0o755);
+    for (const name of ["cluster", "cluster/workstation"]) {
+      await chown(join(dir, name), admin, admin);
+      await chmod(join(dir, name), 0o711);
+    }
     const files = {
       "client.toml": service,
       "cluster/plan.toml": admin,
