@@ -201,7 +201,7 @@ export const doctorCodes = {
   },
   KNOT_NO_SKR: {
     meaning:
-      "Knot has ZSKs for a zone with an offline KSK, and cannot load it before its first SKR.",
+      "Knot has new ZSKs for a zone with an offline KSK, and cannot load it before its first SKR.",
     advice: "Finish the first ceremony: see docs/keys/ceremony.md.",
   },
   UNIT: {

@@ -19,6 +19,7 @@ const mostListed = 20;
 const maxZonesNamed = 10;
 /** Knot renews a signature when a tenth of its lifetime is left. */
 const lateFraction = 0.05;
+const firstCeremonyMs = 14 * dayMs;
 const noSerial = /serial: (-|none)/;
 
 /** `canLogIn`: Knot's login has just worked. */
@@ -66,7 +67,7 @@ export async function checkZones(
   ]);
   const waiting = await zonesBeforeFirstSkr(application, stuck, status?.out ?? "");
   const failed = stuck.filter((zone) => !waiting.includes(zone));
-  reportWaiting(run, waiting);
+  await reportWaiting(run, application, waiting);
   if (failed.length === 0) checkSignatures(run, signatures?.out ?? "", zones);
   const [database = ""] = databases;
   if (
@@ -92,24 +93,40 @@ export async function checkZones(
   }
 }
 
-/** Only an operator generates ZSKs for an offline KSK. A zone without any may have lost all its files. */
-function reportWaiting(run: DoctorRun, waiting: readonly string[]): void {
-  const withKeys = new Set(
-    run.facts.zones.flatMap(({ zone, keys }) => (keys.length > 0 ? zone : [])),
-  );
+async function reportWaiting(
+  run: DoctorRun,
+  { user, databases: [database = ""] = [] }: Application,
+  waiting: readonly string[],
+): Promise<void> {
+  const [begun, others]: [string[], string[]] = [[], []];
+  for (const zone of waiting) {
+    const list = await runKnotTool(user, "keymgr", ["-D", database, zone, "list"]);
+    (isFirstCeremony(list?.out ?? "") ? begun : others).push(zone);
+  }
   const report = (code: "KNOT_NO_SKR" | "KNOT_ZONE", zones: string[], caveat: string): void => {
     if (zones.length === 0) return;
     const text = `Knot cannot load ${listText(zones, maxZonesNamed)} until you import an SKR for the offline KSK (docs/keys/ceremony.md)${caveat}`;
     run.reportRisk(code, text, comment("keymgr ZONE import-skr FILE, as Knot's user"));
   };
-  const begun = waiting.filter((zone) => withKeys.has(zone));
-  const empty = waiting.filter((zone) => !withKeys.has(zone));
   report("KNOT_NO_SKR", begun, "");
   report(
     "KNOT_ZONE",
-    empty,
+    others,
     ". If Knot has signed that zone before, restore its key database instead",
   );
+}
+
+/**
+ * Whether `keymgr list` shows only ZSKs, of which the first became active recently. A zone without keys may have lost all its files,
+ * and one with older keys may have lost its key sets.
+ */
+export function isFirstCeremony(list: string, nowMs: number = Date.now()): boolean {
+  const starts = Array.from(
+    list.matchAll(/ active=([1-9]\d*)/g),
+    ([, time]) => 1000 * Number(time),
+  );
+  const isRecent = Math.abs(nowMs - Math.min(...starts)) < firstCeremonyMs;
+  return isRecent && privateKeysOf(list, 0).every(({ role }) => role === "ZSK");
 }
 
 /**

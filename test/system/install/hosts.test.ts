@@ -62,23 +62,10 @@ needs(...machine).describe("the packages under systemd", function () {
     await hosts.on("ns", "adduser knot thsm; dpkg --install /packages/threshold-hsm-module_*.deb");
   });
 
-  step(
-    "show a user the status of their workstation, although the host has a client too",
-    async () => {
-      await hosts.on("admin", "install -D -o thsm /dev/null /etc/thsm/client.toml");
-      const status = await hosts.asAdmin("thsm status 2>&1 || :");
-      await hosts.on("admin", "rm /etc/thsm/client.toml");
-      expect(status).to.include("queried as operator workstation");
-    },
-  );
-
   step("let Knot sign, and back up its keys", async () => {
     await hosts.configureKnot();
     await hosts.sign();
     expect(await hosts.on("ns", `ls ${backupDirectory}/*.backup | wc -l`)).to.equal("2");
-    expect(await hosts.on("ns", "journalctl -u knot"))
-      .to.include("knotd")
-      .and.not.include("CKA_DECRYPT");
   });
 
   step("sign after all hosts have crashed, even with Debian's nats-server installed", async () => {

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { DoctorRun } from "../../../src/diagnosis/host/doctor-run.js";
-import { checkZones } from "../../../src/diagnosis/host/knot-zones.js";
+import { checkZones, isFirstCeremony } from "../../../src/diagnosis/host/knot-zones.js";
 import { processesOf } from "../../../src/diagnosis/host/processes.js";
 import { findProgram } from "../../../src/process/find-program.js";
 import { currentUser } from "../../../src/process/users.js";
@@ -97,6 +97,14 @@ zone:
     expect((await warnings([zone])).join()).to.match(/^knot-setup KNOT_NO_SKR .*ceremony.md\)$/);
   });
 
+  step("is a warning on every machine again after two weeks, or beside a KSK", async () => {
+    const list = (await keymgr("knot.conf", "list")).toString();
+    const after = (days: number): boolean => isFirstCeremony(list, Date.now() + days * 86_400_000);
+    expect([after(13), after(15)]).to.deep.equal([true, false]);
+    await keymgr("ksk.conf", "generate", "ksk=yes");
+    expect(isFirstCeremony(list + (await keymgr("ksk.conf", "list")).toString())).to.equal(false);
+  });
+
   step("is a fault if its KSK is online", async () => {
     expect((await warnings([])).join()).to.match(
       /^knot-fault KNOT_ZONE these zones are not loaded/,
@@ -104,7 +112,6 @@ zone:
   });
 
   step("is a fault once it has had an SKR", async () => {
-    await keymgr("ksk.conf", "generate", "ksk=yes");
     await writeFile(at("ksr"), await keymgr("knot.conf", "generate-ksr", "+0", "+30d"));
     await writeFile(at("skr"), await keymgr("ksk.conf", "sign-ksr", at("ksr")));
     await keymgr("knot.conf", "import-skr", at("skr"));
