@@ -143,7 +143,7 @@ function quorumText(margin: KeyMargin): string | undefined {
   const reshares = `any ${sharesNeeded} holders can then reshare the key`;
   if (lacking.every(({ cause }) => cause === "retired"))
     return `${start}. It is not lost, and signs again once it has moved to new nodes`;
-  const replacement = `${start}. Repair those nodes, or replace them with ${replace}: ${reshares}`;
+  const replacement = `${start}. Start or repair those nodes; after a boot, wait a minute. Only if they are lost, replace them with ${replace}: ${reshares}`;
   return usable.length >= sharesNeeded
     ? replacement
     : `${replacement}. If fewer than ${sharesNeeded} shares are left, ${otherwise}`;
