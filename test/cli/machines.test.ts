@@ -90,6 +90,17 @@ describe("a machine's report", () => {
     expect([missed(900, 6, 900), missed(61, 61, 61)]).to.deep.equal([1, 1]);
   });
 
+  it("is not missed in the first minute of all NATS servers, although no node is heard yet", () => {
+    const missed = (...uptimes: number[]): number => {
+      const unchangedMs = new Map(uptimes.map((ms, i) => [`s${i}:4222`, ms]));
+      return findingsOfMachines(reports({ time: ago(600) }), [], [], { unchangedMs }).length;
+    };
+    expect([missed(9000, 9000, 9000), missed(9000, Infinity, Infinity)]).to.deep.equal([0, 0]);
+    expect([missed(9000, 9000, 900_000), missed(61_000), missed(Infinity)]).to.deep.equal([
+      1, 1, 1,
+    ]);
+  });
+
   it("does not call a NATS server unreachable that has started or loaded a roster since", () => {
     const findings = [
       "server-away SERVER_REFUSES ns cannot connect to the NATS server a:4222: it refuses the login",

@@ -177,8 +177,11 @@ export function findingsOfMachines(
   };
   // A machine that has just booted has not reported yet. After a power cut, none has.
   const booted = nodes.filter(({ alive, beat = Infinity }) => alive && beat * 1000 < firstReportMs);
+  // No node is heard until the streams have leaders, and a restarted agent has only the reports that it saved last.
+  const uptimes = [...(servers.unchangedMs?.values() ?? [])].filter((ms) => ms < Infinity);
+  const areServersNew = uptimes.length > 0 && uptimes.every((ms) => ms < firstReportMs);
   const isExcused = ({ name }: MachineReport): boolean =>
-    2 * booted.length > nodes.length || booted.some(({ node }) => node === name);
+    areServersNew || 2 * booted.length > nodes.length || booted.some(({ node }) => node === name);
   const missing = reports.all
     .filter((report) => !report.mayBeOffline && ageOf(report, reports) > overdueMs)
     .filter((report) => !isExcused(report))
