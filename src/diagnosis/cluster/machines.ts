@@ -153,7 +153,7 @@ function findingsOfReport(
     if (addresses?.includes(address) !== false) return finding;
     // The workstation is the first to know of a move, and signing needs no operator.
     if (role === "operator") return [];
-    const text = `${role} ${name} ${verb}: it cannot connect to ${address}, which is not a NATS server's address on the host where you ran this command. ${movedAdvice(`the host of ${name}`)} there`;
+    const text = `${role} ${name} ${verb}: it cannot connect to NATS at ${address}. Your own host does not use that address. ${movedAdvice(`the host of ${name}`)} there`;
     return Object.assign(finding, { text });
   });
 }
