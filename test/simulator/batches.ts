@@ -59,6 +59,14 @@ export function batchesOf(isSlow: boolean): Readonly<Record<Family, readonly str
   };
 }
 
+/**
+ * A time limit for that many runs. It only ends a hang: a run takes up to two seconds of a core, and the parallel
+ * tests may leave it a quarter of one.
+ */
+export function limitMsFor(runs: number): number {
+  return 60_000 + runs * 10_000;
+}
+
 /** The seeds that a command line runs. */
 export function seedsOf([first, count, flag, also = ""]: readonly string[]): number[] {
   if (flag !== "--also") return [];

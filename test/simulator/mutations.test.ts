@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { transform } from "esbuild";
 import { needs, slow } from "../support/needs.js";
-import { batchesOf, seedsOf } from "./batches.js";
+import { batchesOf, limitMsFor, seedsOf } from "./batches.js";
 import { batchesFor, firstCatch } from "./mutation-trial.js";
 import { mutated, mutations, urlOf } from "./mutations.js";
 
@@ -32,7 +32,7 @@ describe("the simulator's mutations", () => {
     const [promising = []] = batchesFor(name);
     expect(await firstCatch(name, [["--scenarios", "wrong record"]])).to.equal(undefined);
     expect(await firstCatch(name, [promising])).to.include({ invariant: "recovery" });
-  });
+  }).timeout(limitMsFor(20));
 
   needs(slow)
     .it("are all caught by the runs of npm test", async () => {

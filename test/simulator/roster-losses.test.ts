@@ -2,6 +2,7 @@ import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { succeed } from "../support/run.js";
 import { isSlow } from "../support/slow.js";
+import { limitMsFor } from "./batches.js";
 import type { Summary } from "./seeds.js";
 
 const main = fileURLToPath(new URL("main.js", import.meta.url));
@@ -10,7 +11,7 @@ const seeds = isSlow ? 3000 : 20;
 describe("the simulator of lost shares", () => {
   it("finds no violation when survivors reshare a key, or a share is repaired", async () => {
     const { stdout } = await succeed(process.execPath, [main, "9000000", `${seeds}`], {
-      timeoutMs: seeds * 4000,
+      timeoutMs: limitMsFor(seeds),
     });
     expect((JSON.parse(stdout.toString()) as Summary).reached).to.include.keys(
       "survivors reshared without 1",
@@ -22,5 +23,5 @@ describe("the simulator of lost shares", () => {
       "erased after a handover",
       "signs after the faults",
     );
-  }).timeout(seeds * 4000);
+  }).timeout(limitMsFor(seeds));
 });

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { isSlow } from "../support/slow.js";
-import { batchesOf, runBatch, seedsOf } from "./batches.js";
+import { batchesOf, limitMsFor, runBatch, seedsOf } from "./batches.js";
 import type { Summary } from "./seeds.js";
 
 const batches = batchesOf(isSlow);
@@ -79,13 +79,13 @@ describe("the simulator of the key life cycle", () => {
     const summary = await simulate(batches.plain);
     expect(summary).to.include({ seeds });
     expect(summary.reached).to.include.keys(states);
-  }).timeout(seeds * 1000);
+  }).timeout(limitMsFor(seeds));
 
   it("finds no violation with joint dealings", async () => {
     const summary = await simulate(batches.joint);
     expect(summary.reached).to.include.keys(jointStates);
     expect(summary.settled).to.have.keys(purposes);
-  }).timeout(jointSeeds * 4000);
+  }).timeout(limitMsFor(jointSeeds));
 
   it("finds no violation with rosters", async () => {
     const summary = await simulate(batches.rosters);
@@ -99,7 +99,7 @@ describe("the simulator of the key life cycle", () => {
       "store recovered",
       "signs after the faults",
     );
-  }).timeout(jointSeeds * 4000);
+  }).timeout(limitMsFor(jointSeeds));
 
   it("finds no violation with guards", async () => {
     const summary = await simulate(batches.guards);
@@ -129,7 +129,7 @@ describe("the simulator of the key life cycle", () => {
       "guarded key moved back",
       "guard and vetoes complete",
     );
-  }).timeout(jointSeeds * 4000);
+  }).timeout(limitMsFor(jointSeeds));
 
   it("finds no violation with guards and rosters together", async () => {
     const summary = await simulate(batches.mixed);
@@ -152,7 +152,7 @@ describe("the simulator of the key life cycle", () => {
       "store recovered",
       "guard recovered",
     );
-  }).timeout(jointSeeds * 4000);
+  }).timeout(limitMsFor(jointSeeds));
 
   it("finds none with a fault at a joint dealing's writes and messages, or with two histories", async () => {
     const summary = await simulate(batches.directed);
@@ -164,12 +164,12 @@ describe("the simulator of the key life cycle", () => {
   it("finds none in the scenarios that depend on a single safety check", async () => {
     const summary = await simulate(batches.scenarios);
     expect(summary.reached).to.include.keys("store recovered", "hostile holders replaced");
-  });
+  }).timeout(limitMsFor(20));
 
   it("makes the same run of the same seed", async () => {
     const words = ["1", "5", "--also", "1000001,1000003,3000001"];
     const [one, again] = await Promise.all([simulate(words), simulate(words)]);
     expect(one.reached).to.include.keys("generated");
     expect(again).to.deep.equal(one);
-  });
+  }).timeout(limitMsFor(16));
 });
