@@ -10,7 +10,7 @@ import {
   comment,
 } from "../../src/diagnosis/host/fix-commands.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
-import { linkFault } from "../../src/diagnosis/host/link.js";
+import { linkFault, probeLink } from "../../src/diagnosis/host/link.js";
 import { socketFix } from "../../src/diagnosis/host/login.js";
 import { ServerConfig, settingFaults } from "../../src/diagnosis/host/nats-settings.js";
 import { currentUser } from "../../src/process/users.js";
@@ -85,6 +85,18 @@ describe("the doctor's judgement of a link", () => {
     expect(linkFault([Infinity, Infinity, Infinity])).to.equal(undefined);
     expect(linkFault(times(1030, 1030, Infinity))?.text).to.include("loses packets: 3 of 18");
     expect(linkFault([800, 810, 820])?.text).to.include("takes 800 ms");
+  });
+
+  it("does not take its own wait for a processor for lost packets", async () => {
+    const faultAfter = (stallMs: number) => {
+      let count = 0;
+      return probeLink(async () => {
+        if (++count === 13) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, stallMs);
+        return count < 13 ? 1 : 1001;
+      });
+    };
+    expect(await faultAfter(1000)).to.equal(undefined);
+    expect((await faultAfter(0))?.text).to.include("loses packets: 8 of 20");
   });
 });
 

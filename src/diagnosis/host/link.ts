@@ -13,6 +13,8 @@ const retransmittedMs = 900;
 const toleratedLosses = 2;
 /** A signature takes several round trips. */
 const slowMs = 500;
+const tickMs = 50;
+const toleratedStallMs = 400;
 
 export interface LinkFault {
   readonly text: string;
@@ -33,16 +35,31 @@ export function linkFault(timesMs: readonly number[]): LinkFault | undefined {
   return { text: `is slow: a round trip takes ${Math.round(fastestMs)} ms`, isUnusable: false };
 }
 
+/** Finds nothing if this process has had to wait for a processor, because that delays handshakes like a lost packet. */
+export async function probeLink(
+  handshakeMs: () => Promise<number>,
+): Promise<LinkFault | undefined> {
+  let [lastMs, stalledMs] = [performance.now(), 0];
+  const tick = (): void => {
+    const nowMs = performance.now();
+    stalledMs += Math.max(0, nowMs - lastMs - 2 * tickMs);
+    lastMs = nowMs;
+  };
+  const timer = setInterval(tick, tickMs);
+  const times = await Promise.all(Array.from({ length: probes }, handshakeMs)).finally(() =>
+    clearInterval(timer),
+  );
+  tick();
+  return stalledMs > toleratedStallMs ? undefined : linkFault(times);
+}
+
 /** Returns whether the link is good enough for other checks. Must not run inside `asOwner`: see `checkPath`. */
 export async function checkLink(run: DoctorRun, server: string): Promise<boolean> {
   const { host, port } = endpointOf(server);
   const [address] = isLoopback(host) ? [] : await addressesOf(host);
   if (address === undefined) return true;
   run.recordCheck(`packet loss and delay on the way to ${addressOf(server)}`);
-  const times = Array.from({ length: probes }, () =>
-    connectTimeMs(address, port, responseTimeoutMs),
-  );
-  const fault = linkFault(await Promise.all(times));
+  const fault = await probeLink(() => connectTimeMs(address, port, responseTimeoutMs));
   if (fault === undefined) return true;
   const rules = (await blockingRules({ addresses: [address], port })) ?? [];
   const device = shellQuote(/\bdev (\S+)/.exec((await routeOf(address))?.text ?? "")?.[1] ?? "DEV");
