@@ -144,7 +144,7 @@ function findingsOfReport(
 ): StatusFinding[] {
   const { role, name, time } = report;
   if (reports.own.includes(name)) return findingsIn(report);
-  const verb = `reported ${roundedSpan(Math.max(0, reports.nowMs - Date.parse(time)) / 1000)} ago`;
+  const verb = `reported ${roundedSpan((reports.nowMs - Date.parse(time)) / 1000)} ago`;
   return findingsAs(report, verb).flatMap((finding) => {
     const address = failedAddressIn(finding);
     if (address === undefined) return finding;
