@@ -101,6 +101,13 @@ describe("a machine's report", () => {
     ]);
   });
 
+  it("is missed after a restart of all agents, if a node has kept running", () => {
+    const nodes = [{ node: "n1", alive: true, beat: 900 }];
+    const servers = { unchangedMs: new Map([["s1:4222", 9000]]) };
+    const findings = findingsOfMachines(reports({ time: ago(600) }), [], nodes, servers);
+    expect(findings.map(({ code }) => code)).to.deep.equal(["report-missing"]);
+  });
+
   it("does not call a NATS server unreachable that has started or loaded a roster since", () => {
     const findings = [
       "server-away SERVER_REFUSES ns cannot connect to the NATS server a:4222: it refuses the login",

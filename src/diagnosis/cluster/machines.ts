@@ -180,8 +180,10 @@ export function findingsOfMachines(
   // No node is heard until the streams have leaders, and a restarted agent has only the reports that it saved last.
   const uptimes = [...(servers.unchangedMs?.values() ?? [])].filter((ms) => ms < Infinity);
   const areServersNew = uptimes.length > 0 && uptimes.every((ms) => ms < firstReportMs);
+  // An agent that only restarts must not hide a dead name server.
+  const isPowerCut = areServersNew && nodes.every((one) => !one.alive || booted.includes(one));
   const isExcused = ({ name }: MachineReport): boolean =>
-    areServersNew || 2 * booted.length > nodes.length || booted.some(({ node }) => node === name);
+    isPowerCut || 2 * booted.length > nodes.length || booted.some(({ node }) => node === name);
   const missing = reports.all
     .filter((report) => !report.mayBeOffline && ageOf(report, reports) > overdueMs)
     .filter((report) => !isExcused(report))
