@@ -90,10 +90,10 @@ describe("the doctor's judgement of a link", () => {
   it("does not take its own wait for a processor for lost packets", async () => {
     const faultAfter = (stallMs: number) => {
       let count = 0;
-      return probeLink(async () => {
-        if (++count === 13) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, stallMs);
-        return count < 13 ? 1 : 1001;
-      });
+      return probeLink(
+        async () => (++count < 13 ? 1 : 1001),
+        () => (count < 13 ? 0 : stallMs),
+      );
     };
     expect(await faultAfter(1000)).to.equal(undefined);
     expect((await faultAfter(0))?.text).to.include("loses packets: 8 of 20");

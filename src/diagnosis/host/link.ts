@@ -38,10 +38,11 @@ export function linkFault(timesMs: readonly number[]): LinkFault | undefined {
 /** Finds nothing if this process has had to wait for a processor, because that delays handshakes like a lost packet. */
 export async function probeLink(
   handshakeMs: () => Promise<number>,
+  clock: () => number = () => performance.now(),
 ): Promise<LinkFault | undefined> {
-  let [lastMs, stalledMs] = [performance.now(), 0];
+  let [lastMs, stalledMs] = [clock(), 0];
   const tick = (): void => {
-    const nowMs = performance.now();
+    const nowMs = clock();
     stalledMs += Math.max(0, nowMs - lastMs - 2 * tickMs);
     lastMs = nowMs;
   };

@@ -158,8 +158,11 @@ needs(...machine).describe("the packages under systemd", function () {
   });
 
   step("log no failure when a report is replaced", async () => {
-    await hosts.on("n2", "systemctl start --no-block thsm-report");
-    await hosts.until("n2", "systemctl show -P MainPID thsm-report | grep -vx 0");
+    // A frozen report cannot end before systemd stops it.
+    await hosts.until(
+      "n2",
+      "systemctl start --no-block thsm-report; sleep 0.1; systemctl kill --kill-whom=main -s STOP thsm-report",
+    );
     const script = "systemctl stop thsm-report; systemctl show -P Result thsm-report";
     expect(await hosts.on("n2", script)).to.equal("success");
   });
