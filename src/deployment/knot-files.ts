@@ -31,6 +31,8 @@ policy:
     algorithm: rsasha256
     ksk-size: 2048
     zsk-size: 2048
+    # The time to repair the cluster before signatures expire.
+    rrsig-refresh: 7d
 zone:
   - domain: ${zone}
     file: /etc/knot/${zone}.zone

@@ -17,7 +17,7 @@ import { listText } from "../../util/key-groups.js";
 /** keymgr needs a process for each zone, so a run lists only those that were listed longest ago. */
 const mostListed = 20;
 const maxZonesNamed = 10;
-/** Knot renews a signature when a tenth of its lifetime is left. */
+/** Knot 3.2 renews a signature even later unless `rrsig-refresh` is set, which leaves no time to repair a cluster. */
 const lateFraction = 0.05;
 const firstCeremonyMs = 14 * dayMs;
 const noSerial = /serial: (-|none)/;
@@ -211,7 +211,7 @@ export function checkSignatures(
   for (const [zone, timeMs] of [...ends].toSorted((a, b) => a[1] - b[1]).slice(0, maxZonesNamed))
     run.facts.deadlines.push({ kind: "rrsig", subject: zoneKeyName(zone), timeMs });
   if (late.size === 0) return;
-  const text = `Knot has not renewed the signatures of ${listText([...late])}, which have expired or will soon`;
+  const text = `Knot has not renewed the signatures of ${listText([...late])}, which have expired or will soon. Check that its policy has an rrsig-refresh of several days`;
   run.report(
     "KNOT_ZONE",
     text,

@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { readFileSync } from "node:fs";
+import { eventually } from "../../support/eventually.js";
 import { reservePort } from "../../support/ports.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
@@ -152,6 +153,42 @@ describe("name servers of Debian", function () {
     });
     after(() => server?.stop());
 
+    /** Signatures last 14 days. */
+    async function expectTimeToRepair(zone: string): Promise<void> {
+      const days = await eventually("Knot has planned its next signing", async () => {
+        const { text } = await machine.succeed("knotc", ["zone-status", zone]);
+        return /re-sign: \+(\d+)D/.exec(text)?.[1];
+      });
+      expect(Number(days)).to.be.at.most(7);
+    }
+
+    it("joins a Knot that renews its signatures a week before they expire", () =>
+      expectTimeToRepair("example.com"));
+
+    for (const algorithm of ["rsasha256", "ecdsap256sha256"]) {
+      it(`stays with the Knot that has signed it with ${algorithm} key files`, async () => {
+        const zone = `${algorithm}.example`;
+        const sh = async (script: string): Promise<string> =>
+          (await machine.succeed("sh", ["-euc", script])).text;
+        const conf = `/etc/knot/${zone}.conf`;
+        await sh(`printf '${records}\n' >/var/lib/knot/${zone}.zone
+          printf 'policy:\n- id: ${zone}\n  algorithm: ${algorithm}\n' >${conf}
+          printf 'zone:\n- domain: ${zone}\n  dnssec-signing: on\n  dnssec-policy: ${zone}\n' >>${conf}
+          echo 'include: ${conf}' >>/etc/knot/knot.conf; knotc reload`);
+        await until("Knot has loaded the zone", () => server.said.includes(`[${zone}.] loaded`));
+        const publishedKeys = `knotc zone-read ${zone} @ DNSKEY`;
+        const before = await sh(publishedKeys);
+        await sh(`sed -i '/algorithm:/a\\  manual: on' ${conf}; knotc reload`);
+        await guide("move", { "example.org": zone }).follow("Keep the same Knot");
+        await sh(`sed -i 's/manual: on/keystore: hsm/' ${conf}; knotc reload
+          rm /var/lib/knot/keys/keys/*.pem; knotc -b -t 120 zone-sign ${zone}`);
+        const verify = guide("knot", { "example.com": zone });
+        expect(await verify.follow("Verify the signed zone")).to.contain("Zone fully signed");
+        expect(await sh(publishedKeys)).to.equal(before);
+        expect(server.said).not.to.contain(`error: [${zone}.]`);
+      });
+    }
+
     /** Follows the guide, and then has Knot replace the ZSK, or the zone's only key. */
     async function moveAndRoll(algorithm: number, zone: string, hasOneKey = false): Promise<void> {
       // 1031 bits do not fill the first byte of the modulus.
@@ -195,6 +232,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
       await move.follow("Let Knot sign");
       await until("Knot has loaded the zone", () => logged().includes("loaded, serial"));
       await requireSameDs();
+      await expectTimeToRepair(zone);
 
       // The policy does not tell algorithms 5 and 7 apart.
       const choice = algorithm <= 7 ? ["--algorithm", String(algorithm)] : [];
