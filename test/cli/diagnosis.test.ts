@@ -80,6 +80,17 @@ describe("diagnosis", () => {
     expect(noted("ERR_EXPIRED")).to.have.length(1);
   });
 
+  it("notes a node's failed check of itself only until a check passes", () => {
+    const failed = JSON.stringify({ level: 50, time: new Date(), event: "self-check-failed" });
+    const passed = JSON.stringify({ level: 30, time: new Date(), event: "self-check-passed" });
+    const counts = [[failed], [failed, passed], [failed, passed, failed]].map((lines) => {
+      const doctor = new DoctorRun();
+      noteProblems(doctor, "thsm-node", eventsOf(lines, 0));
+      return doctor.logged.length;
+    });
+    expect(counts).to.deep.equal([1, 0, 1]);
+  });
+
   it("ignores no flag", async () => {
     const client = "identity create --role client --name a --out /dev/null/a";
     // No file exists below /dev/null, so a command that continues after its warning fails with 2.

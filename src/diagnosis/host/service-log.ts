@@ -129,8 +129,10 @@ export function eventsOf(lines: readonly string[], sinceMs: number): LogEvent[] 
 /** Notes the latest errors and refusals. They are not findings, because their cause may since have been fixed. */
 export function noteProblems(run: DoctorRun, program: string, events: readonly LogEvent[]): void {
   const latest = new Map<string, LogEvent>();
-  for (const one of events) {
+  const passedAt = events.findLastIndex(({ event }) => event === "self-check-passed");
+  for (const [i, one] of events.entries()) {
     const { level, timeMs, event, code, text } = one;
+    if (event === "self-check-failed" && i < passedAt) continue;
     // The client repeats a round that a slow or restarting node has missed. A call that fails is logged by itself.
     if (event === "node-refused" && code === "ERR_ROUND_FAILED") continue;
     const isRefusal = /ERR_|Permissions Violation/.test(text) || event.includes("refus");

@@ -123,7 +123,7 @@ export class Health {
     ]);
     if (cluster.roster && certFile)
       this.#overdue = await overdueCertificate(certFile).catch(() => []);
-    this.#logNewFaults();
+    this.#logChanges();
     return true;
   }
 
@@ -159,13 +159,19 @@ export class Health {
     return this.#parts.directory.active.some(({ outline }) => outline.proposal.algorithm !== "rsa");
   }
 
-  #logNewFaults(): void {
+  #logChanges(): void {
     // The outbox logs its own failures.
     const own = this.faults.filter((one) => !isClusterFault(one) && one.code !== "cannot-publish");
     for (const { code, stops, text } of own.filter((one) => !this.#logged.has(one.text))) {
       this.#parts.log.error(
         { event: "self-check-failed", code, stops, error: text },
         "the node's check of itself has found a fault",
+      );
+    }
+    if (own.length === 0 && this.#logged.size > 0) {
+      this.#parts.log.info(
+        { event: "self-check-passed" },
+        "the node's check of itself no longer finds a fault",
       );
     }
     this.#logged = new Set(own.map(({ text }) => text));

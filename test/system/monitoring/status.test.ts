@@ -266,6 +266,9 @@ describe("thsm status", function () {
       await andThen(comesTo("works consumer-missing"), () =>
         consumers.add(stream ?? "", settings ?? {}),
       );
+      await until("n3 has logged the end of its fault", async () =>
+        /self-check-passed(?!.*self-check-failed)/s.test(await cluster.log("n3")),
+      );
     });
   });
 
