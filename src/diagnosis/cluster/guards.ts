@@ -45,7 +45,7 @@ export function findingsOfGuards(cluster: Cluster, records: readonly KeyRecord[]
     ...findingsByKeys("veto-incomplete", active, (record) => vetoText(cluster, record)),
     ...findingsByKeys("key-locked", active, (record) =>
       needsGuard(record) && guardInForce(record) === undefined
-        ? ": locked, so nothing is signed until a guard is in force. Set one with thsm ceremony guard (docs/keys/guards.md)"
+        ? ": locked, so nothing is signed until a guard is in force. Set one with thsm ceremony guard, and then thsm ceremony submit (docs/keys/ceremony.md)"
         : undefined,
     ),
   ];

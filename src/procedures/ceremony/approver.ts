@@ -132,7 +132,12 @@ export async function checkKeys(
   if (fresh.length === 0 && file === undefined) return `No DNSSEC key is new to you.${people}`;
   const found = `${counted(fresh.length, "key")} NEW to you: ${fresh.map(keyName).join(", ")}.`;
   if (file === undefined) {
-    return `CHECK ${found} Compare each whole digest with what the name server's operator reports to you directly, or for a KSK with the parent zone's DS record. Do not approve a key that nobody has announced.${people}`;
+    // A new KSK gets its guard before the name server or the parent knows it.
+    const source =
+      statement.action === "guard"
+        ? "the parent zone's DS record, or for a new KSK with what the ceremony host's operator reads to you"
+        : "what the name server's operator reports to you directly, or for a KSK with the parent zone's DS record";
+    return `CHECK ${found} Compare each whole digest with ${source}. Do not approve a key that nobody has announced.${people}`;
   }
   const expected = bareFingerprint(await withFileName(file, () => readText(file)));
   // An earlier approval may have been a mistake that another approver vetoed. Only the signing key is fixed by the guard.
