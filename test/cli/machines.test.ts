@@ -7,6 +7,7 @@ import {
   findingsOfMachines,
   findingsOfZones,
   isPendingStep,
+  machinesOf,
   type Reports,
   findingsOfPulses,
 } from "../../src/diagnosis/cluster/machines.js";
@@ -99,6 +100,15 @@ describe("a machine's report", () => {
     expect([missed(9000, 9000, 900_000), missed(61_000), missed(Infinity)]).to.deep.equal([
       1, 1, 1,
     ]);
+  });
+
+  it("is listed as awaited until it is missed", () => {
+    const old = reports({ name: "s1", role: "server", time: ago(600), jobs: [] });
+    const stateAt = (beat: number) => {
+      const findings = findingsOfMachines(old, [], [{ node: "n1", alive: true, beat }]);
+      return machinesOf({ members: [] }, [], old, findings)[0]?.state;
+    };
+    expect([stateAt(6), stateAt(61)]).to.deep.equal(["awaited", "missing"]);
   });
 
   it("is missed after a restart of all agents, if a node has kept running", () => {

@@ -53,6 +53,7 @@ function machineLines({ machines = [] }: ClusterStatus): string[] {
   const titles: Record<string, string> = {
     reporting: "recent",
     missing: "overdue",
+    awaited: "expected within a minute",
     offline: "optional",
   };
   const parts = groups.map(

@@ -58,11 +58,12 @@ function currentOf(reports: Reports): MachineReport[] {
   return reports.all.filter((report) => ageOf(report, reports) <= overdueMs);
 }
 
-/** `servers` are the names of the NATS servers that are known. */
+/** `servers` are the names of the NATS servers that are known. `findings` include those of `findingsOfMachines`. */
 export function machinesOf(
   { members }: Pick<Cluster, "members">,
   servers: readonly string[],
   reports: Reports,
+  findings: readonly StatusFinding[],
 ): MachineStatus[] {
   const reporting = reports.all.flatMap(({ name, role }) => (role === "server" ? name : []));
   const machines = [
@@ -75,7 +76,9 @@ export function machinesOf(
     const report = reports.all.find((one) => one.name === name);
     if (report === undefined) return { name, role, state: "unknown" };
     const { time, software, mayBeOffline } = report;
-    const silent = mayBeOffline ? "offline" : "missing";
+    const isMissed = findings.some((one) => one.code === "report-missing" && one.machine === name);
+    const late = isMissed ? "missing" : "awaited";
+    const silent = mayBeOffline ? "offline" : late;
     const jobs = report.jobs
       .map(timeIn)
       .map(({ subject: unit, time: succeeded }) => ({ unit, succeeded }));

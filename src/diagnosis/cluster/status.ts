@@ -329,6 +329,7 @@ async function collectStatus(
     cluster,
     greeted.flatMap((one) => one.name ?? []),
     reports,
+    findings,
   );
   // Monitors read the exit code, which follows the warnings.
   if (standing.signing !== "works" && findings.length === 0) {

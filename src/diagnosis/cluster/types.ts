@@ -90,8 +90,11 @@ export interface StreamStatus {
 export interface MachineStatus {
   readonly name: string;
   readonly role: Role | "server";
-  /** `missing`: its report is overdue. `offline`: the same, for a host that may be off. `unknown`: it has never reported. */
-  readonly state: "reporting" | "missing" | "offline" | "unknown";
+  /**
+   * `missing`: its report is overdue. `awaited`: the same, in the minute after a boot. `offline`: the same, for a host that
+   * may be off. `unknown`: it has never reported.
+   */
+  readonly state: "reporting" | "missing" | "awaited" | "offline" | "unknown";
   /** Of its latest report. */
   readonly time?: string;
   readonly software?: string;

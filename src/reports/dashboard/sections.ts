@@ -68,7 +68,7 @@ function stateOf(isDown: boolean, warnings: number, state: MachineStatus["state"
   if (warnings > 0) return tag("warn", counted(warnings, "warning"));
   return state === "reporting"
     ? tag("good", "up")
-    : tag("quiet", state === "offline" ? state : "no report");
+    : tag("quiet", state === "unknown" ? "no report" : state);
 }
 
 function loadOf({ sharesPerSecond, latencyMs, lag = 0 }: Partial<NodeStatus> = {}): string[] {
