@@ -256,7 +256,7 @@ describe("after a power cut", function () {
         "port 53": `port ${port}`,
         "-p 53": `-p ${port}`,
         "rsasha256 2048": "ecdsap256sha256",
-        "chgrp bind": "chgrp root",
+        "-g bind": "-g root",
         "recursion no;": "recursion no; notify no;",
       });
       const isSigned = async (): Promise<boolean> =>

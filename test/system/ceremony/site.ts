@@ -254,7 +254,7 @@ function serverChanges(algorithm: Algorithm, port: number, controlPort: number):
     // The Knot in .tools has other default paths.
     "keymgr example": "keymgr -c /etc/knot/knot.conf example",
     "knotc -b": "knotc -c /etc/knot/knot.conf -b",
-    "chgrp bind": "chgrp root",
+    "-g bind": "-g root",
     "recursion no;": "recursion no; notify no;",
     "algorithm: rsasha256": `algorithm: ${algorithm}`,
     ...(algorithm === "rsasha256" ? {} : { "rsasha256 2048": algorithm }),

@@ -179,9 +179,13 @@ describe("name servers of Debian", function () {
         const publishedKeys = `knotc zone-read ${zone} @ DNSKEY`;
         const before = await sh(publishedKeys);
         await sh(`sed -i '/algorithm:/a\\  manual: on' ${conf}; knotc reload`);
-        await guide("move", { "example.org": zone }).follow("Keep the same Knot");
-        await sh(`sed -i 's/manual: on/keystore: hsm/' ${conf}; knotc reload
-          rm /var/lib/knot/keys/keys/*.pem; knotc -b -t 120 zone-sign ${zone}`);
+        const move = guide("move", { "example.org": zone });
+        await move.follow("Keep the same Knot");
+        await sh(`sed -i 's/manual: on/keystore: hsm/' ${conf}; knotc reload`);
+        await sh("touch /var/lib/knot/keys/keys/other.pem");
+        await move.follow("Remove Knot's key files");
+        expect(await sh("ls /var/lib/knot/keys/keys")).to.equal("other.pem\n");
+        await sh(`knotc -b -t 120 zone-sign ${zone}`);
         const verify = guide("knot", { "example.com": zone });
         expect(await verify.follow("Verify the signed zone")).to.contain("Zone fully signed");
         expect(await sh(publishedKeys)).to.equal(before);
@@ -300,7 +304,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
         "port 53": `port ${port}`,
         "-p 53": `-p ${port}`,
         "rsasha256 2048": algorithm,
-        "chgrp bind": "chgrp root",
+        "-g bind": "-g root",
         "chown bind": "chown root",
       });
       await machine.succeed("sh", ["-euc", "rm -rf /var/cache/bind; mkdir /var/cache/bind"]);
