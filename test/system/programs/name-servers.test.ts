@@ -182,6 +182,7 @@ describe("name servers of Debian", function () {
         const move = guide("move", { "example.org": zone });
         await move.follow("Keep the same Knot");
         await sh(`sed -i 's/manual: on/keystore: hsm/' ${conf}; knotc reload`);
+        expect(await sh(`knotc conf-read 'policy[${zone}].keystore'`)).to.contain("= hsm");
         await sh("touch /var/lib/knot/keys/keys/other.pem");
         await move.follow("Remove Knot's key files");
         expect(await sh("ls /var/lib/knot/keys/keys")).to.equal("other.pem\n");
