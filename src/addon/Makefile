@@ -1,10 +1,10 @@
 # Builds kernel.node and elliptic.node into $(BUILD), against the stable Node-API: one build serves every Node.js from 20 on.
 BUILD ?= build
 CC ?= cc
-WERROR ?= -Werror
-# Node's own headers where the distribution has them, else those of the package node-api-headers.
-NODE_INCLUDE ?= $(firstword $(foreach dir,$(shell node -p 'process.execPath.replace(/\/bin\/[^/]*$$/, "/include/node")') \
-  ../../node_modules/node-api-headers/include,$(if $(wildcard $(dir)/node_api.h),$(dir))))
+# The gate sets this to -Werror.
+WERROR ?=
+# The headers of the package node-api-headers, or else Node's own.
+NODE_INCLUDE ?= $(or $(wildcard ../../node_modules/node-api-headers/include),$(shell node -p 'path.join(process.execPath, "../../include/node")'))
 WARN := -Wall -Wextra -Wconversion -Wsign-conversion -Wshadow $(WERROR)
 HARDEN := -fstack-protector-strong -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2
 
@@ -12,7 +12,7 @@ HARDEN := -fstack-protector-strong -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2
 MODULE := ../pkcs11-bridge/module
 SOURCES := kernel.c module-config.c power.c montgomery.c $(MODULE)/config.c
 
-COMPILE = $(CC) -std=c11 -D_GNU_SOURCE -DNAPI_VERSION=8 $(WARN) -isystem $(NODE_INCLUDE) $(HARDEN) -O2 -fPIC -fvisibility=hidden \
+COMPILE = $(CC) -std=c11 -D_GNU_SOURCE -DNAPI_VERSION=8 $(WARN) -isystem "$(NODE_INCLUDE)" $(HARDEN) -O2 -fPIC -fvisibility=hidden \
   $(CFLAGS) -shared -Wl,-z,relro,-z,now,-z,noexecstack $(LDFLAGS)
 # The elliptic arithmetic needs a 64-bit processor. Others use the reference code in JavaScript.
 IS_64_BIT := $(shell $(CC) $(CFLAGS) -dM -E - </dev/null | grep __SIZEOF_INT128__)

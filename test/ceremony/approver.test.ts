@@ -273,12 +273,8 @@ describe("thsm approver", function () {
 
   it("signs with a FIDO2 token, but not with keys that nodes refuse", async () => {
     env["SSH_SK_PROVIDER"] = join(cwd, "token.so");
-    await compile("test/ceremony/fido2-token.c", join(cwd, "token.so"), [
-      "-shared",
-      "-fPIC",
-      "-Wno-unused-parameter",
-      "-lcrypto",
-    ]);
+    // OpenSSH has already loaded libcrypto, to which an unpacked libssl-dev could not link.
+    await compile("test/ceremony/fido2-token.c", join(cwd, "token.so"), ["-shared", "-fPIC"]);
     await keygen("untouched", "ed25519-sk", "-O", "no-touch-required");
     expect((await thsm("approve q --key untouched --yes")).text).to.include("was not touched");
     await keygen("rsa", "rsa");

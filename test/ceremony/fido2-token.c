@@ -30,6 +30,8 @@ uint32_t sk_api_version(void) { return 0x000a0000; }
 
 int sk_load_resident_keys(void) { return -2; }
 
+#pragma GCC diagnostic ignored "-Wunused-parameter"
+
 int sk_enroll(uint32_t algorithm, const uint8_t *challenge, size_t length, const char *application, uint8_t flags,
               const char *pin, void *options, struct enrolment **result) {
   struct enrolment *one = *result = malloc(sizeof *one);

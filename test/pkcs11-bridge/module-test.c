@@ -49,7 +49,7 @@ static CK_ULONG find(CK_SESSION_HANDLE session, CK_OBJECT_CLASS *class, CK_OBJEC
 /* Knot DNS 3.2's own templates, through GnuTLS 3.7. */
 static CK_RV generate(CK_SESSION_HANDLE session, CK_ULONG bits, CK_OBJECT_HANDLE *public_key, CK_OBJECT_HANDLE *private_key)
 {
-  static CK_BYTE id[20] = "twenty bytes of name", exponent[3] = {1, 0, 1};
+  static CK_BYTE id[20] = "a name of 20 octets", exponent[3] = {1, 0, 1};
   CK_MECHANISM mechanism = {CKM_RSA_PKCS_KEY_PAIR_GEN, NULL, 0};
   CK_ATTRIBUTE public_template[] = {{CKA_TOKEN, &yes, 1}, {CKA_PRIVATE, &no, 1}, {CKA_ID, id, sizeof id},
                                     {CKA_ENCRYPT, &yes, 1}, {CKA_VERIFY, &yes, 1},

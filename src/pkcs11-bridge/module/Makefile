@@ -2,7 +2,8 @@
 # libraries: `make aarch64`, `make musl`; `make clean`. The fuzzers are built in test/pkcs11-bridge/fuzz.
 BUILD ?= build
 CC ?= cc
-WERROR ?= -Werror
+# The gate sets this to -Werror.
+WERROR ?=
 CSTD := -std=c11 -D_GNU_SOURCE
 WARN := -Wall -Wextra -Wconversion -Wsign-conversion -Wshadow -Wstrict-prototypes -Wmissing-prototypes \
   -Wold-style-definition -Wpointer-arith -Wcast-qual -Wformat=2 -Wnull-dereference -Wvla $(WERROR)

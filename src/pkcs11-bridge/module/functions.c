@@ -7,7 +7,7 @@
 
 #define EXPORT __attribute__((visibility("default")))
 
-/* PKCS#11 v3.0 section 5.1.4; Debian's header is older. */
+/* PKCS#11 v3.0 section 5.1.4; p11-kit 0.24 lacks it. */
 typedef struct {
   CK_UTF8CHAR *name;
   void *functions;

@@ -10,7 +10,7 @@
 typedef CK_RV producer(CK_SESSION_HANDLE session, CK_BYTE *out, CK_ULONG *size);
 
 static CK_MECHANISM rsa = {CKM_RSA_PKCS, NULL, 0}, sha256 = {CKM_SHA256, NULL, 0};
-static CK_BYTE data[32] = "thirty-two bytes of a message...", cipher[MODULUS_SIZE];
+static CK_BYTE data[32] = "thirty-two bytes of a message", cipher[MODULUS_SIZE];
 
 static CK_RV do_sign(CK_SESSION_HANDLE h, CK_BYTE *out, CK_ULONG *size) { return p11->C_Sign(h, data, sizeof data, out, size); }
 static CK_RV do_sign_final(CK_SESSION_HANDLE h, CK_BYTE *out, CK_ULONG *size) { return p11->C_SignFinal(h, out, size); }

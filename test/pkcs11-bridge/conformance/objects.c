@@ -48,7 +48,7 @@ static void check_dates(CK_SESSION_HANDLE session)
 {
   static CK_OBJECT_CLASS class = CKO_PUBLIC_KEY;
   static CK_KEY_TYPE rsa = CKK_RSA;
-  CK_DATE start = {"2026", "12", "31"}, found = {0};
+  CK_DATE start = {{'2', '0', '2', '6'}, {'1', '2'}, {'3', '1'}}, found = {0};
   CK_ATTRIBUTE template[] = {{CKA_CLASS, &class, sizeof class}, {CKA_KEY_TYPE, &rsa, sizeof rsa},
                              {CKA_MODULUS, numbers, MODULUS_SIZE}, {CKA_PUBLIC_EXPONENT, "\1\0\1", 3},
                              {CKA_START_DATE, &start, sizeof start}, {CKA_END_DATE, NULL, 0}};

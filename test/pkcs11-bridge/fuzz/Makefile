@@ -4,7 +4,7 @@ CC := cc
 MODULE := ../../../src/pkcs11-bridge/module
 # What talks to the world is replaced by in-process.c.
 SOURCES := $(filter-out $(addprefix $(MODULE)/,config.c socket.c log.c),$(sort $(wildcard $(MODULE)/*.c))) in-process.c
-FLAGS := -std=gnu11 -D_GNU_SOURCE -Wall -Wextra -Werror -g -O1 -fno-omit-frame-pointer -pthread -I$(MODULE) \
+FLAGS := -std=gnu11 -D_GNU_SOURCE -Wall -Wextra $(WERROR) -g -O1 -fno-omit-frame-pointer -pthread -I$(MODULE) \
   $(shell pkg-config --cflags p11-kit-1) -fsanitize=address,undefined -fno-sanitize-recover=undefined
 WRAP := -Wl,--wrap=clock_gettime,--wrap=poll
 WRAP_MEMORY := -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc

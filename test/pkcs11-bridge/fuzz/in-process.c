@@ -134,7 +134,7 @@ static bool has_selector(void)
 
 static void write_good_body(struct writer *to, uint8_t op)
 {
-  static const uint8_t zeros[MODULUS_SIZE], revision[16] = "a revision......";
+  static const uint8_t zeros[MODULUS_SIZE], revision[16] = "a revision";
   switch (op) {
   case OP_LOGIN:
   case OP_SET_PIN:

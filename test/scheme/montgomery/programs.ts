@@ -3,6 +3,7 @@ import { execFileSync, spawnSync, type SpawnSyncReturns } from "node:child_proce
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { warnings } from "../../support/compile.js";
 import { inputOf, type Task } from "./vectors.js";
 
 const root = fileURLToPath(new URL("../../../../", import.meta.url));
@@ -25,15 +26,24 @@ export function output(program: string, ...parameters: string[]): string {
 }
 
 export function compile(file: string, ...parameters: string[]): string {
-  const flags = ["-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-I", addonSources];
+  const flags = ["-std=c11", "-D_GNU_SOURCE", ...warnings, "-I", addonSources];
   output("cc", ...flags, ...parameters, "-o", file);
   return file;
 }
 
-/** By its own Makefile, to which warnings are errors. */
+/** By its own Makefile. Warnings are errors. */
 export function buildAddon(directory: string, compiler: string): string {
   const file = join(directory, "kernel.node");
-  output("make", "-s", "-C", addonSources, `BUILD=${directory}`, `CC=${compiler}`, file);
+  output(
+    "make",
+    "-s",
+    "-C",
+    addonSources,
+    `BUILD=${directory}`,
+    `CC=${compiler}`,
+    "WERROR=-Werror",
+    file,
+  );
   return file;
 }
 

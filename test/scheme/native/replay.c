@@ -10,11 +10,13 @@
 
 #include "elliptic/operations.h"
 
+static bytes allocate(size_t length) { return (bytes){malloc(length), length}; }
+
 static bytes next(void)
 {
   uint32_t length;
   if (fread(&length, sizeof length, 1, stdin) != 1) exit(0);
-  const bytes field = {malloc(length), length};
+  const bytes field = allocate(length);
   if (fread(field.at, 1, length, stdin) != length) exit(2);
   return field;
 }
@@ -26,7 +28,7 @@ int main(int count, char **arguments)
     const bytes name = next(), curve = next(), out = next(), is_secret = next();
     bytes in[MAX_ARGUMENTS];
     for (size_t i = 0; i < MAX_ARGUMENTS; i++) {
-      in[i] = i < is_secret.length ? next() : (bytes){malloc(0), 0};
+      in[i] = i < is_secret.length ? next() : allocate(0);
       if (i < is_secret.length && is_secret.at[i]) VALGRIND_MAKE_MEM_UNDEFINED(in[i].at, in[i].length);
     }
     const int status = run_operation((char *)name.at, (char *)curve.at, out, in);
