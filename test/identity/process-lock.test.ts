@@ -10,6 +10,7 @@ import { HsmError } from "../../src/errors.js";
 import { lockDirectory } from "../../src/identity/process-lock.js";
 import { rejection } from "../support/errors.js";
 import { eventually } from "../support/eventually.js";
+import { mountNamespaces, needs } from "../support/needs.js";
 import { run, succeed } from "../support/run.js";
 
 const module = new URL("../../src/identity/process-lock.js", import.meta.url);
@@ -64,26 +65,31 @@ describe("the lock of a data directory", () => {
     expect(await readdir(directory)).to.deep.equal(["lock.5"]);
   });
 
-  it("is held in another PID namespace as well, until its holder is killed", async () => {
-    const namespace = ["--pid", "--fork", "--mount-proc", "--kill-child"];
-    const isRoot = process.getuid?.() === 0;
-    const child = spawn("unshare", [
-      ...(isRoot ? [] : ["--user", "--map-current-user"]),
-      ...namespace,
-      process.execPath,
-      ...holding(module, directory, `await new Promise(() => setInterval(() => {}, 1000));`),
-    ]);
-    try {
-      const [text] = (await once(child.stdout, "data")) as [Buffer];
-      expect(text.toString()).to.equal("held\n");
-      const { code, message } = await rejection(lockDirectory(directory), HsmError);
-      expect(code).to.equal("ERR_CONFLICT");
-      expect(message).to.contain("in use by process 1 in another container or on another machine");
-    } finally {
-      child.kill("SIGKILL");
-    }
-    await eventually("its end", () => lockDirectory(directory).catch(() => undefined));
-  });
+  needs(mountNamespaces()).it(
+    "is held in another PID namespace as well, until its holder is killed",
+    async () => {
+      const namespace = ["--pid", "--fork", "--mount-proc", "--kill-child"];
+      const isRoot = process.getuid?.() === 0;
+      const child = spawn("unshare", [
+        ...(isRoot ? [] : ["--user", "--map-current-user"]),
+        ...namespace,
+        process.execPath,
+        ...holding(module, directory, `await new Promise(() => setInterval(() => {}, 1000));`),
+      ]);
+      try {
+        const [text] = (await once(child.stdout, "data")) as [Buffer];
+        expect(text.toString()).to.equal("held\n");
+        const { code, message } = await rejection(lockDirectory(directory), HsmError);
+        expect(code).to.equal("ERR_CONFLICT");
+        expect(message).to.contain(
+          "in use by process 1 in another container or on another machine",
+        );
+      } finally {
+        child.kill("SIGKILL");
+      }
+      await eventually("its end", () => lockDirectory(directory).catch(() => undefined));
+    },
+  );
 
   it("is heeded when a process of version 0.1.0 holds it, which knows no lock of the kernel", async () => {
     const release = await lockDirectory(directory);

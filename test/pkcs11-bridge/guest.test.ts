@@ -3,6 +3,7 @@ import { expect } from "chai";
 import { once } from "node:events";
 import { cka, ckr } from "../../src/pkcs11-bridge/ckr.js";
 import { Writer } from "../../src/pkcs11-bridge/rpc/codec.js";
+import { mountNamespaces, needs } from "../support/needs.js";
 import { Bench, buildModule, finished, guestPaths, type Outcome } from "./harness.js";
 import { after, never, ScriptedDaemon, type Script } from "./scripted-daemon.js";
 
@@ -34,7 +35,7 @@ describe("the PKCS#11 module in somebody else's process", function () {
     expect(code, stderr).to.equal(0);
   });
 
-  describe("with a logger of its own", () => {
+  needs(mountNamespaces()).describe("with a logger of its own", () => {
     for (const [name, scenario] of [
       ["does not wait for one that does not read", "stopped-logger"],
       ["finds one that takes a stream", "stream-logger"],

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { eventually } from "../support/eventually.js";
@@ -22,28 +22,41 @@ export const pin = "1234";
 export const modulePath: string = join(build, "libthsm-pkcs11.so");
 export const asanModulePath: string = join(build, "asan/libthsm-pkcs11.so");
 
-/** Builds the module, module-test.c and guest.c, plain and with sanitizers. Warnings are errors. */
+/** Builds the module, module-test.c and guest.c, plain and with sanitizers. */
 export const buildModule: () => Promise<void> = fixture(async () => {
   await make(moduleSources, ["all", "asan"]);
   await buildPrograms("module-test", "guest");
 });
 
 export async function buildPrograms(...names: string[]): Promise<void> {
-  const targets = names.flatMap((name) => [join(build, name), join(build, "asan", name)]);
-  await make(tests, targets);
+  const targets = names.flatMap((name) => [name, join("asan", name)]);
+  await make(tests, targets.map(asTarget));
 }
 
 /** Returns the path of the program. */
 export async function buildRefusalPaths(): Promise<string> {
   const program = join(build, "refusal-paths");
   await buildModule();
-  await make(tests, [program]);
+  await make(tests, [asTarget("refusal-paths")]);
   return program;
+}
+
+/** make splits names at spaces, so it must not see the path of the checkout. */
+function asTarget(file: string): string {
+  return relative(tests, join(build, file));
 }
 
 /** Mocha's processes share one build. The lock keeps one from running a program that another still writes. */
 async function make(folder: string, targets: readonly string[]): Promise<void> {
-  const command = ["make", "-s", "-j2", "-C", folder, `BUILD=${build}`, ...targets];
+  const command = [
+    "make",
+    "-s",
+    "-j2",
+    "-C",
+    folder,
+    `BUILD=${relative(folder, build)}`,
+    ...targets,
+  ];
   await run("flock", [`${build}.lock`, ...command]);
 }
 

@@ -5,7 +5,7 @@ import { silentLogger } from "../../src/log.js";
 import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import { Bench, buildModule, modulePath, pin } from "./harness.js";
 import { helloPayload, RawModule } from "./raw-module.js";
-import { needs, root } from "../support/needs.js";
+import { mountNamespaces, needs, root } from "../support/needs.js";
 
 const nobody = ["--reuid", "65534"];
 
@@ -82,7 +82,7 @@ needs(root).describe("the daemon's peers", function () {
     expect((await bench.pkcs11Tool("--list-objects")).code).to.equal(0);
   });
 
-  it("are the socket's group when its mode says so", async () => {
+  needs(mountNamespaces()).it("are the socket's group when its mode says so", async () => {
     // A daemon of systemd's with ProtectProc=invisible sees no other user's processes.
     const alone = 'mount -t proc -o hidepid=invisible proc /proc && exec setpriv "$@"';
     const user = ["--regid", "1", "--clear-groups", "--bounding-set=-sys_ptrace"];

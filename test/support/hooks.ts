@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as fc from "fast-check";
 import { packageFolder } from "../../src/package.js";
+import { tools } from "../../src/process/find-program.js";
 import { seed } from "./random.js";
 import { isSlow } from "./slow.js";
 import { stretchTimeouts } from "./timeouts.js";
@@ -18,6 +19,10 @@ fc.configureGlobal({ seed: seed | 0 });
 const { NODE_EXTRA_CA_CERTS: certificates } = process.env;
 if (certificates !== undefined) process.env["THSM_TEST_CA_CERTS"] = certificates;
 delete process.env["NODE_EXTRA_CA_CERTS"];
+
+// Tests start programs by name. An ordinary user's PATH lacks the servers, and whatever bin/setup has unpacked.
+const searched = [tools, ...(process.env["PATH"] ?? "").split(":"), "/usr/sbin"];
+process.env["PATH"] = [...new Set(searched)].join(":");
 
 const preloadName = "fixed-primes.mjs";
 // Mocha's workers inherit the preload from its main process.

@@ -11,6 +11,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 import type { KeyInfo } from "../../src/client/index.js";
 import { run, succeed, type Outcome } from "./run.js";
 import type { TestCluster } from "./dev-cluster.js";
@@ -78,7 +79,7 @@ export class Knot {
     const file = `${knot.#dir}/${zone}.zone`;
     if (options.writeZone !== undefined) await options.writeZone(file);
     else {
-      const script = new URL("../../../examples/zone.sh", import.meta.url).pathname;
+      const script = fileURLToPath(new URL("../../../examples/zone.sh", import.meta.url));
       const text = await succeed("sh", [script, zone, String(options.delegations)]);
       writeFileSync(file, text.stdout);
     }

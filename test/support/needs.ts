@@ -2,6 +2,7 @@
  * @module Tests that cannot run everywhere. Define them with `needs(slow, root).describe(…)` or `.it(…)`, never inside an
  * `if`, so that the totals count them as skipped and their titles give the reason.
  */
+import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { packageFolder } from "../../src/package.js";
@@ -20,6 +21,13 @@ export const root: Need = need(process.geteuid?.() === 0, "root");
 
 export function installed(program: string): Need {
   return need(findProgram(program) !== undefined, program);
+}
+
+/** Ubuntu denies them to ordinary users, and most containers even to root. */
+export function mountNamespaces(): Need {
+  const user = root === false ? [] : ["--map-root-user"];
+  const { status } = spawnSync("unshare", [...user, "--mount", "true"]);
+  return need(status === 0, "mount namespaces");
 }
 
 export function releasedBuild(commit: string): Need {

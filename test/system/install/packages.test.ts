@@ -14,6 +14,8 @@ import { run, succeed } from "../../support/run.js";
 
 const checkout = fileURLToPath(new URL("../../../../", import.meta.url));
 const quick = ["--no-audit", "--no-fund", "--prefer-offline"];
+/** npm 12 refuses a git URL without this flag. */
+const fromGit = ["--allow-git=all", `git+file://${checkout}`];
 const configuration = {
   compilerOptions: { strict: true, module: "nodenext", target: "es2023", types: ["node"] },
 };
@@ -130,7 +132,7 @@ describe("a package", function () {
 
   // Each of these installs all build tools, and builds the project again.
   needs(slow).it("from a git URL installs globally", async () => {
-    await inDir("npm", "install", "--global", "--prefix", dir, ...quick, `git+file://${checkout}`);
+    await inDir("npm", "install", "--global", "--prefix", dir, ...quick, ...fromGit);
     const installed = join(dir, "lib/node_modules/threshold-hsm");
     expect(existsSync(join(installed, "dist/module/libthsm-pkcs11.so"))).to.equal(true);
     const commit = (await inDir("git", "-C", checkout, "rev-parse", "HEAD")).slice(0, 8);
@@ -141,7 +143,7 @@ describe("a package", function () {
   });
 
   needs(slow).it("from a git URL builds itself", async () => {
-    await inDir("npm", "install", ...quick, `git+file://${checkout}`);
+    await inDir("npm", "install", ...quick, ...fromGit);
     const installed = join(dir, "node_modules/threshold-hsm");
     expect(existsSync(join(installed, "dist/module/libthsm-pkcs11.so"))).to.equal(true);
     expect(await inDir("node_modules/.bin/thsm", "--version")).to.match(/^\d+\.\d+\.\d+/);

@@ -6,7 +6,7 @@ import { expect } from "chai";
 import { execFile, execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { isSlow } from "../../support/slow.js";
@@ -19,7 +19,7 @@ const build = join(root, "dist/test-fuzz");
 const targets = ["replies", "calls"] as const;
 
 function make(target: string): Promise<unknown> {
-  return run("make", ["-s", "-j2", "-C", sources, `BUILD=${build}`, target]);
+  return run("make", ["-s", "-j2", "-C", sources, `BUILD=${relative(sources, build)}`, target]);
 }
 
 /** clang without the package of its runtime finds no libFuzzer. */

@@ -10,6 +10,7 @@ import { appendFile } from "node:fs/promises";
 import { repositoryConf } from "../../support/repository-conf.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { Knot } from "../../support/knot.js";
+import { installed, needs } from "../../support/needs.js";
 import { buildApplication } from "../../support/sign-loop.js";
 import { until } from "../../support/until.js";
 import { isSlow } from "../../support/slow.js";
@@ -78,69 +79,72 @@ describe("programs above the PKCS#11 module", function () {
     return moduleLog;
   }
 
-  it("lose no signature when the daemon is killed under eight threads and a Knot", async () => {
-    const kills = isSlow ? 20 : 3;
-    const each = isSlow ? 200 : 80;
-    const conf = cluster.path("conf.xml");
-    const parameters = ["-c", conf, "-r", "thsm", "-i", String(each), "-s", "1024", "-t", "8"];
-    // Only an answered signature counts. If two daemons die during one login, the module does not send the PIN again.
-    const signed = async (program: string): Promise<number> =>
-      (await cluster.log("pkcs11d"))
-        .split("\n")
-        .filter((line) => line.includes(`${program}[`) && line.includes('"op":"sign"'))
-        .filter((line) => line.includes("call answered")).length;
-    let killed = 0;
+  needs(installed("ods-hsmspeed")).it(
+    "lose no signature when the daemon is killed under eight threads and a Knot",
+    async () => {
+      const kills = isSlow ? 20 : 3;
+      const each = isSlow ? 200 : 80;
+      const conf = cluster.path("conf.xml");
+      const parameters = ["-c", conf, "-r", "thsm", "-i", String(each), "-s", "1024", "-t", "8"];
+      // Only an answered signature counts. If two daemons die during one login, the module does not send the PIN again.
+      const signed = async (program: string): Promise<number> =>
+        (await cluster.log("pkcs11d"))
+          .split("\n")
+          .filter((line) => line.includes(`${program}[`) && line.includes('"op":"sign"'))
+          .filter((line) => line.includes("call answered")).length;
+      let killed = 0;
 
-    /** Runs ods-hsmspeed once, and kills daemons for as long as it runs and kills are due. */
-    async function killUnderSpeedTest(): Promise<void> {
-      const speed = cluster.adopt(spawn("ods-hsmspeed", parameters, { env: cluster.env }));
-      const said: string[] = [];
-      speed.stdout.setEncoding("utf8").on("data", (text: string) => said.push(text));
-      speed.stderr.setEncoding("utf8").on("data", (text: string) => said.push(text));
-      const ended = once(speed, "close");
-      const hasEnded = (): boolean => speed.exitCode !== null || speed.signalCode !== null;
-      for (; killed < kills; killed++) {
-        // Each daemon has signed for both, and dies over the next ones.
-        const [ours, knots] = [await signed("ods-hsmspeed"), await signed("knotd")];
-        await until(
-          "both sign again",
-          async () =>
-            hasEnded() ||
-            ((await signed("ods-hsmspeed")) > ours && (await signed("knotd")) > knots),
-        );
-        if (hasEnded()) break;
-        await cluster.kill("pkcs11d");
-        await cluster.startDaemon();
+      /** Runs ods-hsmspeed once, and kills daemons for as long as it runs and kills are due. */
+      async function killUnderSpeedTest(): Promise<void> {
+        const speed = cluster.adopt(spawn("ods-hsmspeed", parameters, { env: cluster.env }));
+        const said: string[] = [];
+        speed.stdout.setEncoding("utf8").on("data", (text: string) => said.push(text));
+        speed.stderr.setEncoding("utf8").on("data", (text: string) => said.push(text));
+        const ended = once(speed, "close");
+        const hasEnded = (): boolean => speed.exitCode !== null || speed.signalCode !== null;
+        for (; killed < kills; killed++) {
+          // Each daemon has signed for both, and dies over the next ones.
+          const [ours, knots] = [await signed("ods-hsmspeed"), await signed("knotd")];
+          await until(
+            "both sign again",
+            async () =>
+              hasEnded() ||
+              ((await signed("ods-hsmspeed")) > ours && (await signed("knotd")) > knots),
+          );
+          if (hasEnded()) break;
+          await cluster.kill("pkcs11d");
+          await cluster.startDaemon();
+        }
+        const [code] = (await ended) as [number | null];
+        // What the last daemons said of it.
+        const log = (await cluster.log("pkcs11d")).split("\n").slice(-40).join("\n");
+        expect(code, `${said.join("")}\n${log}`).to.equal(0);
+        expect(said.join("")).to.match(/8 threads, .*signatures per thread/);
+        expect(said.join("")).not.to.match(/error|fail/i);
       }
-      const [code] = (await ended) as [number | null];
-      // What the last daemons said of it.
-      const log = (await cluster.log("pkcs11d")).split("\n").slice(-40).join("\n");
-      expect(code, `${said.join("")}\n${log}`).to.equal(0);
-      expect(said.join("")).to.match(/8 threads, .*signatures per thread/);
-      expect(said.join("")).not.to.match(/error|fail/i);
-    }
 
-    await loadZone();
-    const over = new AbortController();
-    const areKillsDue = (): boolean => killed < kills && !over.signal.aborted;
-    const keepBusy = async (work: () => Promise<unknown>): Promise<void> => {
-      try {
-        while (areKillsDue()) await work();
-      } finally {
-        over.abort();
-      }
-    };
-    await Promise.all([
-      // On a fast machine a run can end before the last kill. The next run then takes the remaining kills.
-      keepBusy(killUnderSpeedTest),
-      keepBusy(async () => {
-        await knot.beginSigning();
-        // It makes a few signatures in each daemon's life.
-        await knot.finishSigning(kills * responseTimeoutMs);
-      }),
-    ]);
-    expect(killed).to.equal(kills);
-  });
+      await loadZone();
+      const over = new AbortController();
+      const areKillsDue = (): boolean => killed < kills && !over.signal.aborted;
+      const keepBusy = async (work: () => Promise<unknown>): Promise<void> => {
+        try {
+          while (areKillsDue()) await work();
+        } finally {
+          over.abort();
+        }
+      };
+      await Promise.all([
+        // On a fast machine a run can end before the last kill. The next run then takes the remaining kills.
+        keepBusy(killUnderSpeedTest),
+        keepBusy(async () => {
+          await knot.beginSigning();
+          // It makes a few signatures in each daemon's life.
+          await knot.finishSigning(kills * responseTimeoutMs);
+        }),
+      ]);
+      expect(killed).to.equal(kills);
+    },
+  );
 
   it("have every answer by its deadline while the cluster is gone", async () => {
     const [timeout, keygenTimeout] = isSlow ? [5, 10] : [1, 3];

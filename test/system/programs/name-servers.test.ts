@@ -11,7 +11,7 @@ import { until } from "../../support/until.js";
 import type { Guide, Running } from "./guide.js";
 import { startInstallation, type Installation } from "./installation.js";
 import { packaged, row, rowsOf, version } from "./table.js";
-import { need, needs, slow } from "../../support/needs.js";
+import { installed, need, needs, slow } from "../../support/needs.js";
 
 const bindFiles = fileURLToPath(new URL("../../../../.tools/bind", import.meta.url));
 
@@ -382,7 +382,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
     }
   });
 
-  describe("OpenDNSSEC", () => {
+  needs(installed("ods-signerd")).describe("OpenDNSSEC", () => {
     const opendnssec = packaged("libhsm-bin");
     const follow = (title: string): Promise<string> => guide("opendnssec").follow(title);
     const zoneStep = procedure();

@@ -13,7 +13,7 @@ import { fixture, procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { startInstallation, type Installation } from "./installation.js";
 import { packaged, row, rowsOf, version } from "./table.js";
-import { installed, needs } from "../../support/needs.js";
+import { installed, need, needs, skipWithout } from "../../support/needs.js";
 import { findProgram } from "../../../src/process/find-program.js";
 
 describe("programs of Debian", function () {
@@ -235,7 +235,9 @@ UsePAM no
   });
 
   describe("BIND", () => {
-    it("of Debian 12 fails as its guide says", async () => {
+    it("of Debian 12 fails as its guide says", async function () {
+      const release = await machine.run("dnssec-keyfromlabel", ["-V"]);
+      skipWithout(this, need(release.text.includes(" 9.18."), "BIND 9.18"));
       const key = ["-a", "RSASHA256", "-l", "pkcs11:token=dns;object=www", "example.com"];
       const { code, text } = await machine.run("dnssec-keyfromlabel", ["-E", "pkcs11", ...key]);
       expect(code).not.to.equal(0);
