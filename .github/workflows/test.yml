@@ -1,4 +1,4 @@
-# Runs the gate for every change, and the long loops once a week or on request.
+# Runs the gate and the README's commands for every change, and the long loops once a week or on request.
 name: Test
 
 on:
@@ -21,8 +21,9 @@ jobs:
     if: github.event_name == 'push' || github.event_name == 'pull_request'
     runs-on: ubuntu-24.04
     timeout-minutes: 120
-    container:
-      &debian # Debian 12 with the oldest Node.js that we support. bin/setup adds the newer releases.
+    # Debian 12 has OpenDNSSEC, and builds the packages for both releases. The gate's simulated hosts run Debian 13.
+    # This is the oldest Node.js that we support. bin/setup adds the newer releases.
+    container: &debian
       image: node:20-bookworm
       # The tests create namespaces and overlay mounts, which cannot be on the container's own overlay.
       options: --privileged --init --volume /tmp --volume /var/cache/thsm-hosts
@@ -41,6 +42,30 @@ jobs:
       # git refuses another user's repository, and the programs refuse secrets in another user's directory.
       - run: chown -R root:root . "$HOME"
       - run: bash -c "$COMMAND"
+
+  readme:
+    strategy:
+      fail-fast: false
+      matrix:
+        # Without an image, an ordinary user runs the commands on Ubuntu.
+        image: ["", "node:24-trixie"]
+    runs-on: ubuntu-24.04
+    container:
+      image: ${{ matrix.image }}
+      options: --init
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with:
+          persist-credentials: false
+      - if: matrix.image == ''
+        uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
+        with:
+          node-version: 24
+      - if: matrix.image != ''
+        run: chown -R root:root . "$HOME"
+      - run: npm run quickstart
+      - run: npm test
 
   slow:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

@@ -6,10 +6,10 @@ project=thsm-test-compose networks="bus dns"
 deployment=$work/deployment
 zone=threshold.example
 
-if ! podman image exists localhost/thsm-test-base; then
+if ! podman image exists localhost/thsm-test-trixie; then
   say "base image with debootstrap"
-  logged debootstrap --variant=minbase bookworm "$work/base" http://deb.debian.org/debian
-  tar -C "$work/base" -c . | podman import -q - localhost/thsm-test-base:latest >/dev/null
+  logged debootstrap --variant=minbase trixie "$work/base" http://deb.debian.org/debian
+  tar -C "$work/base" -c . | podman import -q - localhost/thsm-test-trixie:latest >/dev/null
 fi
 # In place of the registries' images: the host's Node.js and nats-server, where those have them.
 install -D "$(node -p process.execPath)" "$work/binaries/usr/local/bin/node"
@@ -19,7 +19,7 @@ tar -C "$work/binaries" -c . | podman import -q - localhost/thsm-test-binaries:l
 say "images of compose/Containerfile"
 THSM_BUILDER="buildah bud --isolation chroot --layers" THSM_IMAGE_PREFIX=localhost/thsm-test- \
   logged compose/build \
-  --build-arg BASE_IMAGE=localhost/thsm-test-base \
+  --build-arg BASE_IMAGE=localhost/thsm-test-trixie \
   --build-arg NODE_IMAGE=localhost/thsm-test-binaries \
   --build-arg NATS_IMAGE=localhost/thsm-test-binaries
 

@@ -54,15 +54,32 @@ export class Hosts {
   readonly #dir = mkdtempSync(join(tmpdir(), "thsm-hosts-"));
   #code = "";
 
-  async tool(...args: string[]): Promise<string> {
+  tool(...args: string[]): Promise<string> {
+    return this.#tool({}, args);
+  }
+
+  async #tool(settings: NodeJS.ProcessEnv, args: readonly string[]): Promise<string> {
     const packages = join(this.#dir, "deb");
-    const env = { THSM_HOSTS: `test-${process.pid}`, ...process.env, THSM_PACKAGES: packages };
+    const env = {
+      THSM_HOSTS: `test-${process.pid}`,
+      ...process.env,
+      ...settings,
+      THSM_PACKAGES: packages,
+    };
     const { stdout } = await succeed("tools/hosts", args, { cwd, env, timeoutMs });
     return stdout.toString("utf8").trim();
   }
 
   on(host: string, script: string): Promise<string> {
     return this.tool("run", host, "bash", "-ec", script);
+  }
+
+  /** Copies files and folders of this checkout into a new directory of a host. */
+  async copyTo(host: string, directory: string, ...files: string[]): Promise<void> {
+    const archive = join(this.#dir, "copy.tar");
+    await succeed("tar", ["-c", "--dereference", "-f", archive, ...files], { cwd });
+    await this.tool("copy", archive, `${host}:`);
+    await this.on(host, `mkdir -p "${directory}"; tar -x --no-same-owner -f copy.tar -C "$_"`);
   }
 
   asAdmin(command: string): Promise<string> {
@@ -75,9 +92,10 @@ export class Hosts {
     await eventually(`${condition} on ${host}`, isMet, 120_000);
   }
 
-  /** The hosts see this checkout's packages in /packages. */
+  /** The hosts see this checkout's packages in /packages. n1 has Debian 12, because one set serves both releases. */
   async boot(): Promise<void> {
     await succeed("packaging/build-deb", [join(this.#dir, "deb")], { cwd, timeoutMs });
+    await this.#tool({ THSM_DEBIAN: "12" }, ["up", "n1"]);
     await this.tool("up", ...allHosts);
   }
 
