@@ -8,6 +8,7 @@ import { agentFiles, readAgentConfig } from "../deployment/agent-config.js";
 import { restrictsLogins } from "../deployment/server-conf.js";
 import { HsmError } from "../errors.js";
 import type { Logger } from "../log.js";
+import { limitServerCores } from "../process/cores.js";
 import { mkdir } from "../process/files.js";
 import { harmlessEnvironment, isImpersonating } from "../process/users.js";
 import { natsServerProgram } from "./server-process.js";
@@ -19,6 +20,8 @@ const maxUnreadBytes = 1 << 20;
 /** @throws HsmError `ERR_BROKER` if the server exits by itself; `ERR_INVALID_CONFIG` */
 export async function supervise(configFile: string, log: Logger, stop: AbortSignal): Promise<void> {
   await mkdir((await readAgentConfig(configFile)).storeDir, { recursive: true, mode: 0o700 });
+  // The agent inherits this too, for `nats-server -t`.
+  limitServerCores(process.env);
   // Confined children are in another session, so a closed terminal does not end them.
   if (isImpersonating()) process.once("SIGHUP", () => process.kill(process.pid, "SIGTERM"));
   const [serverEnded, agentEnded] = [new AbortController(), new AbortController()];

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { availableParallelism } from "node:os";
 import { Option, type Command } from "commander";
 import type { AuditScope, VerifyProgress } from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
+import { auditThreads, maxAuditThreads } from "../../process/cores.js";
 import type { Progress } from "../progress.js";
 import { parseKeyId } from "../parse.js";
 import { timeOf } from "../../util/time.js";
@@ -38,7 +38,7 @@ export interface ArithmeticFlags {
 export function withArithmetic(command: Command): Command {
   return command.option(
     "--jobs <n>",
-    "number of threads that verify signatures (default: one per processor)",
+    `number of threads that verify signatures (default: one per core, at most ${maxAuditThreads})`,
   );
 }
 
@@ -59,9 +59,9 @@ export function showVerifyProgress(progress: Progress): (at: VerifyProgress) => 
   return ({ done, total }) => progress.update(`verified ${done} of ${total} messages`);
 }
 
-/** Returns the number of threads. The default is one per processor. */
+/** Returns the number of threads for a value of `--jobs`. */
 export function jobsOf(text: string | undefined): number {
-  if (text === undefined) return availableParallelism();
+  if (text === undefined) return auditThreads();
   const jobs = Number(text);
   if (Number.isInteger(jobs) && jobs >= 1 && jobs <= 256) return jobs;
   throw new HsmError("ERR_INVALID_ARGUMENT", `--jobs must be a number from 1 to 256, not ${text}`);

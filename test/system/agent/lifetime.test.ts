@@ -216,6 +216,19 @@ describe("an agent that is killed", function () {
     await site.manager();
   });
 
+  it("bounds the cores of the server that --supervise starts on a large machine", async () => {
+    const preload = site.at("cores.cjs");
+    await writeFile(preload, 'require("node:os").availableParallelism = () => 64;');
+    site.startAgent("s1", ["--supervise"], {
+      NODE_OPTIONS: `--require "${preload}"`,
+      GOMAXPROCS: undefined,
+    });
+    await site.applied();
+    const server = Number(await readFile(site.at("s1/store/nats-server.pid"), "utf8"));
+    const environment = await readFile(`/proc/${server}/environ`, "utf8");
+    expect(/GOMAXPROCS=(\d+)/.exec(environment)?.[1]).to.equal("16");
+  });
+
   it("is restarted by --supervise, which exits only with the server", async () => {
     const supervisor = site.startAgent("s1", ["--supervise"]);
     await site.applied();

@@ -1,0 +1,34 @@
+/** @module Defaults suit small and large machines, and explicit settings override them. */
+import { syncBuiltinESMExports } from "node:module";
+import os from "node:os";
+import { expect } from "chai";
+import { jobsOf } from "../src/cli/auditing/source.js";
+import { limitServerCores } from "../src/process/cores.js";
+
+const { availableParallelism } = os;
+
+function reportCores(count: () => number): void {
+  os.availableParallelism = count;
+  syncBuiltinESMExports();
+}
+
+for (const [cores, jobs, server] of [
+  [1, 1, {}],
+  [2, 2, {}],
+  [64, 4, { GOMAXPROCS: "16" }],
+] as const) {
+  describe(`a ${cores}-core machine`, () => {
+    beforeEach(() => reportCores(() => cores));
+    afterEach(() => reportCores(availableParallelism));
+
+    it(`audits with --jobs ${jobs} by default`, () => {
+      expect([jobsOf(undefined), jobsOf("32")]).to.deep.equal([jobs, 32]);
+    });
+
+    it("gives nats-server at most 16 cores by default", () => {
+      const environments = [{}, { GOMAXPROCS: "32" }];
+      for (const env of environments) limitServerCores(env);
+      expect(environments).to.deep.equal([server, { GOMAXPROCS: "32" }]);
+    });
+  });
+}
