@@ -5,11 +5,13 @@ import { packageFolder } from "../../src/package.js";
 import { reservePort } from "../support/ports.js";
 import { succeed } from "../support/run.js";
 
-export const releases: readonly string[] = ["0.1.0", "0.2.0", "0.3.0"];
+export const releases: readonly string[] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+/** These have also stored a production cluster. */
+export const releasesWithRoster: readonly string[] = releases.slice(releases.indexOf("0.3.0"));
 export const releasedFolder: string = join(packageFolder, "test/released");
 
 /** Rolling upgrades start from this release. `bin/setup --with-released` builds it. */
-export const previous = { version: "0.3.0", commit: "e1007f2" } as const;
+export const previous = { version: "0.4.0", commit: "4490867" } as const;
 export const previousBuild: string = join(packageFolder, ".tools/released", previous.commit);
 
 /** Unpacks an archive, and moves its cluster to `dir` and to a free port. `clusterFile` has the original port. */
@@ -21,7 +23,8 @@ export async function unpack(archive: string, dir: string, clusterFile: string):
   const [oldPort = ""] = /(?<=127\.0\.0\.1:)\d+/.exec(settings) ?? [];
   const port = String(await reservePort());
   for (const entry of await readdir(dir, { recursive: true, withFileTypes: true })) {
-    if (!entry.isFile() || !/\.(toml|conf|json|bundle)$/.test(entry.name)) continue;
+    // A sealed secret names the command that unseals it.
+    if (!entry.isFile() || !/\.(toml|conf|json|bundle)$|^secret$/.test(entry.name)) continue;
     const file = join(entry.parentPath, entry.name);
     const text = await readFile(file, "latin1");
     const moved = text

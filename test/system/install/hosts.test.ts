@@ -226,11 +226,10 @@ needs(...machine, slow, releasedBuild(previousRelease)).describe(
   function () {
     const step = onNewHosts(this);
 
-    step("are upgraded on a cluster that signs, whose server does not sync", async () => {
+    step("are upgraded on a cluster that signs", async () => {
       await hosts.buildRelease(previousRelease);
       await hosts.install(`/packages/${previousRelease}`);
-      await hosts.createCluster(true);
-      await hosts.enableBackups();
+      await hosts.createCluster();
       await hosts.configureKnot();
       await hosts.sign();
       await hosts.install("/packages");
@@ -239,9 +238,7 @@ needs(...machine, slow, releasedBuild(previousRelease)).describe(
         await hosts.on(node, "systemctl restart thsm-node@node");
         await hosts.started();
       }
-      await hosts.join("nats");
-      expect(await hosts.on("nats", "thsm doctor || :")).to.match(/^SERVER_UNSYNCED /);
-      await hosts.join("nats", "--settings");
+      await hosts.on("nats", "systemctl restart thsm-nats");
       await hosts.started();
       await hosts.sign();
       await expectSilence();

@@ -1,9 +1,9 @@
 /** @module A 2-of-3 cluster without backups loses a share, and then a machine, and is repaired as docs/operate/members.md describes. */
 import { readdir, rm, truncate } from "node:fs/promises";
+import { join } from "node:path";
 import { expect } from "chai";
 import type { KeyInfo } from "../../../src/client/index.js";
 import { packageFolder } from "../../../src/package.js";
-import { previous, previousBuild } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { zone, type Knot } from "../../support/knot.js";
@@ -92,12 +92,16 @@ describe("a 2-of-3 cluster with Knot's default policy and no backup", function (
   });
 });
 
-needs(slow, releasedBuild(previous.commit)).describe(
-  "a lost machine during an upgrade",
+/** Release 0.3.0 cannot reshare an ECDSA key with fewer than k shares. */
+const oldCommit = "e1007f2";
+const oldBuild = join(packageFolder, ".tools/released", oldCommit);
+
+needs(slow, releasedBuild(oldCommit)).describe(
+  "a lost machine during an upgrade from release 0.3.0",
   function () {
     this.timeout(600_000);
     let machines: Machines;
-    before(() => void (machines = Object.assign(new Machines(), { build: previousBuild })));
+    before(() => void (machines = Object.assign(new Machines(), { build: oldBuild })));
     after(() => machines.root.close());
 
     it("leaves the ECDSA keys as they are until the survivors and the daemon are upgraded", async () => {
@@ -123,7 +127,7 @@ needs(slow, releasedBuild(previous.commit)).describe(
       await knot.beginSigning();
       await knot.finishSigning();
       await machines.ok("audit", "verify");
-      machines.build = previousBuild;
+      machines.build = oldBuild;
       expect((await machines.thsm("audit", "verify")).text).to.include("survivors");
     });
   },

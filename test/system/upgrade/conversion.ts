@@ -1,4 +1,4 @@
-/** @module What happens to the streams of the previous release once all members are upgraded. */
+/** @module What happens to streams that republish once all members are upgraded and have a roster. */
 import { jetstreamManager, type StreamConfig } from "@nats-io/jetstream";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
@@ -34,7 +34,7 @@ export async function streamsThat(
 }
 
 /** Waits until no stream republishes, then makes the streams evict, and waits for that. */
-export function convert(machines: Machines): Promise<void> {
+export function convert(machines: Machines, agents: readonly string[] = servers): Promise<void> {
   return withWorkstation(machines, async (connection) => {
     const count = async (has: (config: StreamConfig) => unknown): Promise<number> =>
       (await streamsThat(connection, has)).length;
@@ -43,7 +43,7 @@ export function convert(machines: Machines): Promise<void> {
     expect(await count(evicts)).to.equal(0);
     const set = ["agent", "set", "--when-full", "evict"];
     await Promise.all(
-      servers.map((name) => machines.ok(...set, "--config", machines.at(name, "agent.toml"))),
+      agents.map((name) => machines.ok(...set, "--config", machines.at(name, "agent.toml"))),
     );
     await eventually("streams that evict", async () => (await count(evicts)) === 3, 120_000);
     expect(await isConverted()).to.equal(true);

@@ -1,21 +1,27 @@
-/** @module A production cluster that release 0.3.0 stored keeps working. Its PIN and keys are examples. */
+/** @module The production clusters that the releases stored keep working. Their PINs and keys are examples. */
 import { verify } from "node:crypto";
 import { existsSync } from "node:fs";
-import { readFile, writeFile } from "node:fs/promises";
+import { readFile, rename, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import { findNatsServer } from "../../../src/procedures/dev/programs.js";
 import { packageFolder } from "../../../src/package.js";
-import { previous, previousBuild, unpack } from "../../released/releases.js";
+import { previous, previousBuild, releasesWithRoster, unpack } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { needs, releasedBuild } from "../../support/needs.js";
 import { succeed } from "../../support/run.js";
-import { streamsThat, withWorkstation } from "./conversion.js";
+import { convert, streamsThat, withWorkstation } from "./conversion.js";
 
 const nodes = ["n1", "n2", "n3"];
 
-describe("the cluster with a roster that 0.3.0 stored", function () {
-  this.timeout(300_000);
+for (const release of releasesWithRoster) {
+  describe(`the cluster with a roster that ${release} stored`, function () {
+    opens(this, release);
+  });
+}
+
+function opens(suite: Mocha.Suite, release: string): void {
+  suite.timeout(300_000);
   let machines: Machines;
   const kept = (name: string): string => machines.at("kept", name);
 
@@ -42,7 +48,7 @@ describe("the cluster with a roster that 0.3.0 stored", function () {
 
   before(async () => {
     machines = new Machines();
-    await unpack("0.3.0-roster", machines.at(), "ns/cluster.toml");
+    await unpack(`${release}-roster`, machines.at(), "ns/cluster.toml");
     await extendCertificates();
     Object.assign(machines.root.env, {
       THSM_NATS_SERVER: findNatsServer(),
@@ -103,15 +109,9 @@ describe("the cluster with a roster that 0.3.0 stored", function () {
     expect(existsSync(machines.at("aud-state/000002"))).to.equal(true);
   });
 
-  needs(releasedBuild(previous.commit)).it(
-    "keeps its guard after a return to the previous release",
-    async () => {
-      await holdCeremony("upgraded");
-      const restart = async (build: string): Promise<void> => {
-        machines.build = build;
-        await machines.start("s1");
-        await Promise.all(nodes.map((name) => machines.start(name)));
-      };
+  if (release === "0.3.0") {
+    it("stops republishing, republishes on request, and can evict", async () => {
+      await convert(machines, ["s1"]);
       await machines.ok("agent", "set", "--republish", "--config", machines.at("s1/agent.toml"));
       await withWorkstation(machines, (connection) =>
         eventually(
@@ -120,15 +120,47 @@ describe("the cluster with a roster that 0.3.0 stored", function () {
           60_000,
         ),
       );
+      const doctor = await machines.thsm("doctor", "--config", machines.at("aud/auditor.toml"));
+      expect(doctor.text).to.include("note: the streams still republish");
+    });
+    return;
+  }
+
+  it("has a sealed node, which opens with its sealing key or its recovery passphrase", async () => {
+    // A P-256 signature needs all three nodes.
+    await expectSigning("p256", "sha256");
+    const check = ["node", "seal", "--check", "--config", machines.at("n1/node.toml")];
+    await machines.ok(...check);
+    await rename(kept("sealing-key"), kept("removed"));
+    try {
+      const { code, text } = await machines.thsm(...check);
+      expect(code, text).to.equal(2);
+      await machines.ok(...check, "--recovery-source", kept("n1.recovery"));
+    } finally {
+      await rename(kept("removed"), kept("sealing-key"));
+    }
+  });
+
+  needs(releasedBuild(previous.commit)).it(
+    "keeps its guard and its sealed shares after a return to the previous release",
+    async () => {
+      await holdCeremony("upgraded");
+      await machines.ok("key", "refresh", "p384");
+      const restart = async (build: string): Promise<void> => {
+        machines.build = build;
+        await machines.start("s1");
+        await Promise.all(nodes.map((name) => machines.start(name)));
+      };
       try {
         await restart(previousBuild);
         const { text } = await machines.thsm("sign", "--key", "ksk", kept("message"));
         expect(text).to.include("ERR_REFUSED_BY_POLICY");
         await holdCeremony("returned");
+        await expectSigning("p384", "sha384");
         expect(await machines.ok("audit", "verify")).to.match(/^0 findings/m);
       } finally {
         await restart(packageFolder);
       }
     },
   );
-});
+}

@@ -8,7 +8,6 @@ import { eventually } from "../../support/eventually.js";
 import * as all from "../../support/joined-cluster.js";
 import { needs, releasedBuild, slow } from "../../support/needs.js";
 import { procedure } from "../../support/steps.js";
-import { streamsThat, withWorkstation } from "./conversion.js";
 
 const title = `a return to release ${previous.version}`;
 const build = releasedBuild(previous.commit);
@@ -41,14 +40,6 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
   }
   const shares = (): Promise<string[][]> =>
     Promise.all(nodes.map((name) => readdir(machines.at(`${name}-state`, "keys"))));
-  const republishing = (count: number): Promise<unknown> =>
-    withWorkstation(machines, (connection) =>
-      eventually(
-        `${count} streams that republish`,
-        async () => (await streamsThat(connection, (one) => one.republish)).length === count,
-        120_000,
-      ),
-    );
   async function expectHealth(): Promise<void> {
     const status = ["status", "--as", machines.at("admin/workstation/operator.toml")];
     const isSilent = async (): Promise<boolean> => (await machines.thsm(...status)).code === 0;
@@ -76,12 +67,10 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
     await generate("mixed", "--algorithm", "ed25519");
     await install(previousBuild, ["n1", "n2", "s1"]);
     await sign(["mixed"]);
-    await republishing(3);
   });
 
   step("lets the new release change keys and the archive on all machines", async () => {
     await install(packageFolder, hosts);
-    await republishing(0);
     await generate("rsa", "--bits", "1024");
     await machines.ok("key", "refresh", "ec");
     await machines.ok("key", "destroy", "mixed", "--wait");
@@ -97,9 +86,6 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
 
   step("takes back all machines, with every share and without a warning", async () => {
     const held = await shares();
-    for (const name of servers)
-      await machines.ok("agent", "set", "--republish", "--config", machines.at(name, "agent.toml"));
-    await republishing(3);
     for (const names of [["client"], nodes, servers]) await install(previousBuild, names);
     await machines.ok("key", "keep", "mixed");
     await sign(labels);

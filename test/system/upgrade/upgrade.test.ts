@@ -1,17 +1,17 @@
 /** @module The cluster of docs/install/install.md is upgraded from the previous release while Knot signs, as in docs/install/upgrade.md. */
 import { join } from "node:path";
 import { expect } from "chai";
-import { areAllUpgraded } from "../../../src/agent/upgrade-watch.js";
 import { packageFolder, softwareVersion } from "../../../src/package.js";
+import { evicts } from "../../../src/streams/eviction.js";
 import { askForReports, reportSubjects } from "../../../src/streams/report-relay.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";
 import type { Knot } from "../../support/knot.js";
-import { needs, releasedBuild, slow } from "../../support/needs.js";
+import { needs, releasedBuild } from "../../support/needs.js";
 import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
-import { convert, streamsThat, withWorkstation } from "./conversion.js";
+import { streamsThat, withWorkstation } from "./conversion.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 
 const ignore = (): void => undefined;
@@ -62,7 +62,8 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
   step("shows members of both releases in the status of both", async () => {
     // The server is upgraded early, so that agents of both releases run during the next step.
     await upgrade("n1", "n2", "s1");
-    const [now, before] = [softwareVersion, previous.version];
+    const [now, before] = [softwareVersion, (await old("--version")).trim()];
+    expect(before.split("-")[0]).to.equal(previous.version);
     const { nodes: heard, agents = [] } = await status();
     expect(heard.map(({ software }) => software)).to.deep.equal([now, now, before, before, before]);
     expect(agents.map(({ software }) => software)).to.deep.equal([now, before, before]);
@@ -83,14 +84,7 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
 
   step("fails no signature while the other members restart", async () => {
     await Promise.all(["n4", "n5"].map((name) => machines.start(name)));
-    await upgrade("client", "s2", "s3");
-    await withWorkstation(machines, async (connection) => {
-      expect(await areAllUpgraded(connection, servers.length, nodes)).to.equal(false);
-      expect(await streamsThat(connection, (one) => one.republish)).to.have.lengthOf(3);
-    });
-    const doctor = await machines.thsm("doctor", "--config", machines.at("aud/auditor.toml"));
-    expect(doctor.text).to.include("note: the streams still republish");
-    await upgrade("n3");
+    await upgrade("client", "s2", "s3", "n3");
     const { nodes: heard, agents = [] } = await status();
     expect([...heard, ...agents].map(({ software }) => software)).to.deep.equal(
       [...nodes, ...servers].map(() => softwareVersion),
@@ -110,26 +104,17 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
     }),
   );
 
-  step("stops republishing, and then evicts, without a failed signature", async () => {
-    await knot.whileSigning(() => convert(machines));
+  step("has streams that still evict and do not republish, and refreshes a key", async () => {
+    await withWorkstation(machines, async (connection) => {
+      expect(await streamsThat(connection, evicts)).to.have.lengthOf(3);
+      expect(await streamsThat(connection, (one) => one.republish)).to.deep.equal([]);
+    });
     await machines.ok("key", "refresh", "ed");
-    expect((await status()).warnings.join()).not.to.include("republish");
   });
 
   step("continues the archive, and leaves a log that both releases find clean", async () => {
     await machines.ok("audit", "archive", "--now");
     expect(await machines.ok("audit", "verify")).to.match(/^0 findings/m);
     expect(await old("audit", "verify")).to.match(/^0 findings/m);
-  });
-
-  needs(slow).describe("with members that send no hints", () => {
-    step("still generates, refreshes and signs", async () => {
-      machines.build = previousBuild;
-      await Promise.all(nodes.map((name) => machines.start(name)));
-      await old("key", "generate", "--label", "late", "--algorithm", "ed25519");
-      await old("key", "generate", "--label", "dealt", "--bits", "1024");
-      await old("key", "refresh", "late");
-      await old("sign", "--key", "late", machines.bundle);
-    });
   });
 });
