@@ -138,6 +138,10 @@ export default {
     "typescript/consistent-type-imports": "error",
     "typescript/no-explicit-any": "error",
     "typescript/no-floating-promises": "error",
+    // `() => void (x = y)` is how a short callback returns nothing.
+    "typescript/no-meaningless-void-operator": "off",
+    // The classes that validate messages and files are also the types of the plain objects that we write.
+    "typescript/no-unsafe-class-instance-assignment": "off",
     "typescript/no-misused-promises": "error",
     "typescript/only-throw-error": "error",
     "typescript/switch-exhaustiveness-check": "error",

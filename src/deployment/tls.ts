@@ -52,6 +52,7 @@ export function createTlsKey(name: string): TlsKey {
     element(Type.INTEGER, "\0"),
     distinguishedName(name),
     forge.asn1.fromDer(pair.spki),
+    // oxlint-disable-next-line typescript/no-unsafe-enum-assignment -- a context-specific tag is a plain number
     forge.asn1.create(Class.CONTEXT_SPECIFIC, 0, true, []),
   ]);
   const request = toDer(element(Type.SEQUENCE, [info, ecdsa(), signatureOf(info, pair.key)]));
