@@ -30,7 +30,7 @@ describe("a key after many refreshes", () => {
     const record = recordAfter(messages);
     const dealing = record.others[1]!;
     const erasure = erasureOf({
-      hash: dealing.hash,
+      isUnused: false,
       shown: { record, dealing, party: 3 },
       wasActive: true,
       isUndestroyable: false,

@@ -374,7 +374,7 @@ describe("a key that is dealt anew", () => {
         lacksShareOf: () => false,
         isUnproven: () => false,
       };
-      return erasureOf({ hash: dealing.hash, shown, wasActive: true, ...unprotected }).when;
+      return erasureOf({ isUnused: false, shown, wasActive: true, ...unprotected }).when;
     });
     // The new shares do not descend from those of the failed handover.
     expect(erasures).to.deep.equal(["now", "by-administrator"]);

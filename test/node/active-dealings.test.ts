@@ -39,6 +39,7 @@ describe("a share of a key that was active", () => {
   let dataDir: string;
   beforeEach(async () => {
     dataDir = mkdtempSync(join(tmpdir(), "thsm-active-"));
+    await (await ActiveDealings.open(dataDir)).addUnused(proposal);
     await (await KeyStore.open(dataDir)).save(binding, new Uint8Array(100));
   });
   afterEach(() => rmSync(dataDir, { recursive: true }));
@@ -65,6 +66,12 @@ describe("a share of a key that was active", () => {
       expect(await keeps(truth, 0)).to.equal(true);
       expect(await keeps(messages, hourMs)).to.equal(true);
       expect(await keeps(truth, 2 * hourMs)).to.equal(true);
+    });
+
+    it(`stays when ${what}, and the node has lost its records`, async () => {
+      expect(await keeps(truth, 0)).to.equal(true);
+      for (const name of ["active", "inventory"]) rmSync(join(dataDir, name), { force: true });
+      expect(await keeps(messages, hourMs)).to.equal(true);
     });
 
     it(`is erased when ${what}, and it never was`, async () => {

@@ -3,6 +3,7 @@ import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { ActiveDealings } from "../../src/node/keys/active-dealings.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { examples } from "../streams/examples.js";
@@ -38,6 +39,7 @@ describe("the erasure of a share", () => {
   let dataDir: string;
   beforeEach(async () => {
     dataDir = mkdtempSync(join(tmpdir(), "thsm-erasures-"));
+    await (await ActiveDealings.open(dataDir)).addUnused(proposal);
     await (await KeyStore.open(dataDir)).save(binding, new Uint8Array(100).fill(1));
   });
   afterEach(() => rmSync(dataDir, { recursive: true }));
@@ -290,7 +292,7 @@ describe("the erasure of a share", () => {
     beforeEach(async () => (await KeyStore.open(dataDir)).save(later, new Uint8Array(100).fill(2)));
 
     for (const [how, erase] of [
-      ["was completed", () => start(active)],
+      ["was completed", async () => order(await start(active), "erase")],
       ["was interrupted", () => renameSync(laterPath(), `${laterPath()}.0.tmp`)],
     ] as const) {
       it(`is reported once the activation is back, if it ${how}`, async () => {

@@ -338,15 +338,17 @@ describe("a node whose key shares are refreshed", () => {
     await first("refreshed-accepted");
   });
 
-  it("erases at its start what it has of a dealing that nobody knows any more, and that never signed", async () => {
-    const proposals = ["a", "b"].map((digit) => digit.repeat(64));
+  it("keeps the shares of unrecorded dealings, whether or not they have signed", async () => {
+    const proposals = ["a", "b", "c"].map((digit) => digit.repeat(64));
     const store = await KeyStore.open(dataDir);
     for (const one of proposals) {
       await store.save({ key, epoch: 1, party: 1, proposal: one }, share(1));
     }
-    await (await ActiveDealings.open(dataDir)).add(proposals[0] ?? "");
+    const active = await ActiveDealings.open(dataDir);
+    await active.add(proposals[0] ?? "");
+    await active.addUnused(proposals[1] ?? "");
     node = await startNode(dataDir);
     const files = readdirSync(join(dataDir, "keys")).toSorted();
-    expect(files).to.deep.equal([`${key}-${proposals[0]}.share`, `${key}.share`]);
+    expect(files).to.deep.equal([...proposals.map((one) => `${key}-${one}.share`), `${key}.share`]);
   });
 });

@@ -26,7 +26,7 @@ function erasure({ life: { record }, dealing, party }: KeyEntry): unknown {
   const facts = { wasActive: true, isUndestroyable: false, isClient: () => true };
   const shown = { record, dealing, party };
   const nothing = { isClosed: () => false, lacksShareOf: () => false, isUnproven: () => false };
-  return erasureOf({ hash: dealing.hash, shown, ...facts, ...nothing });
+  return erasureOf({ isUnused: true, shown, ...facts, ...nothing });
 }
 
 describe("a dealing that a node does not fully understand", () => {

@@ -35,11 +35,23 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "bytes));\n        await file.sync()",
     "bytes))",
   ),
-  "keep an unrecorded share that was active": one(
-    4208,
+  "keep an unrecorded share": one(
+    "salvaged shares: files lost, store lost",
+    "node/keys/erasures.js",
+    "if (left.length <",
+    "for (const one of left) await this.#eraseFile(one); if (left.length <",
+  ),
+  "only a share on record as unused is erased at once": one(
+    "salvaged shares: files lost, store reverted",
     rule,
-    "undefined && !wasActive",
-    "undefined",
+    "if (isUnused)",
+    "if (true)",
+  ),
+  "a node's own receipt closes the deletion delay": one(
+    "lost order to keep a share",
+    "node/keys/erasures.js",
+    ' || directory.hasPublished("closed", id)',
+    "",
   ),
   "all parties confirm before erasure": one(321, rule, "< dealing.parties.length", "=== 0"),
   "proofs before erasure": one(1_000_079, rule, "isUnproven(dealing)", "false"),

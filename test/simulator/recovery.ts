@@ -3,7 +3,8 @@
  * nobody has ended with authority signs again, at most after `thsm cluster recover`, `thsm key keep` and, if its newest
  * dealing has no quorum without the hostile nodes and the forged confirmations, `thsm key redeal --lost`.
  * The recovery may instead refuse and ask which history is true, but only if honest nodes have read different ones. Shares of dealings that
- * were never activated are gone, because each of them weakens a later refresh.
+ * were never activated are gone, because each of them weakens a later refresh. If the history lacks such a dealing, the node
+ * lists the share for its administrator instead.
  */
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { canRedealFromEarlier } from "../../src/keys/redeal.js";
@@ -70,9 +71,12 @@ async function completeChange(world: World): Promise<SimulatedClient> {
 function checkLeftovers(world: World): void {
   for (const node of world.honest.filter(({ trustsHistory }) => trustsHistory)) {
     for (const dealing of world.ledger.sharesOn(node.disk, "any")) {
-      // The file of a first dealing has no hash in its name, so the node leaves an unrecorded one to its administrator.
-      const isListed = node.kept.some((one) => one.key === dealing.body.key && one.dealing === "");
-      if (dealing.wasActivated || (dealing.base === undefined && isListed)) continue;
+      // The file of a first dealing has no hash in its name.
+      const name = dealing.base === undefined ? "" : dealing.hash;
+      const isListed = node.kept.some(
+        (one) => one.cause === "unrecorded" && one.key === dealing.body.key && one.dealing === name,
+      );
+      if (dealing.wasActivated || isListed) continue;
       const text = `${node.name} keeps a share of ${nameOf(dealing)}, which was never activated`;
       world.violate("recovery", text);
     }

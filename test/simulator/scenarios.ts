@@ -7,8 +7,9 @@ import { countEveryMs } from "../../src/node/keys/waits.js";
 import { reasonAfter } from "../../src/streams/wire/erasures.js";
 import type { StateReport } from "../../src/approvals/requests.js";
 import { AdminConsole } from "../support/console.js";
+import { order } from "./administrator.js";
 import { asNode, proofOf } from "./attacker.js";
-import { copyOf } from "./broker.js";
+import { copyOf, type Store } from "./broker.js";
 import { repair } from "./faults.js";
 import { approvers, Ceremonies } from "./guard-actions.js";
 import { JointAttempt } from "./joint-attempt.js";
@@ -179,7 +180,7 @@ async function paddedKeyLog(world: World): Promise<void> {
 }
 
 /**
- * A copy of n2's identity key confirms a refresh that n2 has not seen activated. After a rollback, n2 erases that share.
+ * A copy of n2's identity key confirms a refresh that n2 has not seen activated. After a rollback, n2's administrator erases that share.
  * The true history then shows a confirmed dealing without a quorum, and the old shares must still be of use.
  */
 async function forgedConfirmation(world: World): Promise<void> {
@@ -195,6 +196,7 @@ async function forgedConfirmation(world: World): Promise<void> {
   await refresh(world);
   world.eavesdropper = undefined;
   await show(world, earlier, true);
+  for (const share of world.node("n2").kept) await order(world, world.node("n2"), "erase", share);
   await wait(world, 1);
   await show(world, original, true);
   const { hash, confirmed, parties } = recordOf(world)!.dealing;
@@ -203,20 +205,77 @@ async function forgedConfirmation(world: World): Promise<void> {
   repair(world, world.entropy);
 }
 
-/** Two nodes forget that their shares have signed, while NATS hides the refresh that made them. Their administrators confirm that history. */
+/** The store as it was just before the newest activation. */
+function beforeActivation({ broker: { main } }: World): Store {
+  const end = main.messages.findLastIndex((one) => bodyOf(one).type.endsWith("activated"));
+  return { ...main, messages: main.messages.slice(0, end) };
+}
+
+/** The nodes keep their shares, secrets and key logs. Their other files are lost, or from before the refresh. */
+async function salvagedShares(
+  world: World,
+  files: "lost" | "reverted",
+  store: "lost" | "reverted",
+): Promise<void> {
+  const isSalvaged = ([path]: [string, Buffer]): boolean =>
+    /^\/(keys\/|secret$|THSM_KEY)/.test(path);
+  for (const node of world.nodes) node.checkState();
+  await world.run();
+  const copies = world.nodes.map(({ disk }) => (files === "lost" ? [] : disk.durable()));
+  await requireSuccess(world, () => refresh(world));
+  await wait(world, 1);
+  const original = world.broker.main;
+  for (const [index, node] of world.nodes.entries()) {
+    node.stop();
+    node.disk.flush();
+    const others = copies[index]!.filter((file) => !isSalvaged(file));
+    node.disk.restore([...others, ...node.disk.durable().filter(isSalvaged)]);
+  }
+  const empty = { created: world.clock.time(), messages: [] };
+  await show(world, store === "lost" ? empty : beforeActivation(world), true);
+  await wait(world, 2);
+  requirePremise(
+    world.violation !== undefined || world.nodes.every(({ kept }) => kept.length === 1),
+    "the history gives each share up",
+  );
+  if (store === "lost") await recoverStore(world);
+  else await show(world, original, true);
+  await world.run();
+  requireSigning(world);
+}
+
+/** The administrators keep the shares of a destroyed key. The nodes then lose that order, and their inventories. */
+async function lostKeepOrder(world: World): Promise<void> {
+  await decide(world, destruction);
+  await seconds(world, 2);
+  for (const node of world.nodes) await order(world, node, "keep", node.kept[0]!);
+  await seconds(world, 2);
+  for (const node of world.nodes) {
+    node.stop();
+    const file = `/erasures/${recordOf(world)!.keyId}.state`;
+    requirePremise(node.disk.files.delete(file), "a node stores the order");
+    node.disk.files.delete("/inventory");
+    node.start();
+  }
+  await wait(world, 4);
+}
+
+/** Two nodes forget that their shares have signed, while NATS hides their activation. Their administrators confirm that history. */
 async function lostActivityRecord(world: World): Promise<void> {
-  const { broker } = world;
-  const [original, earlier] = [broker.main, copyOf(broker.main)];
   const damaged = [world.node("n1"), world.node("n2")];
   await requireSuccess(world, () => refresh(world));
+  const [original, earlier] = [world.broker.main, beforeActivation(world)];
   for (const node of damaged) node.checkState();
   await world.run();
   for (const node of damaged) {
     node.stop();
-    requirePremise(node.disk.files.delete("/active"), "a node lists its active shares");
+    const file = node.disk.files.get("/active")!;
+    const end = file.bytes.indexOf(`\n${recordOf(world)!.dealing.hash}`);
+    requirePremise(end > 0, "a node lists its active shares");
+    file.bytes = file.synced = file.bytes.subarray(0, end);
   }
   await show(world, earlier, true);
-  await wait(world, 1);
+  await wait(world, 2);
   for (const node of damaged) {
     const { code } = await askNode(world, world.node("n3"), {});
     const { lost } = await askNode(world, node, {});
@@ -234,10 +293,10 @@ async function lostActivityRecord(world: World): Promise<void> {
 async function askNode(
   world: World,
   node: SimulatedNode,
-  order: Partial<StateReport>,
+  entered: Partial<StateReport>,
 ): Promise<StateReport> {
   const console = new AdminConsole(node.dataDir);
-  await console.confirm(order);
+  await console.confirm(entered);
   node.checkState();
   await world.run();
   return await console.report();
@@ -309,6 +368,19 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   "late revival": withKey(three, lateRevival, { destroyDelaySeconds: 30 }),
   "destruction in a false history": withKey(three, destructionInFalseHistory),
   "lost record of activity": withKey(three, lostActivityRecord),
+  "salvaged shares: files lost, store lost": withKey(three, (world) =>
+    salvagedShares(world, "lost", "lost"),
+  ),
+  "salvaged shares: files lost, store reverted": withKey(three, (world) =>
+    salvagedShares(world, "lost", "reverted"),
+  ),
+  "salvaged shares: files reverted, store lost": withKey(three, (world) =>
+    salvagedShares(world, "reverted", "lost"),
+  ),
+  "salvaged shares: files reverted, store reverted": withKey(three, (world) =>
+    salvagedShares(world, "reverted", "reverted"),
+  ),
+  "lost order to keep a share": withKey(three, lostKeepOrder, { destroyDelaySeconds: 30 }),
   "veto hidden from a new holder": withKey(two, vetoHiddenFromNewHolder, { hasGuards: true }),
   "snapshot of a false history": withKey(three, snapshotOfFalseHistory, { snapshotInterval: 1 }),
   "wrong record": withKey(three, wrongRecord),

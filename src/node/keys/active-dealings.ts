@@ -1,7 +1,7 @@
 /**
  * @module Records on disk which dealings this node has seen become active. A withheld event or a changed entry
  * in cluster.toml can make a key appear never to have been active, and that must not cause its shares to be
- * erased.
+ * erased. Neither must the loss of this file, so it also records which shares are unused.
  */
 import { hash as digestOf } from "node:crypto";
 import { open, readFile } from "node:fs/promises";
@@ -18,11 +18,11 @@ export function firstDealingOf(key: string): string {
 export class ActiveDealings {
   /** How many lines the file has. It never shrinks. */
   lines: number = 0;
-  /** Hashes of their proposals. */
-  readonly #known: Set<string>;
+  /** The hash of a dealing's proposal → whether it has been active. */
+  readonly #known: Map<string, boolean>;
   readonly #commits: GroupCommit<string, HsmError | undefined>;
 
-  private constructor(path: string, known: Set<string>) {
+  private constructor(path: string, known: Map<string, boolean>) {
     this.#known = known;
     this.#commits = new GroupCommit({
       what: path,
@@ -48,14 +48,24 @@ export class ActiveDealings {
     const path = join(dataDir, "active");
     await append(path, "");
     await syncDirectory(dataDir);
-    const known = new Set<string>();
+    const known = new Map<string, boolean>();
     const lines = (await readFile(path, "utf8")).match(/^-?[0-9a-f]{64}$/gm) ?? [];
     for (const line of lines) apply(known, line);
     return Object.assign(new ActiveDealings(path, known), { lines: lines.length });
   }
 
   has(hash: string): boolean {
-    return this.#known.has(hash);
+    return this.#known.get(hash) === true;
+  }
+
+  /** False for a dealing that the file does not mention. */
+  isUnused(hash: string): boolean {
+    return this.#known.get(hash) === false;
+  }
+
+  /** Call this before storing a new share. Never rejects: without the line, a failed dealing's share only stays longer. */
+  async addUnused(hash: string): Promise<void> {
+    if (!this.#known.has(hash)) await this.#commits.add(`-${hash}`);
   }
 
   /**
@@ -74,9 +84,9 @@ export class ActiveDealings {
   }
 }
 
-function apply(known: Set<string>, line: string): void {
-  if (line.startsWith("-")) known.delete(line.slice(1));
-  else known.add(line);
+function apply(known: Map<string, boolean>, line: string): void {
+  if (line.startsWith("-")) known.set(line.slice(1), false);
+  else known.set(line, true);
 }
 
 async function append(path: string, text: string): Promise<void> {

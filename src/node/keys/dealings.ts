@@ -158,7 +158,7 @@ export class Dealings {
       this.#intake.requireAcceptable(entry);
       await this.#requireSecret();
       await this.#options.guardChecks.admitShare(entry);
-      await share.save();
+      await this.#save(entry, share);
     } catch (error) {
       await this.#events.reject(entry, error);
       return false;
@@ -166,6 +166,11 @@ export class Dealings {
       share?.erase();
     }
     return true;
+  }
+
+  async #save(entry: KeyEntry, share: NewShare): Promise<void> {
+    await this.#options.active.addUnused(entry.hash);
+    await share.save();
   }
 
   /** Stores a share from THSM_DEAL. */
@@ -195,7 +200,7 @@ export class Dealings {
     } finally {
       receiver.erase();
     }
-    await share.save().finally(() => share.erase());
+    await this.#save(entry, share).finally(() => share.erase());
     // This also erases the share if the key was abandoned or destroyed meanwhile.
     await this.advance(entry);
   }

@@ -1,20 +1,23 @@
-/** @module The one function that decides whether and when a node erases a share. It is pure; `erasures.ts` acts on it. */
+/**
+ * @module The one function that decides whether and when a node erases a share. It is pure; `erasures.ts` acts on it.
+ * Every erasure needs a cause in THSM_KEY, so a share without a record is left to the administrator.
+ */
 import { wasActivated, type DealingRecord } from "../../keys/dealing.js";
 import { dealingsOf, type KeyRecord } from "../../keys/key-record.js";
 import { unmetRequirement } from "../../streams/wire/capabilities.js";
 import type { ErasureCause } from "../../approvals/requests.js";
 
 export interface ShareFacts {
-  /** Hash of the share's dealing. Undefined for a first dealing that is not on record: its file has no hash. */
-  readonly hash: string | undefined;
-  /** What THSM_KEY shows. Undefined for a share without a record. */
-  readonly shown?: {
+  /** What THSM_KEY shows. */
+  readonly shown: {
     readonly record: KeyRecord;
     readonly dealing: DealingRecord;
     readonly party: number;
   };
   /** The remaining facts come from the node's own disk, because the broker can hide, reorder and insert events. */
   readonly wasActive: boolean;
+  /** The node has recorded that the share has not signed. After a loss of records, neither this nor `wasActive` holds. */
+  readonly isUnused: boolean;
   /** The key is undestroyable, or the administrator has ordered the node to keep it. */
   readonly isUndestroyable: boolean;
   /** The guard that the node has stored is not the one in THSM_KEY. */
@@ -39,7 +42,7 @@ export type Erasure = { readonly when: "never" } | { readonly when: "now" } | Pe
 
 export function erasureOf(facts: ShareFacts): Erasure {
   const erasure = erasureByKnownRules(facts);
-  const { requires = [], hash = "" } = facts.shown?.dealing ?? {};
+  const { requires = [], hash } = facts.shown.dealing;
   if (erasure.when === "never" || unmetRequirement(requires) === undefined) return erasure;
   // The unknown feature may forbid this erasure.
   return {
@@ -50,16 +53,13 @@ export function erasureOf(facts: ShareFacts): Erasure {
 }
 
 function erasureByKnownRules(facts: ShareFacts): Erasure {
-  const { hash, shown, wasActive, isUndestroyable, isClosed, isClient } = facts;
-  if (shown === undefined) {
-    // Together with a later share of this node, a share that never signed would reveal an earlier one.
-    if (hash !== undefined && !wasActive) return { when: "now" };
-    return { when: "by-administrator", cause: "unrecorded", id: hash ?? "" };
-  }
+  const { shown, wasActive, isUnused, isUndestroyable, isClosed, isClient } = facts;
   const { record, dealing, party } = shown;
   const isWithdrawn = dealing.rejected.has(party);
   if (!wasActive && !isShownActive(dealing, party)) {
-    return { when: isWithdrawn || dealing.state === "abandoned" ? "now" : "never" };
+    if (!isWithdrawn && dealing.state !== "abandoned") return { when: "never" };
+    // Together with a later share of this node, a share that never signed would reveal an earlier one.
+    if (isUnused) return { when: "now" };
   }
   const successor =
     facts.hasOtherGuard === true ? undefined : settledSuccessor(record, dealing, facts);

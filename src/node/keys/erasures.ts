@@ -160,7 +160,7 @@ export class Erasures {
       }
       for (const entry of this.#postponed) this.#handleLater(entry);
       this.#postponed.clear();
-      await this.#eraseUnrecorded();
+      await this.#reviewUnrecorded();
       await this.#count();
       await this.#show();
       this.#failure = "";
@@ -197,7 +197,7 @@ export class Erasures {
   }
 
   /**
-   * Whether THSM_KEY relies on a share that this node erased while a truncated history lacked its dealing. Only
+   * Whether THSM_KEY relies on a share that this node erased while a truncated history lacked its activation. Only
    * the node's receipt lets the key fall back to the earlier shares, which all nodes keep until this one
    * confirms.
    */
@@ -229,20 +229,26 @@ export class Erasures {
     const { record } = life;
     const key = record.keyId;
     return erasureOf({
-      hash: dealing.hash,
       shown: { record, dealing, party },
       wasActive:
         active.has(dealing.hash) || (dealing.epoch === 0 && active.has(firstDealingOf(key))),
+      isUnused: active.isUnused(dealing.hash),
       isUndestroyable:
         state.isUndestroyable(key) || record.isUndestroyable || guardChecks.appliesTo(entry),
       hasOtherGuard: guardChecks.disagreement(record) !== undefined,
       isClient: (client) => cluster.mayUse(client, record.proposal.token),
-      isClosed: (id) => state.isClosed(key, id),
+      isClosed: (id) => this.#isClosed(key, id),
       lacksShareOf: ({ parties, epoch, hash }) =>
         parties.includes(node) && !store.has({ key, epoch, proposal: hash }),
       // The proofs protect this node's share, so a node without one saves the arithmetic.
       isUnproven: (next) => store.has(binding) && !this.#isProven(next, dealing),
     });
+  }
+
+  /** The node's receipt also counts, because it outlives a loss of the node's files. */
+  #isClosed(key: string, id: string): boolean {
+    const { state, directory } = this.#options;
+    return state.isClosed(key, id) || directory.hasPublished("closed", id);
   }
 
   #isProven(next: DealingRecord, replaced: DealingRecord): boolean {
@@ -285,9 +291,9 @@ export class Erasures {
     if (cause === "contradicted") {
       log.error(
         { event: "share-kept", key },
-        "share kept: the key was active, but according to THSM_KEY and cluster.toml it never was",
+        "share kept: the key may have been active, but according to THSM_KEY and cluster.toml it never was",
       );
-    } else if (state.isClosed(key, id)) {
+    } else if (this.#isClosed(key, id)) {
       await this.#events.report(entry, { type: "closed", id });
     } else {
       log.info({ event: "erasure-delayed", key, cause, secondsLeft }, "erasure delayed");
@@ -300,10 +306,10 @@ export class Erasures {
 
   async #eraseIfSafe(entry: KeyEntry): Promise<void> {
     const { guard, active } = this.#options;
-    const hasSigned = active.has(entry.dealing.hash);
+    const mayHaveSigned = !active.isUnused(entry.dealing.hash);
     const isSafe =
       !this.#isStillRequested(entry) &&
-      (hasSigned ? await isCurrent(this.#options) : guard.isIntact);
+      (mayHaveSigned ? await isCurrent(this.#options) : guard.isIntact);
     // Reading THSM_KEY to its end may have revealed a revival.
     if (isSafe && this.#isDue(entry, this.#erasureOf(entry))) await this.#erase(entry);
     else this.#postponed.add(entry);
@@ -468,30 +474,21 @@ export class Erasures {
     await this.#show();
   }
 
-  async #eraseUnrecorded(): Promise<void> {
-    const { active, guard, log } = this.#options;
-    if (this.#unrecorded.length === 0 || !guard.isIntact) return;
+  /** A recovery of the store brings their records back. */
+  async #reviewUnrecorded(): Promise<void> {
+    if (this.#unrecorded.length === 0 || !this.#options.guard.isIntact) return;
     const left = await this.#withoutRecord(this.#unrecorded);
     if (left.length < this.#unrecorded.length) this.#setUnrecorded(left);
-    for (const share of left) {
-      const { key, proposal: hash } = share;
-      const wasActive = hash !== undefined && active.has(hash);
-      const unprotected = { isUndestroyable: false, isClosed: () => false, isClient: () => false };
-      const unsettled = { lacksShareOf: () => true, isUnproven: () => true };
-      const { when } = erasureOf({ hash, wasActive, ...unprotected, ...unsettled });
-      if (when !== "now") continue;
-      await this.#enqueue(key, () => this.#eraseFile(share));
-      log.warn(
-        { event: "unknown-share-erased", key },
-        "erased an unrecorded share that was never active",
-      );
-    }
   }
 
   async #eraseFile(share: StoredShare): Promise<void> {
     const { key, proposal } = share;
     const epoch = proposal === undefined ? 0 : 1;
     await this.#options.vault.erase({ key, epoch, proposal: proposal ?? "" });
+    this.#options.log.warn(
+      { event: "unknown-share-erased", key },
+      "erased an unrecorded share on the node administrator's order",
+    );
     this.#setUnrecorded(this.#unrecorded.filter((one) => one !== share));
     await this.#forget(key);
   }
