@@ -9,7 +9,7 @@ import type { CustodianKey } from "../custodians/custodian-key.js";
 import { createCustodian, openCustodian, readCustodian } from "../custodians/key-file.js";
 import { HsmError } from "../errors.js";
 import { custodianFingerprint } from "../identity/custodian.js";
-import { writeSecretFile } from "../identity/secret-file.js";
+import { withPassphraseFile } from "../identity/passphrase-file.js";
 import { prompted, printMessage } from "../process/terminal.js";
 import { oneLine } from "../util/one-line.js";
 import { requireBackupFiles } from "../procedures/key/backups.js";
@@ -85,7 +85,7 @@ function addCreate(command: Command, options: () => GlobalOptions): void {
       "output directory, preferably on removable media that the custodian keeps",
       ".",
     )
-    .option("--passphrase-out <file>", "write the passphrase to this file (default: print it)")
+    .option("--passphrase-out <file>", "write the passphrase to a new file (default: print it)")
     .addOption(new Option("--code-out <file>").conflicts("passphraseOut"))
     .addHelpText(
       "after",
@@ -112,9 +112,9 @@ ${exitCodes}`,
         );
       }
       // Save the passphrase first, so that a failure leaves no key file without it.
-      const saveCode = (code: string): Promise<void> =>
-        codeOut === undefined ? Promise.resolve() : writeSecretFile(codeOut, `${code}\n`);
-      const { code, ...created } = await createCustodian(out, name, saveCode);
+      const { code, ...created } = await withPassphraseFile(codeOut, (save) =>
+        createCustodian(out, name, save),
+      );
       // Scripts of earlier releases find the secret by its former name.
       const term = process.stdout.isTTY ? "passphrase" : "code";
       const text = [

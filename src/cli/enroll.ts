@@ -61,7 +61,7 @@ export function withIdentityFlags(command: Command): Command {
     .option("--pin-source <file>", "clients only: read the PIN from this file (default: prompt)")
     .option(
       "--recovery-out <file>",
-      "clients only: write the recovery passphrase to this file (default: print it)",
+      "clients only: write the recovery passphrase to a new file (default: print it)",
     )
     .option(
       "--host <hosts...>",

@@ -132,16 +132,20 @@ async function seal(
       "the new recovery passphrase needs a terminal, or --recovery-out",
     );
   await sealer.unlock(code);
-  const progress = showProgress();
-  const runs = await sealer
-    .convert(off === true ? undefined : { command }, {
-      keepCode: (recoveryCode) =>
-        recoveryOut === undefined
-          ? showCode(node, recoveryCode, wasSealed)
-          : sealer.saveCode(recoveryOut, recoveryCode),
-      onProgress: (done, all) => progress.update(`converted ${done} of ${all} shares`),
-    })
-    .finally(() => progress.end("ended"));
+  const convert = (
+    keepCode: (recoveryCode: string) => Promise<void>,
+  ): Promise<boolean | undefined> => {
+    const progress = showProgress();
+    return sealer
+      .convert(off === true ? undefined : { command }, {
+        keepCode,
+        onProgress: (done, all) => progress.update(`converted ${done} of ${all} shares`),
+      })
+      .finally(() => progress.end("ended"));
+  };
+  const runs = await (recoveryOut === undefined || off === true
+    ? convert((recoveryCode) => showCode(node, recoveryCode, wasSealed))
+    : sealer.withCodeFile(recoveryOut, convert));
   const sealedBy = off === true ? "nothing" : command === undefined ? "credential" : "command";
   const lines = [
     off === true

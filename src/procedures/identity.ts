@@ -3,12 +3,9 @@ import { join, resolve } from "node:path";
 import { HsmError } from "../errors.js";
 import { identityFingerprint } from "../identity/approvals.js";
 import { requirePin, type Protection } from "../identity/identity-file.js";
+import { withPassphraseFile, type SavePassphrase } from "../identity/passphrase-file.js";
 import { newRecoveryCode } from "../identity/recovery-code.js";
-import {
-  requireSafeDirectory,
-  writeFileDurably,
-  writeSecretFile,
-} from "../identity/secret-file.js";
+import { requireSafeDirectory, writeFileDurably } from "../identity/secret-file.js";
 import { fillDirectory } from "../deployment/new-directory.js";
 import { chmod, writeFile } from "../process/files.js";
 import { createMember } from "../deployment/member-files.js";
@@ -42,12 +39,12 @@ export interface CreatedIdentity {
   readonly recoveryCode?: string;
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_UNTRUSTED_FILE`; no files are left behind */
+/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_CONFLICT`, `ERR_UNTRUSTED_FILE`; no files are left behind */
 export async function generateIdentity(
   flags: IdentityOptions,
   readPin: () => Promise<string>,
 ): Promise<CreatedIdentity> {
-  const { role, name, host: hosts, recoveryOut } = flags;
+  const { role, host: hosts, recoveryOut } = flags;
   if ((role === "server") !== (hosts !== undefined)) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
@@ -60,6 +57,15 @@ export async function generateIdentity(
       `--pin-source and --recovery-out are only for clients: the role ${role} has no PIN`,
     );
   }
+  return await withPassphraseFile(recoveryOut, (save) => writeIdentity(flags, readPin, save));
+}
+
+async function writeIdentity(
+  flags: IdentityOptions,
+  readPin: () => Promise<string>,
+  save: SavePassphrase,
+): Promise<CreatedIdentity> {
+  const { role, name, host: hosts, recoveryOut } = flags;
   const protection = role === "client" ? newProtection(await readPin()) : undefined;
   const dir = resolve(flags.out ?? layouts[role].dir);
   const publicPart = join(dir, `${name}.public.toml`);
@@ -77,7 +83,7 @@ export async function generateIdentity(
     if (role === "client") await chmod(dir, 0o755);
     if (recoveryOut !== undefined && protection !== undefined) {
       // The code must stay out of the service's reach.
-      await asCaller(() => writeSecretFile(recoveryOut, `${protection.recoveryCode}\n`));
+      await asCaller(() => save(protection.recoveryCode));
     }
   };
   // The directory of an earlier identity is still its service's.

@@ -3,7 +3,6 @@
  * the node's files, and runs the node's command, only as the node's user.
  */
 import { timingSafeEqual } from "node:crypto";
-import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { statfs } from "node:fs/promises";
 import { isUtf8 } from "node:buffer";
@@ -20,7 +19,8 @@ import {
 } from "../../node/index.js";
 import { userFor } from "../../process/service-user.js";
 import { asOwner, type Owner } from "../../process/users.js";
-import { writeSecretFile } from "../../identity/secret-file.js";
+import { statOf } from "../../process/trust.js";
+import { withPassphraseFile, type SavePassphrase } from "../../identity/passphrase-file.js";
 import { NodeUnit } from "./node-unit.js";
 import { decryptCredential, provideCredential } from "./tpm-credential.js";
 
@@ -122,14 +122,23 @@ export class NodeSealer {
     }
   }
 
-  /** For a script. Any disk may turn out to be the node's, and keeps the blocks of a deleted file. @throws HsmError `ERR_INVALID_ARGUMENT` */
-  async saveCode(file: string, recoveryCode: string): Promise<void> {
+  /**
+   * Runs `convert` for a script. Any disk may turn out to be the node's, and keeps the blocks of a deleted file.
+   * @throws HsmError `ERR_INVALID_ARGUMENT`, and as `withPassphraseFile`
+   */
+  async withCodeFile<T>(file: string, convert: (save: SavePassphrase) => Promise<T>): Promise<T> {
     const { type } = await statfs(dirname(file)).catch(() => ({ type: 0 }));
-    if (type !== tmpfs || existsSync(file)) {
+    if (type !== tmpfs || statOf(file)?.isFile() === false) {
       const text = `${file} must be a new file in memory, such as in /dev/shm, because the passphrase opens the node's shares`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
-    await writeSecretFile(file, `${recoveryCode}\n`);
+    // A conversion that fails after it has written the new secret still takes effect.
+    const stamp = (): string =>
+      ["secret", "secret.next"]
+        .map((name) => statOf(join(this.#config.dataDir, name))?.ctimeMs)
+        .join();
+    const before = stamp();
+    return await withPassphraseFile(file, convert, () => stamp() !== before);
   }
 
   erase(): void {

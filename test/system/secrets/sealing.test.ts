@@ -85,7 +85,9 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
         await cluster.processes.stop("n1");
         await refuses("needs a terminal", "--command", command);
         await refuses("in memory", "--command", command, "--recovery-out", join(data, "code"));
-        await refuses("must be a new file", "--command", command, ...out("running"));
+        expect(readdirSync(paper)).to.not.include("running");
+        writeFileSync(join(paper, "earlier"), "a passphrase");
+        await refuses("ERR_CONFLICT", "--command", command, ...out("earlier"));
         await refuses("two different keys", "--command", "head -c 32 /dev/urandom", ...out("a"));
         await refuses("contains the key", "--command", `echo ${"7".repeat(40)}`, ...out("a"));
         await refuses("neither hexadecimal nor base64", "--command", `cat ${config}`, ...out("a"));

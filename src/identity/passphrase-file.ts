@@ -1,0 +1,83 @@
+/**
+ * @module Writes a new passphrase where a flag names a file for it. It overwrites nothing, because the file may be the only
+ * copy of an earlier passphrase.
+ */
+import { constants, type Stats } from "node:fs";
+import { stat } from "node:fs/promises";
+import { dirname } from "node:path";
+import { HsmError } from "../errors.js";
+import { open, requireMayWrite, truncate, unlink } from "../process/files.js";
+import { statOf } from "../process/trust.js";
+import { syncDirectory } from "./secret-file.js";
+
+export type SavePassphrase = (passphrase: string) => Promise<void>;
+
+/**
+ * Checks `path`, and then runs `create`, which saves its passphrase once. Without a path, saving does nothing.
+ * If `create` fails, the passphrase is removed, so that the command can be repeated. It stays if `isInUse`.
+ * @throws HsmError `ERR_CONFLICT` if the file has content, `ERR_UNTRUSTED_FILE`
+ */
+export async function withPassphraseFile<T>(
+  path: string | undefined,
+  create: (save: SavePassphrase) => Promise<T>,
+  isInUse: () => boolean = () => false,
+): Promise<T> {
+  if (path === undefined) return await create(() => Promise.resolve());
+  // Opening these again would fail for a socket, and would let later output overwrite the passphrase in a file.
+  if (/^\/(dev\/stdout|(dev|proc\/self)\/fd\/1)$/.test(path))
+    return await create(to(process.stdout));
+  if (/^\/(dev\/stderr|(dev|proc\/self)\/fd\/2)$/.test(path))
+    return await create(to(process.stderr));
+  await requireUsable(path);
+  let undo: (() => Promise<void>) | undefined;
+  const save: SavePassphrase = async (passphrase) => {
+    const entry = await requireUsable(path);
+    // An empty file is replaced, because another user may own it or have it open.
+    if (entry?.isFile() === true) await unlink(path);
+    const isNew = entry?.isFile() ?? true;
+    const file = await open(path, isNew ? "wx" : constants.O_WRONLY | constants.O_APPEND, 0o600);
+    try {
+      const isFile = (await file.stat()).isFile();
+      if (isFile) {
+        undo = () => (entry === undefined ? unlink(path) : truncate(path, 0));
+        // Removable media may refuse modes.
+        await file.chmod(0o600).catch(() => undefined);
+      }
+      await file.writeFile(`${passphrase}\n`);
+      if (isFile) await file.sync();
+    } finally {
+      await file.close();
+    }
+    if (isNew) await syncDirectory(dirname(path));
+  };
+  try {
+    return await create(save);
+  } catch (error) {
+    if (!isInUse()) await undo?.().catch(() => undefined);
+    throw error;
+  }
+}
+
+function to(stream: NodeJS.WriteStream): SavePassphrase {
+  return (passphrase) =>
+    new Promise((resolve, reject) => {
+      stream.write(`${passphrase}\n`, (error) => (error ? reject(error) : resolve()));
+    });
+}
+
+/** Returns the directory entry, which may be a link. */
+async function requireUsable(path: string): Promise<Stats | undefined> {
+  requireMayWrite(path);
+  const target = await stat(path).catch(() => undefined);
+  if (target !== undefined && (target.isFile() ? target.size > 0 : target.isBlockDevice())) {
+    const text = `${path} is not empty and was not overwritten, because it may hold a passphrase that you still need: specify a new file, or move this one away`;
+    throw new HsmError("ERR_CONFLICT", text);
+  }
+  const entry = statOf(path);
+  const isForeign = entry?.isFile() === false && ![0, process.geteuid?.()].includes(entry.uid);
+  if (isForeign && ((await stat(dirname(path))).mode & 0o002) !== 0) {
+    const text = `${path} belongs to another user, who could read the passphrase: specify a new file`;
+    throw new HsmError("ERR_UNTRUSTED_FILE", text);
+  }
+  return entry;
+}

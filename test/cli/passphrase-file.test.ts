@@ -1,0 +1,109 @@
+/** @module No command overwrites a passphrase. `test/system/secrets/sealing.test.ts` covers `thsm node seal`. */
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { HsmError } from "../../src/errors.js";
+import { withPassphraseFile, type SavePassphrase } from "../../src/identity/passphrase-file.js";
+import { programOf } from "../support/agents.js";
+import { failure } from "../support/errors.js";
+import { run, type Outcome } from "../support/run.js";
+
+const custodian = "custodian create --name anna --out new --passphrase-out";
+const enroll = "enroll client ns1 --out new --pin-source pin --recovery-out";
+const passphrase = /^\w+(-\w+){3,}$/m;
+
+async function saveAndFail(save: SavePassphrase): Promise<void> {
+  await save("new");
+  throw new HsmError("ERR_ABORTED", "failed");
+}
+
+describe("the file for a new passphrase", function () {
+  this.timeout(60_000);
+  let dir: string;
+  const at = (name: string): string => join(dir, name);
+  const paper = (): string => readFileSync(at("paper"), "utf8");
+  const thsm = (line: string, first = ""): Promise<Outcome> =>
+    run(
+      "bash",
+      ["-ec", `${first} "$@" ${line}; wait`, "-", process.execPath, ...programOf("thsm")],
+      { cwd: dir },
+    );
+
+  beforeEach(() => {
+    dir = mkdtempSync(join(tmpdir(), "thsm-passphrase-"));
+    writeFileSync(at("pin"), "12345678", { mode: 0o600 });
+  });
+  afterEach(() => rmSync(dir, { recursive: true }));
+
+  for (const line of [
+    `${custodian} paper`,
+    `${custodian} link`,
+    `${enroll} paper`,
+    "custodian create --name anna --out new --code-out paper",
+    "identity create --role client --name ns1 --out new --pin-source pin --recovery-out paper",
+  ]) {
+    it(`is not overwritten by thsm ${line}`, async () => {
+      writeFileSync(at("paper"), "earlier");
+      symlinkSync("paper", at("link"));
+      const { code, text } = await thsm(line);
+      expect([code, paper(), existsSync(at("new"))]).to.deep.equal([2, "earlier", false]);
+      expect(text).to.include("ERR_CONFLICT");
+    });
+  }
+
+  for (const [what, words, first] of [
+    ["a named pipe", "pipe", "mkfifo pipe; cat pipe >paper &"],
+    ["standard output", "/dev/fd/1 >paper"],
+    ["the descriptor of a file", "/dev/fd/3 3>paper"],
+    ["the descriptor of a pipe", "/dev/fd/3 3>&1 | cat >paper"],
+  ]) {
+    it(`may be ${what}`, async () => {
+      const { code, text } = await thsm(`${custodian} ${words}`, first);
+      expect(code, text).to.equal(0);
+      expect(paper()).to.match(passphrase);
+    });
+  }
+
+  it("may be empty, and stays when the enrolment is repeated", async () => {
+    writeFileSync(at("paper"), "", { mode: 0o644 });
+    expect((await thsm(`${enroll} paper`)).code).to.equal(0);
+    const first = paper();
+    expect(first).to.match(passphrase);
+    expect(statSync(at("paper")).mode & 0o777).to.equal(0o600);
+    expect([(await thsm(`${enroll} paper`)).code, paper()]).to.deep.equal([0, first]);
+  });
+
+  it("does not keep a failed command from being repeated", async () => {
+    mkdirSync(at("new/anna.custodian.toml"), { recursive: true });
+    expect((await thsm(`${custodian} paper`)).code).to.not.equal(0);
+    rmSync(at("new"), { recursive: true });
+    expect((await thsm(`${custodian} paper`)).code).to.equal(0);
+  });
+
+  it("outlives a failure if the passphrase is already in use", async () => {
+    await failure(
+      withPassphraseFile(at("paper"), saveAndFail, () => true),
+      "ERR_ABORTED",
+    );
+    expect(paper()).to.equal("new\n");
+  });
+
+  it("stays if another command writes it meanwhile", async () => {
+    const late = withPassphraseFile(at("paper"), (save) => {
+      writeFileSync(at("paper"), "other");
+      return save("new");
+    });
+    await failure(late, "ERR_CONFLICT");
+    expect(paper()).to.equal("other");
+  });
+});
