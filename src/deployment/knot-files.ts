@@ -5,11 +5,13 @@ const pin = "/etc/knot/pin";
 const moduleFile = "/usr/local/lib/libthsm-pkcs11.so";
 
 export function knotConfig(zone: string, token: string): string {
-  return `# Knot DNS 3.2 in a container: signs ${zone} with keys that it generates in the HSM.
+  return `# Knot DNS in a container: signs ${zone} with keys that it generates in the HSM.
 server:
     # /tmp is empty at each start. knotd would mistake a leftover PID file for a running instance.
     rundir: /tmp
     listen: 0.0.0.0@5300
+    # A zone that waits for the cluster must not delay the others.
+    async-start: on
 log:
   - target: stderr
     any: info

@@ -160,7 +160,11 @@ describe("after a power cut", function () {
       await knot.follow("Create a zone");
       const { text: conf } = await machine.succeed("cat", ["/etc/knot/knot.conf"]);
       const second = conf.slice(conf.indexOf("\nzone:")).replaceAll(stored, due);
-      await write("/etc/knot/knot.conf", `${second}server:\n  listen: 127.0.0.1@${port}\n`, "-a");
+      await write(
+        "/etc/knot/knot.conf",
+        `${second}server:\n  background-workers: 2\n  listen: 127.0.0.1@${port}\n`,
+        "-a",
+      );
       await write(`/var/lib/knot/${due}.zone`, zoneText(serial));
       start(...knotd);
       await served(`ns1.${due}`);
@@ -171,11 +175,11 @@ describe("after a power cut", function () {
     after(killPrograms);
 
     /** Starts what systemd would. The module's timeout is short, so that the cluster comes later than that. */
-    async function bootNameServer(): Promise<ChildProcess> {
+    async function bootNameServer(...variables: string[]): Promise<ChildProcess> {
       serial += 100;
       await write(`/var/lib/knot/${due}.zone`, zoneText(serial));
       await cluster.startDaemon();
-      start(`THSM_PKCS11_CONF=${cluster.path("impatient.conf")}`, ...knotd);
+      start(`THSM_PKCS11_CONF=${cluster.path("impatient.conf")}`, ...variables, ...knotd);
       return start(join(packageFolder, "packaging/reload-knot-zones"));
     }
 
@@ -217,6 +221,16 @@ describe("after a power cut", function () {
         await expectRecovery(reloader);
       });
     }
+
+    it("serves one zone while another waits for the cluster", async () => {
+      await cutPower();
+      const reloader = await bootNameServer("THSM_PKCS11_TIMEOUT=3600");
+      await served(`ns1.${stored}`);
+      expect(reloader.exitCode).to.equal(null);
+      await bootNats();
+      await bootNodes();
+      await expectRecovery(reloader);
+    });
 
     it("changes no key and recovers if the daemon has lost its list of objects", async () => {
       await cutPower();
