@@ -30,12 +30,22 @@ groups:
           manual: docs/reference/errors.md#error-codes
       - alert: ThsmStatusFails
         expr: thsm_cluster_signing == 0
-        for: 1m
+        # A name server's restart can show in the next two checks.
+        for: 3m
         labels: { severity: page }
         annotations:
-          summary: "The last status check on {{ $labels.instance }} found that at least one key cannot sign"
+          summary: "The last status check on {{ $labels.instance }} found that a key or a name server cannot sign, or could not confirm that signing works"
           command: thsm status
           manual: docs/operate/monitoring.md#status
+      - alert: ThsmStatusStale
+        # Only the status check sees the faults of a name server. It must run every minute on at least one host.
+        expr: time() - max(thsm_cluster_status_timestamp_seconds) > 300 or absent(thsm_cluster_status_timestamp_seconds)
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "No recent status check has written its metrics, so a name server could stop signing unnoticed"
+          command: thsm status
+          manual: docs/operate/monitoring.md#alerts
       - alert: ThsmStatusWarns
         expr: max by (code) (thsm_cluster_warnings{code!~"archive-overdue|archive-behind|approvals-end"}) > 0
         for: 2h

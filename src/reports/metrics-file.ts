@@ -29,8 +29,6 @@ export async function writeMetrics(file: string, metrics: readonly Metric[]): Pr
   }
 }
 
-const signing = { works: 1, partly: 0, fails: 0, unknown: undefined } as const;
-
 function zoneTime(zone: string, time: string | undefined): Sample {
   return { labels: { zone }, value: time === undefined ? undefined : Date.parse(time) / 1000 };
 }
@@ -50,8 +48,9 @@ export function statusMetrics(
     {
       name: "thsm_cluster_signing",
       type: "gauge",
-      help: "1 if every key can sign, otherwise 0.",
-      samples: signing[standing.signing],
+      help: "1 if every key can sign; 0 if one cannot, or if status cannot tell.",
+      // A fault of the name server makes the verdict of every other host "unknown".
+      samples: Number(standing.signing === "works"),
     },
     {
       name: "thsm_cluster_spare_nodes",

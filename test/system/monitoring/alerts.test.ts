@@ -4,6 +4,8 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { expect } from "chai";
+import { healthOf, withVerdict } from "../../../src/diagnosis/cluster/health.js";
+import { statusMetrics } from "../../../src/reports/metrics-file.js";
 import { queried } from "../../monitoring/metrics.js";
 
 const file = resolve("packaging/monitoring/alerts.yml");
@@ -28,7 +30,12 @@ const cases: Readonly<Record<string, Case>> = {
     at: 20,
     notAt: 9,
   },
-  ThsmStatusFails: { series: { thsm_cluster_signing: "1x9 0x9" }, at: 12, notAt: 9 },
+  ThsmStatusFails: { series: { thsm_cluster_signing: "1x9 0x9" }, at: 13, notAt: 12 },
+  ThsmStatusStale: {
+    series: { thsm_cluster_status_timestamp_seconds: "0+60x30 1800x30" },
+    at: 46,
+    notAt: 44,
+  },
   ThsmStatusWarns: {
     series: { 'thsm_cluster_warnings{code="redeal-unfinished"}': "0x9 1x150" },
     at: 135,
@@ -188,6 +195,32 @@ describe("the alerts for Prometheus", function () {
       inFile(content, (path) => promtool("test", "rules", path));
     }
   });
+
+  const health = healthOf({ nodes: [], greetings: [], isConnected: true });
+  for (const [what, standing, pages] of [
+    [
+      "page if the name server reports a fault",
+      withVerdict(health, "unknown", "ns1: knot-fault"),
+      ["ThsmStatusFails"],
+    ],
+    ["page if the status file is missing", undefined, ["ThsmStatusStale"]],
+    ["do not page while signing works", { ...health, signing: "works" }, []],
+  ] as const) {
+    it(what, () => {
+      const series = (standing ? statusMetrics({ standing }) : []).flatMap(({ name, samples }) =>
+        typeof samples === "number"
+          ? { series: name, values: name.includes("timestamp") ? "0+60x30" : `${samples}x30` }
+          : [],
+      );
+      const firing = {
+        expr: 'count by (alertname) (ALERTS{severity="page", alertstate="firing"})',
+        eval_time: "30m",
+        exp_samples: pages.map((name) => ({ labels: `{alertname="${name}"}`, value: 1 })),
+      };
+      const tests = [{ interval: "1m", input_series: series, promql_expr_test: [firing] }];
+      inFile({ rule_files: [file], tests }, (path) => promtool("test", "rules", path));
+    });
+  }
 
   it("advise a new CA, and no renewal, if it is the CA that expires", () => {
     const kinds = [
