@@ -170,6 +170,11 @@ export class Site {
           /server started| running\n/.test(started.said) &&
           /control, binding|command channel listening/.test(started.said),
       );
+      // Knot's start is asynchronous.
+      if (program !== "BIND")
+        await until(`${program} has tried to load the zone`, () =>
+          /\] loaded, serial|zone event 'load' failed/.test(started.said),
+        );
       return started;
     };
     const approve: Zone["approve"] = (people, more) =>
