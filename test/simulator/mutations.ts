@@ -120,7 +120,12 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "!members.mayUse(event.client, token)",
     "false",
   ),
-  "fall back to the previous dealing": one(2739, "keys/key-life.js", "fallBack(after)", "after"),
+  "fall back to the previous dealing": one(
+    "erasure during a rollback",
+    "keys/key-life.js",
+    "fallBack(after)",
+    "after",
+  ),
   "a false confirmation is no share": one(
     "forged confirmation",
     "keys/settlement.js",
@@ -185,7 +190,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "true).length > 0",
   ),
   "exit: rejections end a guard": one(
-    3_000_006,
+    "rollback: gap before a pending guard",
     "node/keys/guards.js",
     "await this.#reportRejected(record)",
     "",
@@ -197,7 +202,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "",
   ),
   "exit: earlier holders confirm a guard after a failed handover": one(
-    3_000_017,
+    "failed handover of a guarded key",
     "keys/guard-terms.js",
     "earlier ?? record.dealing",
     "record.dealing",

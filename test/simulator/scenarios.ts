@@ -10,6 +10,7 @@ import { AdminConsole } from "../support/console.js";
 import { order } from "./administrator.js";
 import { asNode, proofOf } from "./attacker.js";
 import { copyOf, type Store } from "./broker.js";
+import { redealGuarded } from "./exits.js";
 import { repair } from "./faults.js";
 import { approvers, Ceremonies } from "./guard-actions.js";
 import { JointAttempt } from "./joint-attempt.js";
@@ -180,12 +181,12 @@ async function paddedKeyLog(world: World): Promise<void> {
 }
 
 /**
- * A copy of n2's identity key confirms a refresh that n2 has not seen activated. After a rollback, n2's administrator erases that share.
+ * A copy of n2's identity key confirms a refresh that n2 has not seen activated. After a rollback, n2 erases that share.
  * The true history then shows a confirmed dealing without a quorum, and the old shares must still be of use.
  */
 async function forgedConfirmation(world: World): Promise<void> {
   const { broker, ledger } = world;
-  const [original, earlier] = [broker.main, copyOf(broker.main)];
+  const original = broker.main;
   world.eavesdropper = ({ type, key, proposal }) => {
     if (type !== "joint-activated") return;
     broker.cut.add("n2");
@@ -195,14 +196,31 @@ async function forgedConfirmation(world: World): Promise<void> {
   };
   await refresh(world);
   world.eavesdropper = undefined;
-  await show(world, earlier, true);
-  for (const share of world.node("n2").kept) await order(world, world.node("n2"), "erase", share);
-  await wait(world, 1);
+  await show(world, beforeActivation(world), true);
+  await wait(world, 2);
   await show(world, original, true);
   const { hash, confirmed, parties } = recordOf(world)!.dealing;
   const hasShare = ledger.of("n2").shares.has(ledger.dealings.get(hash)!);
   requirePremise(confirmed.size === parties.length && !hasShare, "n2 lacks a confirmed share");
   repair(world, world.entropy);
+}
+
+/** n2 misses an activation, and its administrator erases that share after a rollback. The earlier shares must sign again. */
+async function erasureDuringRollback(world: World): Promise<void> {
+  const { broker } = world;
+  const [original, earlier, node] = [broker.main, copyOf(broker.main), world.node("n2")];
+  world.eavesdropper = ({ type }) => {
+    if (type === "joint-activated") broker.cut.add("n2");
+  };
+  await refresh(world);
+  world.eavesdropper = undefined;
+  await show(world, earlier, true);
+  requirePremise(node.kept[0]?.cause === "unrecorded", "n2 has an unrecorded share");
+  await order(world, node, "erase", node.kept[0]!);
+  await wait(world, 1);
+  await show(world, original, true);
+  await wait(world, 1);
+  requireSigning(world);
 }
 
 /** The store as it was just before the newest activation. */
@@ -330,6 +348,22 @@ async function vetoHiddenFromNewHolder(world: World): Promise<void> {
   requirePremise(!written.closedBy.has("n3"), "n3 never reads the veto");
 }
 
+/** n3 dies before it confirms a move. Only the earlier holders are enough to confirm the guard that moves the key back. */
+async function failedGuardedHandover(world: World): Promise<void> {
+  const key = (): Ceremonies =>
+    new Ceremonies(world, world.clients.get("alice")!, recordOf(world)!);
+  await key().submit(key().guard(approvers), two);
+  await seconds(world, 2);
+  world.eavesdropper = ({ type }) => {
+    if (type === "joint-activated") world.broker.cut.add("n3");
+  };
+  await redealGuarded(key(), ["n2", "n3"], []);
+  world.eavesdropper = undefined;
+  world.node("n3").stop();
+  requirePremise(recordOf(world)!.dealing.parties.includes("n3"), "the move is activated");
+  await requireSuccess(world, () => redealGuarded(key(), two, ["n3"]));
+}
+
 /** The nodes save snapshots while NATS hides the key's proposal. The true history ends with the same event. */
 async function snapshotOfFalseHistory(world: World): Promise<void> {
   const original = copyOf(world.broker.main);
@@ -380,8 +414,10 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   "salvaged shares: files reverted, store reverted": withKey(three, (world) =>
     salvagedShares(world, "reverted", "reverted"),
   ),
+  "erasure during a rollback": withKey(two, erasureDuringRollback),
   "lost order to keep a share": withKey(three, lostKeepOrder, { destroyDelaySeconds: 30 }),
   "veto hidden from a new holder": withKey(two, vetoHiddenFromNewHolder, { hasGuards: true }),
+  "failed handover of a guarded key": withKey(two, failedGuardedHandover, { hasGuards: true }),
   "snapshot of a false history": withKey(three, snapshotOfFalseHistory, { snapshotInterval: 1 }),
   "wrong record": withKey(three, wrongRecord),
   "padded key log": withKey(three, paddedKeyLog, { hostileNodes: 1 }),

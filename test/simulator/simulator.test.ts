@@ -164,7 +164,7 @@ describe("the simulator of the key life cycle", () => {
   it("finds none in the scenarios that depend on a single safety check", async () => {
     const summary = await simulate(batches.scenarios);
     expect(summary.reached).to.include.keys("store recovered", "hostile holders replaced");
-  }).timeout(limitMsFor(20));
+  }).timeout(limitMsFor(35));
 
   it("makes the same run of the same seed", async () => {
     const words = ["1", "5", "--also", "1000001,1000003,3000001"];
