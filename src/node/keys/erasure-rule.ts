@@ -42,7 +42,7 @@ export type Erasure = { readonly when: "never" } | { readonly when: "now" } | Pe
 
 export function erasureOf(facts: ShareFacts): Erasure {
   const erasure = erasureByKnownRules(facts);
-  const { requires = [], hash } = facts.shown.dealing;
+  const { requires, hash } = facts.shown.dealing;
   if (erasure.when === "never" || unmetRequirement(requires) === undefined) return erasure;
   // The unknown feature may forbid this erasure.
   return {
