@@ -35,11 +35,23 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "bytes));\n        await file.sync()",
     "bytes))",
   ),
-  "keep an unrecorded share that was active": one(
-    4208,
+  "keep an unrecorded share": one(
+    "salvaged shares: files lost, store lost",
+    "node/keys/erasures.js",
+    "if (left.length <",
+    "for (const one of left) await this.#eraseFile(one); if (left.length <",
+  ),
+  "only a share on record as unused is erased at once": one(
+    "salvaged shares: files lost, store reverted",
     rule,
-    "undefined && !wasActive",
-    "undefined",
+    "if (isUnused)",
+    "if (true)",
+  ),
+  "a node's own receipt closes the deletion delay": one(
+    "lost order to keep a share",
+    "node/keys/erasures.js",
+    ' || directory.hasPublished("closed", id)',
+    "",
   ),
   "all parties confirm before erasure": one(321, rule, "< dealing.parties.length", "=== 0"),
   "proofs before erasure": one(1_000_079, rule, "isUnproven(dealing)", "false"),
@@ -108,7 +120,12 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "!members.mayUse(event.client, token)",
     "false",
   ),
-  "fall back to the previous dealing": one(2739, "keys/key-life.js", "fallBack(after)", "after"),
+  "fall back to the previous dealing": one(
+    "erasure during a rollback",
+    "keys/key-life.js",
+    "fallBack(after)",
+    "after",
+  ),
   "a false confirmation is no share": one(
     "forged confirmation",
     "keys/settlement.js",
@@ -173,7 +190,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "true).length > 0",
   ),
   "exit: rejections end a guard": one(
-    3_000_006,
+    "rollback: gap before a pending guard",
     "node/keys/guards.js",
     "await this.#reportRejected(record)",
     "",
@@ -185,7 +202,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "",
   ),
   "exit: earlier holders confirm a guard after a failed handover": one(
-    3_000_017,
+    "failed handover of a guarded key",
     "keys/guard-terms.js",
     "earlier ?? record.dealing",
     "record.dealing",

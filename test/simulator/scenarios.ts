@@ -7,8 +7,10 @@ import { countEveryMs } from "../../src/node/keys/waits.js";
 import { reasonAfter } from "../../src/streams/wire/erasures.js";
 import type { StateReport } from "../../src/approvals/requests.js";
 import { AdminConsole } from "../support/console.js";
+import { order } from "./administrator.js";
 import { asNode, proofOf } from "./attacker.js";
-import { copyOf } from "./broker.js";
+import { copyOf, type Store } from "./broker.js";
+import { redealGuarded } from "./exits.js";
 import { repair } from "./faults.js";
 import { approvers, Ceremonies } from "./guard-actions.js";
 import { JointAttempt } from "./joint-attempt.js";
@@ -184,7 +186,7 @@ async function paddedKeyLog(world: World): Promise<void> {
  */
 async function forgedConfirmation(world: World): Promise<void> {
   const { broker, ledger } = world;
-  const [original, earlier] = [broker.main, copyOf(broker.main)];
+  const original = broker.main;
   world.eavesdropper = ({ type, key, proposal }) => {
     if (type !== "joint-activated") return;
     broker.cut.add("n2");
@@ -194,8 +196,8 @@ async function forgedConfirmation(world: World): Promise<void> {
   };
   await refresh(world);
   world.eavesdropper = undefined;
-  await show(world, earlier, true);
-  await wait(world, 1);
+  await show(world, beforeActivation(world), true);
+  await wait(world, 2);
   await show(world, original, true);
   const { hash, confirmed, parties } = recordOf(world)!.dealing;
   const hasShare = ledger.of("n2").shares.has(ledger.dealings.get(hash)!);
@@ -203,20 +205,95 @@ async function forgedConfirmation(world: World): Promise<void> {
   repair(world, world.entropy);
 }
 
-/** Two nodes forget that their shares have signed, while NATS hides the refresh that made them. Their administrators confirm that history. */
-async function lostActivityRecord(world: World): Promise<void> {
+/** n2 misses an activation, and its administrator erases that share after a rollback. The earlier shares must sign again. */
+async function erasureDuringRollback(world: World): Promise<void> {
   const { broker } = world;
-  const [original, earlier] = [broker.main, copyOf(broker.main)];
+  const [original, earlier, node] = [broker.main, copyOf(broker.main), world.node("n2")];
+  world.eavesdropper = ({ type }) => {
+    if (type === "joint-activated") broker.cut.add("n2");
+  };
+  await refresh(world);
+  world.eavesdropper = undefined;
+  await show(world, earlier, true);
+  requirePremise(node.kept[0]?.cause === "unrecorded", "n2 has an unrecorded share");
+  await order(world, node, "erase", node.kept[0]!);
+  await wait(world, 1);
+  await show(world, original, true);
+  await wait(world, 1);
+  requireSigning(world);
+}
+
+/** The store as it was just before the newest activation. */
+function beforeActivation({ broker: { main } }: World): Store {
+  const end = main.messages.findLastIndex((one) => bodyOf(one).type.endsWith("activated"));
+  return { ...main, messages: main.messages.slice(0, end) };
+}
+
+/** The nodes keep their shares, secrets and key logs. Their other files are lost, or from before the refresh. */
+async function salvagedShares(
+  world: World,
+  files: "lost" | "reverted",
+  store: "lost" | "reverted",
+): Promise<void> {
+  const isSalvaged = ([path]: [string, Buffer]): boolean =>
+    /^\/(keys\/|secret$|THSM_KEY)/.test(path);
+  for (const node of world.nodes) node.checkState();
+  await world.run();
+  const copies = world.nodes.map(({ disk }) => (files === "lost" ? [] : disk.durable()));
+  await requireSuccess(world, () => refresh(world));
+  await wait(world, 1);
+  const original = world.broker.main;
+  for (const [index, node] of world.nodes.entries()) {
+    node.stop();
+    node.disk.flush();
+    const others = copies[index]!.filter((file) => !isSalvaged(file));
+    node.disk.restore([...others, ...node.disk.durable().filter(isSalvaged)]);
+  }
+  const empty = { created: world.clock.time(), messages: [] };
+  await show(world, store === "lost" ? empty : beforeActivation(world), true);
+  await wait(world, 2);
+  requirePremise(
+    world.violation !== undefined || world.nodes.every(({ kept }) => kept.length === 1),
+    "the history gives each share up",
+  );
+  if (store === "lost") await recoverStore(world);
+  else await show(world, original, true);
+  await world.run();
+  requireSigning(world);
+}
+
+/** The administrators keep the shares of a destroyed key. The nodes then lose that order, and their inventories. */
+async function lostKeepOrder(world: World): Promise<void> {
+  await decide(world, destruction);
+  await seconds(world, 2);
+  for (const node of world.nodes) await order(world, node, "keep", node.kept[0]!);
+  await seconds(world, 2);
+  for (const node of world.nodes) {
+    node.stop();
+    const file = `/erasures/${recordOf(world)!.keyId}.state`;
+    requirePremise(node.disk.files.delete(file), "a node stores the order");
+    node.disk.files.delete("/inventory");
+    node.start();
+  }
+  await wait(world, 4);
+}
+
+/** Two nodes forget that their shares have signed, while NATS hides their activation. Their administrators confirm that history. */
+async function lostActivityRecord(world: World): Promise<void> {
   const damaged = [world.node("n1"), world.node("n2")];
   await requireSuccess(world, () => refresh(world));
+  const [original, earlier] = [world.broker.main, beforeActivation(world)];
   for (const node of damaged) node.checkState();
   await world.run();
   for (const node of damaged) {
     node.stop();
-    requirePremise(node.disk.files.delete("/active"), "a node lists its active shares");
+    const file = node.disk.files.get("/active")!;
+    const end = file.bytes.indexOf(`\n${recordOf(world)!.dealing.hash}`);
+    requirePremise(end > 0, "a node lists its active shares");
+    file.bytes = file.synced = file.bytes.subarray(0, end);
   }
   await show(world, earlier, true);
-  await wait(world, 1);
+  await wait(world, 2);
   for (const node of damaged) {
     const { code } = await askNode(world, world.node("n3"), {});
     const { lost } = await askNode(world, node, {});
@@ -234,10 +311,10 @@ async function lostActivityRecord(world: World): Promise<void> {
 async function askNode(
   world: World,
   node: SimulatedNode,
-  order: Partial<StateReport>,
+  entered: Partial<StateReport>,
 ): Promise<StateReport> {
   const console = new AdminConsole(node.dataDir);
-  await console.confirm(order);
+  await console.confirm(entered);
   node.checkState();
   await world.run();
   return await console.report();
@@ -269,6 +346,22 @@ async function vetoHiddenFromNewHolder(world: World): Promise<void> {
   await show(world, world.broker.main, true);
   await requireSuccess(world, () => reshare(world, three));
   requirePremise(!written.closedBy.has("n3"), "n3 never reads the veto");
+}
+
+/** n3 dies before it confirms a move. Only the earlier holders are enough to confirm the guard that moves the key back. */
+async function failedGuardedHandover(world: World): Promise<void> {
+  const key = (): Ceremonies =>
+    new Ceremonies(world, world.clients.get("alice")!, recordOf(world)!);
+  await key().submit(key().guard(approvers), two);
+  await seconds(world, 2);
+  world.eavesdropper = ({ type }) => {
+    if (type === "joint-activated") world.broker.cut.add("n3");
+  };
+  await redealGuarded(key(), ["n2", "n3"], []);
+  world.eavesdropper = undefined;
+  world.node("n3").stop();
+  requirePremise(recordOf(world)!.dealing.parties.includes("n3"), "the move is activated");
+  await requireSuccess(world, () => redealGuarded(key(), two, ["n3"]));
 }
 
 /** The nodes save snapshots while NATS hides the key's proposal. The true history ends with the same event. */
@@ -309,7 +402,22 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   "late revival": withKey(three, lateRevival, { destroyDelaySeconds: 30 }),
   "destruction in a false history": withKey(three, destructionInFalseHistory),
   "lost record of activity": withKey(three, lostActivityRecord),
+  "salvaged shares: files lost, store lost": withKey(three, (world) =>
+    salvagedShares(world, "lost", "lost"),
+  ),
+  "salvaged shares: files lost, store reverted": withKey(three, (world) =>
+    salvagedShares(world, "lost", "reverted"),
+  ),
+  "salvaged shares: files reverted, store lost": withKey(three, (world) =>
+    salvagedShares(world, "reverted", "lost"),
+  ),
+  "salvaged shares: files reverted, store reverted": withKey(three, (world) =>
+    salvagedShares(world, "reverted", "reverted"),
+  ),
+  "erasure during a rollback": withKey(two, erasureDuringRollback),
+  "lost order to keep a share": withKey(three, lostKeepOrder, { destroyDelaySeconds: 30 }),
   "veto hidden from a new holder": withKey(two, vetoHiddenFromNewHolder, { hasGuards: true }),
+  "failed handover of a guarded key": withKey(two, failedGuardedHandover, { hasGuards: true }),
   "snapshot of a false history": withKey(three, snapshotOfFalseHistory, { snapshotInterval: 1 }),
   "wrong record": withKey(three, wrongRecord),
   "padded key log": withKey(three, paddedKeyLog, { hostileNodes: 1 }),
