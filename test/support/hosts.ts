@@ -121,26 +121,19 @@ export class Hosts {
     );
   }
 
-  /** Release 0.3.0 has only the commands that are now superseded. */
-  async createCluster(isPreviousRelease = false): Promise<void> {
+  async createCluster(): Promise<void> {
     await this.on("ns", "umask 077; echo 12345678 >pin");
     await this.on("admin", "useradd -m ada; chmod 700 ~ada");
     const parts = await Promise.all(
       Object.entries(roles).map(([name, role]) =>
-        this.on(
-          name,
-          isPreviousRelease
-            ? `thsm identity create --name ${name} --line --role ${role}`
-            : `thsm enroll ${role.replace(/^\w+/, `$& ${name}`)}`,
-        ),
+        this.on(name, `thsm enroll ${role.replace(/^\w+/, `$& ${name}`)}`),
       ),
     );
     await Promise.all(
       custodians.map((name) => this.asAdmin(`thsm custodian create --name ${name} --out ${name}`)),
     );
-    const create = isPreviousRelease ? "create --bundles --no-sync-always" : "new";
     const created = await this.asAdmin(
-      `thsm --json cluster ${create} --out my-cluster --name zones --token dns=ns --storage 2GiB ${parts.join(" ")} --custodians */*.custodian.toml`,
+      `thsm --json cluster new --out my-cluster --name zones --token dns=ns --storage 2GiB ${parts.join(" ")} --custodians */*.custodian.toml`,
     );
     this.#code = (JSON.parse(created) as { code: string }).code;
     await this.join("nats");
@@ -149,22 +142,9 @@ export class Hosts {
     await this.started();
   }
 
-  async join(host: string, flags = ""): Promise<void> {
+  async join(host: string): Promise<void> {
     await this.tool("copy", "admin:/home/ada/my-cluster/cluster.bundle", `${host}:`);
-    await this.on(host, `thsm join cluster.bundle ${flags} --code '${this.#code}'`);
-  }
-
-  /** For release 0.3.0, whose `thsm join` does not do this. */
-  async enableBackups(): Promise<void> {
-    for (const name of custodians)
-      await this.tool("copy", `admin:/home/ada/${name}/${name}.custodian.toml`, "ns:/etc/thsm");
-    const files = JSON.stringify(custodians.map((name) => `${name}.custodian.toml`));
-    await this.on(
-      "ns",
-      `printf '%s\\n' 'custodians = ${files}' 'backupDirectory = "${backupDirectory}"' >>/etc/thsm/client.toml
-      systemctl restart thsm-pkcs11d`,
-    );
-    await this.started();
+    await this.on(host, `thsm join cluster.bundle --code '${this.#code}'`);
   }
 
   /** Starts a software TPM, and makes systemd use it. */
