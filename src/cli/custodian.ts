@@ -4,9 +4,15 @@
  *
  * @module
  */
+import { existsSync } from "node:fs";
 import { Option, type Command } from "commander";
 import type { CustodianKey } from "../custodians/custodian-key.js";
-import { createCustodian, openCustodian, readCustodian } from "../custodians/key-file.js";
+import {
+  createCustodian,
+  custodianKeyFile,
+  openCustodian,
+  readCustodian,
+} from "../custodians/key-file.js";
 import { HsmError } from "../errors.js";
 import { custodianFingerprint } from "../identity/custodian.js";
 import { withPassphraseFile } from "../identity/passphrase-file.js";
@@ -112,8 +118,10 @@ ${exitCodes}`,
         );
       }
       // Save the passphrase first, so that a failure leaves no key file without it.
-      const { code, ...created } = await withPassphraseFile(codeOut, (save) =>
-        createCustodian(out, name, save),
+      const { code, ...created } = await withPassphraseFile(
+        codeOut,
+        (save) => createCustodian(out, name, save),
+        () => existsSync(custodianKeyFile(out, name)),
       );
       // Scripts of earlier releases find the secret by its former name.
       const term = process.stdout.isTTY ? "passphrase" : "code";

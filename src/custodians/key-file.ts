@@ -60,7 +60,7 @@ export async function createCustodian(
   name: string,
   keep: (code: string) => Promise<void> = () => Promise.resolve(),
 ): Promise<CreatedCustodian> {
-  const keyFile = join(dir, `${name}.custodian.key`);
+  const keyFile = custodianKeyFile(dir, name);
   const publicFile = join(dir, `${name}.custodian.toml`);
   await requireDirectory(dir);
   await requireNothingAt(keyFile);
@@ -83,6 +83,10 @@ export async function createCustodian(
   } finally {
     seed.fill(0);
   }
+}
+
+export function custodianKeyFile(dir: string, name: string): string {
+  return join(dir, `${name}.custodian.key`);
 }
 
 async function requireDirectory(dir: string): Promise<void> {

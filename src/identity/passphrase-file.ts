@@ -37,7 +37,10 @@ export async function withPassphraseFile<T>(
     const isNew = entry?.isFile() ?? true;
     const file = await open(path, isNew ? "wx" : constants.O_WRONLY | constants.O_APPEND, 0o600);
     try {
-      const isFile = (await file.stat()).isFile();
+      const opened = await file.stat();
+      // A link may lead to another user's file. A descriptor is the caller's choice, also under sudo.
+      if (!isNew && !/^\/(dev|proc\/self)\/fd\/\d+$/.test(path)) requireOwn(path, opened);
+      const isFile = opened.isFile();
       if (isFile) {
         undo = () => (entry === undefined ? unlink(path) : truncate(path, 0));
         // Removable media may refuse modes.
@@ -74,10 +77,12 @@ async function requireUsable(path: string): Promise<Stats | undefined> {
     throw new HsmError("ERR_CONFLICT", text);
   }
   const entry = statOf(path);
-  const isForeign = entry?.isFile() === false && ![0, process.geteuid?.()].includes(entry.uid);
-  if (isForeign && ((await stat(dirname(path))).mode & 0o002) !== 0) {
-    const text = `${path} belongs to another user, who could read the passphrase: specify a new file`;
-    throw new HsmError("ERR_UNTRUSTED_FILE", text);
-  }
+  if (entry?.isFile() === false) requireOwn(path, entry);
   return entry;
+}
+
+function requireOwn(path: string, { uid }: Stats): void {
+  if (uid === 0 || uid === process.geteuid?.()) return;
+  const text = `${path} belongs to another user, who could read the passphrase: specify a new file`;
+  throw new HsmError("ERR_UNTRUSTED_FILE", text);
 }

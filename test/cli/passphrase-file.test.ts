@@ -1,6 +1,7 @@
 /** @module No command overwrites a passphrase. `test/system/secrets/sealing.test.ts` covers `thsm node seal`. */
 import {
   existsSync,
+  lchownSync,
   mkdirSync,
   mkdtempSync,
   readFileSync,
@@ -16,6 +17,7 @@ import { HsmError } from "../../src/errors.js";
 import { withPassphraseFile, type SavePassphrase } from "../../src/identity/passphrase-file.js";
 import { programOf } from "../support/agents.js";
 import { failure } from "../support/errors.js";
+import { needs, root } from "../support/needs.js";
 import { run, type Outcome } from "../support/run.js";
 
 const custodian = "custodian create --name anna --out new --passphrase-out";
@@ -97,6 +99,19 @@ describe("the file for a new passphrase", function () {
     );
     expect(paper()).to.equal("new\n");
   });
+
+  for (const foreign of ["link", "paper"]) {
+    needs(root).it(`is refused behind a link, if another user owns the ${foreign}`, async () => {
+      writeFileSync(at("paper"), "");
+      symlinkSync("paper", at("link"));
+      lchownSync(at(foreign), 54_321, 54_321);
+      await failure(
+        withPassphraseFile(at("link"), (save) => save("new")),
+        "ERR_UNTRUSTED_FILE",
+      );
+      expect(paper()).to.equal("");
+    });
+  }
 
   it("stays if another command writes it meanwhile", async () => {
     const late = withPassphraseFile(at("paper"), (save) => {
