@@ -30,7 +30,7 @@ find_missing() {
       # dnf also finds a package by one of its files.
       [ "$manager" != dnf ] || package="'*/$probe'"
     fi
-    if is_present "$probe" || is_in "$package" "${missing[*]}" || grep -qsxF "$package" "$unavailable"; then continue; fi
+    if is_present "$probe" || is_in "$package" "${missing[*]} $skipped"; then continue; fi
     missing+=("$package")
     group_of[$package]=$group
   done <bin/lib/packages.txt
@@ -45,11 +45,11 @@ update_lists() {
     apt_options=(-c .tools/apt/config -o "Dir::State::lists=$PWD/.tools/apt/lists" -o "Dir::Cache=$PWD/.tools/apt" -o Debug::NoLocking=1)
   fi
   # One broken source does not matter if another has the packages.
-  apt-get -q "${apt_options[@]}" update >"$log" 2>&1 9>&- || true
+  apt-get -q "${apt_options[@]}" update --error-on=any >"$log" 2>&1 9>&- || has_all_lists=
   # The installed packages are known without any list.
   [ -n "$(apt-cache "${apt_options[@]}" madison make)" ] && return
   tail -n 10 "$log" >&2
-  fail "apt cannot read the distribution's list of packages: check the network, and the sources in /etc/apt"
+  return 1
 }
 
 drop_unavailable() {
@@ -59,8 +59,9 @@ drop_unavailable() {
     if is_in "$package" "$offered"; then
       continue
     elif is_in "${group_of[$package]}" "$optional"; then
-      say "$distribution has no package $package, so its tests are skipped"
-      echo "$package" >>"$unavailable"
+      say "$distribution has no package $package, so its tests are skipped (delete $unavailable to check again)"
+      skipped+=" $package"
+      [ -z "$has_all_lists" ] || echo "$package" >>"$unavailable"
     elif [ "$package" = nats-server ]; then
       build_pinned_server
     else
@@ -114,15 +115,20 @@ provide_with_apt() {
 
 # provide_packages GROUPS
 provide_packages() {
-  local manager=other missing apt_options=()
+  local manager=other missing apt_options=() has_all_lists=1 skipped=
   local -A group_of
+  [ ! -e "$unavailable" ] || skipped=$(xargs <"$unavailable")
   # Fedora has a package of apt, and Debian has one of dnf.
   if has dnf; then manager=dnf; fi
   if has apt-get && [ -e /etc/debian_version ]; then manager=apt; fi
   find_missing "$1"
   [ ${#missing[@]} -gt 0 ] || return 0
   if [ $manager = apt ]; then
-    update_lists
+    if ! update_lists; then
+      # The credentials of a mirror may be readable only by root.
+      ! installs_with_sudo "The setup cannot continue without them." || return 0
+      fail "apt cannot read the list of packages: check the network and /etc/apt, or run as root: apt-get install ${missing[*]}"
+    fi
     drop_unavailable
     find_missing "$1"
     [ ${#missing[@]} = 0 ] || provide_with_apt

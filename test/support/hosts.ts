@@ -173,6 +173,7 @@ export class Hosts {
     await this.on(
       "ns",
       `cat >>/etc/knot/knot.conf <<END\n${knotConf}\nEND
+      sed -i 's/^server:/&\\n    async-start: on/' /etc/knot/knot.conf
       install -m 640 -g knot pin /etc/knot/thsm.pin
       printf '@ SOA ns1 root 1 1h 15m 1w 1h\\n@ NS ns1\\nns1 A 192.0.2.1\\n' >${zoneFile}
       systemctl restart knot`,

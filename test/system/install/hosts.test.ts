@@ -65,6 +65,7 @@ needs(...machine).describe("the packages under systemd", function () {
   step("let Knot sign, and back up its keys", async () => {
     await hosts.configureKnot();
     await hosts.sign();
+    expect(await hosts.on("ns", "systemctl show -P TimeoutStartUSec knot")).to.equal("infinity");
     expect(await hosts.on("ns", `ls ${backupDirectory}/*.backup | wc -l`)).to.equal("2");
   });
 
