@@ -227,7 +227,7 @@ function findingsOfNodes(
       });
     });
     if (unrecorded.length === 0) return findings;
-    const text = `node ${node} has a share of ${named(unrecorded)} that THSM_KEY has no record of, or that is damaged: if the NATS store was lost or rolled back, ${recover}; if the node's cluster.toml is outdated, replace it; run thsm node erase on that node only if you ordered a redeal or a restore to replace that share, or it is left from a failed refresh or redeal. First check that the key signs`;
+    const text = `node ${node} has a share of ${named(unrecorded)} that THSM_KEY has no record of, or that is damaged: if the NATS store was lost or rolled back, ${recover}; if the node's cluster.toml is outdated, replace it; run thsm node erase on that node only if you ordered a redeal or a restore to replace that share, or it is left from a failed refresh or redeal. First check that the key signs. Until you erase such a share, a later refresh does not protect this node`;
     return findings.concat({ code: "share-unrecorded", node, keys: unrecorded, text });
   });
 }
