@@ -2,6 +2,7 @@
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { asInstalled } from "../src/procedures/dev/programs.js";
+import { need, needs } from "./support/needs.js";
 import { succeed } from "./support/run.js";
 
 const nodeProgram = fileURLToPath(new URL("../programs/thsm-node.js", import.meta.url));
@@ -28,13 +29,18 @@ async function mostMiB(call: string, program: string): Promise<number> {
 }
 
 describe("a node's heap", () => {
-  it("has settings under which Node.js loads its own modules precompiled", async () => {
-    const flags = asInstalled(nodeProgram).slice(0, -1);
-    const script = `import("${heap}").then((heap) => { heap.resetSemiSpaceFlag(); require("node:tls") })`;
-    const env = { ...process.env, NODE_DEBUG_NATIVE: "CODE_CACHE" };
-    const { text } = await succeed(process.execPath, [...flags, "-e", script], { env });
-    expect(text).to.match(/^Code cache of tls .*is accepted/m);
-  });
+  // Debian builds its Node.js without them.
+  const precompiled = need(process.features.cached_builtins, "a Node.js with precompiled modules");
+  needs(precompiled).it(
+    "has settings under which Node.js loads its own modules precompiled",
+    async () => {
+      const flags = asInstalled(nodeProgram).slice(0, -1);
+      const script = `import("${heap}").then((heap) => { heap.resetSemiSpaceFlag(); require("node:tls") })`;
+      const env = { ...process.env, NODE_DEBUG_NATIVE: "CODE_CACHE" };
+      const { text } = await succeed(process.execPath, [...flags, "-e", script], { env });
+      expect(text).to.match(/^Code cache of tls .*is accepted/m);
+    },
+  );
 
   it("leaves a thread the young generation that it was given", async () => {
     const options = "{ eval: true, resourceLimits: { maxYoungGenerationSizeMb: 4 } }";

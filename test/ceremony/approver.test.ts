@@ -50,7 +50,7 @@ describe("thsm approver", function () {
   async function onTerminal(line: string, dialogue: [RegExp, string][]): Promise<string> {
     const child = spawn(
       "script",
-      ["-qec", `${process.execPath} ${thsmProgram} approver ${line}`, "/dev/null"],
+      ["-qec", `"${process.execPath}" "${thsmProgram}" approver ${line}`, "/dev/null"],
       { cwd, env, timeout: 150_000 },
     );
     const closed = once(child, "close");

@@ -32,7 +32,8 @@ describe("a renewed certificate", () => {
       inside(signed)[2]!,
       forge.asn1.create(forge.asn1.Class.UNIVERSAL, forge.asn1.Type.BITSTRING, false, bits),
     ];
-    return new X509Certificate(bytesOf(whole)).toString();
+    // OpenSSL 3.5 does not even parse some of these.
+    return forge.pem.encode({ type: "CERTIFICATE", body: bytesOf(whole).toString("binary") });
   }
 
   it("may have another serial number and other dates, also after 2049", () => {

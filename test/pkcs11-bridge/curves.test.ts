@@ -44,7 +44,16 @@ describe("elliptic keys with the module", function () {
 
   async function verdict(id: string, mechanism: string, input = "document"): Promise<string> {
     const files = ["--input-file", bench.path(input), "--signature-file", bench.path("signature")];
-    return await succeed(bench.pkcs11Tool("--verify", "--id", id, "-m", mechanism, ...files));
+    // Newer releases of pkcs11-tool report an invalid signature as an error.
+    const { stdout, stderr } = await bench.pkcs11Tool(
+      "--verify",
+      "--id",
+      id,
+      "-m",
+      mechanism,
+      ...files,
+    );
+    return stdout + stderr;
   }
 
   async function publicKey(

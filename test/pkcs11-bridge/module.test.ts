@@ -98,7 +98,8 @@ describe("the PKCS#11 module", function () {
   it("tells who sits at a terminal, and writes into no other standard error", async () => {
     delete bench.environment["THSM_PKCS11_DEBUG"];
     rmSync(bench.path("pkcs11.conf"));
-    const command = `pkcs11-tool --module ${modulePath} --list-slots`;
+    bench.environment["MODULE"] = modulePath;
+    const command = 'pkcs11-tool --module "$MODULE" --list-slots';
     const { stdout } = await bench.run("script", ["-qec", command, "/dev/null"]);
     expect(stdout).to.match(/thsm-pkcs11: no slots: cannot open .*\r\n/);
     expect((await bench.run("sh", ["-c", command])).stderr).not.to.contain("thsm-pkcs11");

@@ -242,7 +242,7 @@ describe("pkcs11-tool and p11tool with the module", function () {
       "--signature-file",
       bench.path("signature"),
     ];
-    const { stdout } = await bench.pkcs11Tool(
+    const { stdout, stderr } = await bench.pkcs11Tool(
       "--verify",
       "--id",
       "01",
@@ -250,7 +250,7 @@ describe("pkcs11-tool and p11tool with the module", function () {
       "SHA256-RSA-PKCS",
       ...files,
     );
-    expect(stdout).to.contain("Invalid signature");
+    expect(stdout + stderr).to.contain("Invalid signature");
   });
 
   it("generates, uses and deletes a key with p11tool", async () => {
@@ -315,7 +315,7 @@ describe("pkcs11-tool and p11tool with the module", function () {
     const { code, stderr } = await generating;
     expect(code, stderr).to.equal(0);
     const { stdout } = await bench.pkcs11Tool("--list-objects", "--type", "privkey");
-    expect(stdout.match(/once/g)).to.have.length(1);
+    expect(stdout.match(/label: +once/g)).to.have.length(1);
   });
 
   it("waits for a daemon that is not there yet", async () => {

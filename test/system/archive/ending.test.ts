@@ -18,7 +18,7 @@ describe("the end of archiving", function () {
   const status = () => clusterStatus(cluster.env["THSM_OPERATOR_CONFIG"] ?? "", { isQuick: true });
   const codes = async (): Promise<string[]> => (await status()).findings.map(({ code }) => code);
   const onTerminal = (flags: string, answer: string) => {
-    const command = `${process.execPath} ${thsmProgram} cluster change --dir ${cluster.dir} ${flags}`;
+    const command = `"${process.execPath}" "${thsmProgram}" cluster change --dir ${cluster.dir} ${flags}`;
     return run("script", ["-qec", command, "/dev/null"], { input: `${answer}\n` });
   };
   const step = procedure();

@@ -73,7 +73,7 @@ export class Site {
     for (const dir of ["bin", "work/keys"]) await mkdir(cluster.path(dir), { recursive: true });
     await writeFile(
       cluster.path("bin", "thsm"),
-      `#!/bin/sh\nexec ${process.execPath} ${thsmProgram} "$@"\n`,
+      `#!/bin/sh\nexec "${process.execPath}" "${thsmProgram}" "$@"\n`,
       { mode: 0o755 },
     );
     await compile("test/system/ceremony/clock.c", cluster.path("clock.so"), ["-shared", "-fPIC"]);

@@ -162,7 +162,7 @@ describe("the commands for guards", function () {
     expect(shown).to.include("a first guard").and.not.include(id.slice(0, 8));
     await thsm(0, onNode("n1", /node (reject \w+)/.exec(shown)?.[1] ?? ""));
     expect(await thsm(2, onNode("n1", `approve --yes ${id}`))).to.include("no pending request");
-    const command = `${process.execPath} ${thsmProgram} ${onNode("n1", "approve")}`;
+    const command = `"${process.execPath}" "${thsmProgram}" ${onNode("n1", "approve")}`;
     const type = async (answer: string): Promise<string> =>
       (await run("script", ["-qec", command, "/dev/null"], { input: `${answer}\n` })).text;
     expect(await type(id.slice(0, 47))).to.include("nothing was approved");

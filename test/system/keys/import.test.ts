@@ -69,7 +69,7 @@ describe("importing keys", function () {
     const piped = await cluster.run(
       "sh",
       "-c",
-      `cat ${zsk}.private | ${process.execPath} ${thsmProgram} key import --label zsk ${flags.join(" ")}`,
+      `cat ${zsk}.private | "${process.execPath}" "${thsmProgram}" key import --label zsk ${flags.join(" ")}`,
     );
     expect(piped.code, piped.text).to.equal(0);
     return piped;

@@ -126,7 +126,7 @@ describe("the commands for keys without a dealer", function () {
     );
     const fingerprint = (): string | undefined => /administrators of .*: (.{39})/.exec(asked)?.[1];
     await until("it shows the fingerprint", () => fingerprint() !== undefined);
-    const command = `${process.execPath} ${thsmProgram} --config ${configOf(cluster, "n1")} node approve`;
+    const command = `"${process.execPath}" "${thsmProgram}" --config ${configOf(cluster, "n1")} node approve`;
     const type = (answer = "") =>
       run("script", ["-qec", command, "/dev/null"], { input: `${answer}\n` });
     expect((await type(fingerprint())).text).to.include("specify --allow-dealer");

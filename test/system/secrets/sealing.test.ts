@@ -101,7 +101,7 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
     );
 
     step("is unchanged if the administrator mistypes the code", async () => {
-      const line = `${process.execPath} ${thsmProgram} node seal --config ${config} --command '${command}'`;
+      const line = `"${process.execPath}" "${thsmProgram}" node seal --config ${config} --command '${command}'`;
       const { text } = await run("script", ["-qec", line, "/dev/null"], {
         env: cluster.env,
         input: `${"0".repeat(30)}\n`,
