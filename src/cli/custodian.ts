@@ -117,6 +117,10 @@ ${exitCodes}`,
           "--quiet would hide the passphrase: specify --passphrase-out",
         );
       }
+      if (/\.custodian\.(key|toml)$/i.test(codeOut ?? "")) {
+        const text = `the custodian's own files could replace ${codeOut}: choose another name for the passphrase`;
+        throw new HsmError("ERR_INVALID_ARGUMENT", text);
+      }
       // Save the passphrase first, so that a failure leaves no key file without it.
       const { code, ...created } = await withPassphraseFile(
         codeOut,

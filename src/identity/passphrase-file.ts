@@ -39,7 +39,7 @@ export async function withPassphraseFile<T>(
     try {
       const opened = await file.stat();
       // A link may lead to another user's file. A descriptor is the caller's choice, also under sudo.
-      if (!isNew && !/^\/(dev|proc\/self)\/fd\/\d+$/.test(path)) requireOwn(path, opened);
+      if (!isNew && !/^\/(dev|proc\/self)\/fd\/\d+$/.test(path)) requirePrivate(path, opened);
       const isFile = opened.isFile();
       if (isFile) {
         undo = () => (entry === undefined ? unlink(path) : truncate(path, 0));
@@ -77,12 +77,15 @@ async function requireUsable(path: string): Promise<Stats | undefined> {
     throw new HsmError("ERR_CONFLICT", text);
   }
   const entry = statOf(path);
-  if (entry?.isFile() === false) requireOwn(path, entry);
+  if (entry?.isFile() === false) requirePrivate(path, entry);
   return entry;
 }
 
-function requireOwn(path: string, { uid }: Stats): void {
-  if (uid === 0 || uid === process.geteuid?.()) return;
-  const text = `${path} belongs to another user, who could read the passphrase: specify a new file`;
+function requirePrivate(path: string, found: Stats): void {
+  // In a user namespace, their owner is unknown.
+  if (["/dev/tty", "/dev/null"].includes(path)) return;
+  const isReadable = (found.isFile() || found.isFIFO()) && (found.mode & 0o044) !== 0;
+  if (!isReadable && [0, process.geteuid?.()].includes(found.uid)) return;
+  const text = `another user could read the passphrase from ${path}: specify a new file, or one of your own with mode 600`;
   throw new HsmError("ERR_UNTRUSTED_FILE", text);
 }

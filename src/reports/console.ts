@@ -181,7 +181,7 @@ const causes: Readonly<Record<ErasureCause, string>> = {
   unproven:
     "DO NOT ERASE: the new holders have not proved that they have the key, which may depend on this share",
   contradicted:
-    "this share may have been used, but THSM_KEY says that it was never active: unless it is left from a failed operation, run thsm cluster recover first",
+    "this share may have been used, but THSM_KEY says that it was never active: run thsm cluster recover first",
   unrecorded: "THSM_KEY has no record of this share: it may belong to a key that you still need",
 };
 

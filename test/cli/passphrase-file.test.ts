@@ -64,7 +64,7 @@ describe("the file for a new passphrase", function () {
   }
 
   for (const [what, words, first] of [
-    ["a named pipe", "pipe", "mkfifo pipe; cat pipe >paper &"],
+    ["a named pipe", "pipe", "mkfifo -m 600 pipe; cat pipe >paper &"],
     ["standard output", "/dev/fd/1 >paper"],
     ["the descriptor of a file", "/dev/fd/3 3>paper"],
     ["the descriptor of a pipe", "/dev/fd/3 3>&1 | cat >paper"],
@@ -102,7 +102,7 @@ describe("the file for a new passphrase", function () {
 
   for (const foreign of ["link", "paper"]) {
     needs(root).it(`is refused behind a link, if another user owns the ${foreign}`, async () => {
-      writeFileSync(at("paper"), "");
+      writeFileSync(at("paper"), "", { mode: 0o600 });
       symlinkSync("paper", at("link"));
       lchownSync(at(foreign), 54_321, 54_321);
       await failure(
@@ -110,6 +110,17 @@ describe("the file for a new passphrase", function () {
         "ERR_UNTRUSTED_FILE",
       );
       expect(paper()).to.equal("");
+    });
+  }
+
+  for (const [what, file, error, first] of [
+    ["the key file", "new/anna.custodian.key", "ERR_INVALID_ARGUMENT"],
+    ["the public file", "new/anna.custodian.toml", "ERR_INVALID_ARGUMENT"],
+    ["a link to a readable file", "link", "ERR_UNTRUSTED_FILE", "umask 022; : >a; ln -s a link;"],
+  ]) {
+    it(`must not be ${what}`, async () => {
+      expect((await thsm(`${custodian} ${file}`, first)).text).to.include(error);
+      expect(existsSync(at("new/anna.custodian.key"))).to.equal(false);
     });
   }
 
