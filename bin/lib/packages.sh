@@ -46,22 +46,23 @@ update_lists() {
   fi
   # One broken source does not matter if another has the packages.
   apt-get -q "${apt_options[@]}" update --error-on=any >"$log" 2>&1 9>&- || has_all_lists=
-  # The installed packages are known without any list.
-  [ -n "$(apt-cache "${apt_options[@]}" madison make)" ] && return
-  tail -n 10 "$log" >&2
-  return 1
 }
 
 drop_unavailable() {
   local package offered
-  offered=$(apt-cache "${apt_options[@]}" madison "${missing[@]}" | awk '$NF == "Packages" { printf "%s ", $1 }')
+  offered=$(apt-cache "${apt_options[@]}" madison "${missing[@]}" | awk '$NF == "Packages" { printf "%s ", $1 }') || true
   for package in "${missing[@]}"; do
     if is_in "$package" "$offered"; then
       continue
+    elif [ -z "$has_all_lists" ]; then
+      # sudo may still install a required package, because root can read a mirror's credentials.
+      is_in "${group_of[$package]}" "$optional" || continue
+      say "apt cannot read all its sources, and does not find $package, so its tests are skipped"
+      skipped+=" $package"
     elif is_in "${group_of[$package]}" "$optional"; then
       say "$distribution has no package $package, so its tests are skipped (delete $unavailable to check again)"
       skipped+=" $package"
-      [ -z "$has_all_lists" ] || echo "$package" >>"$unavailable"
+      echo "$package" >>"$unavailable"
     elif [ "$package" = nats-server ]; then
       build_pinned_server
     else
@@ -83,7 +84,8 @@ unpack_packages() {
   local file package programs
   say "unpacking ${missing[*]} into .tools/system"
   rm -f .tools/apt/archives/*.deb
-  run apt-get -q -y "${apt_options[@]}" install --download-only --reinstall --no-install-recommends "${missing[@]}"
+  (run apt-get -q -y "${apt_options[@]}" install --download-only --reinstall --no-install-recommends "${missing[@]}") ||
+    fail "check the network and the sources in /etc/apt, or run as root: apt-get install ${missing[*]}"
   # These find the unpacked headers, even if the programs themselves are installed.
   programs='cc make pkg-config'
   for file in .tools/apt/archives/*.deb; do
@@ -124,11 +126,7 @@ provide_packages() {
   find_missing "$1"
   [ ${#missing[@]} -gt 0 ] || return 0
   if [ $manager = apt ]; then
-    if ! update_lists; then
-      # The credentials of a mirror may be readable only by root.
-      ! installs_with_sudo "The setup cannot continue without them." || return 0
-      fail "apt cannot read the list of packages: check the network and /etc/apt, or run as root: apt-get install ${missing[*]}"
-    fi
+    update_lists
     drop_unavailable
     find_missing "$1"
     [ ${#missing[@]} = 0 ] || provide_with_apt

@@ -31,11 +31,12 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
     build = new Bench();
     const options = {
       cwd,
-      env: { ...process.env, CC: compiler, BUILD: build.directory },
+      env: { ...process.env, CC: compiler, WERROR: "-Werror", BUILD: build.directory },
       timeoutMs,
     };
     const programs = [...Object.keys(scenarios), "refusal-paths"].map((name) => build.path(name));
-    await succeed("tools/compile-all", [build.directory], options);
+    for (const folder of ["src/pkcs11-bridge/module", "src/addon"])
+      await succeed("make", ["-s", "-C", folder], options);
     await succeed("make", ["-s", "-C", "test/pkcs11-bridge", ...programs], options);
     // This machine's pkcs11-tool generates the keys.
     await buildModule();

@@ -7,14 +7,14 @@ import { packageFolder } from "../../../src/package.js";
 import { installed, needs, root } from "../../support/needs.js";
 import { run, succeed, type Outcome } from "../../support/run.js";
 
-/** The program `greet` needs a library from another package. bin/setup takes `make` as the sign of a complete list. */
+/** The program `greet` needs a library from another package. */
 const repository = String.raw`
 mkdir -p repository greet/usr/sbin libgreet/usr/lib/$HOSTTYPE-linux-gnu
 library=$_/libgreet.so
 echo 'const char *greeting(void) { return "hello"; }' | cc -x c - -shared -fPIC -Wl,-soname,libgreet.so -o $library
 echo 'int puts(const char *); const char *greeting(void); int main(void) { puts(greeting()); }' |
   cc -x c - -x none $library -o greet/usr/sbin/greet
-for name in greet libgreet make; do
+for name in greet libgreet; do
   mkdir -p $name/DEBIAN
   printf '%s\n' "Package: $name" 'Version: 1' 'Architecture: all' 'Maintainer: none' 'Description: none' >$name/DEBIAN/control
   [ $name != greet ] || echo 'Depends: libgreet' >>$name/DEBIAN/control
@@ -78,10 +78,18 @@ needs(installed("apt-get"), installed("script")).describe("bin/setup without roo
     expect(await provide(line)).to.include({ code: 0, text: "" });
   });
 
+  it("asks again for an optional package after an outage", async () => {
+    const line = "opendnssec greet greet -";
+    const during = await provide(line, { before: "mv ../repository ../away" });
+    expect(during.text).to.include("cannot read all its sources");
+    const later = await provide(line, { before: "mv ../away ../repository" });
+    expect(later.text).to.include("apt-get install greet");
+  });
+
   for (const [what, line, before, advice] of [
     ["a package that needs root", "system greet greet -", "", "apt-get install greet\n"],
     ["a required package that apt lacks", "quickstart absent absent -", "", "no package absent:"],
-    ["an unreachable source", "opendnssec greet greet -", "rm -r ../repository", "the network"],
+    ["an unreachable source", greet, "rm -r ../repository", "the network"],
     ["the packages of dnf", greet, 'has() { [ "$1" = dnf ]; }', "dnf install greet-rpm\n"],
     ["the programs on another distribution", greet, "has() { false; }", "try again: greet\n"],
   ] as const) {
