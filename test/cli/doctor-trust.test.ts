@@ -12,7 +12,7 @@ import { asOwner, userWith } from "../../src/process/users.js";
 import { runProgram } from "../../src/diagnosis/host/programs.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { readLog } from "../../src/diagnosis/host/service-log.js";
-import { need, skipWithout } from "../support/needs.js";
+import { otherUsers, skipWithout } from "../support/needs.js";
 import { statusOnHost } from "../../src/diagnosis/host-status.js";
 import { remedy, remediesOfWarnings } from "../../src/diagnosis/remedies.js";
 import { wrongMode } from "../../src/identity/secret-file.js";
@@ -46,7 +46,7 @@ describe("the doctor among untrusted users", function () {
   const at = (path: string): string => join(root, path);
 
   before(function () {
-    skipWithout(this, need(process.geteuid?.() === 0, "root"));
+    skipWithout(this, otherUsers);
   });
   beforeEach(() => {
     root = fs.mkdtempSync(join(tmpdir(), "thsm-trust-"));

@@ -44,7 +44,7 @@ import { failure } from "../support/errors.js";
 import { stepOf, type Change } from "../support/rosters.js";
 import { run, succeed } from "../support/run.js";
 import { savedVariants } from "../support/saved-variants.js";
-import { needs, root } from "../support/needs.js";
+import { needs, otherUsers } from "../support/needs.js";
 
 describe("thsm join", function () {
   this.timeout(120_000);
@@ -247,7 +247,7 @@ describe("thsm join", function () {
     }
   });
 
-  needs(root).it(
+  needs(otherUsers).it(
     "lets no service's user read root's files through a link in its directory",
     async () => {
       await joinOn("alice", first);

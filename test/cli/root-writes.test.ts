@@ -30,7 +30,7 @@ import * as files from "../../src/process/files.js";
 import { asCaller, asOwner, userWith } from "../../src/process/users.js";
 import { programOf } from "../support/agents.js";
 import { failure } from "../support/errors.js";
-import { needs, root } from "../support/needs.js";
+import { needs, otherUsers } from "../support/needs.js";
 import { run, type Outcome } from "../support/run.js";
 
 const nobody = 65_534;
@@ -78,7 +78,7 @@ function useDirectory(): void {
   afterEach(() => rmSync(dir, { recursive: true }));
 }
 
-needs(root).describe("root", function () {
+needs(otherUsers).describe("root", function () {
   this.timeout(120_000);
   let untouched: string;
   useDirectory();

@@ -20,7 +20,7 @@ import { addNodeCommands } from "../../src/cli/node.js";
 import { reasonOf } from "../../src/errors.js";
 import { writeSecretFile } from "../../src/identity/secret-file.js";
 import { failure } from "../support/errors.js";
-import { needs, root } from "../support/needs.js";
+import { needs, otherUsers } from "../support/needs.js";
 import { Mailbox } from "../../src/approvals/mailbox.js";
 
 const nobody = 65_534;
@@ -61,7 +61,7 @@ describe("a service's directory", () => {
     expect(await readdir(at("service"))).to.deep.equal([]);
   });
 
-  needs(root).it("does not lead root to another node's console", async () => {
+  needs(otherUsers).it("does not lead root to another node's console", async () => {
     const redeals = await new Mailbox(at("other"), "redeal").open();
     await redeals.show({ version: 1, node: "n2", fingerprint: "", redeals: [] });
     await (await new Mailbox(at("other"), "erasure").open()).show({ shares: [] });
@@ -74,7 +74,7 @@ describe("a service's directory", () => {
     }
   });
 
-  needs(root).it("does not lead thsm agent set to root's files", async () => {
+  needs(otherUsers).it("does not lead thsm agent set to root's files", async () => {
     await symlink(at("other/secret"), at("service/agent.toml"));
     await chown(at("service"), nobody, nobody);
     const { cause } = await failure(
@@ -84,7 +84,7 @@ describe("a service's directory", () => {
     expect(cause).to.include({ code: "EACCES" });
   });
 
-  needs(root).it("is refused if another user's configuration names it", async () => {
+  needs(otherUsers).it("is refused if another user's configuration names it", async () => {
     await chown(at("service"), nobody, nobody);
     await chown(at("node.toml"), nobody - 1, nobody - 1);
     await failure(thsm("node.toml", "node reject 00"), "ERR_UNTRUSTED_FILE");

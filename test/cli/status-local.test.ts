@@ -12,7 +12,7 @@ import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { userWith } from "../../src/process/users.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";
 import { createWholeCluster } from "../../src/procedures/no-roster/index.js";
-import { need, skipWithout } from "../support/needs.js";
+import { otherUsers, skipWithout } from "../support/needs.js";
 import { checkOwnHost } from "../../src/diagnosis/host-status.js";
 import { findingsIn, withHostFaults } from "../../src/diagnosis/cluster/machines.js";
 import { examine } from "../../src/diagnosis/host/examine.js";
@@ -111,7 +111,7 @@ describe("the status of a name server", function () {
   });
 
   it("warns root of a directory in which the daemon cannot count PIN attempts", async function () {
-    skipWithout(this, need(process.geteuid?.() === 0, "root"));
+    skipWithout(this, otherUsers);
     const nobody = userWith(65_534, 65_534);
     await Promise.all([chmod(root, 0o755), chmod(at("state"), 0o755)]);
     execFileSync("chown", ["-R", "65534", at("client")]);

@@ -13,7 +13,7 @@ import { readSettings } from "../../src/identity/settings-file.js";
 import { readNodeConfig } from "../../src/node/config.js";
 import { readDaemonConfig } from "../../src/pkcs11-bridge/config.js";
 import { rejection } from "../support/errors.js";
-import { needs, root } from "../support/needs.js";
+import { needs, otherUsers } from "../support/needs.js";
 
 const self = process.geteuid?.() ?? 0;
 const nobody = 65534;
@@ -76,7 +76,7 @@ describe("a file with settings", () => {
   });
 
   // Only root can give a file away.
-  needs(root).it(
+  needs(otherUsers).it(
     "is refused when it belongs to somebody else, and warned of when others are in its group",
     async () => {
       chmodSync(above, 0o755);

@@ -17,7 +17,7 @@ import { eventually } from "../support/eventually.js";
 import { FakeClient } from "./fake-client.js";
 import { Bench, buildModule, finished, pin } from "./harness.js";
 import { helloPayload, opNumber, RawModule, type RawReply } from "./raw-module.js";
-import { needs, root } from "../support/needs.js";
+import { needs, otherUsers } from "../support/needs.js";
 
 const maxConnections = 16;
 const maxConnectionsPerUser = 12;
@@ -163,7 +163,7 @@ describe("the daemon's limits for one application and one user", function () {
   });
 
   // Whoever may become another user, as CI.
-  needs(root).it(
+  needs(otherUsers).it(
     "leave connections and calls to another user, whatever names a program gives itself",
     async () => {
       for (let i = 0; i < 2 * maxConnections; i++) {
@@ -194,7 +194,7 @@ describe("the daemon's limits for one application and one user", function () {
     },
   );
 
-  needs(root).it(
+  needs(otherUsers).it(
     "are not a door: another user with the same id is another application",
     async () => {
       const application = randomBytes(16);

@@ -6,6 +6,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { packageFolder } from "../../src/package.js";
+import { allowsUserChanges } from "../../src/process/users.js";
 import { isSlow } from "./slow.js";
 import { findProgram } from "../../src/process/find-program.js";
 
@@ -18,6 +19,7 @@ export function need(isMet: boolean, what: string): Need {
 
 export const slow: Need = need(isSlow, "SLOW=1");
 export const root: Need = need(process.geteuid?.() === 0, "root");
+export const otherUsers: Need = root || need(allowsUserChanges(), "a Node.js that allows seteuid");
 
 export function installed(program: string): Need {
   return need(findProgram(program) !== undefined, program);

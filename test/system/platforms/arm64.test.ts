@@ -3,6 +3,7 @@ import { cpSync, existsSync, readFileSync, symlinkSync, writeFileSync } from "no
 import { join } from "node:path";
 import { expect } from "chai";
 import { packageFolder as cwd } from "../../../src/package.js";
+import { findProgram } from "../../../src/process/find-program.js";
 import { Bench, buildModule } from "../../pkcs11-bridge/harness.js";
 import { installed, need, needs, slow } from "../../support/needs.js";
 import { run, succeed } from "../../support/run.js";
@@ -77,7 +78,7 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
       cpSync(build.path(name), bench.path(`dist/src/native/${name}`));
     // The kernel cannot start an arm64 program, so child processes need the emulator too.
     const launcher = bench.path("node");
-    const script = `#!/bin/sh\nexec qemu-aarch64 ${libraries.join(" ")} "$NODE" "$@"`;
+    const script = `#!/bin/sh\nexec ${findProgram("qemu-aarch64")} ${libraries.join(" ")} "${node}" "$@"`;
     writeFileSync(launcher, script, { mode: 0o755 });
     writeFileSync(bench.path("emulated.js"), `process.execPath = ${JSON.stringify(launcher)};`);
     const files = ["scheme/native", "scheme/arithmetic", "identity/process-lock"];
@@ -87,7 +88,7 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
         ..."node_modules/.bin/mocha --fail-zero --timeout 0 --require ./emulated.js".split(" "),
         ...files.map((name) => `dist/test/${name}.test.js`),
       ],
-      { cwd: bench.directory, env: { ...process.env, NODE: node, SLOW: "" }, timeoutMs },
+      { cwd: bench.directory, env: { ...process.env, SLOW: "" }, timeoutMs },
     );
     expect(code, text).to.equal(0);
   });
