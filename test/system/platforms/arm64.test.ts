@@ -80,12 +80,15 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
     const launcher = bench.path("node");
     const script = `#!/bin/sh\nexec ${findProgram("qemu-aarch64")} ${libraries.join(" ")} "${node}" "$@"`;
     writeFileSync(launcher, script, { mode: 0o755 });
-    writeFileSync(bench.path("emulated.js"), `process.execPath = ${JSON.stringify(launcher)};`);
+    const hooks = `import { stretchTimeouts } from "./dist/test/support/timeouts.js";
+      process.execPath = ${JSON.stringify(launcher)};
+      export const mochaHooks = { beforeAll() { stretchTimeouts(this.test.parent, 10); } };`;
+    writeFileSync(bench.path("emulated.js"), hooks);
     const files = ["scheme/native", "scheme/arithmetic", "identity/process-lock"];
     const { code, text } = await run(
       launcher,
       [
-        ..."node_modules/.bin/mocha --fail-zero --timeout 0 --require ./emulated.js".split(" "),
+        ..."node_modules/.bin/mocha --fail-zero --require ./emulated.js".split(" "),
         ...files.map((name) => `dist/test/${name}.test.js`),
       ],
       { cwd: bench.directory, env: { ...process.env, SLOW: "" }, timeoutMs },
