@@ -1,14 +1,21 @@
 /** @module Every link of the manual leads somewhere, and so does every page, section and file that the code or a page names. */
-import { execFileSync } from "node:child_process";
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join, normalize, relative } from "node:path";
 import { expect } from "chai";
 
-const files = execFileSync("git", ["ls-files", "--cached", "--others", "--exclude-standard"], {
-  encoding: "utf8",
-})
-  .split("\n")
-  .filter((file) => file !== "" && existsSync(file));
+/** A copy of the source may have no .git. */
+function filesIn(folder: string): string[] {
+  return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
+    const path = join(folder, entry.name);
+    if (entry.isDirectory()) return sourceFolder.test(path) ? filesIn(path) : [];
+    return entry.isFile() && !path.endsWith(".log") ? [path] : [];
+  });
+}
+
+/** The folders below compose/ are deployments. */
+const sourceFolder =
+  /^(compose$|(\.ci|\.github|bin|docs|examples|nats|packaging|src|test|tools)(\/|$))/;
+const files = filesIn(".");
 const pages = files.filter((file) => file.endsWith(".md"));
 
 /** Without code blocks, where "#" begins a comment and brackets are a shell's. */
