@@ -30,6 +30,8 @@ describe("elliptic keys with the module", function () {
   async function succeed(running: Promise<Outcome>): Promise<string> {
     const { code, stdout, stderr } = await running;
     expect(code, stdout + stderr).to.equal(0);
+    // Newer releases of pkcs11-tool report an invalid signature as an error.
+    expect(code, stderr).to.equal(stderr.includes("error: Invalid signature") ? 1 : 0);
     return stdout + stderr;
   }
 
@@ -44,8 +46,7 @@ describe("elliptic keys with the module", function () {
 
   async function verdict(id: string, mechanism: string, input = "document"): Promise<string> {
     const files = ["--input-file", bench.path(input), "--signature-file", bench.path("signature")];
-    // Newer releases of pkcs11-tool report an invalid signature as an error.
-    const { stdout, stderr } = await bench.pkcs11Tool(
+    const { code, stdout, stderr } = await bench.pkcs11Tool(
       "--verify",
       "--id",
       id,
@@ -53,6 +54,8 @@ describe("elliptic keys with the module", function () {
       mechanism,
       ...files,
     );
+    // Newer releases of pkcs11-tool report an invalid signature as an error.
+    expect(code, stderr).to.equal(stderr.includes("error: Invalid signature") ? 1 : 0);
     return stdout + stderr;
   }
 
