@@ -7,7 +7,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { packageFolder } from "../../src/package.js";
 import { allowsUserChanges } from "../../src/process/users.js";
-import { isSlow } from "./slow.js";
+import { runsAll, tier } from "./slow.js";
 import { findProgram } from "../../src/process/find-program.js";
 
 /** What is missing, or false if nothing is. */
@@ -17,7 +17,8 @@ export function need(isMet: boolean, what: string): Need {
   return !isMet && what;
 }
 
-export const slow: Need = need(isSlow, "SLOW=1");
+export const gate: Need = need(tier !== "quick", "the gate");
+export const slow: Need = need(runsAll, "test:all");
 export const root: Need = need(process.geteuid?.() === 0, "root");
 export const otherUsers: Need = root || need(allowsUserChanges(), "a Node.js that allows seteuid");
 
