@@ -183,6 +183,6 @@ export default {
       [{ group: ["**/system/**"], message: "what several kinds of tests use is in test/support/" }],
       ["test/system/**"],
     ),
-    { files: ["test/support/reporter.ts"], rules: { "import/no-default-export": "off" } },
+    { files: ["test/runner/reporter.ts"], rules: { "import/no-default-export": "off" } },
   ],
 };

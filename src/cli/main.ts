@@ -15,4 +15,4 @@ import { runToEnd } from "../process/unfinished.js";
 // Source maps must be enabled before the rest is loaded. They cost 30 ms, so only --debug enables them.
 if (process.argv.includes("--debug")) process.setSourceMapsEnabled(true);
 concealProcess();
-await runToEnd("thsm", () => import("./commands.js"));
+await runToEnd("thsm", async () => await (await import("./commands.js")).runCommand());

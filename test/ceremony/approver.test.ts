@@ -22,6 +22,7 @@ import { savedVariants } from "../support/saved-variants.js";
 import { sshSignerOf } from "../support/ssh-signer.js";
 import { until } from "../support/until.js";
 import { exampleGuard, exampleKey, examplePlan, planted, statementOf } from "./examples.js";
+import { runThsm } from "../support/commands.js";
 
 const thsmProgram = fileURLToPath(new URL("../../programs/thsm.js", import.meta.url));
 
@@ -32,7 +33,7 @@ describe("thsm approver", function () {
   let quarter: SignStatement;
   let file: string;
   const thsm = (line: string): Promise<Outcome> =>
-    run(process.execPath, [thsmProgram, "approver", ...line.split(" ")], { cwd, env });
+    runThsm(["approver", ...line.split(" ")], { cwd, env });
   const counts = async (dir = "q"): Promise<string[]> =>
     (await readStatements(join(cwd, dir)))
       .map(({ approvals, vetoes }) => `${approvals.length} for, ${vetoes.length} against`)
@@ -147,11 +148,7 @@ describe("thsm approver", function () {
 
   it("delivers no approvals with statement submit --veto", async () => {
     await writeFile(join(cwd, "q", "bob.sig"), sshSignerOf("bob").sign(formatStatement(quarter)));
-    const { code, text } = await run(
-      process.execPath,
-      [thsmProgram, "statement", "submit", "q", "--veto"],
-      { cwd, env },
-    );
+    const { code, text } = await runThsm(["statement", "submit", "q", "--veto"], { cwd, env });
     expect(text).to.include("q has no veto");
     expect(code).not.to.equal(0);
   });

@@ -2,12 +2,12 @@
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { stringify } from "smol-toml";
 import { writeHistory } from "../../src/audit/history/export.js";
 import { memoryHistory } from "../audit/audited.js";
 import type { HistoryBuilder } from "../audit/history.js";
-import { run, type Outcome } from "../support/run.js";
+import { type Outcome } from "../support/run.js";
+import { runThsm } from "../support/commands.js";
 
 export class AuditCommand {
   readonly #dir: string;
@@ -32,8 +32,7 @@ export class AuditCommand {
   /** `thsm audit <words>` on the export. */
   async thsm(...words: readonly string[]): Promise<Outcome> {
     const source = ["--auditor", this.path("auditor.toml"), "--offline", this.path("export")];
-    const program = fileURLToPath(new URL("../../programs/thsm.js", import.meta.url));
-    return await run(process.execPath, [program, "audit", ...words, ...source]);
+    return await runThsm(["audit", ...words, ...source]);
   }
 
   async close(): Promise<void> {

@@ -3,13 +3,11 @@ import { mkdtempSync } from "node:fs";
 import { cp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { Authority } from "../../src/deployment/tls.js";
 import { dayMs } from "../../src/util/durations.js";
 import { run, succeed } from "../support/run.js";
-
-const thsm = fileURLToPath(new URL("../../programs/thsm.js", import.meta.url));
+import { runThsm, succeedThsm } from "../support/commands.js";
 
 describe("a cluster's directory without plan.toml", function () {
   this.timeout(60_000);
@@ -28,12 +26,11 @@ describe("a cluster's directory without plan.toml", function () {
       ["server", "nats", "--host", "127.0.0.1"],
     ] as const) {
       const own = ["--role", role, "--name", name, "--out", at(name), ...more];
-      await succeed(process.execPath, [thsm, "identity", "create", ...own]);
+      await succeedThsm(["identity", "create", ...own]);
       parts.push(at(name, `${name}.public.toml`));
     }
     const create = async (out: string): Promise<unknown> =>
-      succeed(process.execPath, [
-        thsm,
+      succeedThsm([
         "cluster",
         "create",
         "--out",
@@ -47,7 +44,7 @@ describe("a cluster's directory without plan.toml", function () {
     await create("cluster");
     await rm(at("cluster", "plan.toml"));
     const renew = (of: string): ReturnType<typeof run> =>
-      run(process.execPath, [thsm, "cluster", "renew", "--dir", at(of)]);
+      runThsm(["cluster", "renew", "--dir", at(of)]);
     const refused = await renew("cluster");
     expect(refused.code).to.equal(2);
     expect(refused.text)

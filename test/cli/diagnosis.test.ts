@@ -15,6 +15,7 @@ import { createIdentity } from "../../src/cli/enroll.js";
 import { readPart } from "../../src/deployment/public-part.js";
 import { describeFailure, explainFailure } from "../../src/streams/connect-failure.js";
 import { knownVulnerabilities } from "../../src/streams/server-versions.js";
+import { runThsm } from "../support/commands.js";
 import { run } from "../support/run.js";
 import { changeCluster, stepsAfterCreation } from "../../src/procedures/no-roster/index.js";
 import { identityFingerprint } from "../../src/identity/approvals.js";
@@ -132,7 +133,9 @@ describe("diagnosis", () => {
     for (const [line, exitCode, expected] of cases) {
       const [name = "", ...words] = line.split(" ");
       const program = fileURLToPath(new URL(`../../programs/${name}.js`, import.meta.url));
-      const { code, stdout, text } = await run(process.execPath, [program, ...words]);
+      const { code, stdout, text } = await (name === "thsm"
+        ? runThsm(words)
+        : run(process.execPath, [program, ...words]));
       expect(text, line).to.include(expected);
       expect([code, stdout.length], line).to.deep.equal([exitCode, 0]);
     }

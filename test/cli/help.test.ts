@@ -3,10 +3,10 @@ import { expect } from "chai";
 import { addCommands, createProgram } from "../../src/cli/program.js";
 import { superseded } from "../../src/cli/superseded.js";
 import { allOf, readCommands } from "../../tools/manual/commands.js";
-import { run } from "../support/run.js";
+import { runThsm } from "../support/commands.js";
 
 async function thsm(...words: string[]): Promise<string> {
-  return (await run(process.execPath, ["dist/programs/thsm.js", ...words])).text;
+  return (await runThsm(words)).text;
 }
 
 async function helpOf(words: readonly string[], showsAll: boolean): Promise<string> {

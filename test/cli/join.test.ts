@@ -42,6 +42,7 @@ import { packageFolder } from "../../src/package.js";
 import { programOf } from "../support/agents.js";
 import { failure } from "../support/errors.js";
 import { stepOf, type Change } from "../support/rosters.js";
+import { runThsm } from "../support/commands.js";
 import { run, succeed } from "../support/run.js";
 import { savedVariants } from "../support/saved-variants.js";
 import { needs, otherUsers } from "../support/needs.js";
@@ -220,11 +221,10 @@ describe("thsm join", function () {
   });
 
   it("writes nothing without the code, and takes a bundle as editors save it", async () => {
-    const thsm = (source: string, flags: string[], input = "") =>
-      run(
-        process.execPath,
-        [...programOf("thsm"), "join", source, "--dir", at("n1"), "--no-services", ...flags],
-        { input },
+    const thsm = (source: string, flags: string[], input?: string) =>
+      runThsm(
+        ["join", source, "--dir", at("n1"), "--no-services", ...flags],
+        input === undefined ? {} : { input },
       );
     const [before, bundle] = [await readdir(at("n1")), await text("admin/cluster.bundle")];
     for (const flags of [[], ["--code", "0".repeat(40)]])

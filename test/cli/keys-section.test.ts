@@ -3,7 +3,6 @@ import { hash } from "node:crypto";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { stringify } from "smol-toml";
 import { createCluster } from "../../src/procedures/cluster/create.js";
@@ -12,15 +11,13 @@ import { readCluster } from "../../src/identity/cluster.js";
 import { clusterDigest } from "../../src/streams/wire/cluster-digest.js";
 import { withCheapPin } from "../support/cheap-pin.js";
 import { failure } from "../support/errors.js";
-import { succeed } from "../support/run.js";
 import {
   changeCluster,
   initCluster,
   type ChangeFlags,
   type InitFlags,
 } from "../../src/procedures/no-roster/index.js";
-
-const thsmProgram = fileURLToPath(new URL("../../programs/thsm.js", import.meta.url));
+import { succeedThsm } from "../support/commands.js";
 
 describe("the section [keys] of a generated cluster.toml", function () {
   this.timeout(120_000);
@@ -32,15 +29,7 @@ describe("the section [keys] of a generated cluster.toml", function () {
     custodians = await Promise.all(
       ["ann", "ben", "cy"].map(async (name) => {
         const out = join(root, name);
-        await succeed(process.execPath, [
-          thsmProgram,
-          "custodian",
-          "create",
-          "--name",
-          name,
-          "--out",
-          out,
-        ]);
+        await succeedThsm(["custodian", "create", "--name", name, "--out", out]);
         return join(out, `${name}.custodian.toml`);
       }),
     );

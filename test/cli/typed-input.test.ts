@@ -19,10 +19,10 @@ import {
 import { timeOf } from "../../src/util/time.js";
 import { bundleCode, parseBundle } from "../../src/deployment/bundle.js";
 import { dnskeyRecordOf, dsOf, rsaKeyData } from "../../src/dns/dnskey.js";
-import { thsmProgram } from "../support/dev-cluster.js";
 import { failure } from "../support/errors.js";
-import { run, succeed } from "../support/run.js";
+import { succeed } from "../support/run.js";
 import { savedVariants } from "../support/saved-variants.js";
+import { runThsm } from "../support/commands.js";
 
 const code = "ERR_INVALID_ARGUMENT";
 const day = 86_400;
@@ -134,30 +134,18 @@ describe("typed and pasted input", function () {
     await failure(() => scopeOf({ since: "2027-03-01", until: "2027-03-01" }), code);
     expect(parseKeyId(" AB".padEnd(33, "0"))).to.equal("ab".padEnd(32, "0"));
     for (const command of ["verify", "tail"]) {
-      const refused = await run(process.execPath, [thsmProgram, "audit", command, "--key", "ksk"]);
+      const refused = await runThsm(["audit", command, "--key", "ksk"]);
       expect(refused.text).to.include("expected a key's whole id");
     }
   });
 
   it("drops no value of a repeated flag silently", async () => {
     const guard = async (...flags: string[]): Promise<string> =>
-      (
-        await run(process.execPath, [
-          thsmProgram,
-          "--config",
-          dir,
-          "key",
-          "guard",
-          "k",
-          "--dir",
-          dir,
-          ...flags,
-        ])
-      ).text;
+      (await runThsm(["--config", dir, "key", "guard", "k", "--dir", dir, ...flags])).text;
     expect(await guard("--zone", "a.com", "--zone=b.com")).to.include("--zone takes one value");
     expect(await guard("--zone", "a.com", "--zone=a.com")).to.not.include("--zone");
     const lists = ["--config", dir, "key", "redeal", "k", "--nodes", "n1,n2", "--nodes", "n2,n3"];
-    const { text } = await run(process.execPath, [thsmProgram, ...lists]);
+    const { text } = await runThsm(lists);
     expect(text).to.include("--nodes is repeated, and only its last value counts");
     expect(await guard("--delay", "1d", "--delay", "2d")).to.include("--delay is repeated");
   });

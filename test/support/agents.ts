@@ -31,7 +31,8 @@ import { limitsFor } from "../../src/streams/settings.js";
 import { eventually } from "./eventually.js";
 import { reservePort } from "./ports.js";
 import { stepOf, type Change } from "./rosters.js";
-import { run, type Outcome } from "./run.js";
+import { runThsm } from "./commands.js";
+import { type Outcome } from "./run.js";
 import { assembleCluster } from "../../src/procedures/no-roster/index.js";
 
 export interface AgentClusterOptions {
@@ -183,7 +184,7 @@ export class AgentCluster {
 
   thsm(config: string, ...args: string[]): Promise<Outcome> {
     const env = { ...process.env, THSM_PIN: "1234", THSM_NATS_SERVER: this.binary };
-    return run(process.execPath, [...programOf("thsm"), "--config", this.at(config), ...args], {
+    return runThsm(["--config", this.at(config), ...args], {
       env,
     });
   }

@@ -22,11 +22,12 @@ import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js
 import { silentLogger, type Logger } from "../../src/log.js";
 import type { StreamLimits } from "../../src/streams/settings.js";
 import { withCheapPin } from "./cheap-pin.js";
+import { runThsm, succeedThsm } from "./commands.js";
 import { reservePort } from "./ports.js";
-import { run, succeed, type Outcome } from "./run.js";
+import { run, type Outcome } from "./run.js";
 
 const programs = fileURLToPath(new URL("../../programs", import.meta.url));
-export const thsmProgram: string = join(programs, "thsm.js");
+export { thsmProgram } from "./commands.js";
 export const nodeProgram: string = join(programs, "thsm-node.js");
 
 /** In the environment of all that a test starts, so that nothing of it can be overlooked. */
@@ -182,18 +183,17 @@ export class TestCluster {
 
   /** `thsm` with the cluster's environment. */
   thsm(...parameters: string[]): Promise<Outcome> {
-    return run(process.execPath, [thsmProgram, ...parameters], { env: this.env });
+    return runThsm(parameters, { env: this.env });
   }
 
   /** The same, for who reads its screen meanwhile. */
   thsmOnScreen(onScreen: (text: string) => void, ...parameters: string[]): Promise<Outcome> {
-    return run(process.execPath, [thsmProgram, ...parameters], { env: this.env, onScreen });
+    return runThsm(parameters, { env: this.env, onScreen });
   }
 
   /** `thsm`, and what it says with --json. */
   async thsmJson<T>(...parameters: string[]): Promise<T> {
-    const all = [thsmProgram, "--json", ...parameters];
-    const { stdout } = await succeed(process.execPath, all, { env: this.env });
+    const { stdout } = await succeedThsm(["--json", ...parameters], { env: this.env });
     return JSON.parse(stdout.toString("utf8")) as T;
   }
 

@@ -6,6 +6,7 @@ import { pathToFileURL } from "node:url";
 import * as fc from "fast-check";
 import { packageFolder } from "../../src/package.js";
 import { tools } from "../../src/process/find-program.js";
+import { endCommandHosts, keepCommandHosts } from "./commands.js";
 import { seed } from "./random.js";
 import { isSlow } from "./slow.js";
 import { stretchTimeouts } from "./timeouts.js";
@@ -33,8 +34,11 @@ export const mochaHooks: Mocha.RootHookObject = {
     // `THSM_TEST_ORDER=reverse` exposes a test that relies on an earlier test.
     const root = this.test?.parent;
     if (process.env["THSM_TEST_ORDER"] === "reverse" && root !== undefined) reverse(root);
-    if (isSlow && root !== undefined) stretchTimeouts(root, 10);
+    // Several files can compute at once.
+    if (root !== undefined) stretchTimeouts(root, isSlow ? 40 : 4);
+    keepCommandHosts();
   },
+  afterAll: endCommandHosts,
 };
 
 function reverse(suite: Mocha.Suite): void {

@@ -31,6 +31,7 @@ export class Machines {
   }
 
   thsm(...words: string[]): Promise<Outcome> {
+    if (this.build === packageFolder) return this.root.thsm(...words);
     return run(process.execPath, [this.#program("thsm"), ...words], { env: this.root.env });
   }
 

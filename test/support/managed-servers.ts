@@ -6,7 +6,7 @@ import { findNatsServer } from "../../src/procedures/dev/programs.js";
 import { installAgent } from "../../src/deployment/agent-files.js";
 import { startNatsServer, type NatsServer } from "./nats-server.js";
 import { reservePorts } from "./ports.js";
-import { succeed } from "./run.js";
+import { succeedThsm } from "./commands.js";
 import { programOf } from "./agents.js";
 
 export interface ManagedServers {
@@ -50,7 +50,7 @@ export async function planManagedServers(
         agents.push(spawn(process.execPath, args, { stdio: "ignore", env }));
       }
       const archive = ["audit", "archive", "--auditor", auditorConfig, "--jobs", "1"];
-      await succeed(process.execPath, [...programOf("thsm"), ...archive]);
+      await succeedThsm(archive);
     },
     stopAgents,
   };

@@ -43,12 +43,11 @@ export async function run(
   child.stdin.on("error", () => {});
   child.stdin.end(input);
   const [code] = (await once(child, "close")) as [number | null];
-  const out = Buffer.concat(stdout);
-  return {
-    code: code ?? -1,
-    stdout: out,
-    text: `${out.toString("utf8")}${Buffer.concat(stderr).toString("utf8")}`,
-  };
+  return outcomeOf(code, Buffer.concat(stdout), Buffer.concat(stderr));
+}
+
+export function outcomeOf(code: number | null, stdout: Buffer, stderr: Buffer): Outcome {
+  return { code: code ?? -1, stdout, text: `${stdout.toString("utf8")}${stderr.toString("utf8")}` };
 }
 
 /** The same, but only success counts. */

@@ -8,10 +8,9 @@ import { handOverSubject } from "../../../src/streams/receipts.js";
 import { limitsFor } from "../../../src/streams/settings.js";
 import { infoOf, isShrunk, restoreLimits, shrink } from "../../../src/streams/shrink.js";
 import { nodeNames } from "../../node/harness.js";
-import { thsmProgram } from "../../support/dev-cluster.js";
-import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { startRig, type Rig } from "./rig.js";
+import { runThsm } from "../../support/commands.js";
 
 describe("disrupted archiving", function () {
   this.timeout(120_000);
@@ -91,10 +90,10 @@ describe("disrupted archiving", function () {
     for (const node of rig.nodes.values()) await node.kill();
     await archive();
     const acknowledge = ["--json", "audit", "acknowledge", "--auditor", rig.auditorFile];
-    const listed = await run(process.execPath, [thsmProgram, ...acknowledge]);
+    const listed = await runThsm(acknowledge);
     const list = JSON.parse(listed.stdout.toString()) as { code: string };
     const confirm = ["--confirm", list.code, "--reason", "the store was lost"];
-    const signed = await run(process.execPath, [thsmProgram, ...acknowledge, ...confirm]);
+    const signed = await runThsm([...acknowledge, ...confirm]);
     expect(signed.code, signed.text).to.equal(0);
     const after = await archive();
     expect(after.findings, JSON.stringify(after.audit?.findings)).to.equal(0);

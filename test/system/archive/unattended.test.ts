@@ -9,10 +9,10 @@ import { rotatedStreams } from "../../../src/streams/eviction.js";
 import { infoOf } from "../../../src/streams/shrink.js";
 import { thsmProgram } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
-import { run } from "../../support/run.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 import { startRig, type Rig } from "./rig.js";
+import { runThsm } from "../../support/commands.js";
 
 const capacity = isSlow ? 4000 : 200;
 
@@ -35,8 +35,7 @@ describe("a cluster that archives unattended", function () {
   });
 
   async function thsm(...command: string[]): Promise<string> {
-    const { code, text, stdout } = await run(process.execPath, [
-      thsmProgram,
+    const { code, text, stdout } = await runThsm([
       "--json",
       "audit",
       ...command,

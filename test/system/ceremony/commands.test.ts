@@ -12,12 +12,13 @@ import { day } from "../../../src/reports/statement/format.js";
 import { ksksOf } from "../../../src/procedures/ceremony/signers.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { dataOf } from "../../../src/dns/dnskey.js";
-import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
-import { run, succeed } from "../../support/run.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { succeed } from "../../support/run.js";
 import { sshSignerOf } from "../../support/ssh-signer.js";
 import { approvers, guardKey } from "../guards/guarded-key.js";
 import { signCeremony, type CeremonyResult } from "../../../src/index.js";
 import { failure } from "../../support/errors.js";
+import { runThsm } from "../../support/commands.js";
 
 describe("thsm ceremony", function () {
   this.timeout(300_000);
@@ -25,7 +26,7 @@ describe("thsm ceremony", function () {
   let client: HsmClient;
   const ceremony = async (line: string): Promise<string> =>
     (
-      await run(process.execPath, [thsmProgram, "ceremony", ...line.split(" ")], {
+      await runThsm(["ceremony", ...line.split(" ")], {
         cwd: cluster.root,
         env: cluster.env,
       })

@@ -18,6 +18,7 @@ import { procedure } from "../../support/steps.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { approveAll, configOf } from "../../support/new-nodes.js";
 import { ceremonyFor, currentKey, decideGuard, shownGuard, signRrset } from "./guarded-key.js";
+import { runThsm } from "../../support/commands.js";
 
 const nodes = ["n1", "n2", "n3"];
 const custodians = "--custodians eve.custodian.toml fay.custodian.toml";
@@ -60,7 +61,7 @@ describe("the commands for guards", function () {
     onScreen: (text: string) => void = () => {},
   ): Promise<string> {
     const env = { ...cluster.env, XDG_STATE_HOME: cluster.root };
-    const outcome = await run(process.execPath, [thsmProgram, ...words.split(" ")], {
+    const outcome = await runThsm(words.split(" "), {
       env,
       cwd: cluster.root,
       onScreen,

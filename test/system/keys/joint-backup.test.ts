@@ -26,17 +26,16 @@ import {
 import { createCustodian, openCustodian } from "../../../src/custodians/key-file.js";
 import { answerText, readRequest } from "../../../src/custodians/restore-request.js";
 import { envelopeMessage, type SentEnvelope } from "../../../src/streams/share-channel.js";
-import { thsmProgram } from "../../support/dev-cluster.js";
 import { failure } from "../../support/errors.js";
 import { NatsProxy, type Packet } from "../../support/proxy.js";
 import { replacements } from "../../support/replace.js";
-import { run } from "../../support/run.js";
 import { nodeNames, startCluster, type TestCluster } from "../../support/cluster.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { sayAt } from "../../support/new-nodes.js";
 import { needs, slow } from "../../support/needs.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
 import { AdminConsole } from "../../support/console.js";
+import { runThsm } from "../../support/commands.js";
 
 describe("backups without a dealer", function () {
   this.timeout(180_000);
@@ -216,7 +215,7 @@ describe("backups without a dealer", function () {
     expect(await read(pathOf(succeeded(await redeal(made, more))))).to.deep.include(expected);
   });
 
-  const thsm = (...words: string[]) => run(process.execPath, [thsmProgram, ...words]);
+  const thsm = (...words: string[]) => runThsm(words);
   const verify = (path: string) =>
     thsm("--config", join(cluster.dir, "eve.toml"), "key", "backup", "verify", path);
   const check = (path: string) =>
@@ -420,7 +419,7 @@ describe("backups without a dealer", function () {
 
   it("is compared with the key's certificate by thsm audit key", async () => {
     const [key, other] = [await generate("ed25519"), await generate("ed25519")];
-    const command = (...words: string[]) => run(process.execPath, [thsmProgram, ...words]);
+    const command = (...words: string[]) => runThsm(words);
     const out = join(directory, "certificate");
     await command(
       "--config",

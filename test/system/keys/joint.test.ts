@@ -17,13 +17,13 @@ import {
 } from "../../../src/client/index.js";
 import { carry, type CarriedMessage } from "../../../src/streams/wire/carried.js";
 import { signMessage } from "../../../src/streams/wire/envelope.js";
-import { thsmProgram } from "../../support/dev-cluster.js";
 import { nodeNames, retire, startCluster, type TestCluster } from "../../support/cluster.js";
 import { run } from "../../support/run.js";
 import { commandsOf } from "../../support/verify-page.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { needs, slow } from "../../support/needs.js";
 import { AdminConsole } from "../../support/console.js";
+import { runThsm } from "../../support/commands.js";
 
 describe("keys without a dealer", function () {
   this.timeout(180_000);
@@ -46,7 +46,7 @@ describe("keys without a dealer", function () {
     expect(audit.code, audit.text).to.equal(0);
   });
 
-  const thsm = (...words: string[]) => run(process.execPath, [thsmProgram, ...words]);
+  const thsm = (...words: string[]) => runThsm(words);
   const generate = (algorithm: KeyInfo["algorithm"], more = {}) =>
     client.generateKey({
       token: "other",

@@ -20,14 +20,13 @@ import { signMessage, type SignedMessage } from "../../../src/streams/wire/envel
 import { provision } from "../../../src/streams/provision.js";
 import { StreamReader } from "../../../src/streams/read.js";
 import { keySubject } from "../../../src/streams/wire/subjects.js";
-import { thsmProgram } from "../../support/dev-cluster.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { nodeNames, startCluster, testLimits, type TestCluster } from "../../support/cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { stepOf, type Change } from "../../support/rosters.js";
-import { run, succeed } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { messageHeaders } from "../../../src/streams/headers.js";
+import { runThsm, succeedThsm } from "../../support/commands.js";
 
 describe("a cluster with a roster", function () {
   this.timeout(300_000);
@@ -38,7 +37,7 @@ describe("a cluster with a roster", function () {
 
   const configOf = (name: string): string => join(rig.dir, `${name}.toml`);
   const viewOf = (name: string): Promise<Cluster> => readCluster(configOf(`${name}-cluster`));
-  const thsm = (...words: string[]) => run(process.execPath, [thsmProgram, ...words]);
+  const thsm = (...words: string[]) => runThsm(words);
   const approve = (node: string, ...flags: string[]) =>
     thsm("node", "approve", "--config", configOf(node), ...flags);
   const status = async (): Promise<string> => (await thsm("status", "--as", configOf("op"))).text;
@@ -243,13 +242,7 @@ describe("a cluster with a roster", function () {
 
   step("is audited from roster 1 alone, also from an export", async () => {
     const auditor = ["--auditor", configOf("aud")];
-    await succeed(process.execPath, [
-      thsmProgram,
-      "audit",
-      "export",
-      join(rig.dir, "export"),
-      ...auditor,
-    ]);
+    await succeedThsm(["audit", "export", join(rig.dir, "export"), ...auditor]);
     for (const source of [["--offline", join(rig.dir, "export")], []]) {
       for (const file of await readdir(rig.dir))
         if (file.startsWith("aud-cluster.roster")) await rm(join(rig.dir, file));
@@ -319,14 +312,7 @@ describe("a cluster with a roster", function () {
       await rm(join(rig.dir, "store-0"), { recursive: true });
       await rig.server.restart();
       await provision(await rig.connect("provisioner"), testLimits, nodeNames, 1);
-      await succeed(process.execPath, [
-        thsmProgram,
-        "cluster",
-        "recover",
-        "--as",
-        configOf("op"),
-        ...logs,
-      ]);
+      await succeedThsm(["cluster", "recover", "--as", configOf("op"), ...logs]);
       for (const node of nodes.keys()) await acceptHistory(join(rig.dir, `data-${node}`));
       await Promise.all([...nodes.keys()].map(start));
       alice = await open("alice");

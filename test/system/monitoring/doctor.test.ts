@@ -45,6 +45,7 @@ import {
   provisionCluster,
   provisionerConfigOf,
 } from "../../../src/procedures/cluster/provision.js";
+import { runThsm, succeedThsm } from "../../support/commands.js";
 
 const isRoot = process.geteuid?.() === 0;
 const newest = natsServers.at(-1) ?? "nats-server";
@@ -190,7 +191,7 @@ describe("thsm doctor", function () {
   it("has nothing to say of a cluster that is well", async () => {
     const { at } = await healthy();
     const env = { ...root.env, THSM_PKCS11_CONF: at("client", "pkcs11.conf") };
-    const { code, text } = await run(process.execPath, [thsmProgram, "doctor", at()], { env });
+    const { code, text } = await runThsm(["doctor", at()], { env });
     const isOld = knownVulnerabilities(versionOf(newest)) !== undefined;
     if (isOld) expect(text).to.match(/^SERVER_OLD.*\n.*\n$/);
     else expect([code, text]).to.deep.equal([0, ""]);
@@ -304,7 +305,7 @@ describe("thsm doctor", function () {
     const { at } = await healthy();
     const file = at("client", "client.toml");
     const make = ["--config", file, "key", "generate", "--label", "zsk", "--bits", "1024"];
-    await succeed(process.execPath, [thsmProgram, ...make], { env: root.env });
+    await succeedThsm(make, { env: root.env });
     const { findings, text } = await doctor([file, "--sign", "zsk"]);
     expect(
       findings.filter(({ code }) => code !== "SERVER_OLD"),

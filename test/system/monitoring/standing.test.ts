@@ -11,13 +11,13 @@ import { connect } from "../../../src/client/index.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { nodeNames, startCluster, type TestCluster } from "../../support/cluster.js";
 import { outlastsFullDisk, oldestAndNewest } from "../../support/nats-servers.js";
-import { run, type Outcome } from "../../support/run.js";
+import { type Outcome } from "../../support/run.js";
 import { fillDisk, serverOnSmallDisk } from "../../support/small-disk.js";
 import { procedure } from "../../support/steps.js";
-import { thsmProgram } from "../../support/dev-cluster.js";
 import { until } from "../../support/until.js";
 import { need, needs, skipWithout } from "../../support/needs.js";
 import { clusterStatus, type ClusterStatus } from "../../../src/diagnosis/index.js";
+import { runThsm } from "../../support/commands.js";
 
 const allNodes = "nodes: 5 of 5 work, 2 may fail";
 const allServers = "NATS servers: 3 of 3 work, 1 may fail";
@@ -69,7 +69,7 @@ async function cleanUp(cleanups: Cleanups): Promise<void> {
 const configOf = ({ cluster }: Site, member: string): string => join(cluster.dir, `${member}.toml`);
 
 const status = (site: Site, member: string, ...more: string[]): Promise<Outcome> =>
-  run(process.execPath, [thsmProgram, ...more, "status", "--as", configOf(site, member)]);
+  runThsm([...more, "status", "--as", configOf(site, member)]);
 
 /** The first line, without starting a process. */
 async function summary(site: Site, member: string): Promise<string> {

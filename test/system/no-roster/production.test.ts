@@ -11,12 +11,13 @@ import type { Processes } from "../../../src/procedures/dev/processes.js";
 import { readPart } from "../../../src/deployment/public-part.js";
 import { Authority } from "../../../src/deployment/tls.js";
 import { describeError } from "../../../src/errors.js";
-import { run, succeed, type Outcome } from "../../support/run.js";
+import { run, type Outcome } from "../../support/run.js";
 import { startNatsServer, type NatsServer } from "../../support/nats-server.js";
 import { procedure } from "../../support/steps.js";
-import { nodeProgram, TestCluster, thsmProgram } from "../../support/dev-cluster.js";
+import { nodeProgram, TestCluster } from "../../support/dev-cluster.js";
 import { sayAt } from "../../support/new-nodes.js";
 import { until } from "../../support/until.js";
+import { runThsm, succeedThsm } from "../../support/commands.js";
 
 const nodes = ["n1", "n2", "n3"];
 const hosts = [...nodes, "alice", "op", "aud", "nats-1"];
@@ -33,7 +34,7 @@ describe("a cluster whose keys never travel", function () {
   const step = procedure();
 
   const thsm = (...parameters: string[]): Promise<Outcome> =>
-    run(process.execPath, [thsmProgram, ...parameters], {
+    runThsm(parameters, {
       env: { ...root.env, THSM_CONFIG: host("alice", "client.toml") },
     });
   const ok = async (...parameters: string[]): Promise<string> => {
@@ -184,7 +185,7 @@ describe("a cluster whose keys never travel", function () {
       root.path("sig"),
       root.path("file"),
     );
-    const shown = await succeed(process.execPath, [thsmProgram, "key", "show", "demo", "--pem"], {
+    const shown = await succeedThsm(["key", "show", "demo", "--pem"], {
       env: { ...root.env, THSM_CONFIG: host("alice", "client.toml") },
     });
     await writeFile(root.path("pub.pem"), shown.stdout);
@@ -310,7 +311,7 @@ describe("a cluster whose keys never travel", function () {
     await startNodes("n1", "n2", "n4");
     root.env["THSM_CONFIG"] = host("bob", "client.toml");
     const asBob = (...parameters: string[]): Promise<Outcome> =>
-      run(process.execPath, [thsmProgram, ...parameters], { env: root.env });
+      runThsm(parameters, { env: root.env });
     const key = await asBob("key", "generate", "--label", "newer", "--bits", "1024");
     expect(key.code, key.text).to.equal(0);
     const listed = (await asBob("key", "list")).text;

@@ -15,6 +15,7 @@ import { surface } from "../../released/surface.js";
 import { eventually } from "../../support/eventually.js";
 import { run, succeed, type Outcome } from "../../support/run.js";
 import { fixture } from "../../support/steps.js";
+import { runThsm, succeedThsm } from "../../support/commands.js";
 
 const thsm = fileURLToPath(new URL("../../../programs/thsm.js", import.meta.url));
 const present = fixture(surface);
@@ -49,8 +50,7 @@ for (const release of releases) {
     let env: NodeJS.ProcessEnv;
     const kept = (name: string): string => join(dir, "kept", name);
     const read = (name: string): Promise<Buffer> => readFile(kept(name));
-    const use = (...args: string[]): Promise<Outcome> =>
-      succeed(process.execPath, [thsm, ...args], { env });
+    const use = (...args: string[]): Promise<Outcome> => succeedThsm(args, { env });
     const tool = (...args: string[]): Promise<Outcome> =>
       succeed("pkcs11-tool", ["--module", env["THSM_PKCS11_MODULE"] ?? "", ...args], { env });
 
@@ -59,12 +59,12 @@ for (const release of releases) {
       await unpack(release, dir, "cluster/client/cluster.toml");
       const up = ["dev", "up", "--detach", "--parties", "3", "--threshold", "2"];
       const flags = ["--json", ...up, "--dir", join(dir, "cluster")];
-      const started = await succeed(process.execPath, [thsm, ...flags]);
+      const started = await succeedThsm(flags);
       env = { ...process.env, ...(JSON.parse(started.stdout.toString()) as object) };
     });
 
     after(async () => {
-      await run(process.execPath, [thsm, "dev", "down", "--dir", join(dir, "cluster")]);
+      await runThsm(["dev", "down", "--dir", join(dir, "cluster")]);
       await rm(dir, { recursive: true, force: true, maxRetries: 5 });
     });
 
@@ -165,7 +165,7 @@ for (const release of releases) {
       let screen = "";
       const restore = ["key", "restore", "--rehearse", "--exchange", exchange, kept("backup")];
       const onScreen = (text: string): void => void (screen += text);
-      const rehearsal = succeed(process.execPath, [thsm, ...restore], { env, onScreen });
+      const rehearsal = succeedThsm(restore, { env, onScreen });
       const approve = async (): Promise<void> => {
         const fingerprint = await eventually(
           "the fingerprint",
@@ -189,7 +189,7 @@ for (const release of releases) {
       expect(commands).to.have.lengthOf(4);
       for (const command of commands) {
         const then = fieldsOf(JSON.parse((await read(`json/${command}`)).toString()));
-        const printed = await run(process.execPath, [thsm, "--json", ...command.split(" ")], {
+        const printed = await runThsm(["--json", ...command.split(" ")], {
           env,
         });
         expect(printed.stdout.length, printed.text).to.be.greaterThan(0);

@@ -4,8 +4,8 @@
  */
 import { join } from "node:path";
 import { packageFolder } from "../../src/package.js";
-import { seed } from "./random.js";
-import { run, succeed } from "./run.js";
+import { seed } from "../support/random.js";
+import { run, succeed } from "../support/run.js";
 
 const mocha = join(packageFolder, "node_modules/mocha/bin/mocha.js");
 const files = process.argv.slice(2);

@@ -1,0 +1,103 @@
+/** @module What people and CI read of a run: the last line and the exit code, which must agree. */
+import { existsSync } from "node:fs";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { expect } from "chai";
+import { run } from "../support/run.js";
+import { usesPrograms } from "./files.js";
+
+describe("a run of the tests", () => {
+  let cwd: string;
+  const { SLOW: _slow, THSM_SEED: _seed, ...env } = process.env;
+  const write = (name: string, text: string) =>
+    writeFile(join(cwd, "dist/test", `${name}.test.mjs`), `import fs from "node:fs";\n${text}`);
+  async function start(program: string, ...words: string[]) {
+    const file = fileURLToPath(new URL(program, import.meta.url));
+    const { code, text } = await run(process.execPath, [file, ...words], { cwd, env });
+    return { code, text, end: `${code}: ${text.trimEnd().split("\n").at(-1)}` };
+  }
+
+  beforeEach(async () => {
+    cwd = await mkdtemp(join(tmpdir(), "thsm-runner-"));
+    await mkdir(join(cwd, "dist/test"), { recursive: true });
+  });
+  afterEach(() => rm(cwd, { recursive: true }));
+
+  it("succeeds, and counts a test of a higher tier as skipped", async () => {
+    const needs = new URL("../support/needs.js", import.meta.url).href;
+    await write(
+      "a",
+      `import { gate, needs, slow } from "${needs}";
+      it("one", () => {}); needs(gate).it("two", () => {}); needs(slow).it("three", () => {});`,
+    );
+    const { text, end } = await start("main.js", "--tier", "gate");
+    expect(text).to.include("\nskipped 1: needs test:all\n");
+    expect(end).to.equal("0: 2 passed, 0 failed, 1 skipped");
+    expect((await start("main.js", "three")).end).to.equal("0: 1 passed, 0 failed, 0 skipped");
+    expect((await start("main.js", "four")).end).to.equal("1: error: no test matches");
+    expect((await start("main.js", "test/b.test.ts")).end).to.match(/^1: .*no test file/);
+  });
+
+  it("fails for every way in which a file can go wrong, and still runs the others", async () => {
+    const faults = {
+      assertion: `it("x", () => { throw new Error("no"); });`,
+      hook: `describe("x", () => { before(() => { throw new Error("no"); }); it("x", () => {}); });`,
+      loading: `throw new Error("no");`,
+      empty: "",
+      only: `it.only("x", () => {});`,
+      exit: `it("x", () => process.exit(0));`,
+      rejection: `it("x", (_done) => void Promise.reject(new Error("unheard")));`,
+    };
+    for (const [name, text] of Object.entries(faults)) await write(name, text);
+    await write("z", `it("x", () => {});`);
+    const { text, end } = await start("main.js");
+    for (const name of Object.keys(faults)) expect(text).to.include(`FAILED: dist/test/${name}.`);
+    expect(text).to.include("unheard");
+    expect(end).to.equal("1: 1 passed, 7 failed, 0 skipped");
+  });
+
+  it("resumes after an interruption with the same seed, but not silently with other sources", async () => {
+    const record = (name: string) => `fs.appendFileSync(".${name}", process.env.THSM_SEED + " ")`;
+    await write("a", `it("x", () => ${record("a")});`);
+    await write(
+      "b",
+      `it("x", (_done) => void setInterval(() => fs.existsSync(".state") && process.kill(process.ppid, "SIGINT"), 50));`,
+    );
+    const all = (...more: string[]) => start("main.js", "--state", ".state", ...more);
+    expect((await all()).end).to.equal("130: 1 passed, 0 failed, 0 skipped");
+    await write("b", `it("x", () => ${record("b")});`);
+    await writeFile(join(cwd, "README.md"), "");
+    expect((await all()).end).to.match(/^1: error: the sources have changed/);
+    await rm(join(cwd, "README.md"));
+    expect((await all()).end).to.equal("0: 2 passed, 0 failed, 0 skipped");
+    expect(await readFile(join(cwd, ".a"), "utf8")).to.equal(
+      await readFile(join(cwd, ".b"), "utf8"),
+    );
+    expect(existsSync(join(cwd, ".state"))).to.equal(false);
+  });
+
+  it("soaks with a new seed in each round, and names the seed that fails", async () => {
+    await write(
+      "a",
+      `it("x", () => fs.writeFileSync(".seed", process.env.THSM_SEED, { flag: "wx" }));`,
+    );
+    const { text, end } = await start("soak.js", "--minutes", "60", "test");
+    const first = Number(await readFile(join(cwd, ".seed"), "utf8"));
+    expect(text).to.include(`To repeat: SLOW=1 THSM_SEED=${first + 1} npm run test:only`);
+    expect(end).to.equal("1: 1 passed, 1 failed, 0 skipped");
+  });
+
+  it("ends a soak on time", async () => {
+    await write("a", `it("x", (_done) => {}).timeout(0);`);
+    const { text, code } = await start("soak.js", "--minutes", "0.02", "test");
+    expect(text).to.include("(stopped before its end)");
+    expect(code).to.equal(0);
+  });
+
+  it("bundles the programs only for tests that can use them", () => {
+    expect(usesPrograms(["dist/test/smoke.test.js"])).to.equal(true);
+    expect(usesPrograms(["dist/test/node/rate-limits.test.js"])).to.equal(false);
+  });
+});

@@ -1,0 +1,85 @@
+/** @module The runner's side of a worker process. */
+import { fork, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { noTests, type Totals } from "./totals.js";
+import type { Job, Progress } from "./worker-process.js";
+
+export interface FileResult extends Totals {
+  readonly file: string;
+  readonly cpuSeconds: number;
+  readonly seconds: number;
+  /** False if the runner has stopped the file before its end. */
+  readonly isComplete: boolean;
+}
+
+const exitMs = 30_000;
+
+export class Worker {
+  readonly #child: ChildProcess;
+  readonly #exited: Promise<unknown>;
+  /** Unlike a pipe, a file has all output by the time of the worker's report. */
+  readonly #output: number;
+  #cpuSeconds = 0;
+  #isStopped = false;
+
+  /** A live worker prints at once. */
+  constructor(env: NodeJS.ProcessEnv, isLive: boolean) {
+    const dir = mkdtempSync(join(tmpdir(), "thsm-worker-"));
+    const log = openSync(join(dir, "output"), "a");
+    this.#output = openSync(join(dir, "output"), "r");
+    rmSync(dir, { recursive: true });
+    const output = isLive ? "inherit" : log;
+    this.#child = fork(new URL("worker-process.js", import.meta.url), {
+      env,
+      execArgv: ["--enable-source-maps"],
+      stdio: ["ignore", output, output, "ipc"],
+      // A process group of its own lets `stop` end what a test has left behind.
+      detached: true,
+    });
+    closeSync(log);
+    this.#exited = once(this.#child, "close");
+  }
+
+  async run(job: Job): Promise<FileResult> {
+    const [began, cpuBefore] = [performance.now(), this.#cpuSeconds];
+    let last: Progress = { ...noTests(), cpuSeconds: cpuBefore, isDone: false };
+    const done = new Promise<void>((resolve) => {
+      this.#child.removeAllListeners("message").on("message", (progress: Progress) => {
+        if ((last = progress).isDone) resolve();
+      });
+    });
+    // A worker that cannot receive the job has exited.
+    this.#child.send(job, () => undefined);
+    await Promise.race([done, this.#exited]);
+    process.stdout.write(readFileSync(this.#output));
+    const { isDone, cpuSeconds, ...totals } = last;
+    this.#cpuSeconds = cpuSeconds;
+    const isComplete = isDone || !this.#isStopped;
+    const end = this.#child.signalCode ?? `code ${this.#child.exitCode}`;
+    if (isComplete && !isDone) totals.failures.push(`the test's process ended with ${end}`);
+    const seconds = (performance.now() - began) / 1000;
+    return { ...totals, file: job.file, cpuSeconds: cpuSeconds - cpuBefore, seconds, isComplete };
+  }
+
+  async stop(): Promise<void> {
+    if (this.#isStopped) return void (await this.#exited);
+    this.#isStopped = true;
+    // Tests that fail because of the signal do not count.
+    this.#child.removeAllListeners("message");
+    this.#signal("SIGTERM");
+    const deadline = setTimeout(() => this.#signal("SIGKILL"), exitMs);
+    await this.#exited;
+    clearTimeout(deadline);
+  }
+
+  #signal(name: NodeJS.Signals): void {
+    try {
+      process.kill(-this.#child.pid!, name);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
+    }
+  }
+}
