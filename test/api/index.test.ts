@@ -6,7 +6,7 @@ import * as api from "threshold-hsm";
 import * as admin from "threshold-hsm/admin";
 import * as audit from "threshold-hsm/audit";
 import * as scheme from "threshold-hsm/scheme";
-import { succeed } from "./support/run.js";
+import { succeed } from "../support/run.js";
 
 interface Manifest {
   readonly exports: Readonly<Record<string, Readonly<Record<string, string>>>>;

@@ -2,8 +2,8 @@
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { expect } from "chai";
-import { jobsOf } from "../src/cli/auditing/source.js";
-import { limitServerCores } from "../src/process/cores.js";
+import { jobsOf } from "../../src/cli/auditing/source.js";
+import { limitServerCores } from "../../src/process/cores.js";
 
 const { availableParallelism } = os;
 

@@ -1,8 +1,8 @@
 import { expect } from "chai";
-import { run, type Outcome } from "./support/run.js";
+import { run, type Outcome } from "../support/run.js";
 
 function runMain(main: string): Promise<Outcome> {
-  const module = JSON.stringify(new URL("../src/process/unfinished.js", import.meta.url).href);
+  const module = JSON.stringify(new URL("../../src/process/unfinished.js", import.meta.url).href);
   const script = `import { runToEnd } from ${module}; await runToEnd("thsm", ${main});`;
   return run(process.execPath, ["--input-type=module", "-e", script]);
 }

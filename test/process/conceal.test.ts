@@ -5,10 +5,10 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { eventually } from "./support/eventually.js";
-import { need, skipWithout } from "./support/needs.js";
+import { eventually } from "../support/eventually.js";
+import { need, skipWithout } from "../support/needs.js";
 
-const conceal = JSON.stringify(new URL("../src/process/conceal.js", import.meta.url));
+const conceal = JSON.stringify(new URL("../../src/process/conceal.js", import.meta.url));
 const begin = `import { concealProcess } from ${conceal}; concealProcess();`;
 
 describe("a process with secrets", () => {
@@ -58,7 +58,7 @@ describe("a process with secrets", () => {
 
   for (const name of ["thsm", "thsm-node", "thsm-pkcs11d", "dealer-child"]) {
     it(`is what ${name} is from its start`, () => {
-      const program = fileURLToPath(new URL(`../programs/${name}.js`, import.meta.url));
+      const program = fileURLToPath(new URL(`../../programs/${name}.js`, import.meta.url));
       const hook = `process.on("exit", () => process.stdout.write("handlers: " + process.listenerCount("SIGUSR1")));`;
       const preload = `data:text/javascript,${encodeURIComponent(hook)}`;
       const { stdout } = spawnSync(process.execPath, ["--import", preload, program, "--help"], {

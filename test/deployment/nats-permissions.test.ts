@@ -14,8 +14,8 @@ import { rawHeaders } from "../streams/raw-headers.js";
 import { natsServers } from "../support/nats-servers.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";
 import { eventually } from "../support/eventually.js";
-import { exampleInput, keyPairs, members, type Member } from "./example-cluster.js";
-import { hears, hearsNot, may, mayNot } from "./permission-table.js";
+import { exampleInput, keyPairs, members, type Member } from "../cli/example-cluster.js";
+import { hears, hearsNot, may, mayNot } from "../cli/permission-table.js";
 import { needs, installed } from "../support/needs.js";
 import { findProgram } from "../../src/process/find-program.js";
 

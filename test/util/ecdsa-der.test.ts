@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { createPublicKey, generateKeyPairSync, sign, verify } from "node:crypto";
-import { fromDer, toDer } from "../src/util/ecdsa-der.js";
+import { fromDer, toDer } from "../../src/util/ecdsa-der.js";
 
 describe("the two forms of an ECDSA signature", () => {
   it("become each other, as OpenSSL writes them", () => {

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { renderNatsConfig } from "../../src/deployment/nats-config.js";
-import { exampleInput, keyPairs } from "./example-cluster.js";
+import { exampleInput, keyPairs } from "../cli/example-cluster.js";
 
 const shipped = fileURLToPath(new URL("../../../nats/", import.meta.url));
 

@@ -6,7 +6,7 @@ import type { SigningJob } from "../../src/evidence/signing-job.js";
 import { ShoupKey } from "../../src/scheme/index.js";
 import { testKey } from "../support/keys.js";
 import { hollowMessages } from "../scheme/support.js";
-import { HistoryBuilder } from "./history.js";
+import { HistoryBuilder } from "../audit/history.js";
 
 describe("signings that are judged together", () => {
   const history = new HistoryBuilder();

@@ -10,7 +10,7 @@ import { renderPage } from "../../src/reports/audit-report/page.js";
 import { memoryHistory } from "../audit/audited.js";
 import { HistoryBuilder } from "../audit/history.js";
 import { run } from "../support/run.js";
-import { busyHistory, hostile } from "./report-history.js";
+import { busyHistory, hostile } from "../cli/report-history.js";
 import { needs, need } from "../support/needs.js";
 import { chromium } from "../support/browser.js";
 

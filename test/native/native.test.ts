@@ -26,9 +26,9 @@ import { findInMemory } from "../support/process-memory.js";
 import { Chance } from "../support/random.js";
 import { replacements } from "../support/replace.js";
 import { isSlow } from "../support/slow.js";
-import { must } from "./joint-parties.js";
-import { answered, combined, ellipticNames, type Answered } from "./native/signing.js";
-import { expectCode, fromHex, mutated, toHex } from "./support.js";
+import { must } from "../scheme/joint-parties.js";
+import { answered, combined, ellipticNames, type Answered } from "../scheme/native/signing.js";
+import { expectCode, fromHex, mutated, toHex } from "../scheme/support.js";
 
 const chance = new Chance("native arithmetic");
 const runs = isSlow ? 20_000 : 100;

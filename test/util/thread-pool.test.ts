@@ -2,14 +2,14 @@ import { expect } from "chai";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { run } from "./support/run.js";
-import { isSlow } from "./support/slow.js";
+import { run } from "../support/run.js";
+import { isSlow } from "../support/slow.js";
 
 /** Enough for the thread to spend most of its start on linking them. */
 const names = Array.from({ length: 30_000 }, (_, i) => `name${i}`).join();
 
 const script = `
-  const { ThreadPool } = await import(${JSON.stringify(new URL("../src/util/thread-pool.js", import.meta.url))});
+  const { ThreadPool } = await import(${JSON.stringify(new URL("../../src/util/thread-pool.js", import.meta.url))});
   const options = { filename: process.argv[1], name: "runTask", minThreads: 1, maxThreads: 1 };
   for (let delayMs = 0; delayMs < 200; delayMs += ${isSlow ? 5 : 20}) {
     const pool = new ThreadPool(options);
@@ -28,7 +28,7 @@ describe("a pool of threads", () => {
       const worker = join(directory, "worker.mjs");
       await writeFile(
         worker,
-        `import {${names}} from "./names.mjs"; export const runTask = () => 1;`,
+        `import {${names}} from "../names.mjs"; export const runTask = () => 1;`,
       );
       // The tests' preload would change how a thread loads its modules, which is the subject here.
       const { NODE_OPTIONS: _, ...env } = process.env;

@@ -15,7 +15,7 @@ import {
   role,
   start,
   statementOf,
-} from "./examples.js";
+} from "../ceremony/examples.js";
 
 const extra = exampleKey("extra");
 const warnings = (statement: Statement, ...earlier: Statement[]): string =>

@@ -1,12 +1,12 @@
 /** V8 knows what a node tells it, and does it. */
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import { asInstalled } from "../src/procedures/dev/programs.js";
-import { need, needs } from "./support/needs.js";
-import { succeed } from "./support/run.js";
+import { asInstalled } from "../../src/procedures/dev/programs.js";
+import { need, needs } from "../support/needs.js";
+import { succeed } from "../support/run.js";
 
-const nodeProgram = fileURLToPath(new URL("../programs/thsm-node.js", import.meta.url));
-const heap = new URL("../src/process/heap.js", import.meta.url).href;
+const nodeProgram = fileURLToPath(new URL("../../programs/thsm-node.js", import.meta.url));
+const heap = new URL("../../src/process/heap.js", import.meta.url).href;
 /** Garbage of which some lives for a while. Prints the most MiB that the young generation had. */
 const churn = `{
   const { getHeapSpaceStatistics } = require("node:v8");

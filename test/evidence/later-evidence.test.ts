@@ -2,7 +2,7 @@
 import { expect } from "chai";
 import { weigh } from "../../src/evidence/evidence.js";
 import { assembleMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
-import { HistoryBuilder, type Session } from "./history.js";
+import { HistoryBuilder, type Session } from "../audit/history.js";
 
 const dealings = {
   redealt: (history: HistoryBuilder, session: Session) => history.redeal(session, 3),

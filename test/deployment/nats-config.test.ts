@@ -2,7 +2,7 @@ import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
 import { renderNatsConfig, type NatsConfigInput } from "../../src/deployment/nats-config.js";
 import { HsmError } from "../../src/errors.js";
-import { exampleInput, keyPairs } from "./example-cluster.js";
+import { exampleInput, keyPairs } from "../cli/example-cluster.js";
 
 describe("renderNatsConfig", () => {
   const keys = keyPairs();

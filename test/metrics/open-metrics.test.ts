@@ -1,11 +1,11 @@
 /** @module Figures as monitoring reads them: both formats, and the address they are at. */
 import { expect } from "chai";
-import { HsmError } from "../src/errors.js";
-import { silentLogger } from "../src/log.js";
-import { serveMetrics, type MetricsEndpoint } from "../src/metrics/endpoint.js";
-import { metricsText } from "../src/metrics/open-metrics.js";
-import { metrics } from "./monitoring/example-metrics.js";
-import { rejection } from "./support/errors.js";
+import { HsmError } from "../../src/errors.js";
+import { silentLogger } from "../../src/log.js";
+import { serveMetrics, type MetricsEndpoint } from "../../src/metrics/endpoint.js";
+import { metricsText } from "../../src/metrics/open-metrics.js";
+import { metrics } from "../monitoring/example-metrics.js";
+import { rejection } from "../support/errors.js";
 
 describe("metrics", () => {
   const counterOf = (text: string): string[] =>

@@ -1,12 +1,12 @@
 import { expect } from "chai";
 import { IsDefined, IsInt, validateSync } from "class-validator";
 import * as fc from "fast-check";
-import { SigningResult } from "../src/streams/wire/audit-events.js";
-import { SignRequest } from "../src/streams/wire/requests.js";
-import { ShareMessage } from "../src/streams/wire/shares.js";
-import { isCertainlyValid } from "../src/validation/validate-fast.js";
-import { parseJson } from "../src/validation/validate.js";
-import { honestHistory } from "./audit/history.js";
+import { SigningResult } from "../../src/streams/wire/audit-events.js";
+import { SignRequest } from "../../src/streams/wire/requests.js";
+import { ShareMessage } from "../../src/streams/wire/shares.js";
+import { isCertainlyValid } from "../../src/validation/validate-fast.js";
+import { parseJson } from "../../src/validation/validate.js";
+import { honestHistory } from "../audit/history.js";
 
 const strict = { whitelist: true, forbidNonWhitelisted: true, forbidUnknownValues: true };
 const { streams } = honestHistory();
