@@ -48,7 +48,7 @@ describe("a run of the tests", () => {
       empty: "",
       only: `it.only("x", () => {});`,
       exit: `it("x", () => process.exit(0));`,
-      rejection: `it("x", (_done) => void Promise.reject(new Error("unheard")));`,
+      timer: `it("x", (_done) => void setTimeout(() => { throw new Error("unheard"); }));`,
     };
     for (const [name, text] of Object.entries(faults)) await write(name, text);
     await write("z", `it("x", () => {});`);

@@ -57,7 +57,7 @@ process.on("message", (job: Job) => {
 // The handlers of "exit" end the clusters of an interrupted test.
 for (const event of ["disconnect", "SIGINT", "SIGTERM", "SIGHUP"])
   process.on(event, () => process.exit());
-// Mocha's command line does the same. Its library would only log the rejection.
+// A test may await a promise only after it has been rejected. support/unhandled.ts makes this an error.
 process.on("unhandledRejection", (error) => {
-  throw error;
+  console.log(`warning: unhandled rejection: ${String(error)}`);
 });

@@ -1,11 +1,8 @@
-import { execFile } from "node:child_process";
 import { mkdtempSync } from "node:fs";
 import { mkdir, readFile, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { reservePort } from "../../support/ports.js";
-import { promisify } from "node:util";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { fillDirectory } from "../../../src/deployment/new-directory.js";
@@ -27,8 +24,7 @@ import {
   provisionCluster,
   type ProvisionOptions,
 } from "../../../src/procedures/cluster/provision.js";
-
-const program = fileURLToPath(new URL("../../../programs/thsm.js", import.meta.url));
+import { runThsm } from "../../support/commands.js";
 
 const defaults = {
   name: "thsm",
@@ -48,12 +44,8 @@ interface Outcome {
 }
 
 async function thsm(...args: string[]): Promise<Outcome> {
-  try {
-    return { code: 0, ...(await promisify(execFile)(process.execPath, [program, ...args])) };
-  } catch (error) {
-    const { code, stdout, stderr } = error as Outcome;
-    return { code, stdout, stderr };
-  }
+  const { code, stdout, text } = await runThsm(args);
+  return { code, stdout: String(stdout), stderr: text.slice(String(stdout).length) };
 }
 
 async function filesBelow(dir: string): Promise<string[]> {
