@@ -956,8 +956,7 @@ export interface HsmClient {
   /**
    * Turns a session key into a permanent key with these names.
    * @throws HsmError `ERR_REFUSED_BY_POLICY` if client.toml requires backups, because a session key
-   *   has none, or if fewer than k of its nodes run release 0.3.0 or later; `ERR_KEY_NOT_ACTIVE` if
-   *   the key ended first
+   *   has none; `ERR_KEY_NOT_ACTIVE` if the key ended first
    */
   makeKeyPermanent(keyId: string, names: Names, options?: CallOptions): Promise<void>;
   /** Destroys a session key of `owner`. Returns false, and keeps the key, if it has become permanent. */

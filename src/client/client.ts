@@ -258,9 +258,7 @@ export class Client implements HsmClient {
         this.#requireValidOptions(keyOptions);
         return await this.#maker.findOrMake(bus, keyOptions, deadlineMs, dealer);
       };
-      const requireSize: ImportContext["requireSize"] = (bits, signal) =>
-        this.#maker.requireSize(bus, bits, signal);
-      const context = { bus, parties: this.#cluster.parties.length, requireSize, make };
+      const context = { bus, parties: this.#cluster.parties.length, make };
       return await importKey(context, options, this.#maker.signalOf(options, deadlineMs));
     });
   }

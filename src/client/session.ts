@@ -9,7 +9,6 @@ import { toBase64url } from "../util/encoding.js";
 import { blind, hashLengths, rsaKeyOf, type ThresholdKey } from "../scheme/index.js";
 import type { KeyRecord } from "../keys/key-record.js";
 import { needsPreimage, testOf } from "../keys/policy.js";
-import { holderNames } from "../keys/dealing.js";
 import { connectedForMs, isConnected } from "../streams/connection.js";
 import { maxSaltBytes } from "../streams/wire/fields.js";
 import type { CallOptions, DecryptInput, SignInput, SigningSession } from "./api.js";
@@ -19,7 +18,6 @@ import { CallItem, type Task } from "./signing/call-item.js";
 import { Lanes, type LanesContext } from "./signing/lanes.js";
 import { Outage } from "./signing/outage.js";
 import { requirePadding, unpad } from "./padding.js";
-import { needOf, requireCapability } from "./capabilities.js";
 import { SessionRecord } from "./signing/session-record.js";
 import type { Outcome } from "./signing/work.js";
 
@@ -65,7 +63,7 @@ export class Session implements SigningSession {
     return this.#call(input.keyId, options, (_, record) => ({
       input,
       salt: saltFor(input),
-      // Nodes of earlier releases ignore an RSA request that has preimages.
+      // The audit log keeps a preimage, so it is sent only if the nodes must check it.
       preimage: needsPreimage(record) ? input.preimage : undefined,
     }));
   }
@@ -101,14 +99,6 @@ export class Session implements SigningSession {
     const task = taskFor(key, record);
     requireAllowed(task, record);
     const item = new CallItem(call, key, task, this.#outage, startMs);
-    const need = needOf(task.input.data, task.salt);
-    if (need !== undefined) {
-      const quorum = { nodes: holderNames(record.dealing), count: record.dealing.threshold };
-      await requireCapability(this.#context.bus.health, need, quorum, {
-        deadlineMs: call.deadlineMs,
-      });
-      this.#requireOpen();
-    }
     this.#lanes.add(record, key, task.input, item);
   }
 

@@ -4,7 +4,6 @@ import { HsmError } from "../errors.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { openPartyKey, partySchemeOf } from "../scheme/party-schemes.js";
 import type { PartyKey, PublicRecord } from "../scheme/scheme.js";
-import { modulusSizes } from "../scheme/types.js";
 import { schemeNameOf } from "../scheme/rsa/party.js";
 import type { Proposal } from "../streams/wire/key-event.js";
 import type { KeyRefreshed } from "../streams/wire/refreshes.js";
@@ -20,17 +19,6 @@ export function isImportedProposal({ algorithm, scheme, imported }: Proposal): b
   if (imported === true) return true;
   const integers = schemeNameOf("integers");
   return algorithm === integers.algorithm && scheme === integers.scheme;
-}
-
-/** Whether the key has a modulus or curve of a size that releases up to 0.2.0 cannot sign with. */
-export function hasNewSize(proposal: Proposal): boolean {
-  if (proposal.algorithm === "p384") return true;
-  if (proposal.algorithm !== "rsa" || proposal.modulus === undefined) return false;
-  const modulus = Buffer.from(proposal.modulus, "base64url");
-  const isWholeBytes = (modulus[0] ?? 0) >= 0x80;
-  return (
-    !isWholeBytes || !(isImportedProposal(proposal) || modulusSizes.includes(8 * modulus.length))
-  );
 }
 
 /** How many compromised nodes the key tolerates. 0 for a scheme that this version does not know. */

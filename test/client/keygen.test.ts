@@ -228,7 +228,7 @@ describe("generating and destroying a key", () => {
       seal: (to) => sealShare(to, foreign.secretOf(to.party)),
     };
     const error = await failure(runUntilLate({ dealer }), "ERR_KEY_ABANDONED");
-    expect(error.message).to.match(/n4 did not accept .* upgrade them first/);
+    expect(error.message).to.match(/n4 did not accept .*; start them, or set minimumAccepted/);
     const record = await runUntilLate({ minimum: 4, dealer });
     expect(record.dealing.holders).to.deep.equal([1, 2, 3, 5]);
   });

@@ -201,7 +201,7 @@ describe("a client's view of its nodes", () => {
     expect(health.haveAll("seats"), "another life, of an earlier version").to.equal(false);
   });
 
-  it("learns the capabilities of a node that restarts after its clock was ahead", () => {
+  it("learns the capabilities of a node that restarts after its clock was ahead", async () => {
     for (const [what, boot, aheadMs] of [
       ["skills", "A", 300_000],
       ["beat", "B", 0],
@@ -211,7 +211,9 @@ describe("a client's view of its nodes", () => {
       const time = new Date(Date.now() + aheadMs).toISOString();
       send(signMessage(keys.n1, "", on, { ...usual, boot: boot.repeat(22), time }));
     }
-    expect([health.isAlive("n1"), health.lacks("n1", "seats")]).to.deep.equal([true, false]);
+    // The other nodes then count as silent.
+    await clock.advance(2000);
+    expect([health.isAlive("n1"), health.haveAll("seats")]).to.deep.equal([true, true]);
   });
 
   it("needs a capability of only so many nodes, once all have had time to announce it", async () => {
@@ -221,17 +223,16 @@ describe("a client's view of its nodes", () => {
       const said = { ...usual, node, time: new Date(Date.now()).toISOString(), ...more };
       send(signMessage(keys[node], "", on.replace("n1", node), said));
     };
-    for (const node of ["n1", "n2"] as const) say("skills", node, { skills: ["any-length"] });
+    for (const node of ["n1", "n2"] as const) say("skills", node, { skills: ["limits"] });
     const enough: boolean[] = [];
     for (let beat = 1; beat <= 7; beat++) {
       for (const node of names) say("beat", node, { beat });
-      enough.push(health.haveEnough("any-length", names, 2));
+      enough.push(health.haveEnough("limits", names, 2));
       await clock.advance(1000);
     }
     expect(enough.indexOf(true)).to.equal(6);
-    expect(health.haveEnough("any-length", names, 3)).to.equal(false);
-    expect(health.haveEnough("any-length", ["n2", "n3"], 2), "n1 has no share").to.equal(false);
-    expect(names.filter((node) => health.lacks(node, "any-length"))).to.deep.equal(["n3"]);
+    expect(health.haveEnough("limits", names, 3)).to.equal(false);
+    expect(health.haveEnough("limits", ["n2", "n3"], 2), "n1 has no share").to.equal(false);
   });
 
   it("asks a node that was slow again before long, and then believes its new answer time", async () => {

@@ -2,8 +2,8 @@ import { expect } from "chai";
 import { requireCapability } from "../../src/client/capabilities.js";
 import { HsmError } from "../../src/errors.js";
 
-describe("a request that earlier releases would take for malformed", () => {
-  const need = { capability: "any-length", what: "this" } as const;
+describe("a guard or limit that the nodes must enforce", () => {
+  const need = { capability: "guard", what: "this" } as const;
   const quorum = { nodes: ["n1", "n2", "n3"], count: 2 };
 
   it("waits until every running node has announced the capability", async () => {
@@ -13,7 +13,7 @@ describe("a request that earlier releases would take for malformed", () => {
   });
 
   it("is refused with advice if a node does not announce it", async () => {
-    const limits = { deadlineMs: Date.now() };
+    const limits = { waitMs: 0 };
     const waiting = requireCapability({ haveEnough: () => false }, need, quorum, limits);
     const error: unknown = await waiting.catch((caught: unknown) => caught);
     expect(error).to.be.instanceOf(HsmError).and.include({ code: "ERR_UNSUPPORTED_MECHANISM" });

@@ -78,23 +78,6 @@ describe("thsm status, by the nodes' reports on their shares", () => {
     expect(warnings).to.include("cannot sign for now").and.not.include("lost");
   });
 
-  it("does not count a downgraded node for an RSA size that it cannot use", () => {
-    const sized = (bytes: number, first: number): KeyRecord[] => {
-      const modulus = Buffer.alloc(bytes, first).toString("base64url");
-      return recordsAfter().map((one) => ({
-        ...one,
-        proposal: Object.assign(one.proposal, { modulus }),
-      }));
-    };
-    expect(look(sized(256, 0xff), ["n3"], {})[0]).to.equal("SIGNING WORKS");
-    for (const records of [sized(160, 0xff), sized(256, 0x0f)]) {
-      expect(look(records, ["n1", "n2", "n3"], {})[0]).to.equal("SIGNING WORKS");
-      const [verdict, warnings] = look(records, ["n3"], {});
-      expect(verdict).to.equal("NO SIGNING");
-      expect(warnings).to.include("n1: old-release");
-    }
-  });
-
   it("counts only holders that have their share", () => {
     expect(look(recordsAfter(), [], {})).to.deep.equal(["SIGNING WORKS", ""]);
     expect(look(recordsAfter(), ["n1"], { missing: [keyId] })[0]).to.equal("SIGNING WORKS");

@@ -221,7 +221,7 @@ describe("a session key that is made permanent", () => {
   const byRelease = byClient("destroyed", "alice", { reason: undefined });
 
   /** The stream stores `first` between the client's view of the key and its first event. */
-  function busWith(first: readonly StoredMessage[], upgraded: readonly string[] = all) {
+  function busWith(first: readonly StoredMessage[]) {
     const history = [...session, ...first];
     const bus = {
       identity: { require: () => keyOf("alice") },
@@ -233,7 +233,6 @@ describe("a session key that is made permanent", () => {
         record: () => after(...history),
         catchUp: async () => undefined,
         requireMayDecide: () => undefined,
-        isUpgraded: (node: string) => upgraded.includes(node),
       },
     } as unknown as Bus;
     return { bus, history };
@@ -257,14 +256,10 @@ describe("a session key that is made permanent", () => {
     await failure(makePermanent(bus, "alice", after(...session), {}, {}), "ERR_KEY_NOT_ACTIVE");
   });
 
-  it("needs k upgraded holders, because the others obey any destruction", async () => {
-    const record = after(...session);
-    const { threshold } = record.dealing;
-    const { bus, history } = busWith([], all.slice(0, threshold - 1));
-    const attempt = makePermanent(bus, "alice", record, { label: "new" }, {});
-    expect((await failure(attempt, "ERR_REFUSED_BY_POLICY")).message).to.contain("n3");
-    expect(history).to.deep.equal(session);
-    await makePermanent(busWith([], all.slice(0, threshold)).bus, "alice", record, {}, {});
+  it("is reported as permanent once its event is stored", async () => {
+    const { bus, history } = busWith([]);
+    await makePermanent(bus, "alice", after(...session), {}, {});
+    expect(after(...history)).to.include({ state: "active", owner: undefined });
   });
 
   it("is not destroyed by release 0.2.0, whose nodes' receipts still count", () => {

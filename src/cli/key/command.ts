@@ -95,9 +95,6 @@ use 5 of 5 with a backup: none may be down, 2 lost, or 2 compromised.
 The key gets a backup if client.toml has automaticBackups or custodians. The
 command warns first if one lost disk would destroy the key.
 
-For P-256 and Ed25519 keys, all nodes and auditors need release 0.2.0 or later.
-P-384 keys, signing limits and --locked need release 0.3.0 or later.
-
 Examples:
   thsm key generate --label zsk --hash sha256 --encoding pkcs1v15 \\
     --rate 10000/3600

@@ -52,10 +52,6 @@ Warning: anyone who has a copy of the private key can still sign without the
 nodes. Destroy all copies as soon as the zone is signed through the token. The
 command lists the files that it saw, but cannot know about your backups.
 
-All nodes, and all clients of the token, need release 0.2.0 or later. If the
-size of an RSA modulus is not a multiple of 8 bits, they and all auditors need
-release 0.3.0 or later.
-
 Examples:
   thsm key import --label ksk Kexample.com.+008+12345.private
   thsm key import --label csk Kexample.net.+013+23456.private

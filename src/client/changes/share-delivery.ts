@@ -5,7 +5,6 @@ import type { KeyRecord } from "../../keys/key-record.js";
 import { oneLine } from "../../util/one-line.js";
 import { clusterDigest } from "../../streams/wire/cluster-digest.js";
 import { reportsOf } from "../../streams/heartbeats.js";
-import { isFirstScheme } from "../../streams/wire/open.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import type { BackupWish } from "../api.js";
 import type { Bus } from "../bus.js";
@@ -79,15 +78,7 @@ async function seal(
   await publishSigned(bus, streamNames.deals, shareSubject("dealt", sealed), sealed);
 }
 
-/** Why a node that sends heartbeats but no reports may ignore a type of key that release 0.1.0 did not have. */
-function oldRelease(node: string): string {
-  return (
-    `${node} sends no health reports, so it runs release 0.2.0 or earlier. Check that it has the current cluster.toml. ` +
-    "Old nodes do not support every type and size of key: upgrade them first"
-  );
-}
-
-/** By the node's own report. Undefined for a node that sends heartbeats but no reports. */
+/** By the node's own report. Undefined if none has arrived. */
 function causeOfSilence(node: string, { cluster, connection }: Bus): string | undefined {
   const report = reportsOf(connection).get(node);
   if (report === undefined) return undefined;
@@ -100,14 +91,10 @@ function causeOfSilence(node: string, { cluster, connection }: Bus): string | un
 }
 
 /** What is known of the nodes that are running but did not answer. */
-export function causesOfSilence(
-  bus: Bus,
-  nodes: readonly string[],
-  suitsEveryRelease: boolean,
-): string[] {
+export function causesOfSilence(bus: Bus, nodes: readonly string[]): string[] {
   return nodes
     .filter((node) => bus.health.isAlive(node))
-    .flatMap((node) => causeOfSilence(node, bus) ?? (suitsEveryRelease ? [] : oldRelease(node)));
+    .flatMap((node) => causeOfSilence(node, bus) ?? []);
 }
 
 function timeoutError(bus: Bus, { dealing, proposal }: KeyRecord, enrollmentMs: number): HsmError {
@@ -115,7 +102,7 @@ function timeoutError(bus: Bus, { dealing, proposal }: KeyRecord, enrollmentMs: 
   const missing = parties.filter((_, index) => !accepted.has(index + 1));
   const causes = [
     ...[...rejected].map(([party, why]) => `${parties[party - 1]} rejected its share: ${why}`),
-    ...causesOfSilence(bus, silentParties(dealing), isFirstScheme(proposal)),
+    ...causesOfSilence(bus, silentParties(dealing)),
   ];
   const remedy =
     causes.length === 0 ? "start them" : `${causes.join(". ")}. Repair or start those nodes`;

@@ -23,8 +23,6 @@ type Policy = NonNullable<ImportKeyOptions["policy"]>;
 export interface ImportContext {
   readonly bus: Bus;
   readonly parties: number;
-  /** Rejects unless enough nodes can take an RSA key of this unusual size. */
-  readonly requireSize: (modulusBits: number, signal: AbortSignal) => Promise<void>;
   /** Deals the key that the dealer process holds, and activates it. */
   readonly make: (
     dealer: ImportDealer,
@@ -38,7 +36,7 @@ const usualBits = 2048;
 
 /** @throws HsmError for an invalid file, key or option; `ERR_CONFLICT` if the token already has the key */
 export async function importKey(
-  { bus, parties, requireSize, make }: ImportContext,
+  { bus, parties, make }: ImportContext,
   options: ImportKeyOptions,
   signal: AbortSignal,
 ): Promise<ImportedKey> {
@@ -59,9 +57,6 @@ export async function importKey(
     requireNew(bus, options.token, found);
     const policy = policyFor(options, found, dnskeys);
     requireFittingLimits(policy, found, dnskeys);
-    const { modulusBits = 0 } = found;
-    // Auditors of earlier releases report even an abandoned proposal of such a key.
-    if (modulusBits % 8 !== 0) await requireSize(modulusBits, signal);
     return { key: await make(dealer, found.kind, policy), dnskeys, copies: found.copies };
   } finally {
     dealer.end();

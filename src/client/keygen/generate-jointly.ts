@@ -108,7 +108,7 @@ export class JointGeneration {
     }
     const missing = all.filter((node) => !nodes.includes(node));
     const isSilence = cause === undefined || cause instanceof NoResponse;
-    const causes = isSilence ? causesOfSilence(bus, missing, false) : [reason];
+    const causes = isSilence ? causesOfSilence(bus, missing) : [reason];
     const remedy =
       causes.length === 0 ? "start them" : `${causes.join(". ")}. Repair or start those nodes`;
     throw this.#error(

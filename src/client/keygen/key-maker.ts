@@ -6,7 +6,6 @@ import { randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { modulusSizes } from "../../scheme/index.js";
 import { majorityOf } from "../../util/threshold.js";
 import type { CallOptions, GenerateKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";
@@ -54,7 +53,6 @@ interface KeyJob {
 function needsOf(options: NewKeyOptions): Need[] {
   const requires = requirementsOf(options);
   const needs: Need[] = [];
-  if (options.algorithm === "p384") needs.push({ capability: "larger-curve", what: "a P-384 key" });
   if (requires.includes("limits")) needs.push({ capability: "limits", what: "a key with limits" });
   if (requires.includes("guard")) needs.push({ capability: "guard", what: "a locked key" });
   return needs;
@@ -194,9 +192,6 @@ export class KeyMaker {
 
   async #generate(bus: Bus, keyId: string, job: KeyJob): Promise<KeyRecord> {
     const { algorithm = "rsa", modulusBits = 2048 } = job.options;
-    if (algorithm === "rsa" && !modulusSizes.includes(modulusBits)) {
-      await this.requireSize(bus, modulusBits, this.signalOf(job.options, job.deadlineMs));
-    }
     // Only RSA keys take long enough to be worth preparing.
     const dealer =
       algorithm === "rsa"
@@ -217,19 +212,6 @@ export class KeyMaker {
   ): Promise<KeyRecord> {
     const context = { ...this.#changeContext(bus, options), dealer };
     return await dealAndActivate(context, keyId, options, this.signalOf(options, deadlineMs));
-  }
-
-  /**
-   * Waits until as many nodes as must accept a new key can take an RSA key of an unusual size. Nodes of earlier releases
-   * skip its proposal, and get no share.
-   * @throws HsmError what `requireCapability` throws
-   */
-  async requireSize(bus: Bus, modulusBits: number, signal: AbortSignal): Promise<void> {
-    const need = {
-      capability: "any-modulus-size",
-      what: `a modulus of ${modulusBits} bits`,
-    } as const;
-    await this.#requireOfNodes(bus, need, { algorithm: "rsa" }, signal);
   }
 
   async #requireOfNodes(

@@ -216,11 +216,6 @@ export class KeyRecords {
     );
   }
 
-  /** Whether the node has announced its settings, as every release after 0.2.0 does. */
-  isUpgraded(node: string): boolean {
-    return this.#lives.settingsOf(node) !== undefined;
-  }
-
   /** The nodes that have announced no deletion delay. */
   get nodesWithoutDelay(): string[] {
     return this.#cluster.parties

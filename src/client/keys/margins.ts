@@ -4,7 +4,6 @@
  */
 import type { Cluster } from "../../identity/cluster.js";
 import { presentBackup } from "../../keys/backups.js";
-import { hasNewSize } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { holderNames } from "../../keys/dealing.js";
 import { maxListedKeys, shareCauses, type NodeHealthReport } from "../../streams/wire/beats.js";
@@ -27,7 +26,7 @@ import { isClusterFault, parseFault, type Fault } from "../../streams/wire/fault
  * - `variable-time`: it refuses ECDSA, because it has no constant-time arithmetic.
  * - `unconfirmed`: it has lost state that protects the share, and waits for its administrator.
  * - `rate-limited`, `rate-file`: the key has reached its rate limit, or the node cannot keep the count.
- * - `old-release`: it runs release 0.2.0 or earlier, which cannot use an RSA key of this size.
+ * - `old-release`: only releases up to 0.4.0 report this, for a node that is too old for the key.
  * - `no-client`: no client may use the key.
  */
 export type LackCause =
@@ -75,7 +74,7 @@ export interface KeyMargin {
 
 export interface MarginView {
   readonly cluster: Cluster;
-  /** By node. A node of a release up to 0.2.0 sends none, and is assumed to have its shares. */
+  /** By node. A node whose report has not arrived is assumed to have its shares. */
   readonly reports: ReadonlyMap<string, NodeHealthReport>;
   readonly isWorking: (node: string) => boolean;
   /** The client that asks, if a client does. For its own keys, a node counts only if it would answer this client. */
@@ -113,7 +112,6 @@ export function marginsOf(
       const cause = known?.shareCause(keyId);
       if (cause !== undefined) return cause;
       if (!isWorking(node)) return "unavailable";
-      if (known === undefined && hasNewSize(proposal)) return "old-release";
       if (clients.length === 0) return "no-client";
       if (known?.grantsAny(proposal.token, clients) === false) return "cluster-file";
       return known?.lacksRounds === true && proposal.algorithm !== "rsa" ? "rounds" : undefined;

@@ -1,7 +1,6 @@
 /** @module The two ways in which a key stops being a session key. If they race, the order of THSM_KEY decides. */
 import { HsmError } from "../../errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { holderNames } from "../../keys/dealing.js";
 import { neverEnds } from "../../streams/wire/key-attributes.js";
 import type { CallOptions, Names } from "../api.js";
 import type { Bus } from "../bus.js";
@@ -30,7 +29,7 @@ export async function endSessionKey(
 
 /**
  * Resolves only if THSM_KEY shows the key as active and permanent.
- * @throws HsmError `ERR_KEY_NOT_ACTIVE`; `ERR_REFUSED_BY_POLICY` if too few holders are upgraded; what publishing throws
+ * @throws HsmError `ERR_KEY_NOT_ACTIVE`; `ERR_REFUSED_BY_POLICY` if the nodes do not list this client; what publishing throws
  */
 export async function makePermanent(
   bus: Bus,
@@ -42,7 +41,6 @@ export async function makePermanent(
   const { keyId, owner } = record;
   if (record.state === "active" && owner !== undefined) {
     bus.keys.requireMayDecide(client, record);
-    requireUpgradedQuorum(bus, record);
     const isRenamed = names.label !== undefined || names.id !== undefined;
     // The names come first, so that other applications never see the key without them.
     const renaming = isRenamed ? relabelling(record, names, undefined) : [];
@@ -54,15 +52,4 @@ export async function makePermanent(
     const text = `session key ${keyId} ended before it became permanent`;
     throw new HsmError("ERR_KEY_NOT_ACTIVE", text);
   }
-}
-
-/** Nodes of release 0.2.0 erase their shares at any `destroyed` event, also at one that the end of the session causes. */
-function requireUpgradedQuorum({ keys }: Bus, { keyId, dealing }: KeyRecord): void {
-  const holders = holderNames(dealing);
-  const old = holders.filter((node) => !keys.isUpgraded(node));
-  if (holders.length - old.length >= dealing.threshold || old.length === 0) return;
-  throw new HsmError(
-    "ERR_REFUSED_BY_POLICY",
-    `session key ${keyId} cannot become permanent, because nodes of release 0.2.0 or earlier could erase it when its session closes: upgrade ${old.join(", ")}, or generate the key with CKA_TOKEN = TRUE`,
-  );
 }

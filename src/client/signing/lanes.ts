@@ -13,7 +13,6 @@ import type { SigningInput, ThresholdKey } from "../../scheme/index.js";
 import type { RequestKind } from "../../streams/wire/requests.js";
 import { inquire, type Incident } from "../blame/inquiry.js";
 import type { Bus } from "../bus.js";
-import { needOf, type Need } from "../capabilities.js";
 import { atMost } from "../deadline.js";
 import { maxClockOffsetMs } from "../clocks.js";
 import { cutReason } from "../../streams/wire/fields.js";
@@ -64,7 +63,7 @@ export class Lanes {
 
   /** Queues an input in the lane for its kind. */
   add(record: KeyRecord, key: ThresholdKey, input: LaneInput, item: Item): void {
-    this.#batcher(record, key, input, needOf(input.data, item.salt)).add(item);
+    this.#batcher(record, key, input).add(item);
   }
 
   /** Waits up to the timeout for calls and runs to finish, and then cancels them. */
@@ -76,14 +75,8 @@ export class Lanes {
     await atMost(timeoutMs, this.#runs);
   }
 
-  #batcher(
-    record: KeyRecord,
-    key: ThresholdKey,
-    input: LaneInput,
-    need: Need | undefined,
-  ): Batcher {
-    // An input that only some nodes can sign must not restrict the choice of nodes for other inputs.
-    const lane = `${record.dealing.hash} ${input.encoding} ${input.hash ?? ""} ${need?.capability ?? ""} ${needsGuard(record)}`;
+  #batcher(record: KeyRecord, key: ThresholdKey, input: LaneInput): Batcher {
+    const lane = `${record.dealing.hash} ${input.encoding} ${input.hash ?? ""} ${needsGuard(record)}`;
     const known = this.#batchers.get(lane);
     if (known !== undefined) return known;
     this.#dropIdleLanes();

@@ -149,7 +149,7 @@ export class NodeHealth {
     return !this.isAlive(node) || this.#states.get(node)?.isHalted === true;
   }
 
-  /** Whether all live nodes have announced the capability. Nodes of earlier releases announce none. */
+  /** Whether all live nodes have announced the capability. */
   haveAll(capability: NodeCapability): boolean {
     const alive = [...this.#states.values()].filter(hasRecentHeartbeat);
     return alive.length > 0 && alive.every((state) => hasCapability(state, capability));
@@ -167,12 +167,6 @@ export class NodeHealth {
       (state) => hasRecentHeartbeat(state) && hasCapability(state, capability),
     );
     return this.#listened >= capabilitiesKnownAfter && capable.length >= count;
-  }
-
-  /** Whether the node sends heartbeats, but has not announced the capability. */
-  lacks(node: string, capability: NodeCapability): boolean {
-    const state = this.#states.get(node);
-    return state !== undefined && hasRecentHeartbeat(state) && !hasCapability(state, capability);
   }
 
   seen(): NodeSeen[] {

@@ -10,7 +10,7 @@ import { fromBase64url, toBase64url, toHex } from "../../util/encoding.js";
 import { requestedDealing } from "../../keys/dealing.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { defined, flattened } from "../../util/lists.js";
+import { flattened } from "../../util/lists.js";
 import { maxAdaptiveTimeoutMs, waitLimitMs } from "../../util/adaptive-timeout.js";
 import {
   QuorumTracker,
@@ -22,7 +22,6 @@ import type { SignedMessage } from "../../streams/wire/envelope.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import type { Incident } from "../blame/inquiry.js";
 import { compareClocks, maxClockOffsetMs } from "../clocks.js";
-import { needOf, unmetNeed, type Need } from "../capabilities.js";
 import { ascending } from "../../util/threshold.js";
 import type { Answer } from "./collector.js";
 import { disputeCharge, disputesOfRefusal } from "./attempt-disputes.js";
@@ -57,7 +56,6 @@ export class SigningRun {
   readonly #work: Work;
   readonly #context: RunContext;
   readonly #strategy: AttemptStrategy;
-  readonly #need: Need | undefined;
   readonly #attempts: SentAttempt[] = [];
   readonly #refusals = new Map<number, Refusal>();
   /** Party → the attempt whose answer it owes. */
@@ -102,7 +100,6 @@ export class SigningRun {
       isCulprit: (node) => this.#isCulprit(node),
       isLate: (party, now) => this.#isLate(party, now),
     });
-    [this.#need] = defined(work.inputs.map((data, index) => needOf(data, work.salts?.[index])));
     this.#endsMs = performance.now() + work.deadlineMs - Date.now();
     this.#done = new Promise((resolve, reject) => {
       this.#finish = resolve;
@@ -127,10 +124,7 @@ export class SigningRun {
     if (signal.aborted) abort();
     try {
       const { threshold } = this.#work.key;
-      // Nodes may have restarted with an earlier release while the input waited for its turn.
-      if (this.#need !== undefined && this.#askableParties().length < threshold) {
-        this.#fail(unmetNeed(this.#need, threshold));
-      } else if (together === undefined) this.#ask(threshold);
+      if (together === undefined) this.#ask(threshold);
       else await this.#askTogether(threshold, together);
       this.#timer = setInterval(() => this.#tick(), tickMs);
       const combined = await this.#done;
@@ -455,7 +449,6 @@ export class SigningRun {
         (!this.#waitingFor.has(party) || this.#waitsInVain(party) || this.#isHeldUp(party)) &&
         !this.#hasRefused(party) &&
         !wrong.includes(party) &&
-        !this.#wouldIgnore(party) &&
         keptShares?.hasAnswered(party) !== true,
     );
   }
@@ -474,12 +467,6 @@ export class SigningRun {
     const waitMs = waitLimitMs(this.#work.deadlineMs - atMs) + refusalGraceMs;
     const isOverdue = message?.whole !== undefined && Date.now() - atMs > waitMs;
     return isOverdue && this.#context.health.isAlive(this.#nodeOf(party));
-  }
-
-  /** An earlier release takes the request for malformed. Its node would be blamed for the silence if it were asked. */
-  #wouldIgnore(party: number): boolean {
-    const need = this.#need;
-    return need !== undefined && this.#context.health.lacks(this.#nodeOf(party), need.capability);
   }
 
   #isCulprit(node: string): boolean {

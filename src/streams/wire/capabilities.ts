@@ -1,6 +1,6 @@
 /**
  * @module The features of this release that earlier ones lack. A node announces this list beside its heartbeats, and a
- * dealing may name entries of it in `requires`.
+ * dealing may name entries of it in `requires`. Clients of release 0.4.0 wait for entries that this version takes for granted.
  */
 
 export const capabilities = [

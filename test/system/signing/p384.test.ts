@@ -8,7 +8,6 @@ import { TestCluster } from "../../support/dev-cluster.js";
 import { needs, releasedBuild, slow } from "../../support/needs.js";
 import type { Outcome } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
-import { until } from "../../support/until.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { approveAll, startServing, untilLogged } from "../../support/new-nodes.js";
 import { signText } from "../../support/sign-text.js";
@@ -76,14 +75,8 @@ needs(slow, releasedBuild("e811f41")).describe("a P-384 key and release 0.2.0", 
   });
   after(() => cluster.close());
 
-  step("is refused while too many nodes are old", async () => {
-    await Promise.all(["n1", "n2", "n3"].map(upgrade));
-    const { text } = await cluster.thsm(...generate);
-    expect(text).to.contain("a P-384 key needs release 0.3.0 or later on 4 nodes");
-  });
-
   step("is generated without the last old node", async () => {
-    await upgrade("n4");
+    await Promise.all(["n1", "n2", "n3", "n4"].map(upgrade));
     key = await cluster.thsmJson<KeyInfo>(...generate);
     expect(key.parties.filter(hasShare)).to.deep.equal(["n1", "n2", "n3", "n4"]);
     await textOf(cluster.thsm(...sign("large")));
@@ -134,9 +127,6 @@ needs(slow, releasedBuild("e811f41")).describe("a P-384 key and release 0.2.0", 
     ];
     await untilLogged(cluster, "n4", '"serving"', () =>
       cluster.processes.start({ name: "n4", command: process.execPath, args }),
-    );
-    await until("the status reports it", async () =>
-      (await cluster.thsm("--json", "status")).text.includes("old-release"),
     );
     await textOf(cluster.thsm(...sign("large")));
     await Promise.all(["n1", "n2"].map((node) => cluster.processes.stop(node)));
