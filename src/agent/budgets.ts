@@ -34,7 +34,7 @@ export class Budgets {
     const { enforceBudgets = true } = files.config;
     const readings = await this.#read().catch(() => undefined);
     // Otherwise a member would continue on each server in turn.
-    const elsewhere = livePeers?.().flatMap((peer) => peer.suspended ?? []) ?? [];
+    const elsewhere = livePeers?.().flatMap((peer) => peer.suspended) ?? [];
     const [nowMs, spare] = [performance.now(), this.#spareNode(elsewhere)];
     const [all, own, reports]: [string[], string[], string[]] = [[], [], []];
     for (const { name, role, login } of files.cluster.members.filter(({ retired }) => !retired)) {

@@ -216,13 +216,13 @@ export function goalOf({ agent, config, roster }: Loaded, peers: readonly AgentB
 }
 
 function dissenterOf({ keyStorage = 0 }: AgentConfig, peers: readonly AgentBeat[]) {
-  return peers.find((peer) => peer.storage > 0 && (peer.keyStorage ?? 0) !== keyStorage);
+  return peers.find((peer) => peer.storage > 0 && peer.keyStorage !== keyStorage);
 }
 
 function storageWarning({ config }: Loaded, peers: readonly AgentBeat[]): string | undefined {
   const [{ storage }, other] = [config, dissenterOf(config, peers)];
   if (other !== undefined)
-    return `no stream grows, because ${other.server} has another key storage: upgrade all agents, and run thsm agent set --key-storage with the same size on every server`;
+    return `no stream grows, because ${other.server} has another key storage: run thsm agent set --key-storage with the same size on every server`;
   const larger = peers.find((peer) => peer.storage > storage);
   return (
     larger &&
@@ -237,9 +237,7 @@ function modeOf({ whenFull = "refuse" }: AgentConfig): WhenFull {
 function whenFullWarning({ config }: Loaded, peers: readonly AgentBeat[]): string | undefined {
   const other = peers.find((peer) => peer.whenFull !== "evict");
   if (modeOf(config) !== "evict" || other === undefined) return undefined;
-  return other.whenFull === undefined
-    ? `it is set to evict, but full streams refuse entries until the agent of ${other.server} is upgraded`
-    : `it is set to evict, but ${other.server} is set to refuse, and the majority decides: run thsm agent set --when-full with the same mode on every server`;
+  return `it is set to evict, but ${other.server} is set to refuse, and the majority decides: run thsm agent set --when-full with the same mode on every server`;
 }
 
 function heartbeatOf(context: AgentContext, connection: NatsConnection): () => void {

@@ -29,7 +29,7 @@ import {
 import { isShrunk } from "../streams/shrink.js";
 import { streamNames } from "../streams/wire/subjects.js";
 import { rm } from "../process/files.js";
-import { areAllUpgraded } from "./upgrade-watch.js";
+import { haveAllJoined } from "./join-watch.js";
 
 export interface StreamGoal {
   /** As the server has loaded it. */
@@ -217,7 +217,7 @@ export class StreamKeeper {
   ): Promise<void> {
     if (![...streams.values()].some(({ config }) => config.republish)) return;
     if (!canStopRepublishing(this.#connection.info?.version ?? "")) return;
-    if (!(await areAllUpgraded(this.#connection, servers, agent.nodes))) return;
+    if (!(await haveAllJoined(this.#connection, servers, agent.nodes))) return;
     for (const [stream, info] of await existingStreams(this.#manager)) {
       if (!info.config.republish || isShrunk(info)) continue;
       await this.#update(stream, modeOfStream(info.config), { republish: undefined });

@@ -80,8 +80,6 @@ server, as root or as the server's user. No restart is needed. The command
 changes the agent.toml given by --config (default: ${defaultConfig}).
 
 Warning: while a server is unlocked, the provisioner can erase the audit log.
-Before --when-full evict, upgrade all members and agents
-(docs/operate/storage.md).
 
 Examples:
   thsm agent set --storage 200GiB

@@ -14,16 +14,15 @@ import {
 } from "../validation/validators.js";
 import { softwareForm } from "./wire/beats.js";
 import { whenFullModes, type WhenFull } from "./eviction.js";
-import { formatVersion, IsList, IsName, IsVersion, MayBeAbsent } from "./wire/fields.js";
+import { formatVersion, IsList, IsName, IsVersion } from "./wire/fields.js";
 
 export const agentBeatMs = 500;
 
 /**
  * Any member can have NATS send a stored message to a heartbeat's subject, and since nats-server 2.12 without headers.
- * But no such message has this reply subject. Agents of release 0.3.0 do not set it.
+ * But no such message has this reply subject.
  */
 export const agentMark = "thsm.v1.agent-mark";
-const markedMs = 5000;
 
 export function agentBeatSubject(server: string): string {
   return `thsm.v1.agent.${server}`;
@@ -38,16 +37,16 @@ export class AgentBeat {
   @Matches(/^(\d+ [0-9a-f]{64})?$/) readonly roster!: string;
   /** The storage that the server allows, in bytes. */
   @IsInt() readonly storage!: number;
-  /** The part of it for THSM_KEY. Release 0.3.0 neither sends nor reads it. */
-  @MayBeAbsent() @IsInt() readonly keyStorage?: number;
-  /** The agent's version. Release 0.3.0, the first with agents, neither sends nor reads it. */
-  @MayBeAbsent() @Matches(softwareForm) readonly software?: string;
-  /** The members that this agent has suspended. Release 0.3.0 neither sends nor reads it. */
-  @MayBeAbsent() @IsList(memberName, 0, 1024, 64) readonly suspended?: readonly string[];
-  /** This server's setting. Release 0.3.0 neither sends nor reads it. */
-  @MayBeAbsent() @IsIn(whenFullModes) readonly whenFull?: WhenFull;
-  /** The time since the server or its agent started, or a roster was loaded. Release 0.3.0 neither sends nor reads it. */
-  @MayBeAbsent() @IsInt() readonly unchangedMs?: number;
+  /** The part of it for THSM_KEY. */
+  @IsInt() readonly keyStorage!: number;
+  /** The agent's version. */
+  @Matches(softwareForm) readonly software!: string;
+  /** The members that this agent has suspended. */
+  @IsList(memberName, 0, 1024, 64) readonly suspended!: readonly string[];
+  /** This server's setting. */
+  @IsIn(whenFullModes) readonly whenFull!: WhenFull;
+  /** The time since the server or its agent started, or a roster was loaded. */
+  @IsInt() readonly unchangedMs!: number;
   @IsArray()
   @ArrayMaxSize(16)
   @IsString({ each: true })
@@ -55,31 +54,25 @@ export class AgentBeat {
   readonly warnings!: readonly string[];
 }
 
-/** A heartbeat without the mark loses the fields that release 0.3.0 lacks, and does not replace a marked one. */
+/** Ignores a heartbeat without `agentMark`. */
 export function onAgentBeat(
   connection: NatsConnection,
   listener: (beat: AgentBeat) => void,
   onDenied?: () => void,
 ): Subscription {
   const fields = new Set(Object.keys(new AgentBeat()));
-  const newer = new Set(["software", "suspended", "whenFull", "keyStorage", "unchangedMs"]);
-  const markedAtMs = new Map<number | string, number>();
   return connection.subscribe(agentBeatSubject("*"), {
     callback(error, message) {
       if (error !== null) return onDenied?.();
-      if (message.headers !== undefined) return;
-      const [isMarked, nowMs] = [message.reply === agentMark, performance.now()];
+      if (message.headers !== undefined || message.reply !== agentMark) return;
       const beat = unlessRefused(() => {
         // Later versions may add fields.
-        const known = Object.entries(parseJson(message.data) ?? {}).filter(
-          ([name]) => fields.has(name) && (isMarked || !newer.has(name)),
+        const known = Object.entries(parseJson(message.data) ?? {}).filter(([name]) =>
+          fields.has(name),
         );
         return validated(AgentBeat, Object.fromEntries(known), "ERR_INVALID_MESSAGE");
       });
       if (beat === undefined || message.subject !== agentBeatSubject(beat.server)) return;
-      const names = [beat.index, beat.server];
-      if (isMarked) for (const name of names) markedAtMs.set(name, nowMs);
-      else if (names.some((name) => nowMs < (markedAtMs.get(name) ?? -Infinity) + markedMs)) return;
       listener(beat);
     },
   });

@@ -26,14 +26,7 @@ export function discardFor(stream: string, mode: WhenFull): DiscardPolicy {
   return mode === "evict" && isRotated(stream) ? DiscardPolicy.Old : DiscardPolicy.New;
 }
 
-/**
- * The mode that a majority of all servers has chosen, if any. `votes` are those of the running agents. An agent of
- * release 0.3.0 has no vote. It undoes eviction by itself, so the others change nothing while it runs.
- */
-export function agreedMode(
-  votes: readonly (WhenFull | undefined)[],
-  servers: number,
-): WhenFull | undefined {
-  if (votes.includes(undefined)) return undefined;
+/** The mode that a majority of all servers has chosen, if any. `votes` are those of the running agents. */
+export function agreedMode(votes: readonly WhenFull[], servers: number): WhenFull | undefined {
   return whenFullModes.find((mode) => 2 * votes.filter((one) => one === mode).length > servers);
 }

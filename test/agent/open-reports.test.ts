@@ -27,7 +27,6 @@ describe("the agents' choice for full streams", () => {
     ["does not need a dead server", ["evict", "evict"], 3, "evict"],
     ["is open for an isolated agent", ["refuse"], 3, undefined],
     ["is open in a tie", ["evict", "refuse"], 3, undefined],
-    ["waits for an agent of release 0.3.0", ["evict", "evict", undefined], 3, undefined],
   ] as const) {
     it(title, () => void expect(agreedMode(votes, servers)).to.equal(mode));
   }

@@ -1,5 +1,5 @@
 /** @module A node's administrator approves exactly the requests that the requester's fingerprint identifies. */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -98,17 +98,6 @@ describe("thsm node approve", () => {
     await show(honest.map((one) => Object.assign({}, one, { approved: ["n1"] })));
     await approve("--fingerprint", fingerprint);
     expect(await approved()).to.have.length(2);
-  });
-
-  it("writes the verdicts of release 0.3.0 while the node still runs that", async () => {
-    const listing = { version: 1, node: "n1", fingerprint: "", redeals: honest };
-    writeFileSync(join(dataDir, "console", "state.json"), JSON.stringify(listing));
-    const approving = approve("--fingerprint", fingerprint);
-    await eventually("both are approved", async () => (await approved()).length === 2);
-    await show([]);
-    await approving;
-    for (const { hash } of honest)
-      expect(readFileSync(join(dataDir, "console", hash), "utf8")).to.equal("approve\n");
   });
 
   it("approves nothing by a code of another kind, a short one, or one that the console shows", async () => {

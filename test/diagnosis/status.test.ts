@@ -93,13 +93,6 @@ describe("the notes of thsm status", () => {
       "the nodes run different versions: 0.2.0, 0.3.0",
     ]);
   });
-
-  it("mention release 0.1.0 only if a node runs it", () => {
-    expect(notes("2.15.3", "0.2.0")).to.deep.equal([]);
-    expect(notes("2.15.3", "0.1.0").join()).to.match(
-      /^release 0\.1\.0, which runs on n1, does not support P-256, Ed25519 or imported keys: .* auditors/,
-    );
-  });
 });
 
 describe("the rate of a node", () => {

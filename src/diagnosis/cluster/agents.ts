@@ -14,7 +14,7 @@ export interface AgentsSeen extends Pick<ClusterStatus, "agents" | "findings"> {
   readonly unchangedMs?: ReadonlyMap<string, number>;
 }
 
-/** Listens to the agents of the servers that have greeted. A server.conf of release 0.3.0 lets only operators hear them. */
+/** Listens to the agents of the servers that have greeted. */
 export async function observeAgents(
   cluster: Cluster,
   connection: NatsConnection,
@@ -37,9 +37,7 @@ export async function observeAgents(
       connection,
       (beat) => {
         if (servers.has(beat.server)) beats.set(beat.server, beat);
-        // A member can forge a heartbeat without `software`, so the agent's own may yet replace it.
-        const all = [...servers.keys()].map((name) => beats.get(name));
-        if (all.every((one) => isCurrent(one) && one?.software !== undefined)) end();
+        if ([...servers.keys()].every((name) => isCurrent(beats.get(name)))) end();
       },
       () => end(false),
     );
@@ -48,7 +46,7 @@ export async function observeAgents(
   if (!isPermitted) return { findings: [] };
   const agents = [...beats.values()]
     .toSorted((a, b) => a.index - b.index)
-    .map(({ server, software = "0.3.0" }) => ({ server, software }));
+    .map(({ server, software }) => ({ server, software }));
   const findings = [...servers].flatMap(([name, server]): StatusFinding[] => {
     const [beat, who] = [beats.get(name), `NATS server ${oneLine(name)} (${addressOf(server)})`];
     if (beat === undefined) {

@@ -190,8 +190,6 @@ function nodeStatusOf(
     alive: heard !== undefined,
     ...(heard === undefined ? {} : statusFromHeartbeats(heard)),
     ...(report === undefined ? {} : { clusterDigest: report.cluster }),
-    // Release 0.3.0 reports the version 0.2.0, but is the first to send health reports.
-    ...(report !== undefined && heard?.body.software === "0.2.0" ? { software: "0.3.0" } : {}),
     ...(lag === undefined ? {} : { lag }),
     ...(latencyMs === undefined ? {} : { latencyMs }),
   };

@@ -302,8 +302,6 @@ async function collectStatus(
   const server = connection.info?.version ?? "unknown";
   const found = { nodes, blames, server, ...(role === "client" ? {} : { streams }) };
   const olderShares = lives?.older ?? [];
-  // A daemon that uses such an agent's server cannot send pulses.
-  const hasOldAgent = observed.agents.agents?.some(({ software }) => software === "0.3.0") === true;
   const direct = [
     ...findingsOf({
       ...found,
@@ -321,7 +319,7 @@ async function collectStatus(
   const findings = [
     ...direct,
     ...reported.filter((one) => !isPendingStep(one, reports)),
-    ...(hasOldAgent ? [] : findingsOfPulses(reports, (await relayed).silences)),
+    ...findingsOfPulses(reports, (await relayed).silences),
     ...(lives ? [...findingsOfZones(reports, lives), ...findingsOfBackups(reports, lives)] : []),
   ];
   const standing = withHostFaults(ofCluster, cluster, reports, findings);

@@ -132,7 +132,7 @@ export interface ClusterStatus {
   readonly role: Role | "server";
   readonly server: string;
   readonly nodes: readonly NodeStatus[];
-  /** The version of each agent that was heard. Absent without a roster. Agents of release 0.3.0 let only operators hear them. */
+  /** The version of each agent that was heard. Absent without a roster. */
   readonly agents?: readonly { readonly server: string; readonly software: string }[];
   /** The NATS servers and members. Absent without a roster. */
   readonly machines?: readonly MachineStatus[];

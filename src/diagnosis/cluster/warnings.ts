@@ -233,18 +233,12 @@ export function notesOf({
   greetings = [],
 }: Pick<ClusterStatus, "nodes" | "server"> & ServerView): string[] {
   const versions = new Set(nodes.flatMap(({ software }) => software ?? []));
-  const outdated = nodes.filter(({ software }) => software === "0.1.0").map(({ node }) => node);
   const servers = new Set([server, ...greetings.flatMap(({ version }) => version ?? [])]);
   return [
     ...[...servers].toSorted().flatMap((version) => knownVulnerabilities(version) ?? []),
     ...(versions.size > 1
       ? [`the nodes run different versions: ${[...versions].toSorted().join(", ")}`]
       : []),
-    ...(outdated.length === 0
-      ? []
-      : [
-          `release 0.1.0, which runs on ${outdated.join(", ")}, does not support P-256, Ed25519 or imported keys: upgrade all nodes, clients and auditors before you create one (docs/install/older-clusters.md)`,
-        ]),
   ];
 }
 

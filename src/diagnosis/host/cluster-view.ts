@@ -14,7 +14,7 @@ const putBack =
   "mount or put back the original store on the NATS servers, and restart them. Do not create the streams again, which makes matters worse. Only if the store is lost, follow docs/repair/recovery.md";
 
 const republishing =
-  "the streams still republish, so one malformed message can crash a NATS server: upgrade and start all nodes and agents, with nats-server 2.10 or later. The agents then remove that setting (docs/install/upgrade.md)";
+  "the streams still republish, so one malformed message can crash a NATS server: start all nodes and agents, with a roster and nats-server 2.10 or later. The agents then remove that setting (docs/install/upgrade.md)";
 
 type View = Pick<ClusterStatus, "findings"> & Partial<ClusterStatus>;
 

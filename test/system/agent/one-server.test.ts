@@ -96,14 +96,28 @@ describe("an agent", function () {
     expect(await readFile(site.at("s1/agent.toml"), "utf8")).to.equal(before);
   });
 
+  /** Valid, so that only its delivery tells it from an agent's. */
+  const imitation: AgentBeat = {
+    version: 1,
+    server: "s9",
+    index: 1,
+    roster: "",
+    storage: 1,
+    keyStorage: 0,
+    software: "0.4.0",
+    suspended: ["alice"],
+    whenFull: "evict",
+    unchangedMs: 0,
+    warnings: [],
+  };
+
   step("has no heartbeat that a member can imitate with a reply subject", async () => {
     const [operator, client] = [await site.connect("op"), await site.connect("bob")];
     const [heard, subject] = [new Set<string>(), agentBeatSubject("s9")];
     onAgentBeat(operator, ({ server }) => heard.add(server));
     const raw = operator.subscribe(subject);
     await operator.flush();
-    const beat = { version: 1, server: "s9", index: 1, roster: "", storage: 1, warnings: [] };
-    await client.request("thsm.v1.key.x", JSON.stringify(beat), { timeout: 30_000 });
+    await client.request("thsm.v1.key.x", JSON.stringify(imitation), { timeout: 30_000 });
     client.publish("$JS.API.DIRECT.GET.THSM_KEY.thsm.v1.key.x", "", { reply: subject });
     await site.until("both messages", () => raw.getReceived() > 0 && heard.has("s1"));
     await operator.flush();
@@ -117,18 +131,15 @@ describe("an agent", function () {
     await site.until("the agent's heartbeat", () => heard.length > 0);
     const raw = operator.subscribe(agentBeatSubject("s9"));
     await operator.flush();
-    const common = { version: 1, server: "s9", roster: "", storage: 1, warnings: [] };
     for (const index of [0, 1]) {
-      const beat = JSON.stringify({ ...common, index, suspended: ["alice"], whenFull: "evict" });
+      const beat = JSON.stringify({ ...imitation, index });
       const ack = await client.request("thsm.v1.key.x", beat, { timeout: 30_000 });
       const question = JSON.stringify({ seq: ack.json<{ seq: number }>().seq, no_hdr: true });
       client.publish("$JS.API.DIRECT.GET.THSM_KEY", question, { reply: agentBeatSubject("s9") });
     }
     await site.until("both replies", () => raw.getReceived() === 2);
     await operator.flush();
-    // Servers before 2.12 send the headers all the same.
-    for (const beat of heard.filter(({ server }) => server === "s9"))
-      expect([beat.index, beat.suspended, beat.whenFull]).to.deep.equal([1, undefined, undefined]);
+    expect(heard.filter(({ server }) => server === "s9")).to.deep.equal([]);
     expect(heard[0]).to.include({ server: "s1", whenFull: "refuse" });
     expect(heard[0]?.unchangedMs).to.be.at.least(0);
   });

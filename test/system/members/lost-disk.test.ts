@@ -1,9 +1,9 @@
 /** @module A 2-of-3 cluster without backups loses a share, and then a machine, and is repaired as docs/operate/members.md describes. */
 import { readdir, rm, truncate } from "node:fs/promises";
-import { join } from "node:path";
 import { expect } from "chai";
 import type { KeyInfo } from "../../../src/client/index.js";
 import { packageFolder } from "../../../src/package.js";
+import { previous, previousBuild } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { zone, type Knot } from "../../support/knot.js";
@@ -92,33 +92,20 @@ describe("a 2-of-3 cluster with Knot's default policy and no backup", function (
   });
 });
 
-/** Release 0.3.0 cannot reshare an ECDSA key with fewer than k shares. */
-const oldCommit = "e1007f2";
-const oldBuild = join(packageFolder, ".tools/released", oldCommit);
-
-needs(slow, releasedBuild(oldCommit)).describe(
-  "a lost machine during an upgrade from release 0.3.0",
+needs(slow, releasedBuild(previous.commit)).describe(
+  `a lost machine during an upgrade from release ${previous.version}`,
   function () {
     this.timeout(600_000);
     let machines: Machines;
-    before(() => void (machines = Object.assign(new Machines(), { build: oldBuild })));
+    before(() => void (machines = Object.assign(new Machines(), { build: previousBuild })));
     after(() => machines.root.close());
 
-    it("leaves the ECDSA keys as they are until the survivors and the daemon are upgraded", async () => {
+    it("is replaced, and survivors of both releases reshare the ECDSA keys", async () => {
       const knot = await install(machines);
-      const shares = (): Promise<string[][]> =>
-        Promise.all(["n1", "n3"].map((node) => readdir(machines.at(`${node}-state`, "keys"))));
-      const before = await shares();
       await machines.stop("n2");
       machines.build = packageFolder;
       await machines.start("n1");
       await machines.replace("n2", "n4", ["n1", "n3"], "--wait", "0");
-      const { text } = await machines.thsm("key", "redeal", "--all");
-      expect(text).to.include("no response from n3");
-      expect(await shares()).to.deep.equal(before);
-      await machines.start("n3");
-      await machines.start("client");
-      await machines.root.pkcs11Tool("--list-objects");
       const hasMoved = async (): Promise<boolean> => {
         const { text: status } = await machines.thsm("status");
         return /^margin of keys .*, .*usable: n1 n4 n3/m.test(status);
@@ -127,8 +114,8 @@ needs(slow, releasedBuild(oldCommit)).describe(
       await knot.beginSigning();
       await knot.finishSigning();
       await machines.ok("audit", "verify");
-      machines.build = oldBuild;
-      expect((await machines.thsm("audit", "verify")).text).to.include("survivors");
+      machines.build = previousBuild;
+      await machines.ok("audit", "verify");
     });
   },
 );

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import type { MsgHdrs } from "nats";
-import { areAllUpgraded } from "../../src/agent/upgrade-watch.js";
+import { haveAllJoined } from "../../src/agent/join-watch.js";
 import { HeartbeatSender } from "../../src/node/monitoring/heartbeats.js";
 import { memoryCluster } from "../node/memory-cluster.js";
 import { randomId } from "../support/ids.js";
@@ -8,8 +8,8 @@ import { randomId } from "../support/ids.js";
 const { keys } = memoryCluster();
 const hash = "0".repeat(32);
 
-/** Whether a node with a roster counts as upgraded. */
-function counts(software: string): Promise<boolean> {
+/** Whether a node with this report counts as joined. */
+function counts(report: { roster?: string }): Promise<boolean> {
   type Callback = (error: null, message: object) => void;
   const callbacks = new Map<string, Callback>();
   const connection = {
@@ -20,7 +20,7 @@ function counts(software: string): Promise<boolean> {
     publish: (subject: string, data: Uint8Array, { headers }: { headers: MsgHdrs }) =>
       callbacks.get(subject)?.(null, { subject, data, headers }),
   } as never;
-  const result = areAllUpgraded(connection, 0, ["n1"]);
+  const result = haveAllJoined(connection, 0, ["n1"]);
   const sender = new HeartbeatSender({
     node: "n1",
     boot: randomId(),
@@ -29,14 +29,13 @@ function counts(software: string): Promise<boolean> {
     now: Date.now,
   });
   const healthy = { missing: [], causes: [], unrecorded: [], faults: [] };
-  sender.report({ ...healthy, cluster: hash, roster: `1 ${hash}${hash}`, lifetimeMs: 1000 });
-  sender.beat({ queued: 0, activeKeys: 0, software });
+  sender.report({ ...healthy, cluster: hash, ...report, lifetimeMs: 1000 });
   return result;
 }
 
 describe("the end of republishing", () => {
-  it("waits for a node of release 0.3.0, which reports 0.2.0, but for no later build", async () => {
-    const versions = ["0.2.0", "0.4.0-g44908671", "0.5.0-dev-g1a2b3c4d-modified", "0.10.0-unknown"];
-    expect(await Promise.all(versions.map(counts))).to.deep.equal([false, true, true, true]);
+  it("waits for a node without a roster", async () => {
+    const reports = [{}, { roster: `1 ${hash}${hash}` }];
+    expect(await Promise.all(reports.map(counts))).to.deep.equal([false, true]);
   });
 });
