@@ -73,11 +73,9 @@ export class NodeFile extends LoginSettings {
   @IsBoolean()
   readonly requireConstantTime: boolean = false;
 
-  @Setting(
-    "answer requests for several keys, which clients send if all nodes do; auditors of release 0.3.0 report them as malformed; `thsm join` sets this if the cluster was created with eviction",
-  )
+  @Setting("answer requests for several keys, which clients send if all nodes do")
   @IsBoolean()
-  readonly multiKeyRequests: boolean = false;
+  readonly multiKeyRequests: boolean = true;
 
   @Setting(
     "delete journal files after this many days, if every archive has them; the auditors need `confirmJournals`",

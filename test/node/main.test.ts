@@ -85,7 +85,7 @@ describe("thsm-node", function () {
       destroyDelayDays: 0,
       maxShares: undefined,
       requireConstantTime: false,
-      multiKeyRequests: false,
+      multiKeyRequests: true,
     });
     await writeFile(path, "version = 1");
     const { message } = await rejection(readNodeConfig(path), HsmError);

@@ -111,7 +111,6 @@ export async function installEverywhere({
       await writeNatsContexts(plan, parts, [part]);
       await writeConfigs(plan, [part]);
       if (part.role === "auditor") await appendFile(config, 'archive = "archive"\n');
-      if (part.role === "node") await appendFile(config, "multiKeyRequests = true\n");
       if (part.role === "client" && plan.keys?.custodians !== undefined)
         await appendFile(config, "automaticBackups = true\n");
     }
