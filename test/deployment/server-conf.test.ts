@@ -134,13 +134,13 @@ describe("the growth of the streams", () => {
   });
 
   it("waits until all agents have the same key storage", () => {
-    const common = (own: number | undefined, ...others: (number | undefined)[]) => {
+    const common = (own: number | undefined, ...others: number[]) => {
       const config = { hosts: ["a", "b", "c"], host: "a", storage: 9, keyStorage: own };
       const peers = others.map((keyStorage) => ({ storage: 9, keyStorage }));
       return goalOf({ config } as never, peers as never).commonStorage;
     };
-    expect([common(4, 4, 4), common(undefined, 0, undefined)]).to.deep.equal([9, 9]);
-    expect([common(undefined, 4, 4), common(4, 4, undefined)]).to.not.include(9);
+    expect([common(4, 4, 4), common(undefined, 0, 0)]).to.deep.equal([9, 9]);
+    expect([common(undefined, 4, 4), common(4, 4, 0)]).to.not.include(9);
   });
 
   it("stays within the storage if one stream has more than its part, and then ends", () => {
