@@ -97,7 +97,7 @@ describe("an agent", function () {
   });
 
   /** Valid, so that only its delivery tells it from an agent's. */
-  const imitation: AgentBeat = {
+  const imitation = {
     version: 1,
     server: "s9",
     index: 1,
@@ -109,7 +109,7 @@ describe("an agent", function () {
     whenFull: "evict",
     unchangedMs: 0,
     warnings: [],
-  };
+  } satisfies AgentBeat;
 
   step("has no heartbeat that a member can imitate with a reply subject", async () => {
     const [operator, client] = [await site.connect("op"), await site.connect("bob")];
