@@ -8,6 +8,7 @@ import {
   NatsConnectionImpl,
   PermissionViolationError,
   TimeoutError,
+  type Authenticator,
   type ConnectionOptions,
   type NatsConnection,
 } from "nats";
@@ -34,7 +35,10 @@ export interface NatsOptions {
   readonly loginFile: string;
   readonly tls?: TlsFiles | undefined;
   readonly log: Logger;
-  /** Fail after this time, or at once if no server is running. If absent, retry indefinitely. */
+  /**
+   * Fail after this time, or at once if no server is running. A first login that a server interrupts is repeated even
+   * after it. If absent, retry indefinitely.
+   */
   readonly timeoutMs?: number;
   /** Cancels the wait for a server. */
   readonly signal?: AbortSignal;
@@ -55,7 +59,7 @@ export async function connectNats(options: NatsOptions): Promise<NatsConnection>
   const { name, log } = options;
   // The library reads the key file without checking its permissions.
   if (options.tls !== undefined) (await readSecretFile(options.tls.keyFile)).fill(0);
-  const settings: ConnectionOptions = {
+  const settings = {
     servers: [...options.servers],
     name: `thsm ${name}`,
     inboxPrefix: `_INBOX_${name}`,
@@ -69,7 +73,7 @@ export async function connectNats(options: NatsOptions): Promise<NatsConnection>
     ignoreAuthErrorAbort: true,
     // Otherwise nats.js captures three stack traces per request.
     noAsyncTraces: true,
-  };
+  } satisfies ConnectionOptions;
   const stopWatching = options.tls === undefined ? undefined : watchCertificates(options.tls, log);
   const first = await firstConnection(settings, options).catch((error) => {
     stopWatching?.();
@@ -134,7 +138,7 @@ export function onPublishDenied(
 
 /** Retries here, because the library's wait for a first connection cannot be cancelled and reports nothing. */
 async function firstConnection(
-  settings: ConnectionOptions,
+  settings: ConnectionOptions & { authenticator: Authenticator },
   { servers, tls, timeoutMs, signal, log, onFailure }: NatsOptions,
 ): Promise<NatsConnection> {
   const isStopped = (): boolean => signal?.aborted ?? false;
@@ -142,11 +146,16 @@ async function firstConnection(
   // One frozen or unreachable server must not delay the attempts on the others.
   const firstMs = servers.length > 1 ? dialMs : firstTryMs;
   const logged = new Set<string>();
+  let logins = 0;
+  const authenticator: Authenticator = (nonce) => {
+    logins += 1;
+    return settings.authenticator(nonce);
+  };
   for (let tries = 1; ; tries++) {
     if (isStopped()) throw new HsmError("ERR_ABORTED", "stopped while connecting");
     try {
       const timeout = Math.min(timeoutMs ?? firstTryMs, firstTryMs, firstMs * tries);
-      const connection = await connectNearby({ ...settings, timeout }, servers);
+      const connection = await connectNearby({ ...settings, authenticator, timeout }, servers);
       if (!isStopped()) return guardInbound(connection, log);
       await connection.close();
     } catch (error) {
@@ -156,10 +165,12 @@ async function firstConnection(
       const failure = explainFailure(cause);
       const reason = `${failure.cause}; ${expired.join("; ") || failure.advice}`;
       const text = `cannot connect to NATS at ${servers.join(", ")}: ${reason}`;
-      // A server that reloads its configuration rejects the logins that are in progress.
-      const mayBeReload = tries === 1 && failure.kind === "login";
-      const shouldRetry = timeoutMs === undefined || isLoginTimeout(cause) || mayBeReload;
-      if (!shouldRetry || Date.now() >= deadlineMs) {
+      // A server that reloads its configuration rejects the logins that are in progress. During the TLS handshake it may
+      // just close the connection, which nats.js reports only when the whole timeout has passed.
+      const isDropped = cause instanceof TimeoutError ? logins > 0 : isLoginTimeout(cause);
+      const mayBeReload = tries === 1 && (failure.kind === "login" || isDropped);
+      const shouldRetry = timeoutMs === undefined || isLoginTimeout(cause);
+      if (!mayBeReload && (!shouldRetry || Date.now() >= deadlineMs)) {
         throw new HsmError("ERR_BROKER_UNREACHABLE", text, { cause });
       }
       onFailure?.(expired.length > 0 ? text : describeFailure(servers, cause));

@@ -83,11 +83,12 @@ describe("a cluster that loses its workstation", function () {
     expect(retired).to.have.members(["n2", "n3", "op", "workstation"]);
     for (const file of files)
       await eventually(file, async () => !before.includes(await serialOf(file)), 60_000);
+    // The agent reloads its server about now, which must not disturb a command.
     const { text } = await machines.thsm(
       "status",
       "--as",
       machines.at("admin", "workstation", "operator.toml"),
     );
-    expect(text).to.match(/nodes: 3 of 3 work/);
+    expect(text, text).to.match(/nodes: 3 of 3 work/);
   });
 });
