@@ -3,7 +3,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Operator } from "../../client/index.js";
 import { HsmError } from "../../errors.js";
 import type { Roster } from "../../identity/roster.js";
-import { clusterStatus } from "../../diagnosis/index.js";
+import { clusterStatus, type ClusterStatus } from "../../diagnosis/index.js";
 import { printMessage } from "../../process/terminal.js";
 import { RosterWatch, type RosterProgress } from "../../client/keys/roster-progress.js";
 
@@ -12,6 +12,11 @@ const pollMs = 500;
 const nodeMs = 20_000;
 /** The longest pause between two keys. */
 const keyMs = 90_000;
+/**
+ * A status listens to the agents for three seconds. After a change, an agent reloads its server, which can take longer on a
+ * busy host, and can delay the agent's own login by six seconds.
+ */
+const agentChecks = 4;
 
 /**
  * Returns what is still to be done.
@@ -95,7 +100,13 @@ const unfinished =
   /^(key-(not-moved|needs-restore|without-\w+)|roster-differs|agent-(down|behind))$/;
 
 /** The warnings of `thsm status` that a change can leave. */
-export async function leftovers(configFile: string): Promise<string[]> {
-  const { findings } = await clusterStatus(configFile);
-  return findings.flatMap(({ code, text }) => (unfinished.test(code) ? text : []));
+export async function leftovers(
+  configFile: string,
+  statusOf: (file: string) => Promise<Pick<ClusterStatus, "findings">> = clusterStatus,
+): Promise<string[]> {
+  for (let checks = 1; ; checks++) {
+    const left = (await statusOf(configFile)).findings.filter(({ code }) => unfinished.test(code));
+    if (checks === agentChecks || !left.some(({ code }) => code.startsWith("agent-")))
+      return left.map(({ text }) => text);
+  }
 }
