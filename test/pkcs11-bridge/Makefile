@@ -11,6 +11,9 @@ $(foreach name,module-test guest conformance,$(BUILD)/$(name) $(BUILD)/asan/$(na
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) $(filter %.c,$^) -o $@ -ldl -pthread
 
+$(BUILD)/paused-clock.so: paused-clock.c
+	$(CC) $(CFLAGS) -shared -fPIC $< -o $@
+
 # The module's own object files in simulated surroundings. Only session.c and keys.c are compiled again, with limits that are quick to reach.
 MODULE := ../../src/pkcs11-bridge/module
 REPLACED := $(addprefix $(MODULE)/,config.c socket.c log.c session.c keys.c)

@@ -41,6 +41,18 @@ export async function buildRefusalPaths(): Promise<string> {
   return program;
 }
 
+/** Gives the bench's programs the clock of paused-clock.c. */
+export async function pauseClock(bench: Bench): Promise<void> {
+  const name = "paused-clock.so";
+  await make(tests, [asTarget(name)]);
+  // LD_PRELOAD cannot name a path with a space.
+  Object.assign(bench.environment, {
+    LD_LIBRARY_PATH: build,
+    LD_PRELOAD: name,
+    ASAN_OPTIONS: `${bench.environment["ASAN_OPTIONS"] ?? ""}:verify_asan_link_order=0`,
+  });
+}
+
 /** make splits names at spaces, so it must not see the path of the checkout. */
 function asTarget(file: string): string {
   return relative(tests, join(build, file));

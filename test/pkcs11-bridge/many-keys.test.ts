@@ -8,7 +8,7 @@ import { SavedObjects } from "../../src/pkcs11-bridge/saved-objects.js";
 import type { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import { eventually } from "../support/eventually.js";
 import { FakeClient } from "./fake-client.js";
-import { Bench, buildModule, finished } from "./harness.js";
+import { Bench, buildModule, finished, pauseClock } from "./harness.js";
 import { listenOn } from "./listen.js";
 
 const keyCount = 300;
@@ -44,6 +44,7 @@ describe(`a token with ${keyCount} keys`, function () {
   async function withSearches(
     steps: (search: (label: string) => Promise<string>) => Promise<void>,
   ): Promise<void> {
+    await pauseClock(bench);
     const child = bench.spawnScenario("searches");
     const outcome = finished(child);
     await steps(async (label) => {
@@ -87,7 +88,6 @@ describe(`a token with ${keyCount} keys`, function () {
   });
 
   it("does not answer from its cache with a key that a later search lacked", async () => {
-    bench.environment["THSM_PKCS11_TIMEOUT"] = "1";
     const keys = await client.keys("dns");
     await withSearches(async (search) => {
       for (const label of ["key 1", "key 5", "key 7"]) await search(label);
@@ -101,7 +101,6 @@ describe(`a token with ${keyCount} keys`, function () {
   });
 
   it("prefers its cache to an outdated file of a daemon without the cluster", async () => {
-    bench.environment["THSM_PKCS11_TIMEOUT"] = "3";
     const { keyId = "" } = (await client.keys("dns"))[5] ?? {};
     const restart = (file?: SavedObjects): Promise<void> => server.close().then(() => listen(file));
     await restart(cacheFile());
@@ -126,7 +125,6 @@ describe(`a token with ${keyCount} keys`, function () {
   });
 
   it("finds used keys without the daemon, and reports no other key as absent", async () => {
-    bench.environment["THSM_PKCS11_TIMEOUT"] = "1";
     await withSearches(async (search) => {
       for (const label of ["key 5", "key 3", "key 200"]) await search(label);
       await server.close();
