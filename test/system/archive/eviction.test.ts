@@ -2,7 +2,7 @@
  * @module Knot signs on three NATS servers, of which one is dead: without an auditor, with one, and with streams that
  * refuse. `EVICTION_KIB` and `EVICTION_TURNS` make the long run shorter.
  */
-import { spawn } from "node:child_process";
+import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -30,8 +30,10 @@ import { succeed } from "../../support/run.js";
 import { smallZone } from "../../support/small-zone.js";
 import { procedure } from "../../support/steps.js";
 import { startRig, type Rig } from "./rig.js";
+import { critical } from "../../../src/agent/trim-plan.js";
 
 const pin = "48291673";
+const living = ["s1", "s2"];
 
 interface Sizes {
   /** Of each stream. */
@@ -61,6 +63,7 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
   let rig: Rig;
   let host: TestCluster;
   let knot: Knot;
+  let daemon: ChildProcess;
   let gap: Finding;
   let signatures = 0;
 
@@ -75,11 +78,9 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
       THSM_PKCS11_MODULE: join(packageFolder, "dist/module/libthsm-pkcs11.so"),
     });
     const args = [...programOf("thsm-pkcs11d"), "--config", rig.hosts.at("bob", "pkcs11d.toml")];
-    const daemon = host.adopt(
-      spawn(process.execPath, args, { stdio: ["ignore", "ignore", "pipe"] }),
-    );
+    daemon = host.adopt(spawn(process.execPath, args, { stdio: ["ignore", "ignore", "pipe"] }));
     let log = "";
-    daemon.stderr.on("data", (data: Buffer) => (log += data.toString()));
+    daemon.stderr!.on("data", (data: Buffer) => (log += data.toString()));
     await rig.hosts.until("the daemon", () => log.includes('"connected"'));
     // One signing of the zone takes about half of a stream.
     const zone = smallZone(Math.ceil(kibibytes / 32));
@@ -125,6 +126,29 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
       }
     }
     return ranges;
+  }
+
+  async function awaitTrims(): Promise<void> {
+    for (const stream of rotatedStreams) {
+      const hasRoom = async () => fractionOf(await stateOf(stream), Infinity) < critical;
+      await rig.hosts.until(`a trim of ${stream}`, hasRoom);
+    }
+  }
+
+  /**
+   * During a trim, a migrated stream drops one more entry for each that arrives. The margin for that is a tenth of the stream,
+   * which is less than one signing of the zone here. So the agents trim only while nothing writes.
+   */
+  async function betweenTrims<T>(write: () => Promise<T>): Promise<T> {
+    await awaitTrims();
+    await Promise.all(living.map((name) => rig.hosts.stop(`agent-${name}`, "SIGTERM")));
+    const result = await write();
+    // They would repeat what the streams have refused.
+    daemon.kill("SIGKILL");
+    for (const node of rig.nodes.values()) await node.kill();
+    for (const name of living) rig.hosts.startAgent(name);
+    await awaitTrims();
+    return result;
   }
 
   const step = procedure();
@@ -227,7 +251,7 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
 
   step("stop signing and lose no unarchived entry once they refuse", async () => {
     await Promise.all(
-      ["s1", "s2"].map((name) =>
+      living.map((name) =>
         rig.hosts.thsm(`${name}/agent.toml`, "agent", "set", "--when-full", "refuse"),
       ),
     );
@@ -237,7 +261,8 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     const fill = async (): Promise<void> => {
       while (Math.max(...(await turnsSince(start))) < 2) await signZone();
     };
-    expect(await fill().catch(String)).to.match(/(error|warning): \[/);
+    const refusal = () => fill().catch(String);
+    expect(await (isMigrated ? betweenTrims(refusal) : refusal())).to.match(/(error|warning): \[/);
     await archive();
     expect(await missingFromArchive()).to.deep.equal(gap.gap?.ranges);
   });

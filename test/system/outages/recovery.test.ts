@@ -147,6 +147,14 @@ describe("keys without custodians, when the NATS store fails", function () {
     expect(outcome.code, outcome.text).to.equal(code);
     return outcome.text;
   }
+  /** Members report their state some time after their start. */
+  async function awaitStatus(code: number, pattern: RegExp): Promise<void> {
+    let last = { code: NaN, text: "" };
+    await until("the status", async () => {
+      last = await cluster.thsm("status");
+      return last.code === code && pattern.test(last.text);
+    }).catch(() => expect.fail(`expected ${code} and ${pattern}, not ${last.code}: ${last.text}`));
+  }
   const recover = (code: number, ...words: string[]): Promise<string> =>
     thsm(code, "cluster", "recover", "--dir", cluster.dir, ...words);
 
@@ -221,10 +229,7 @@ describe("keys without custodians, when the NATS store fails", function () {
       await cp(cluster.path("older"), store(), { recursive: true });
       // The nodes publish their own recent events on the older store.
       await acceptAndStart();
-      const status = await thsm(3, "status");
-      expect(status)
-        .to.match(/^NO SIGNING;/)
-        .and.match(/n1 lacks its share .* thsm cluster recover/);
+      await awaitStatus(3, /^NO SIGNING;[^]*n1 lacks its share .* thsm cluster recover/);
       expect(await recover(2)).to.include("nodes are running: n1, n2, n3");
 
       await cluster.down();
@@ -252,7 +257,7 @@ describe("keys without custodians, when the NATS store fails", function () {
     expect(second.published).to.equal(second.missing).and.be.above(0);
     await acceptAndStart();
     await expectSigningAgain();
-    expect(await thsm(0, "status")).to.match(/^SIGNING WORKS;/);
+    await awaitStatus(0, /^SIGNING WORKS;/);
     await knot.stop();
   });
 });
