@@ -22,17 +22,27 @@ describe("the change to the packaged nats-server", () => {
 });
 
 describe("the doctor's check of syncing", () => {
-  for (const [what, text, version, count] of [
-    ["reports a server that does not sync", "# sync_interval: always", "2.10.0", 1],
-    ["reports one with TLS on loopback", 'listen: "127.0.0.1:1"\ncert_file: "a"', "2.15.3", 1],
-    ["accepts a server that syncs", "sync_interval: always", "2.15.3", 0],
-    ["accepts a development cluster", 'listen: "127.0.0.1:1"', "2.15.3", 0],
-    ["suggests no setting that would keep 2.9 from starting", "", "2.9.10", 0],
+  for (const [what, text, version, codes] of [
+    [
+      "reports a server that does not sync",
+      "# sync_interval: always",
+      "2.10.0",
+      ["SERVER_UNSYNCED"],
+    ],
+    [
+      "reports one with TLS on loopback",
+      'listen: "127.0.0.1:1"\ncert_file: "a"',
+      "2.15.3",
+      ["SERVER_UNSYNCED"],
+    ],
+    ["accepts a server that syncs", "sync_interval: always", "2.15.3", []],
+    ["accepts a development cluster", 'listen: "127.0.0.1:1"', "2.15.3", []],
+    ["suggests no setting that would keep 2.9 from starting", "", "2.9.10", []],
   ] as const) {
     it(what, () => {
       const run = new DoctorRun();
       checkSyncing(run, new ServerConfig("/nonexistent/server.conf", text), version, "restart");
-      expect(run.findings).to.have.lengthOf(count);
+      expect(run.findings.map(({ code }) => code)).to.deep.equal(codes);
     });
   }
 });

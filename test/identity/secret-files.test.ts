@@ -8,9 +8,12 @@ import { connect } from "../../src/client/index.js";
 import { describeError } from "../../src/errors.js";
 import { run } from "../support/run.js";
 import { createWholeCluster } from "../../src/procedures/no-roster/index.js";
+import { needs, root } from "../support/needs.js";
 
 const nodeProgram = fileURLToPath(new URL("../../programs/thsm-node.js", import.meta.url));
 const nobody = 65534;
+/** Only root can give a file away. */
+const foreign = "belongs to somebody else";
 
 const spoilt: Readonly<Record<string, (file: string) => string>> = {
   "its group can read": (file) => {
@@ -25,15 +28,10 @@ const spoilt: Readonly<Record<string, (file: string) => string>> = {
     chmodSync(dirname(file), 0o777);
     return `${dirname(file)} is world-writable; run: chmod o-w ${dirname(file)}`;
   },
-  // Only root can give a file away.
-  ...(process.geteuid?.() === 0
-    ? {
-        "belongs to somebody else": (file: string) => {
-          chownSync(file, nobody, nobody);
-          return `${file} belongs to uid ${nobody}, not to uid 0: run this command as the file's owner, for example with runuser -u USER`;
-        },
-      }
-    : {}),
+  [foreign]: (file) => {
+    chownSync(file, nobody, nobody);
+    return `${file} belongs to uid ${nobody}, not to uid 0: run this command as the file's owner, for example with runuser -u USER`;
+  },
 };
 
 describe("a secret file that", function () {
@@ -98,23 +96,26 @@ describe("a secret file that", function () {
 
   for (const [program, { files, start }] of Object.entries(programs)) {
     for (const [what, spoil] of Object.entries(spoilt)) {
-      it(`${what} keeps a ${program} from starting, and the error names it and what to do`, async () => {
-        expect(await start()).to.equal("started");
-        for (const file of files) {
-          const path = join(dir, file);
-          const told = spoil(path);
-          const outcome = await start();
-          chmodSync(path, 0o600);
-          chmodSync(dirname(path), 0o700);
-          chownSync(path, process.geteuid?.() ?? 0, process.getegid?.() ?? 0);
-          // Root finds that first, when it chooses the node's user.
-          const isRoots = outcome.includes(
-            `every user can modify or replace ${dirname(path)}/node.toml`,
-          );
-          if (!isRoots) expect(outcome, file).to.contain(told);
-          expect(outcome, file).to.contain("ERR_UNTRUSTED_FILE");
-        }
-      });
+      needs(what === foreign && root).it(
+        `${what} keeps a ${program} from starting, and the error names it and what to do`,
+        async () => {
+          expect(await start()).to.equal("started");
+          for (const file of files) {
+            const path = join(dir, file);
+            const told = spoil(path);
+            const outcome = await start();
+            chmodSync(path, 0o600);
+            chmodSync(dirname(path), 0o700);
+            chownSync(path, process.geteuid?.() ?? 0, process.getegid?.() ?? 0);
+            // Root finds that first, when it chooses the node's user.
+            const isRoots = outcome.includes(
+              `every user can modify or replace ${dirname(path)}/node.toml`,
+            );
+            if (!isRoots) expect(outcome, file).to.contain(told);
+            expect(outcome, file).to.contain("ERR_UNTRUSTED_FILE");
+          }
+        },
+      );
     }
   }
 });
