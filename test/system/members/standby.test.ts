@@ -34,12 +34,11 @@ describe("a token of two name servers", function () {
       at = await addSecondClient(created, "dns");
       await writeSecondConfig(created, at);
     };
-    cluster = await TestCluster.start({ parties: 3, threshold: 2, prepare, dealerless: false });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, prepare });
     standby = await connect({ configFile: join(at, "client.toml"), log: silentLogger });
   });
   after(async () => {
     await standby.close();
-    Reflect.deleteProperty(performance, "now");
     await cluster.close();
   });
 
@@ -96,10 +95,10 @@ describe("a token of two name servers", function () {
 
   it("has new shares of a key only when both follow, and names the one who does not", async () => {
     const approving = new AbortController();
-    const wish = { token: "dns", algorithm: "ed25519" } as const;
+    // A refresh waits for other clients only when it replaces the shares of a dealer.
     const [refreshed, redealt] = [
-      await standby.generateKey({ ...wish, label: "refreshed" }),
-      await standby.generateKey({ ...wish, label: "redealt" }),
+      await standby.generateKey({ token: "dns", modulusBits: 1024, label: "refreshed" }),
+      await standby.generateKey({ token: "dns", algorithm: "ed25519", label: "redealt" }),
     ];
     const wishes = [{ keyId: redealt.keyId, nodes: redealt.parties, threshold: 2 }];
     const failures = (): Promise<(string | undefined)[]> =>
@@ -110,22 +109,7 @@ describe("a token of two name servers", function () {
         ].map((one) => one.then(([result]) => result?.failure, String)),
       );
     await cluster.processes.stop("pkcs11d");
-    const unanswered = failures();
-    await until("all nodes have answered both", async () => {
-      const answers = ["refresh-ready", "redeal-seen"].map((type) =>
-        storedBodies(cluster, "THSM_KEY", type),
-      );
-      return (await Promise.all(answers)).every(
-        (bodies) =>
-          bodies.filter(({ key }) => key === refreshed.keyId || key === redealt.keyId).length ===
-          redealt.parties.length,
-      );
-    });
-    // The client reads those answers. Then its clock skips the 20 s for which it would wait for c1.
-    await standby.keys("dns");
-    const now = performance.now.bind(performance);
-    performance.now = () => now() + 20_000;
-    for (const text of await unanswered) expect(text).to.match(/no response from c1(\.| within) /);
+    for (const text of await failures()) expect(text).to.match(/no response from c1(\.| within) /);
     const first = await cluster.client();
     try {
       void approveAll(cluster, redealt.parties, approving.signal);
@@ -146,7 +130,7 @@ describe("a token of two name servers", function () {
     );
     await failure(sign(keyId), "ERR_REFUSED_BY_POLICY");
     const config = ["--config", join(cluster.dir, "client2", "client.toml")];
-    const terms = ["--client", "c2", "--without", "c1", "--reason", "c1 is lost"];
+    const terms = ["--dealer", "--client", "c2", "--without", "c1", "--reason", "c1 is lost"];
     const [{ code, text }] = await Promise.all([
       cluster.thsm(...config, "key", "redeal", keyId, ...terms),
       ...["n1", "n2", "n3"].map((node) => sayAt(configOf(cluster, node), "c1 is lost")),
@@ -167,7 +151,9 @@ describe("a token of two name servers", function () {
     const redeal = standby.redealKeys({ wishes, reason: "honest", without: ["c1"] });
     const cancelled = failure(redeal, "ERR_CONFLICT");
     const honest = await eventually("the honest request", async () =>
-      (await storedBodies(cluster, "THSM_KEY", "redeal-proposed")).find(({ key }) => key === keyId),
+      (await storedBodies(cluster, "THSM_KEY", "reshare-proposed")).find(
+        ({ key }) => key === keyId,
+      ),
     );
 
     const at = join(cluster.dir, "client2");
