@@ -3,9 +3,17 @@ import { expect } from "chai";
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from "node:crypto";
 import { parseKeyFile } from "../../src/client/import/key-file.js";
 import { expectCode } from "../scheme/support.js";
+import { rejection } from "../support/errors.js";
+import { Needles, printed } from "../support/needles.js";
 
 const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 1024 });
 const { n = "", e = "", d = "", p = "", q = "" } = privateKey.export({ format: "jwk" });
+const needles = new Needles(
+  Object.entries({ d, p, q }).map(([name, text]) => ({
+    name,
+    bytes: Buffer.from(text, "base64url"),
+  })),
+);
 const passphrase = Buffer.from("correct horse");
 
 const fields: readonly (readonly [string, string])[] = [
@@ -145,11 +153,18 @@ describe("client/import/key-file", () => {
     ["damaged PEM", pem.replace("MII", "MIJ"), "not a valid private key"],
   ];
   for (const [name, bytes, text] of wrong) {
-    it(`says what is wrong with ${name}, and nothing of the key`, () => {
+    it(`says what is wrong with ${name}, and nothing of the key`, async () => {
       expect(() => numbersIn(bytes))
         .to.throw(text)
         .with.property("message")
         .that.does.not.match(/[A-Za-z0-9+/=]{30}/);
+      const error = await rejection(Promise.resolve(bytes).then(numbersIn), Error);
+      expect(needles.find(printed(error))).to.deep.equal([]);
+      expect(needles.find(printed(Object.assign(error, { cause: pem })))).to.deep.equal([
+        "d",
+        "p",
+        "q",
+      ]);
     });
   }
 });

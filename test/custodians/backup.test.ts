@@ -13,6 +13,7 @@ import {
 import { custodianOf, type CustodianKey } from "../../src/custodians/custodian-key.js";
 import { subsets } from "../../src/scheme/index.js";
 import { failure } from "../support/errors.js";
+import { leaksIn } from "../support/needles.js";
 
 const subject: BackupSubject = {
   key: "0123456789abcdef".repeat(2),
@@ -70,7 +71,9 @@ describe("a backup of a key", () => {
     const other = await sealBackup(Buffer.alloc(1000), subject, { custodians, opening: 3 });
     expect(readBackup(other).ciphertext).to.have.length(backup.ciphertext.length);
     expect(backupHash(other)).not.to.equal(backupHash(bytes));
-    expect(Buffer.from(bytes).includes(whole)).to.equal(false);
+    expect(leaksIn(bytes, { whole })).to.deep.equal([]);
+    // The file encodes its ciphertext, so a key in its place would not appear as raw bytes.
+    expect(leaksIn(bytes, { control: backup.ciphertext })).to.deep.equal(["control"]);
     const again = readBackup(await sealBackup(whole, subject, { custodians, opening: 3 }));
     const shared = again.commitments.filter((one) => backup.commitments.includes(one));
     expect(shared).to.deep.equal([]);

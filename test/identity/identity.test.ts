@@ -3,7 +3,6 @@ import { chmod, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execFileSync } from "node:child_process";
-import { inspect } from "node:util";
 import { expect } from "chai";
 import { IdentityLock } from "../../src/client/identity-lock.js";
 import { readCluster } from "../../src/identity/cluster.js";
@@ -13,6 +12,7 @@ import { IdentityKey, IdentityPublicKey } from "../../src/identity/identity-key.
 import { eraseFile, readSecretFile, writeSecretFile } from "../../src/identity/secret-file.js";
 import { failure } from "../support/errors.js";
 import { failOnUnhandledRejections } from "../support/unhandled.js";
+import { leaksIn, printed } from "../support/needles.js";
 
 failOnUnhandledRejections();
 
@@ -127,10 +127,11 @@ describe("identity files", () => {
 
   it("show no secret however they are printed", () => {
     const seed = new Uint8Array(32).fill(0xab);
-    const key = new IdentityKey(seed);
-    const options = { showHidden: true, depth: 9, getters: true };
-    const printed = [inspect(key, options), JSON.stringify({ key }), String(key)].join();
-    expect(printed).to.not.match(/abab|q6ur|171/i);
+    const key = new IdentityKey(seed.slice());
+    expect(leaksIn(printed(key), { seed })).to.deep.equal([]);
+    expect(printed(key)).to.not.match(/abab|q6ur|171/i);
+    Object.assign(key, { planted: Buffer.from(seed) });
+    expect(leaksIn(printed(key), { seed })).to.deep.equal(["seed"]);
   });
 });
 

@@ -13,6 +13,7 @@ import { newRecoveryCode, normalizedRecoveryCode } from "../../src/identity/reco
 import { withCheapPin } from "../support/cheap-pin.js";
 import { failure } from "../support/errors.js";
 import { run } from "../support/run.js";
+import { leaksIn } from "../support/needles.js";
 
 const child = fileURLToPath(new URL("./pin-child.js", import.meta.url));
 
@@ -260,9 +261,13 @@ describe("a PIN", function () {
   it("is in no file, nor is the recovery passphrase", async () => {
     const lock = await lockOf();
     await lock.changePin("1234", "secret PIN");
-    const files = await Promise.all(
-      (await readdir(dir)).map((name) => readFile(join(dir, name), "utf8")),
-    );
-    expect(files.join()).to.not.include("secret PIN").and.not.include(normalizedRecoveryCode(code));
+    const secrets = { pin: "secret PIN", code, normalized: normalizedRecoveryCode(code) };
+    const leaks = async (): Promise<string[]> => {
+      const files = (await readdir(dir)).map((name) => readFile(join(dir, name)));
+      return leaksIn(Buffer.concat(await Promise.all(files)), secrets);
+    };
+    expect(await leaks()).to.deep.equal([]);
+    await writeFile(join(dir, "planted"), JSON.stringify(secrets));
+    expect(await leaks()).to.have.members(Object.keys(secrets));
   });
 });

@@ -1,4 +1,4 @@
-import { mkdir, readdir, readFile, rename, rmdir, stat } from "node:fs/promises";
+import { mkdir, readdir, readFile, rename, rm, rmdir, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { toBase64url } from "../../src/util/encoding.js";
@@ -11,6 +11,7 @@ import { testKey } from "../support/keys.js";
 import { shareOf, type FakeClient } from "./fake-client.js";
 import { timeFromNow } from "../support/ids.js";
 import { startHarness, startServing, type Harness, type NodeProcess } from "./harness.js";
+import { Needles } from "../support/needles.js";
 
 const dealt = testKey(1024);
 const group = groupKeyBytes(dealt.group);
@@ -41,15 +42,16 @@ describe("enrolment", function () {
     expect((await stat(path)).mode & 0o777).to.equal(0o600);
     expect((await stat(join(harness.dataDir("n1"), "secret"))).mode & 0o777).to.equal(0o600);
     const plain = Buffer.from(share(1));
-    for (const name of await allFiles(harness.dataDir("n1"))) {
-      const bytes = await readFile(name);
-      const secret = plain.subarray(-32);
-      for (const form of ["latin1", "hex", "base64", "base64url"] as const) {
-        expect(bytes.includes(secret.toString(form), 0, "latin1"), `${name} ${form}`).to.equal(
-          false,
-        );
-      }
-    }
+    const needles = new Needles([{ name: "share", bytes: plain.subarray(-96) }]);
+    const planted = join(harness.dataDir("n1"), "planted");
+    await writeFile(planted, toBase64url(plain), { mode: 0o600 });
+    const leaks = [];
+    for (const name of await allFiles(harness.dataDir("n1")))
+      if (needles.find(await readFile(name)).length > 0) leaks.push(name);
+    await rm(planted);
+    expect(leaks).to.deep.equal([planted]);
+    expect(node.output()).to.contain("serving");
+    expect(needles.find(node.output())).to.deep.equal([]);
     expect(node.output()).to.not.contain(toBase64url(plain.subarray(-32)).slice(0, 20));
   });
 

@@ -6,6 +6,7 @@ import { expect } from "chai";
 import { KeyStore } from "../../src/node/vault/key-store.js";
 import { codeOf } from "../support/errors.js";
 import type { ShareBinding } from "../../src/node/vault/share-file.js";
+import { leaksIn } from "../support/needles.js";
 
 const share = Buffer.from("a key share that nobody may see".repeat(4));
 const binding: ShareBinding = {
@@ -39,7 +40,9 @@ describe("key shares at rest", () => {
     await store.save(binding, share);
     const once = await readFile(pathOf(binding));
     expect((await stat(pathOf(binding))).mode & 0o777).to.equal(0o600);
-    expect(once.includes("key share")).to.equal(false);
+    const secrets = { text: "key share" };
+    expect(leaksIn(once, secrets)).to.deep.equal([]);
+    expect(leaksIn(await store.load(binding), secrets)).to.deep.equal(["text"]);
     await store.save(binding, share);
     expect((await readFile(pathOf(binding))).subarray(8).equals(once.subarray(8))).to.equal(false);
   });

@@ -18,6 +18,7 @@ import { Conversion, fetchSealingKey } from "../../src/node/index.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";
 import { failure } from "../support/errors.js";
 import { HsmError } from "../../src/errors.js";
+import { leaksIn } from "../support/needles.js";
 
 const first = { key: "a".repeat(32), epoch: 0, party: 1, proposal: "1".repeat(64) };
 const later = { ...first, epoch: 1, proposal: "2".repeat(64) };
@@ -76,9 +77,13 @@ describe("a sealed node secret", () => {
   it("leaves nothing that the earlier secret opens", async () => {
     const before = contents();
     await seal();
-    const disk = Object.values(contents()).join();
-    for (const old of Object.values(before)) expect(disk).not.to.include(old.slice(-64));
+    const ends = Object.fromEntries(
+      Object.entries(before).map(([name, old]) => [name, Buffer.from(old.slice(-64), "hex")]),
+    );
+    const leaks = () => leaksIn(Buffer.from(Object.values(contents()).join(""), "hex"), ends);
+    expect(leaks()).to.deep.equal([]);
     writeFileSync(at("secret"), Buffer.from(before["secret"]!, "hex"));
+    expect(leaks()).to.deep.equal(["secret"]);
     await failure((await KeyStore.open(dataDir)).load(first), "ERR_INVALID_KEY_SHARE");
   });
 

@@ -16,6 +16,7 @@ import { FakeClient } from "./fake-client.js";
 import { Lines } from "./lines.js";
 import { helloPayload, RawModule } from "./raw-module.js";
 import { isSlow } from "../support/slow.js";
+import { leaksIn } from "../support/needles.js";
 
 const numRuns = isSlow ? 2000 : 100;
 
@@ -457,11 +458,10 @@ describe("the daemon", () => {
     const everything = lines.text.join("\n");
     expect(everything).to.contain("logged in").and.contain("ERR_QUORUM_NOT_REACHED");
     const digest = createHash("sha256").update("text").digest();
-    for (const secret of [new Reader(body).bytes(), digest]) {
-      for (const encoding of ["hex", "base64", "base64url"] as const) {
-        expect(everything).not.to.contain(secret.toString(encoding));
-      }
-    }
-    expect(everything).not.to.contain("wrong-secret").and.not.contain('"1234"');
+    const secrets = { digest, pin: "wrong-secret", ticket: new Reader(body).bytes() };
+    expect(leaksIn(everything, secrets)).to.deep.equal([]);
+    expect(everything).not.to.contain('"1234"');
+    lines.log.info({ event: "planted", ...secrets, pin: Buffer.from(secrets.pin) }, "planted");
+    expect(leaksIn(lines.text.join("\n"), secrets)).to.deep.equal(Object.keys(secrets));
   });
 });

@@ -321,6 +321,11 @@ describe("Ed25519 by FROST", function () {
       for (const pool of [before, Buffer.allocUnsafe(1).buffer]) {
         expect(Buffer.from(pool).includes(share)).to.equal(false);
       }
+      const pools = [Buffer.allocUnsafe(1).buffer];
+      const planted = Buffer.from(share);
+      pools.push(Buffer.allocUnsafe(1).buffer);
+      expect(pools.some((pool) => Buffer.from(pool).includes(share))).to.equal(true);
+      planted.fill(0);
     });
 
     it("commits to new nonces for every request, even if another process has its share", async () => {

@@ -1,7 +1,6 @@
 import { expect } from "chai";
 import * as fc from "fast-check";
 import { randomBytes } from "node:crypto";
-import { inspect } from "node:util";
 import {
   dealKey,
   type GroupKeyBytes,
@@ -16,6 +15,7 @@ import { verificationKey } from "../../src/scheme/rsa/group-key.js";
 import { KeyShare } from "../../src/scheme/rsa/key-share.js";
 import { testKey, testPrimes } from "../support/keys.js";
 import { expectCode, mutated, numRuns } from "./support.js";
+import { leaksIn, printed } from "../support/needles.js";
 
 const key = testKey(1024, 5, 3);
 const { group, shares, p, q } = key;
@@ -219,16 +219,13 @@ describe("scheme/key-share", () => {
   });
 
   it("shows its secret nowhere", () => {
-    const secret = share.secret;
-    const shown = [
-      JSON.stringify({ share }),
-      String(share),
-      inspect({ deep: { share } }, { depth: 9, showHidden: true, getters: true }),
-      inspect(structuredClone({ share })),
-      Object.values(share).join(),
-    ].join("\n");
-    expect(shown).to.include("[redacted]");
-    for (const form of [secret.toString(), secret.toString(16)]) expect(shown).to.not.include(form);
+    const secret = numberToBytes(share.secret, 128);
+    const shown = (one: KeyShare): string =>
+      [one, structuredClone(one), Object.values(one)].map(printed).join("\n");
+    expect(shown(share)).to.include("[redacted]");
+    expect(leaksIn(shown(share), { secret })).to.deep.equal([]);
+    const leaking = Object.assign(copy(), { planted: secret });
+    expect(leaksIn(shown(leaking), { secret })).to.deep.equal(["secret"]);
   });
 
   it("is overwritten by erase, in the caller's memory too", () => {

@@ -38,6 +38,8 @@ import {
   signersOf,
   toHex,
 } from "./support.js";
+import { leaksIn, printed } from "../support/needles.js";
+import { rejection } from "../support/errors.js";
 
 describe("scheme/signer", () => {
   it("signs the same message the same way", () => {
@@ -278,8 +280,8 @@ describe("scheme/combine", () => {
 });
 
 describe("errors of the scheme", () => {
-  it("carry neither secrets nor messages", () => {
-    const secret = (key.shares[0]?.secret ?? 0n).toString(16);
+  it("carry neither secrets nor messages", async () => {
+    const secrets = { message, share: numberToBytes(key.shares[0]!.secret, message.length) };
     for (const call of [
       () => parseSignatureShare(group, 1, message.subarray(1)),
       () => combine(group, message, replaced(shares.slice(0, 3), 1, 2n)),
@@ -289,7 +291,10 @@ describe("errors of the scheme", () => {
         .to.throw(HsmError)
         .with.property("message")
         .that.does.not.match(/[0-9a-f]{16}/u);
-      expect(call).to.throw().with.property("message").that.does.not.include(secret);
+      const error = await rejection(Promise.resolve().then<unknown>(call), HsmError);
+      expect(leaksIn(printed(error), secrets)).to.deep.equal([]);
+      const leaking = Object.assign(error, { cause: secrets });
+      expect(leaksIn(printed(leaking), secrets)).to.deep.equal(["message", "share"]);
     }
   });
 });

@@ -11,7 +11,7 @@ import { procedure } from "../../support/steps.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { writableMemory } from "../../support/memory.js";
 import { Needles, type Secret } from "../../support/needles.js";
-import { needs, slow } from "../../support/needs.js";
+import { needs, root, slow } from "../../support/needs.js";
 import { addNodes, approveAll } from "../../support/new-nodes.js";
 import { storedBodies } from "../../support/stored-bodies.js";
 import { thresholdKeyOf } from "../../../src/keys/threshold-key.js";
@@ -82,19 +82,20 @@ describe("a zone with Knot's default policy", function () {
   }
 
   /** Only root can read the daemon's memory. */
-  async function expectCleanMemory(sought: readonly Secret[]): Promise<void> {
-    if (process.getuid?.() !== 0) return;
+  const stepAsRoot = needs(root).using(step);
+
+  async function expectCleanMemory(): Promise<void> {
     const control = { name: "its directory", bytes: Buffer.from(cluster.root), isText: true };
-    const needles = new Needles([control, ...sought]);
+    const needles = new Needles([control, ...secrets]);
     for (const pid of [await cluster.pidOf("pkcs11d"), knot.pid!]) {
       const found = new Set<string>();
       for (const bytes of writableMemory(pid))
-        for (const name of needles.find(bytes)) found.add(name);
+        for (const name of needles.findSpelt(bytes)) found.add(name);
       expect([...found]).to.deep.equal([control.name]);
     }
   }
 
-  step("is signed with two P-256 keys that the name server's memory does not hold", async () => {
+  step("is signed with two P-256 keys", async () => {
     knot.start();
     await knot.finishSigning();
     dnskeys = await served();
@@ -103,8 +104,9 @@ describe("a zone with Knot's default policy", function () {
       "DNSKEY 257 3 13",
     ]);
     await collectSecrets();
-    await expectCleanMemory(secrets);
   });
+
+  stepAsRoot("has neither of them in the name server's memory", expectCleanMemory);
 
   step("keeps its keys through a refresh", () => change("key", "refresh", "--all"));
 
@@ -136,9 +138,8 @@ describe("a zone with Knot's default policy", function () {
     },
   );
 
-  step("has left no share and no key in the name server's memory, or in any file", async () => {
+  step("has left no share and no key in any file", async () => {
     await collectSecrets();
-    await expectCleanMemory(secrets);
     const needles = new Needles(secrets);
     await writeFile(cluster.path("control"), secrets[0]!.bytes);
     const leaks: string[] = [];
@@ -151,6 +152,8 @@ describe("a zone with Knot's default policy", function () {
     }
     expect(leaks).to.deep.equal(["control"]);
   });
+
+  stepAsRoot("has left no share and no key in the name server's memory", expectCleanMemory);
 
   step("has started no dealer, unlike an import", async () => {
     const dealers = () => readFile(cluster.path("dealers"), "utf8");

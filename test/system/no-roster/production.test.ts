@@ -18,6 +18,7 @@ import { nodeProgram, TestCluster } from "../../support/dev-cluster.js";
 import { sayAt } from "../../support/new-nodes.js";
 import { until } from "../../support/until.js";
 import { runThsm, succeedThsm } from "../../support/commands.js";
+import { Needles } from "../../support/needles.js";
 
 const nodes = ["n1", "n2", "n3"];
 const hosts = [...nodes, "alice", "op", "aud", "nats-1"];
@@ -198,7 +199,7 @@ describe("a cluster whose keys never travel", function () {
   });
 
   step("has every private key in one place only", async () => {
-    const secrets: { owner: string; file: string; bytes: Buffer }[] = [];
+    const secrets: { file: string; bytes: Buffer }[] = [];
     const files = await filesBelow(root.root);
     for (const { file, bytes } of files) {
       const text = bytes.toString("latin1");
@@ -207,15 +208,17 @@ describe("a cluster whose keys never travel", function () {
         ...(/BEGIN PRIVATE KEY-----\n([^-]+)/.exec(text)?.slice(1) ?? []),
         ...(/"secret": "([\w-]+)"/.exec(text)?.slice(1) ?? []),
       ];
-      for (const secret of found) secrets.push({ owner: file, file, bytes: Buffer.from(secret) });
+      for (const secret of found) secrets.push({ file, bytes: Buffer.from(secret) });
     }
     // Identity, login and TLS of six members, an archiver, two TLS keys of a server; provisioner; CA.
     const made = secrets.filter(({ file }) => !file.includes("/data/"));
     expect(made.length, made.map(({ file }) => file).join("\n")).to.equal(6 * 3 + 1 + 2 + 2 + 1);
+    const needles = new Needles(
+      secrets.map(({ file, bytes }) => ({ name: file, bytes, isText: true })),
+    );
     for (const { file, bytes } of files) {
-      for (const { owner, bytes: secret } of secrets) {
-        if (owner !== file) expect(bytes.includes(secret), `${owner} in ${file}`).to.equal(false);
-      }
+      const own = secrets.some((one) => one.file === file) ? [file] : [];
+      expect(needles.find(bytes), file).to.deep.equal(own);
       if (file.startsWith(shared()) && !/\/(ca|provisioner)\//.test(file)) {
         expect(bytes.toString("latin1"), file).to.not.match(/PRIVATE KEY|\bSU[A-Z2-7]{56}\b/);
       }

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { succeed } from "../../support/run.js";
+import { leaksIn } from "../../support/needles.js";
 
 describe("PKCS#11 functions on a cluster", function () {
   this.timeout(300_000);
@@ -69,10 +70,10 @@ describe("PKCS#11 functions on a cluster", function () {
       );
       const history = texts.join("");
       expect(history).to.contain("decrypt");
-      for (const needle of [readFileSync(cipher), message]) {
-        expect(history).not.to.contain(needle.toString("hex"));
-        expect(history).not.to.contain(needle.toString("base64url"));
-      }
+      // The record of the key has its modulus, which is encoded as a ciphertext would be.
+      const control = readFileSync(cluster.path("0d.der")).subarray(-64, -16);
+      const sought = { ciphertext: readFileSync(cipher), message, control };
+      expect(leaksIn(history, sought)).to.deep.equal(["control"]);
     });
   }
 

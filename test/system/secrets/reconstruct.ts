@@ -23,7 +23,7 @@ export async function reconstruct(
 ): Promise<WholeKey> {
   const shares: bigint[] = [];
   for (const [index, dataDir] of dataDirs.entries()) {
-    const store = await KeyStore.open(dataDir);
+    const store = await KeyStore.inspect(dataDir);
     const binding = { key: key.keyId, epoch: 0, party: index + 1, proposal };
     const bytes = await store.load(binding);
     shares.push(toNumber(bytes.subarray(-key.modulus.length)));

@@ -21,6 +21,7 @@ import { installed, needs } from "../../support/needs.js";
 import { run } from "../../support/run.js";
 import { startTpm, type SoftwareTpm } from "../../support/software-tpm.js";
 import { procedure } from "../../support/steps.js";
+import { Needles } from "../../support/needles.js";
 
 needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
   "a node that is sealed to its TPM",
@@ -146,22 +147,18 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
       expect(text).to.include("cannot unseal");
       const key = Buffer.from(await decryptCredential(credential));
       const code = readFileSync(join(paper, "first"), "utf8").trim();
-      const needles = [
-        key,
-        key.toString("hex"),
-        key.toString("base64url"),
-        code,
-        code.replaceAll("-", ""),
-      ];
-      for (const file of readdirSync(copy, { recursive: true, withFileTypes: true })) {
-        const bytes = file.isFile()
-          ? readFileSync(join(file.parentPath, file.name))
-          : Buffer.alloc(0);
-        expect(
-          needles.filter((needle) => bytes.includes(needle)),
-          file.name,
-        ).to.deep.equal([]);
-      }
+      const needles = new Needles([
+        { name: "key", bytes: key },
+        { name: "code", bytes: Buffer.from(code), isText: true },
+        { name: "code", bytes: Buffer.from(code.replaceAll("-", "")), isText: true },
+      ]);
+      writeFileSync(join(copy, "nodes/n1/data/planted"), JSON.stringify({ key, code }));
+      const leaks = readdirSync(copy, { recursive: true, withFileTypes: true })
+        .filter((file) => file.isFile())
+        .flatMap(({ parentPath, name }) =>
+          needles.find(readFileSync(join(parentPath, name))).map((one) => `${name}: ${one}`),
+        );
+      expect(leaks).to.deep.equal(["planted: code", "planted: key"]);
     });
 
     step("starts after an update of firmware and kernel", async () => {

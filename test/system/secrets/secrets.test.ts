@@ -8,28 +8,35 @@ import { createDecipheriv, generateKeyPairSync, randomBytes } from "node:crypto"
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { mkdir, readFile, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { KeyInfo } from "../../../src/client/index.js";
+import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { fromBase64url } from "../../../src/util/encoding.js";
 import { readIdentityFile } from "../../../src/identity/identity-file.js";
 import { KeyStore } from "../../../src/node/vault/key-store.js";
-import { frost } from "../../../src/scheme/frost/frost.js";
+import { thresholdKeyOf } from "../../../src/keys/threshold-key.js";
+import { schemeOf } from "../../../src/scheme/index.js";
+import type { Proposal } from "../../../src/streams/wire/key-event.js";
 import { eventually } from "../../support/eventually.js";
 import { TestCluster } from "../../support/dev-cluster.js";
-import { bodyOf, readHistory } from "../../support/history.js";
+import { readHistory } from "../../support/history.js";
 import { countInMemory } from "../../support/memory.js";
-import { Needles, spellings, type Secret } from "../../support/needles.js";
+import { leaksIn, Needles, spellings, type Secret } from "../../support/needles.js";
 import { configOf, sayAt } from "../../support/new-nodes.js";
 import { reconstruct, toBytes, type WholeKey } from "./reconstruct.js";
 import { Recorder } from "../../support/recorder.js";
 import { Writer } from "../../../src/pkcs11-bridge/rpc/codec.js";
 import { frame } from "../../../src/pkcs11-bridge/rpc/framing.js";
 import { opNumber, RawModule } from "../../pkcs11-bridge/raw-module.js";
-import { needs, root } from "../../support/needs.js";
+import { needs, root, slow } from "../../support/needs.js";
+import { storedBodies } from "../../support/stored-bodies.js";
+import { guardKey, holdCeremony } from "../guards/guarded-key.js";
 
 const nodes = ["n1", "n2", "n3"];
 /** A key that was made elsewhere, and is imported. */
 const foreign = generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey;
 const passphrase = randomBytes(16).toString("hex");
+/** The control: as a key's label, it travels wherever a leaked secret could, and each search must find it. */
+const planted = randomBytes(16);
+const isControl = (sighting: string): boolean => sighting.endsWith(": planted");
 
 /** The running processes rename their temporary files. */
 async function readUnlessGone(file: string): Promise<Buffer> {
@@ -43,8 +50,19 @@ async function readUnlessGone(file: string): Promise<Buffer> {
 
 describe("secrets", function () {
   this.timeout(300_000);
+  scenario(true);
+});
+
+needs(slow).describe("secrets of a cluster without [keys]", function () {
+  this.timeout(300_000);
+  scenario(false);
+});
+
+function scenario(dealerless: boolean): void {
   let cluster: TestCluster;
   let key: KeyInfo;
+  /** Its label is the control. */
+  let labelled: KeyInfo;
   /** As it was dealt: its shares are refreshed, dealt anew and restored since. */
   let whole: WholeKey;
   const later: Secret[] = [];
@@ -56,7 +74,7 @@ describe("secrets", function () {
 
   before(async () => {
     cluster = await TestCluster.start({
-      dealerless: false,
+      dealerless,
       parties: 3,
       threshold: 2,
       async prepare({ dir }) {
@@ -105,28 +123,58 @@ describe("secrets", function () {
   /** The main key's life mostly waits for the nodes, so the rest happens meanwhile. */
   async function useEverything(): Promise<KeyInfo> {
     await writeFile(cluster.path("s.txt"), "to sign");
-    const [main] = await Promise.all([useMainKey(), useOtherKeys()]);
-    return main;
+    const client = await cluster.client();
+    try {
+      const [main] = await Promise.all([useMainKey(client), useOtherKeys(client)]);
+      return main;
+    } finally {
+      await client.close();
+    }
   }
 
-  async function useOtherKeys(): Promise<void> {
+  async function useOtherKeys(client: HsmClient): Promise<void> {
     await writeForeignKey();
     const flags = ["--label", "f", "--passphrase-source", cluster.path("passphrase")];
     const file = cluster.path("foreign.pem");
     expect(await keep(cluster.thsm("--debug", "key", "import", ...flags, file))).to.equal(0);
-    expect(
-      await keep(cluster.pkcs11Tool("--keypairgen", "--key-type", "rsa:1024", "--id", "02")),
-    ).to.equal(0);
-    const elliptic = ["key", "generate", "--label", "e", "--algorithm", "ed25519", "--id", "03"];
-    for (const call of [elliptic, ["sign", "--key", "e", cluster.path("s.txt")]]) {
-      expect(await keep(cluster.thsm("--debug", ...call))).to.equal(0);
-    }
+    const pair = ["--key-type", "rsa:1024", "--id", "02", "--label", planted.toString("hex")];
+    expect(await keep(cluster.pkcs11Tool("--keypairgen", ...pair))).to.equal(0);
+    labelled = await keyOf(client, planted.toString("hex"));
+    await useEd25519(client);
+    if (dealerless) await useP256(client);
     const wrong = ["--module", cluster.module, "--token-label", "dns", "--login", "--pin", "0"];
     expect(await keep(cluster.run("pkcs11-tool", ...wrong, "-O"))).to.equal(1);
     await keep(cluster.thsm("key", "list"));
   }
 
-  async function useMainKey(): Promise<KeyInfo> {
+  const keyOf = (client: HsmClient, label: string): Promise<KeyInfo> =>
+    eventually(label, async () => (await client.keys("dns")).find((one) => one.label === label));
+
+  async function useEd25519(client: HsmClient): Promise<void> {
+    const generate = ["key", "generate", "--label", "e", "--algorithm", "ed25519", "--id", "03"];
+    for (const call of [generate, ["sign", "--key", "e", cluster.path("s.txt")]]) {
+      expect(await keep(cluster.thsm("--debug", ...call))).to.equal(0);
+    }
+    await keepElliptic(await keyOf(client, "e"), 0);
+  }
+
+  /** The life of a KSK with Knot's default policy. */
+  async function useP256(client: HsmClient): Promise<void> {
+    const pair = ["--key-type", "EC:prime256v1", "--id", "04", "--label", "ksk"];
+    expect(await keep(cluster.pkcs11Tool("--keypairgen", ...pair))).to.equal(0);
+    const ksk = await keyOf(client, "ksk");
+    await keepElliptic(ksk, 0);
+    await Promise.all([
+      client.redealKeys({ wishes: [{ keyId: ksk.keyId, nodes }], reason: "a resharing" }),
+      ...nodes.map((node) => sayAt(configOf(cluster, node), "a resharing")),
+    ]);
+    await keepElliptic(ksk, 1);
+    const guarded = await guardKey(cluster, client, ksk);
+    await holdCeremony(client, guarded);
+    await keepElliptic(ksk, guarded.epoch);
+  }
+
+  async function useMainKey(client: HsmClient): Promise<KeyInfo> {
     const generate = ["--debug", "key", "generate", "--label", "k", "--bits", "1024", "--id", "01"];
     expect(await keep(cluster.thsm(...generate))).to.equal(0);
     const sign = ["--sign", "--id", "01", "-m", "SHA256-RSA-PKCS", "--input-file"];
@@ -134,39 +182,50 @@ describe("secrets", function () {
     expect(
       await keep(cluster.thsm("--debug", "sign", "--key", "k", cluster.path("s.txt"))),
     ).to.equal(0);
-    const client = await cluster.client();
-    try {
-      const found = (await client.keys("dns")).find(({ label }) => label === "k");
-      if (found === undefined) throw new Error("no key k");
-      whole = await reconstruct(found, await recordOf("proposed", found), dataDirs());
-      expect(await keep(cluster.thsm("--debug", "key", "refresh", "k"))).to.equal(0);
-      await keepShares("refreshed", found, 1);
-      await redealAndRestore(found);
-      return found;
-    } finally {
-      await client.close();
-    }
+    const found = await keyOf(client, "k");
+    whole = await reconstruct(found, (await dealingOf(found, 0, "proposed")).hash, dataDirs());
+    expect(await keep(cluster.thsm("--debug", "key", "refresh", "k"))).to.equal(0);
+    await keepShares(dealerless ? "joint-recorded" : "refreshed", found, 1);
+    await redealAndRestore(found);
+    return found;
   }
 
   const dataDirs = (): string[] => nodes.map((name) => join(cluster.dir, "nodes", name, "data"));
-  /** Hash of a dealing's public record. */
-  async function recordOf(type: string, { keyId }: KeyInfo): Promise<string> {
-    const found = (await readHistory(cluster)).findLast((one) => {
-      const body = one.stream === "THSM_KEY" ? bodyOf(one) : {};
-      return body["key"] === keyId && body["type"] === type;
-    });
-    if (found === undefined) throw new Error(`the key was not ${type}`);
-    return found.hash;
+
+  /** Of the newest dealing, before the next one has its shares erased. `type` shows who has dealt. */
+  async function dealingOf({ keyId }: KeyInfo, epoch: number, type: string) {
+    const body = (await storedBodies(cluster, "THSM_KEY", type)).findLast(
+      (one) => one["key"] === keyId,
+    );
+    if (body === undefined) throw new Error(`the key was not ${type}`);
+    const hash = String(body["messageHash"]);
+    const shares = await Promise.all(
+      dataDirs().map(async (dataDir, i) =>
+        (await KeyStore.inspect(dataDir)).load({ key: keyId, epoch, party: i + 1, proposal: hash }),
+      ),
+    );
+    return { record: body as unknown as Proposal, hash, shares };
   }
 
-  /** Of the newest dealing, before the next one has them erased. */
   async function keepShares(type: string, of: KeyInfo, epoch: number): Promise<void> {
-    const proposal = await recordOf(type, of);
-    for (const [i, dataDir] of dataDirs().entries()) {
-      const store = await KeyStore.open(dataDir);
-      const share = await store.load({ key: of.keyId, epoch, party: i + 1, proposal });
+    for (const [i, share] of (await dealingOf(of, epoch, type)).shares.entries())
       later.push({ name: `s${i + 1} of epoch ${epoch}`, bytes: Buffer.from(share.subarray(-96)) });
-    }
+  }
+
+  /** The private scalar, and the shares with their subset keys, which follow a header of six bytes. */
+  async function keepElliptic(of: KeyInfo, epoch: number): Promise<void> {
+    const { record, shares } = await dealingOf(
+      of,
+      epoch,
+      dealerless ? "joint-recorded" : "proposed",
+    );
+    for (const [i, share] of shares.entries())
+      later.push({
+        name: `x${i + 1} of ${of.label}, epoch ${epoch}`,
+        bytes: Buffer.from(share.subarray(6)),
+      });
+    const scalar = await schemeOf(record)!.recover!(thresholdKeyOf(record), shares.slice(1));
+    later.push({ name: `key ${of.label}`, bytes: Buffer.from(scalar.subarray(-32)) });
   }
 
   /** Where k shares travel, and the whole key goes into a file and comes out of it. */
@@ -197,7 +256,7 @@ describe("secrets", function () {
     }
     const guard = ["--custodians", ...people.map((name) => cluster.path(`${name}.custodian.toml`))];
     await Promise.all([
-      thsm("key", "redeal", "k", "--reason", "a backup", ...guard, "--backup", backups),
+      thsm("key", "redeal", "k", "--dealer", "--reason", "a backup", ...guard, "--backup", backups),
       ...nodes.map((node) => sayAt(configOf(cluster, node), "a backup")),
     ]);
     await keepShares("redealt", of, 2);
@@ -253,7 +312,7 @@ describe("secrets", function () {
       { name: "q'", bytes: toBytes((whole.q - 1n) / 2n) },
       { name: "pin", bytes: Buffer.from(cluster.pin), isText: true },
       ...later,
-      ...(await ellipticSecrets()),
+      { name: "planted", bytes: planted },
     ];
     for (const node of nodes) {
       const at = join(cluster.dir, "nodes", node);
@@ -283,27 +342,6 @@ describe("secrets", function () {
       }
     }
     return found;
-  }
-
-  /** Shares and private scalar of the Ed25519 key. */
-  async function ellipticSecrets(): Promise<Secret[]> {
-    const proposed = (await readHistory(cluster)).find(
-      (one) => one.stream === "THSM_KEY" && bodyOf(one)["algorithm"] === "ed25519",
-    );
-    if (proposed === undefined) throw new Error("no Ed25519 key");
-    const { key: id, public: numbers } = bodyOf(proposed) as { key: string; public: string };
-    const shares = await Promise.all(
-      dataDirs().map(async (dataDir, i) => {
-        const store = await KeyStore.open(dataDir);
-        return await store.load({ key: id, epoch: 0, party: i + 1, proposal: proposed.hash });
-      }),
-    );
-    const dealing = { threshold: 2, parties: 3, numbers: { public: fromBase64url(numbers, "") } };
-    const scalar = await frost.recover?.(frost.open({ ...frost, ...dealing }), shares.slice(1));
-    return [...shares, scalar ?? new Uint8Array()].map((bytes, i) => ({
-      name: `x${(i + 1) % 4}`,
-      bytes: Buffer.from(bytes.subarray(-32)),
-    }));
   }
 
   /** The seed of the client's identity, and the ticket that opens it. */
@@ -339,7 +377,6 @@ describe("secrets", function () {
             : bytes.subarray(0, 16);
       for (const [spelling, spell] of Object.entries(spellings)) {
         for (const [index, spelt] of spell(piece).entries()) {
-          if (spelt.length < 8) continue;
           const noise = randomBytes(1000 + index);
           const haystack = Buffer.concat([noise, Buffer.from(" "), spelt, Buffer.from(" "), noise]);
           expect(needles.find(haystack), `${name} in ${spelling}`).to.include(name);
@@ -367,7 +404,13 @@ describe("secrets", function () {
       ]),
       ...secrets.flatMap(({ name }) => (name.endsWith(".nk") ? [`${name}: ${name}`] : [])),
     ];
-    expect(found.toSorted()).to.deep.equal(own.toSorted());
+    for (const place of ["nats/store/", "nodes/n1/data/"])
+      expect(found.filter(isControl).join(), "the control").to.include(place);
+    expect(found.filter((one) => !isControl(one)).toSorted()).to.deep.equal(own.toSorted());
+    // No program logs labels, so that key's ID is the control for the logs.
+    const id = Buffer.from(labelled.keyId, "hex");
+    for (const name of [...nodes, "pkcs11d"])
+      expect(leaksIn(await cluster.log(name), { id }), name).to.deep.equal(["id"]);
     // What was looked at is what there is: streams, logs, journals, shares.
     for (const part of [
       "nats/store/",
@@ -389,7 +432,8 @@ describe("secrets", function () {
     const found = history.flatMap(({ payload, stream, seq }) =>
       needles.find(Buffer.from(payload)).map((name) => `${stream} ${seq}: ${name}`),
     );
-    expect(found).to.deep.equal([]);
+    expect(found.some(isControl)).to.equal(true);
+    expect(found.filter((one) => !isControl(one))).to.deep.equal([]);
   });
 
   it("are not sent to nats-server", () => {
@@ -397,11 +441,11 @@ describe("secrets", function () {
     expect(bytes.includes("HPUB thsm.v1.deal.n1.")).to.equal(true);
     expect(bytes.includes("HPUB thsm.v1.share.n1.c1.")).to.equal(true);
     expect(bytes.includes("HPUB thsm.v1.prep.n1.n2.piece")).to.equal(true);
-    expect(needles.find(bytes)).to.deep.equal([]);
+    expect(needles.find(bytes)).to.deep.equal(["planted"]);
   });
 
   it("are not on the module's socket, but PIN and ticket", () => {
-    expect(needles.find(socket.bytes)).to.deep.equal(["pin", "ticket"]);
+    expect(needles.find(socket.bytes)).to.deep.equal(["pin", "planted", "ticket"]);
   });
 
   // Our processes show their memory to root only.
@@ -435,6 +479,17 @@ describe("secrets", function () {
   const request = (op: number, pin: string) =>
     frame(new Writer().u32(1).u8(op).u32(60_000).text("other").text(pin).finish());
   const login = (pin: string) => request(opNumber("login"), pin);
+
+  needs(root).it(
+    "would be found in the daemon's memory while their frame is incomplete",
+    async () => {
+      const pin = randomBytes(16).toString("hex");
+      const module = await RawModule.open(join(cluster.dir, "pkcs11d.sock"));
+      module.socket.write(login(`${pin}.`).subarray(0, -1));
+      await eventually("the PIN", () => count(pin) > 0).finally(() => module.close());
+    },
+  );
+
   for (const [kind, bytesWith] of Object.entries({
     "an unknown operation": (pin: string) => request(255, pin),
     "a truncated frame": (pin: string) => login(`${pin}.`).subarray(0, -1),
@@ -452,6 +507,6 @@ describe("secrets", function () {
 
   it("are in nobody's output", () => {
     expect(said.every(({ length }) => length > 0)).to.equal(true);
-    expect(needles.find(Buffer.concat(said))).to.deep.equal([]);
+    expect(needles.find(Buffer.concat(said))).to.deep.equal(["planted"]);
   });
-});
+}
