@@ -166,9 +166,8 @@ describe("thsm join", function () {
       (await readAgentConfig(at("s1", "agent.toml"))).whenFull;
     await joinOn("s1", first);
     expect(await modeOn()).to.equal("evict");
-    // Only then is it certain that no auditor runs release 0.3.0.
     await joinOn("n1", first);
-    expect(await text("n1/node.toml")).to.include("multiKeyRequests = true");
+    expect(await text("n1/node.toml")).not.to.include("multiKeyRequests");
     const file = at("s1", "agent.toml");
     await writeAgentConfig(
       file,

@@ -137,9 +137,6 @@ async function writeSettings(
   // These two are not in the bundle or the roster, where release 0.3.0 would reject them.
   if (role === "client" && isFresh) await setValue(config, "automaticBackups", true);
   if (role === "node" && isFresh) await setValue(config, "requireConstantTime", true);
-  // Release 0.3.0 reports such requests as malformed. It neither creates nor can audit a cluster that evicts.
-  if (role === "node" && (isFresh || isMissing) && file.nats.whenFull === "evict")
-    await setValue(config, "multiKeyRequests", true);
   if (role === "node" && !("requireConstantTime" in parseToml(await readText(config)))) {
     printMessage(
       `note: new nodes refuse ECDSA without constant-time arithmetic. For the same here, set requireConstantTime = true in ${config}`,
