@@ -1,4 +1,4 @@
-# Runs the gate and the README's commands for every change, and the long loops once a week or on request.
+# Runs the gate and the README's commands for every change, and all tests and the long loops once a week or on request.
 name: Test
 
 on:
@@ -75,9 +75,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        tier: [test, "test:system"]
+        tier: ["test:all", "soak -- --minutes 300"]
     container: *debian
     env:
-      SLOW: "1"
       COMMAND: npm run ${{ matrix.tier }}
     steps: *steps

@@ -9,7 +9,7 @@ import { parseElement, type Element } from "../../src/client/import/der.js";
 import { parseKeyFile } from "../../src/client/import/key-file.js";
 import { HsmError, unlessRefused } from "../../src/errors.js";
 import { mutations, savedVariants, withExtraLine } from "../support/saved-variants.js";
-import { isSlow } from "../support/slow.js";
+import { isSlow, runsAll } from "../support/slow.js";
 import { expectCode } from "../scheme/support.js";
 
 const vectors = new URL("../../../test/vectors/key-files.json", import.meta.url);
@@ -125,7 +125,7 @@ describe("key files of other programs", () => {
     "p256.umlaut-p12": "grüße",
     "p256.legacy-umlaut-p12": "grüße",
     // 600,000 iterations.
-    ...(isSlow ? { "p256.gnutls-p12": passphrase } : {}),
+    ...(runsAll ? { "p256.gnutls-p12": passphrase } : {}),
   };
   for (const [name, secret] of Object.entries(encrypted)) {
     it(`opens ${name} only with its passphrase`, function () {
@@ -233,7 +233,7 @@ describe("key files of other programs", () => {
       "ed25519.openssh": file("ed25519.openssh"),
       "rsa.openssh": file("rsa.openssh"),
       "rsa.pem": file("rsa.pem"),
-      ...(isSlow ? { "ed25519.p12": file("ed25519.p12") } : {}),
+      ...(runsAll ? { "ed25519.p12": file("ed25519.p12") } : {}),
     };
     for (const [name, sample] of Object.entries(samples)) {
       const right = [expected(name), undefined];

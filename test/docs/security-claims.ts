@@ -28,8 +28,8 @@ This page lists, for developers and reviewers, the tests behind each claim of th
 attacks that the tests carry out. Each claim cites the title of a test or, where no test exists, an identifier in the source.
 A test checks that every citation exists, but not that it supports its claim.
 
-The system tests use a real nats-server, real nodes and real clients. \`SLOW=1 .ci/run\` runs all attacks. Without \`SLOW=1\`,
-floods have 2,000 messages instead of 200,000, and attacks that take minutes are skipped.
+The system tests use a real nats-server, real nodes and real clients. The gate runs at least one of the tests of each claim, and
+\`npm run test:all\` runs all of them. Floods have 2,000 messages, or 200,000 with \`SLOW=1\`.
 
 The page is generated. To change it, edit [security-claims.txt](../${source}) and run
 \`npm run docs\`.`;

@@ -24,7 +24,7 @@ import type { ThresholdKey } from "../../src/scheme/scheme.js";
 import { openKey } from "../../src/scheme/schemes.js";
 import type { GroupKey } from "../../src/scheme/types.js";
 import { ordinaryPrimes, testKey, testPrimes } from "../support/keys.js";
-import { isSlow } from "../support/slow.js";
+import { runsAll } from "../support/slow.js";
 import { rsaKeyOf } from "../../src/scheme/rsa/party.js";
 import { context as proofContext } from "./fixture.js";
 import {
@@ -88,12 +88,12 @@ describe("joint dealings of RSA keys", () => {
     });
   }
 
-  for (const bits of isSlow ? [1024, 2048, 4096] : [1024]) {
+  for (const bits of runsAll ? [1024, 2048, 4096] : [1024]) {
     it(`reshares ${bits} bits up to the length limit, and still refreshes and restores`, async () => {
       const first = generated(bits);
       let held = first;
       const lastDeal = () => ({ ...resharing(held, 3, 5), dealers: [3, 4, 5] });
-      if (!isSlow) held = skipped(await reshare(first));
+      if (!runsAll) held = skipped(await reshare(first));
       for (let left = must(joint.resharingsLeft?.(held.key)); left > 0; left--) {
         held = await run(joint, lastDeal(), held);
       }

@@ -47,7 +47,7 @@ import { failure } from "../support/errors.js";
 import { fixedRandom, ordinaryPrimes, testKey } from "../support/keys.js";
 import { choices } from "./fixture.js";
 import { allShares, encoded, expectCode, numRuns } from "./support.js";
-import { isSlow } from "../support/slow.js";
+import { runsAll } from "../support/slow.js";
 
 /** Safe, and so short that a thousand refreshes take a second; the least that OpenSSL computes with. */
 const smallPrimes = [
@@ -163,7 +163,7 @@ describe("scheme/refresh", function () {
       [[5, 3], 2216],
       [[7, 4], 2228],
     ] as const;
-    for (const [choice, longest] of isSlow ? all : all.slice(0, 1)) {
+    for (const [choice, longest] of runsAll ? all : all.slice(0, 1)) {
       const first = small(choice, "thousand");
       let dealing: Dealing = first;
       for (let time = 1; time <= 1000; time++) {

@@ -31,7 +31,7 @@ const command = new Command("npm run faults --")
   .description("measure how faults of servers, agents, nodes and links affect signing")
   .option("--seed <number>", "chooses who is hit, and when", "1")
   .option("--only <names>", "of these faults, with commas")
-  .option("--small", "few faults, and short ones: what npm run test:system does")
+  .option("--small", "few faults, and short ones: what npm run test:all does")
   .option("--loopback", "without networks of its own: nothing is cut off and no disk filled")
   .option("--nats <file>", "this nats-server instead of the installed one")
   .addOption(

@@ -40,7 +40,7 @@ export interface Fault {
   readonly promised: Promised;
   /** How long it lasts, in seconds. Absent where `inject` returns when all is over. */
   readonly seconds?: number;
-  /** Part of the small schedule of `npm run test:system`. */
+  /** Part of the small schedule of `npm run test:all`. */
   readonly isInSmall?: true;
   /** It lasts until every caller has signed again, instead of `seconds`. */
   readonly lastsUntilSigning?: true;

@@ -8,7 +8,7 @@ import { existsSync } from "node:fs";
 import { installed, need, needs, root } from "../../support/needs.js";
 import { Chance, seed } from "../../support/random.js";
 import { run } from "../../support/run.js";
-import { isSlow } from "../../support/slow.js";
+import { isSlow, runsAll } from "../../support/slow.js";
 
 const program = fileURLToPath(new URL("disks.js", import.meta.url));
 const timeoutMs = 3_600_000;
@@ -43,7 +43,7 @@ needs(root).describe("accidents to the disks", function () {
   const fileSystems = new Chance("file systems").shuffled(["ext4", "xfs"]);
   const [loops, cuts] = [need(existsSync("/dev/loop-control"), "loop devices"), isSlow ? 15 : 2];
 
-  for (const fileSystem of isSlow ? fileSystems : fileSystems.slice(0, 1)) {
+  for (const fileSystem of runsAll ? fileSystems : fileSystems.slice(0, 1)) {
     needs(loops, installed("xfs_io")).it(
       `lose no key and need no command: ${cuts} power cuts on ${fileSystem} during signing, generation and refresh`,
       async () => {

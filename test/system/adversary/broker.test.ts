@@ -23,13 +23,13 @@ import {
   sharesToClient,
   type Aim,
 } from "../../support/lies.js";
-import { isSlow } from "../../support/slow.js";
+import { runsAll } from "../../support/slow.js";
 import { needs, slow } from "../../support/needs.js";
 
-// All of the table with SLOW=1; without it of each kind one that does no harm and two that do.
+// All of the table in test:all. In the gate, of each kind one that does no harm and two that do.
 const quickly = new Set(["comes in another order", "is dropped", "comes with another byte"]);
 /** The deadline of calls that are allowed to fail. */
-const timeoutMs = isSlow ? 1200 : 700;
+const timeoutMs = runsAll ? 1200 : 700;
 /** Longer than a call's own grace period, and shorter than any other timeout that it might wait for. */
 const graceMs = 500;
 const responseTimeoutMs = 60_000;
@@ -140,7 +140,7 @@ describe("a lying broker", function () {
 
   // Nobody asks the stream for what it holds while the live shares come.
   const asking = new Set(["questions for stored messages", "stored messages that were asked for"]);
-  const isTried = (what: string): boolean => isSlow || quickly.has(what);
+  const isTried = (what: string): boolean => runsAll || quickly.has(what);
 
   for (const [name, aim] of Object.entries(aims)) {
     for (const [what, make] of Object.entries(harmless)) {

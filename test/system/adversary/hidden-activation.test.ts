@@ -15,7 +15,7 @@ import { needs, slow } from "../../support/needs.js";
 
 const victims = ["n3", "n4", "n5"];
 
-needs(slow).describe("a broker that hides from nodes that their new shares sign", function () {
+describe("a broker that hides from nodes that their new shares sign", function () {
   this.timeout(600_000);
   const { scenario, summary } = scenarios();
   let place: BehindProxy;
@@ -61,26 +61,29 @@ needs(slow).describe("a broker that hides from nodes that their new shares sign"
     },
   };
   for (const [kind, renew] of Object.entries(ways)) {
-    scenario(`has them sign with the previous shares, when they are ${kind}`, async () => {
-      const before = (await now())?.epoch ?? 0;
-      place.proxy.lie = (packet, { member }) =>
-        victims.includes(member) && packet.way === "down" && isActivation(packet)
-          ? [gone(packet)]
-          : [packet];
-      const made = await renew();
-      expect(made).to.deep.include({ epoch: before + 1 });
-      expect(made?.pending).to.have.members([...nodeNames]);
-      expect(made?.unconfirmed).to.deep.equal(victims);
-      await until("the shares of before sign", async () => (await now())?.epoch === before);
-      place.proxy.lie = undefined;
-      expect(await sign(30_000)).to.equal("signed");
-      const again = await renew();
-      // No later shares descend from those that were given up, so only an administrator erases them.
-      expect(again?.pending).to.have.members(["n1", "n2"]);
-      expect(again?.retaining).to.have.members(["n1", "n2"]);
-      expect(again?.failure).to.equal(undefined);
-      expect(await sign(30_000)).to.equal("signed");
-    });
+    needs(kind === "redealt" && slow).using(scenario)(
+      `has them sign with the previous shares, when they are ${kind}`,
+      async () => {
+        const before = (await now())?.epoch ?? 0;
+        place.proxy.lie = (packet, { member }) =>
+          victims.includes(member) && packet.way === "down" && isActivation(packet)
+            ? [gone(packet)]
+            : [packet];
+        const made = await renew();
+        expect(made).to.deep.include({ epoch: before + 1 });
+        expect(made?.pending).to.have.members([...nodeNames]);
+        expect(made?.unconfirmed).to.deep.equal(victims);
+        await until("the shares of before sign", async () => (await now())?.epoch === before);
+        place.proxy.lie = undefined;
+        expect(await sign(30_000)).to.equal("signed");
+        const again = await renew();
+        // No later shares descend from those that were given up, so only an administrator erases them.
+        expect(again?.pending).to.have.members(["n1", "n2"]);
+        expect(again?.retaining).to.have.members(["n1", "n2"]);
+        expect(again?.failure).to.equal(undefined);
+        expect(await sign(30_000)).to.equal("signed");
+      },
+    );
   }
 
   summary("leaves a history without a finding", async () => {

@@ -1,4 +1,4 @@
-/** @module How fast Knot DNS signs a zone while one node of five lies. Only with SLOW=1. */
+/** @module How fast Knot DNS signs a zone while one node of five lies. */
 import { expect } from "chai";
 import { auditorConfigOf } from "../../../src/procedures/dev/cluster.js";
 import { clearNode, openHistory } from "../../../src/index.js";

@@ -22,7 +22,7 @@ import {
   type Behaviour,
 } from "./behaviours.js";
 import { compare, type Pace } from "./ratio.js";
-import { isSlow } from "../../support/slow.js";
+import { isSlow, runsAll } from "../../support/slow.js";
 import { smallZone } from "../../support/small-zone.js";
 import { needs, slow } from "../../support/needs.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
@@ -46,7 +46,7 @@ describe("a lying node", function () {
     cluster = await TestCluster.start({ daemon: false });
     client = await cluster.client();
     key = await client.generateKey({ token: "dns", label: "k", modulusBits: 1024 });
-    if (isSlow) {
+    if (runsAll) {
       const policy = { proofs: "always" } as const;
       const wish = { token: "dns", label: "proven", modulusBits: 1024, policy };
       proven = await client.generateKey(wish);
@@ -133,7 +133,7 @@ describe("a lying node", function () {
     });
   }
 
-  for (const one of isSlow ? [wrongShares, ...others] : [wrongShares]) behave(one);
+  for (const one of runsAll ? [wrongShares, ...others] : [wrongShares]) behave(one);
 
   it("goes unnoticed by Knot, which signs its zone; status, the result and the evidence name the node and the time", async () => {
     await forgive();
@@ -179,7 +179,7 @@ describe("a lying node", function () {
     for (const [i, { status: seen }] of views.entries()) {
       const hasStreams = i === 1;
       expect(seen.nodes.map(({ node }) => node)).to.deep.equal(["n1", "n2", "n3", "n4", "n5"]);
-      expect(seen.keys.active).to.equal(isSlow ? 2 : 1);
+      expect(seen.keys.active).to.equal(runsAll ? 2 : 1);
       expect(seen.streams !== undefined).to.equal(hasStreams);
       expect(seen.nodes[0]?.latencyMs).to.be.a("number");
       expect(seen.nodes[0]?.lag).to.be.a("number");

@@ -20,7 +20,6 @@ import { checkpointEverySecond } from "../../support/prepare.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { nodeNames, startBehindProxy, type BehindProxy } from "./behind-proxy.js";
-import { needs, slow } from "../../support/needs.js";
 
 const victim = "n3";
 const longMs = 240_000;
@@ -30,7 +29,7 @@ function isShown({ way, reply }: Packet, { member }: Link): boolean {
   return isDelivery && member === victim;
 }
 
-needs(slow).describe("a broker that shows one node another history", function () {
+describe("a broker that shows one node another history", function () {
   this.timeout(600_000);
   // The second step leaves the node with a wrong history for good.
   const step = procedure();

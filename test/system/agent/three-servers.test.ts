@@ -1,4 +1,4 @@
-/** Three servers with agents, on the newest nats-server. With SLOW=1, on each release from 2.10 on. */
+/** Three servers with agents, on the newest nats-server. In test:all, on each release from 2.10 on. */
 import { randomBytes } from "node:crypto";
 import { expect } from "chai";
 import { renewCertificates } from "../../../src/procedures/cluster/renew.js";

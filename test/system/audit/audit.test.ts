@@ -7,7 +7,7 @@ import { TestCluster } from "../../support/dev-cluster.js";
 import type { AuditReport } from "../../../src/index.js";
 import type { Audited } from "../../audit/audited.js";
 import { auditOf, bodyOf, readHistory, republish, withoutReceipts } from "../../support/history.js";
-import { isSlow } from "../../support/slow.js";
+import { runsAll } from "../../support/slow.js";
 import { fixture } from "../../support/steps.js";
 import { startNats } from "../../../src/procedures/dev/cluster.js";
 import { readCluster } from "../../../src/identity/cluster.js";
@@ -115,7 +115,7 @@ describe("thsm audit", function () {
         const one = history.filter((each) => each.stream === stream && is(bodyOf(each))).at(-1);
         return one ?? expect.fail(`no ${what}`);
       });
-    const alone = isSlow ? kinds.map((kind) => [kind]) : [];
+    const alone = runsAll ? kinds.map((kind) => [kind]) : [];
     for (const [index, some] of [kinds, ...alone].entries()) {
       it(`finds one byte of a ${some.map(([what]) => what).join(", a ")}, and says where`, async () => {
         const spoilt = spoiltOf(some);

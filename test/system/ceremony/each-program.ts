@@ -1,7 +1,7 @@
 /** @module Runs one test with each installed name server, side by side. */
 import type { Block } from "../../../src/ceremony/key-file.js";
 import { readKeyFile } from "../../../src/procedures/ceremony/files.js";
-import { isSlow } from "../../support/slow.js";
+import { runsAll } from "../../support/slow.js";
 import {
   isInstalled,
   type Algorithm,
@@ -12,7 +12,7 @@ import {
 } from "./site.js";
 
 export const programs: Program[] = (
-  ["Knot", "BIND", ...(isSlow ? ["Knot 3.4"] : [])] as Program[]
+  ["Knot", "BIND", ...(runsAll ? ["Knot 3.4"] : [])] as Program[]
 ).filter(isInstalled);
 export const firstPlan: Section = ["ceremony", "Plan the first quarter"];
 export const nextPlan: Section = ["ceremony", "Plan the next quarter"];

@@ -46,7 +46,7 @@ const steps = [
   "statement-vetoed",
 ];
 
-needs(slow, ...Object.values(releases).map(releasedBuild)).describe(
+needs(...Object.values(releases).map(releasedBuild)).describe(
   "a guard on a key from release 0.1.0",
   function () {
     this.timeout(900_000);

@@ -1,6 +1,6 @@
 /**
  * @module The containers of compose/, from compose/up to a signed zone. Minutes, root, and a Debian to
- * debootstrap: only with SLOW=1 as root. `npm run test:containers` does the same.
+ * debootstrap: only in test:all, as root. `npm run test:containers` does the same.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";

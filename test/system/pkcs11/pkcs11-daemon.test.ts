@@ -9,7 +9,7 @@ import { run } from "../../support/run.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { buildApplication, SignLoop, type SignLoopOptions } from "../../support/sign-loop.js";
 import { until } from "../../support/until.js";
-import { isSlow } from "../../support/slow.js";
+import { isSlow, runsAll } from "../../support/slow.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { proxyDaemon } from "../../support/watched-module.js";
 import { lockAfterLogout } from "../../support/prepare.js";
@@ -84,7 +84,7 @@ describe("an application of the PKCS#11 module", function () {
     writeFileSync(cluster.path("data"), "data");
     const login = ["--module", cluster.module, "--token-label", "dns", "--pin", cluster.pin];
     const env = { ...cluster.env, ...throughProxy };
-    const moments = isSlow ? (["the request", "the answer"] as const) : (["the answer"] as const);
+    const moments = runsAll ? (["the request", "the answer"] as const) : (["the answer"] as const);
     const chance = new Chance("deaths");
 
     /** Runs pkcs11-tool, and kills the daemon once: some time after the request, or when its answer is ready. */

@@ -13,7 +13,7 @@ import { Knot } from "../../support/knot.js";
 import { installed, needs } from "../../support/needs.js";
 import { buildApplication } from "../../support/sign-loop.js";
 import { until } from "../../support/until.js";
-import { isSlow } from "../../support/slow.js";
+import { isSlow, runsAll } from "../../support/slow.js";
 import { smallZone } from "../../support/small-zone.js";
 import { proxyDaemon, startKnot } from "../../support/watched-module.js";
 
@@ -162,7 +162,7 @@ describe("programs above the PKCS#11 module", function () {
     writeFileSync(conf, `${text}\nkeygen-timeout = ${keygenTimeout}\n`);
     const env = { ...cluster.env, THSM_PKCS11_CONF: conf, THSM_PKCS11_TIMEOUT: `${timeout}` };
     // Their cluster gone is one thing, a daemon that says nothing at all another.
-    for (const away of isSlow ? ["nats", "pkcs11d"] : ["nats"]) {
+    for (const away of runsAll ? ["nats", "pkcs11d"] : ["nats"]) {
       await generate("signer", "--usage-sign");
       const child = cluster.adopt(spawn(program, [cluster.module, cluster.pin], { env }));
       const said: string[] = [];

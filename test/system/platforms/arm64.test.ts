@@ -91,7 +91,11 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
         ..."node_modules/.bin/mocha --fail-zero --require ./emulated.js".split(" "),
         ...files.map((name) => `dist/test/${name}.test.js`),
       ],
-      { cwd: bench.directory, env: { ...process.env, SLOW: "" }, timeoutMs },
+      {
+        cwd: bench.directory,
+        env: { ...process.env, SLOW: "", THSM_TEST_TIER: "gate" },
+        timeoutMs,
+      },
     );
     expect(code, text).to.equal(0);
   });

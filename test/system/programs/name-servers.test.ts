@@ -5,7 +5,7 @@ import { expect } from "chai";
 import { readFileSync } from "node:fs";
 import { eventually } from "../../support/eventually.js";
 import { reservePort } from "../../support/ports.js";
-import { isSlow } from "../../support/slow.js";
+import { runsAll } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import type { Guide, Running } from "./guide.js";
@@ -16,8 +16,8 @@ import { installed, need, needs, slow } from "../../support/needs.js";
 const bindFiles = fileURLToPath(new URL("../../../../.tools/bind", import.meta.url));
 
 describe("name servers of Debian", function () {
-  // With SLOW=1 a key of 4096 bits is made: minutes, on a busy machine many.
-  this.timeout(isSlow ? 1_800_000 : 300_000);
+  // In test:all, a key of 4096 bits is made: minutes, on a busy machine many.
+  this.timeout(runsAll ? 1_800_000 : 300_000);
   let site: Installation;
   let cluster: Installation["cluster"];
   let machine: Installation["machine"];
@@ -251,7 +251,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
       if (hasOneKey) {
         await knotc("zone-key-rollover", zone, "ksk");
         await until("Knot waits for the parent", () => /waiting for conf/.test(logged()), 120_000);
-      } else if (isSlow || algorithm === 13) {
+      } else if (runsAll || algorithm === 13) {
         await knotc("zone-key-rollover", zone, "zsk");
         const keys = async (): Promise<string> =>
           (await machine.succeed("keymgr", [zone, "list"])).text;

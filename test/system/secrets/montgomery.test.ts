@@ -35,7 +35,7 @@ import {
   vectors,
   type Task,
 } from "../../scheme/montgomery/vectors.js";
-import { isSlow } from "../../support/slow.js";
+import { runsAll } from "../../support/slow.js";
 import { needs, need, installed } from "../../support/needs.js";
 
 const isX64 = process.arch === "x64";
@@ -178,9 +178,9 @@ describe("addon/montgomery", () => {
       [156, 1],
       [260, 1],
     ];
-    if (isSlow) shapes.push([416, 1]);
+    if (runsAll) shapes.push([416, 1]);
     const builds: Record<string, () => string> = { "as built": () => builtAddon };
-    if (isSlow && isInstalled("clang")) {
+    if (runsAll && isInstalled("clang")) {
       builds["by clang"] = () => buildAddon(join(directory, "clang"), "clang");
     }
 

@@ -1,0 +1,45 @@
+/** @module The tests that depend most on Node.js, on the releases that `bin/setup --with-node` has installed. */
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { expect } from "chai";
+import { need, needs, slow } from "../../support/needs.js";
+import { succeed } from "../../support/run.js";
+
+const folder = resolve(".tools/node");
+const releases = existsSync(folder) ? readdirSync(folder) : [];
+const packaged = /^node_version=(.+)$/m.exec(readFileSync("packaging/node.pin", "utf8"))![1];
+const files = [
+  "smoke",
+  "util/thread-pool",
+  "scheme/{recover,arithmetic}",
+  "native/native",
+  "checkpoint/*",
+  "identity/process-lock",
+].map((name) => `dist/test/${name}.test.js`);
+
+describe("other releases of Node.js", function () {
+  this.timeout(600_000);
+  needs(need(releases.length > 1, "bin/setup --with-node")).note("include all supported ones");
+
+  for (const release of releases) {
+    needs(release !== packaged && slow).it(`include ${release}`, async () => {
+      // Programs that tests start by name, as `node`, are of the same release.
+      const env = {
+        ...process.env,
+        SLOW: "",
+        PATH: `${join(folder, release)}:${process.env["PATH"]}`,
+      };
+      // Only RSA's arithmetic goes through Node's own OpenSSL.
+      const selection = ["--invert", "--grep", "behind Knot with (ed25519|p256)", ...files];
+      const { text } = await succeed(
+        join(folder, release, "node"),
+        ["node_modules/mocha/bin/mocha.js", ...selection],
+        { env, timeoutMs: this.timeout() },
+      );
+      expect(text).to.not.include("Cannot find any files");
+      expect(text)
+        .to.include("with rsa")
+        .and.match(/^[1-9]\d+ passed, 0 failed/m);
+    });
+  }
+});
