@@ -152,10 +152,17 @@ export class Mailbox<K extends Kind> {
 
   /**
    * The administrator calls this.
-   * @throws HsmError `ERR_UNTRUSTED_FILE` if other users could also write a verdict
+   * @throws HsmError `ERR_UNTRUSTED_FILE` if other users could also write a verdict; `ERR_REFUSED_BY_POLICY` if the node
+   *   would ignore it
    */
   async submit(given: Omit<Verdict, "kind" | "time">): Promise<void> {
     await requireSafeDirectory(this.#folder);
+    const listing = this.#kind === "state" ? undefined : await this.#readListing();
+    if (listing !== undefined && listing.checksVerdicts !== true) {
+      const text =
+        "the node last ran a release before 0.4.0, which ignores this verdict: restart the node with this release, and repeat the command";
+      throw new HsmError("ERR_REFUSED_BY_POLICY", text);
+    }
     const verdict = { kind: this.#kind, ...given, time: new Date().toISOString() };
     await writeSecretFile(this.#pathOf(nameOf(verdict)), `${JSON.stringify(verdict)}\n`);
   }

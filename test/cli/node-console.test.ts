@@ -100,6 +100,13 @@ describe("thsm node approve", () => {
     expect(await approved()).to.have.length(2);
   });
 
+  it("refuses a verdict that a node of release 0.3.0 would ignore", async () => {
+    const listing = { version: 1, node: "n1", fingerprint: "", redeals: honest };
+    writeFileSync(join(dataDir, "console", "state.json"), JSON.stringify(listing));
+    await failure(approve("--fingerprint", fingerprint), "ERR_REFUSED_BY_POLICY");
+    expect(await approved()).to.deep.equal([]);
+  });
+
   it("approves nothing by a code of another kind, a short one, or one that the console shows", async () => {
     const text = formatStatement(exampleGuard([sshSignerOf("ann"), sshSignerOf("ben")]));
     const [id, roster, hash] = [statementId(text), "d".repeat(64), "a".repeat(64)];
