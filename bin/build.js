@@ -40,7 +40,12 @@ function readRecords() {
   }
 }
 
-const settings = hashOf(["package.json", "package-lock.json", "tsconfig.json"]);
+const settings = hashOf([
+  "package.json",
+  "package-lock.json",
+  "tsconfig.json",
+  import.meta.filename,
+]);
 const isFirst = readRecords().settings !== settings;
 if (isFirst) remove("dist");
 fs.mkdirSync("dist", { recursive: true });
@@ -78,7 +83,8 @@ const libraries = () =>
   filesIn("dist/module", "dist/src/native").filter((file) =>
     /(module\/[^/]+\.so|(kernel|elliptic)\.node)$/.test(file),
   );
-const native = hashOfSources(/(\.[ch]|\.map|Makefile)$/);
+const { CC, CFLAGS, LDFLAGS, WERROR } = process.env;
+const native = [hashOfSources(/(\.[ch]|\.map|Makefile)$/), CC, CFLAGS, LDFLAGS, WERROR].join();
 part("native", native, libraries, () => {
   remove(...libraries(), "dist/module", "dist/test-module");
   run("npm", "run", "--silent", "build:native");

@@ -20,7 +20,6 @@ import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { activeKey, clearNodes, ScriptedNode, spoil, type Behaviour } from "./scripted-node.js";
 import { replacements } from "../support/replace.js";
-import { needs, slow } from "../support/needs.js";
 
 const hourMs = 3_600_000;
 
@@ -266,7 +265,7 @@ describe("a lying node among five", function () {
   });
 
   // Grace, charge and withdrawal take their seconds.
-  needs(slow).it("is a suspect no more when its missing shares turn up", async () => {
+  it("is a suspect no more when its missing shares turn up", async () => {
     const three = nodeOf(3);
     const client = await open();
     try {

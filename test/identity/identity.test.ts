@@ -11,10 +11,7 @@ import { createIdentityFile, readIdentityFile } from "../../src/identity/identit
 import { IdentityKey, IdentityPublicKey } from "../../src/identity/identity-key.js";
 import { eraseFile, readSecretFile, writeSecretFile } from "../../src/identity/secret-file.js";
 import { failure } from "../support/errors.js";
-import { failOnUnhandledRejections } from "../support/unhandled.js";
 import { leaksIn, printed } from "../support/needles.js";
-
-failOnUnhandledRejections();
 
 let dir: string;
 beforeEach(() => void (dir = mkdtempSync(join(tmpdir(), "thsm-identity-"))));

@@ -21,8 +21,9 @@ const command = new Command("npm run test:only --")
   .parse();
 const options = command.opts<{ tier: Tier; setup?: true; state?: string; keep?: true }>();
 
+/** Some suites have names such as "scheme/combine". */
 const isPath = (word: string): boolean =>
-  /^test$|^[^ ]*\/[^ ]*$/.test(word) || /\.test\.m?[jt]s$/.test(word);
+  /^(\.*\/|(dist\/)?test(\/|$))|\.test\.m?[jt]s$/.test(word);
 const paths = command.args.filter(isPath);
 const [name, ...moreNames] = command.args.filter((word) => !isPath(word));
 if (moreNames.length > 0) command.error("error: put a name of several words in quotes");
@@ -39,7 +40,15 @@ if (options.setup && usesPrograms(files)) {
 }
 
 function resume(file: string): SavedRun {
-  const settings = JSON.stringify([options.tier, isSlow, name, process.env["THSM_SEED"]]);
+  const variables = Object.entries(process.env).filter(([one]) => one.startsWith("THSM_"));
+  const settings = JSON.stringify([
+    options.tier,
+    isSlow,
+    name,
+    variables,
+    process.geteuid?.(),
+    process.version,
+  ]);
   const fresh = { sources: hashOfSources(), settings, seed, results: [] };
   const saved = readRun(file);
   if (saved?.settings !== settings) return fresh;
@@ -67,8 +76,11 @@ const env = { ...process.env, THSM_SEED: String(run?.seed ?? seed), THSM_TEST_TI
 function onResult(result: FileResult): void {
   results.push(result);
   if (hasTests(result)) console.log(`[${results.length}/${files.length}] ${formatFile(result)}`);
-  if (run === undefined || !hasPassed(result)) return;
-  run.results.push(result);
+  if (run === undefined) return;
+  // A file can also fail after it has passed.
+  run.results = run.results
+    .filter(({ file }) => file !== result.file)
+    .concat(hasPassed(result) ? result : []);
   saveRun(state!, run);
 }
 

@@ -48,6 +48,7 @@ describe("a run of the tests", () => {
       empty: "",
       only: `it.only("x", () => {});`,
       exit: `it("x", () => process.exit(0));`,
+      rejection: `it("x", (done) => { Promise.reject(new Error("no")); setTimeout(done); });`,
       timer: `it("x", (_done) => void setTimeout(() => { throw new Error("unheard"); }));`,
     };
     for (const [name, text] of Object.entries(faults)) await write(name, text);
@@ -55,7 +56,12 @@ describe("a run of the tests", () => {
     const { text, end } = await start("main.js");
     for (const name of Object.keys(faults)) expect(text).to.include(`FAILED: dist/test/${name}.`);
     expect(text).to.include("unheard");
-    expect(end).to.equal("1: 1 passed, 7 failed, 0 skipped");
+    expect(end).to.equal("1: 2 passed, 8 failed, 0 skipped");
+  });
+
+  it("fails if the process fails after its last test", async () => {
+    await write("a", `it("x", () => void process.on("exit", () => (process.exitCode = 7)));`);
+    expect((await start("main.js")).end).to.equal("1: 1 passed, 1 failed, 0 skipped");
   });
 
   it("resumes after an interruption with the same seed, but not silently with other sources", async () => {

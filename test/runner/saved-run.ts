@@ -9,7 +9,7 @@ export interface SavedRun {
   /** Whatever else decides which tests a file runs. */
   readonly settings: string;
   readonly seed: number;
-  readonly results: FileResult[];
+  results: FileResult[];
 }
 
 /** Tests also run the manual, the scripts and the packaging, so every file of the project counts. */

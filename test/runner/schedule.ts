@@ -43,7 +43,8 @@ export async function runFiles(files: readonly string[], schedule: Schedule): Pr
       worker = undefined;
     }
     signal.removeEventListener("abort", stop);
-    await worker?.stop();
+    const late = await worker?.stop();
+    if (late !== undefined) onResult(late);
   }
 
   await Promise.all(Array.from({ length: steadyLanes + extraLanes }, (_, lane) => runLane(lane)));

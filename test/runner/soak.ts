@@ -25,7 +25,8 @@ const simulator = "dist/test/simulator/soak.test.js";
 const hasLongLoop = (file: string): boolean =>
   file.includes("/simulator/")
     ? file === simulator
-    : !runsAlone(file) && /^import .*\b(isSlow|numRuns)\b/m.test(readFileSync(file, "utf8"));
+    : !runsAlone(file) &&
+      /^import .*\b(isSlow|numRuns|fast-check|Chance)\b/m.test(readFileSync(file, "utf8"));
 const files =
   command.args.length > 0
     ? command.args.flatMap(testFilesAt)

@@ -56,8 +56,4 @@ process.on("message", (job: Job) => {
 });
 // The handlers of "exit" end the clusters of an interrupted test.
 for (const event of ["disconnect", "SIGINT", "SIGTERM", "SIGHUP"])
-  process.on(event, () => process.exit());
-// A test may await a promise only after it has been rejected. support/unhandled.ts makes this an error.
-process.on("unhandledRejection", (error) => {
-  console.log(`warning: unhandled rejection: ${String(error)}`);
-});
+  process.on(event, () => process.exit(0));

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { sourceOf } from "./files.js";
 import { noTests, type Totals } from "./totals.js";
 import type { Job, Progress } from "./worker-process.js";
 
@@ -16,6 +17,9 @@ export interface FileResult extends Totals {
 }
 
 const exitMs = 30_000;
+const noticeMs = 300_000;
+/** Mocha's timeouts cannot end a test that blocks its process. The long loops have no such limit. */
+const hangMs = 3_600_000;
 
 export class Worker {
   readonly #child: ChildProcess;
@@ -24,9 +28,12 @@ export class Worker {
   readonly #output: number;
   #cpuSeconds = 0;
   #isStopped = false;
+  #idleAfter: string | undefined;
+  readonly #hangMs: number;
 
   /** A live worker prints at once. */
   constructor(env: NodeJS.ProcessEnv, isLive: boolean) {
+    this.#hangMs = env["SLOW"] === "1" ? Infinity : hangMs;
     const dir = mkdtempSync(join(tmpdir(), "thsm-worker-"));
     const log = openSync(join(dir, "output"), "a");
     this.#output = openSync(join(dir, "output"), "r");
@@ -46,25 +53,37 @@ export class Worker {
   async run(job: Job): Promise<FileResult> {
     const [began, cpuBefore] = [performance.now(), this.#cpuSeconds];
     let last: Progress = { ...noTests(), cpuSeconds: cpuBefore, isDone: false };
+    let [progressAt, isHung] = [began, false];
+    this.#idleAfter = undefined;
+    const watch = setInterval(() => {
+      process.stdout.write(readFileSync(this.#output));
+      console.log(`still running: ${sourceOf(job.file)}`);
+      isHung = performance.now() - progressAt > this.#hangMs;
+      if (isHung) this.#signal("SIGKILL");
+    }, noticeMs);
     const done = new Promise<void>((resolve) => {
       this.#child.removeAllListeners("message").on("message", (progress: Progress) => {
+        progressAt = performance.now();
         if ((last = progress).isDone) resolve();
       });
     });
     // A worker that cannot receive the job has exited.
     this.#child.send(job, () => undefined);
     await Promise.race([done, this.#exited]);
+    clearInterval(watch);
     process.stdout.write(readFileSync(this.#output));
     const { isDone, cpuSeconds, ...totals } = last;
     this.#cpuSeconds = cpuSeconds;
     const isComplete = isDone || !this.#isStopped;
-    const end = this.#child.signalCode ?? `code ${this.#child.exitCode}`;
-    if (isComplete && !isDone) totals.failures.push(`the test's process ended with ${end}`);
+    if (isComplete && !isDone)
+      totals.failures.push(isHung ? "no test ended in time" : this.#describeEnd());
+    if (isDone) this.#idleAfter = job.file;
     const seconds = (performance.now() - began) / 1000;
     return { ...totals, file: job.file, cpuSeconds: cpuSeconds - cpuBefore, seconds, isComplete };
   }
 
-  async stop(): Promise<void> {
+  /** Returns a failure of the last file if the process has failed since that file's end. */
+  async stop(): Promise<FileResult | undefined> {
     if (this.#isStopped) return void (await this.#exited);
     this.#isStopped = true;
     // Tests that fail because of the signal do not count.
@@ -73,6 +92,17 @@ export class Worker {
     const deadline = setTimeout(() => this.#signal("SIGKILL"), exitMs);
     await this.#exited;
     clearTimeout(deadline);
+    // A frozen process ignores SIGTERM.
+    this.#signal("SIGKILL");
+    const file = this.#idleAfter;
+    if (file === undefined || this.#child.exitCode === 0) return undefined;
+    const failures = [`after the last test, ${this.#describeEnd()}`];
+    process.stdout.write(readFileSync(this.#output));
+    return { ...noTests(), failures, file, cpuSeconds: 0, seconds: 0, isComplete: true };
+  }
+
+  #describeEnd(): string {
+    return `the process ended with ${this.#child.signalCode ?? `code ${this.#child.exitCode}`}`;
   }
 
   #signal(name: NodeJS.Signals): void {

@@ -22,10 +22,7 @@ import { streamSettings, type StreamLimits } from "../../src/streams/settings.js
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { startNatsServer, type NatsServer } from "./nats-server.js";
 import { reservePorts } from "./ports.js";
-import { failOnUnhandledRejections } from "./unhandled.js";
 import { majorityOf } from "../../src/util/threshold.js";
-
-failOnUnhandledRejections();
 
 const mebibyte = 1 << 20;
 export const testLimits: StreamLimits = {

@@ -10,6 +10,7 @@ import { endCommandHosts, keepCommandHosts } from "./commands.js";
 import { seed } from "./random.js";
 import { isSlow } from "./slow.js";
 import { stretchTimeouts } from "./timeouts.js";
+import { takeUnhandledRejections } from "./unhandled.js";
 
 // Mocha's workers inherit the seed, so that one number repeats the whole run.
 process.env["THSM_SEED"] = String(seed);
@@ -38,7 +39,15 @@ export const mochaHooks: Mocha.RootHookObject = {
     if (root !== undefined) stretchTimeouts(root, isSlow ? 40 : 4);
     keepCommandHosts();
   },
-  afterAll: endCommandHosts,
+  async afterAll(this: Mocha.Context) {
+    await endCommandHosts();
+    const text = takeUnhandledRejections().join("\n");
+    if (text === "") return;
+    // A system test abandons calls when it kills a cluster, and the real programs there exit on their own rejections.
+    if (!this.test?.parent?.suites.some(({ file }) => file?.includes("/test/system/")))
+      throw new Error(text);
+    console.log(`warning: ${text}`);
+  },
 };
 
 function reverse(suite: Mocha.Suite): void {

@@ -1,12 +1,14 @@
-/** @module A rejection that nobody handles is a defect, in whatever test it happens. */
-import { format } from "node:util";
+/** @module A rejection that nobody handles would end one of our programs, but Mocha ignores it. */
+import { inspect } from "node:util";
 
-const seen: unknown[] = [];
-process.on("unhandledRejection", (reason) => seen.push(reason));
+const unhandled = new Map<Promise<unknown>, unknown>();
+process.on("unhandledRejection", (reason, promise) => unhandled.set(promise, reason));
+// A test may await a promise only after it has been rejected.
+process.on("rejectionHandled", (promise) => unhandled.delete(promise));
 
-/** Called while mocha loads its files, so that the hook belongs to the root suite. */
-export function failOnUnhandledRejections(): void {
-  after("no rejection was left unhandled", () => {
-    if (seen.length > 0) throw new Error(seen.map((reason) => format("%s", reason)).join("\n"));
-  });
+/** Describes those since the last call. */
+export function takeUnhandledRejections(): string[] {
+  const texts = [...unhandled.values()].map((reason) => `unhandled rejection: ${inspect(reason)}`);
+  unhandled.clear();
+  return texts;
 }

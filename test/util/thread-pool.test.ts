@@ -28,7 +28,7 @@ describe("a pool of threads", () => {
       const worker = join(directory, "worker.mjs");
       await writeFile(
         worker,
-        `import {${names}} from "../names.mjs"; export const runTask = () => 1;`,
+        `import {${names}} from "./names.mjs"; export const runTask = () => 1;`,
       );
       // The tests' preload would change how a thread loads its modules, which is the subject here.
       const { NODE_OPTIONS: _, ...env } = process.env;

@@ -22,7 +22,7 @@ import {
   type Behaviour,
 } from "./behaviours.js";
 import { compare, type Pace } from "./ratio.js";
-import { isSlow, runsAll } from "../../support/slow.js";
+import { runsAll } from "../../support/slow.js";
 import { smallZone } from "../../support/small-zone.js";
 import { needs, slow } from "../../support/needs.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
@@ -123,7 +123,7 @@ describe("a lying node", function () {
     it(`with ${name}: signing goes on, status and evidence name it`, async () => {
       const startMs = Date.now();
       // What speed is worth anything on, the gate's machine is not.
-      await (isSlow ? expectAsFast(lie) : forgive());
+      await (runsAll ? expectAsFast(lie) : forgive());
       liar.lie = lie;
       await until("the charge", async () => {
         await signFor(200);

@@ -84,7 +84,7 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
       process.execPath = ${JSON.stringify(launcher)};
       export const mochaHooks = { beforeAll() { stretchTimeouts(this.test.parent, 10); } };`;
     writeFileSync(bench.path("emulated.js"), hooks);
-    const files = ["scheme/native", "scheme/arithmetic", "identity/process-lock"];
+    const files = ["native/native", "scheme/arithmetic", "identity/process-lock"];
     const { code, text } = await run(
       launcher,
       [

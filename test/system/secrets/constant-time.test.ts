@@ -19,7 +19,7 @@ import { addonSources, helpers, output } from "../../scheme/montgomery/programs.
 import { answered, combined, ellipticNames } from "../../scheme/native/signing.js";
 import { toHex } from "../../scheme/support.js";
 import { Chance } from "../../support/random.js";
-import { isSlow } from "../../support/slow.js";
+import { runsAll } from "../../support/slow.js";
 import { needs, installed, slow } from "../../support/needs.js";
 
 const [sources, own] = [join(addonSources, "elliptic"), join(helpers, "../native")];
@@ -184,7 +184,7 @@ describe("addon/elliptic", function () {
   it("does not show the leading zeros of a P-256 nonce share in its time", () => {
     // Without a leak, a score of 6 has a probability of 2·10^-9, however busy the machine is.
     for (const zeros of [4, 8]) expect(timingScore(arithmeticOf(p256), zeros)).to.be.below(6);
-    if (isSlow) expect(timingScore(referenceArithmetic(p256), 4)).to.be.above(6);
+    if (runsAll) expect(timingScore(referenceArithmetic(p256), 4)).to.be.above(6);
   });
 });
 
