@@ -98,5 +98,6 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
       },
     );
     expect(code, text).to.equal(0);
+    expect(text).to.not.include("Cannot find any files");
   });
 });
