@@ -25,6 +25,7 @@ import { retryOnFullDisk } from "./storage/full-disk.js";
 import { acceptHistory } from "./storage/history-guard.js";
 import { verifyJournal } from "./storage/journal.js";
 import { nodeMetrics } from "./monitoring/metrics.js";
+import { systemClock } from "./clock.js";
 import { startNode, type RunningNode } from "./service.js";
 import { sendFullDiskHeartbeats } from "./monitoring/full-disk-heartbeat.js";
 import { listSegments } from "../streams/journal-segments.js";
@@ -295,7 +296,15 @@ async function serve(
     "starting",
   );
   try {
-    const node = await startNode({ config, cluster, key, log, signal: over, onFailure });
+    const node = await startNode({
+      config,
+      cluster,
+      key,
+      log,
+      clock: systemClock,
+      signal: over,
+      onFailure,
+    });
     holder.node = node;
     collectSooner();
     if (!over.aborted) await once(over, "abort");

@@ -3,17 +3,13 @@
  * its end and carried out the erasures that are due.
  */
 import { randomBytes } from "node:crypto";
-import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import type { NatsConnection } from "nats";
 import { describeError, HsmError } from "../errors.js";
 import { toBase64url } from "../util/encoding.js";
 import type { IdentityKey } from "../identity/identity-key.js";
-import { eraseDrafts } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { consume, type Junk } from "../streams/consume.js";
-import { keyLogName } from "../streams/key-log.js";
 import { Publisher } from "../streams/publish.js";
 import { StreamReader } from "../streams/read.js";
 import { Receipts } from "../streams/receipts.js";
@@ -27,22 +23,32 @@ import {
   watchConnection,
   type BrokerOptions,
 } from "./broker.js";
+import type { Jobs, NodeClock } from "./clock.js";
+import {
+  afterReconnect,
+  custodyJobs,
+  openKeyFiles,
+  readHistory,
+  startCustody,
+  type History,
+  type KeyFiles,
+  type Streams,
+  type Undo,
+} from "./key-service.js";
 import { CheckpointResume } from "./storage/checkpoint-resume.js";
 import { Checkpoints } from "./storage/checkpoints.js";
 import { continueChain } from "./storage/continue-chain.js";
 import { requireConfirmedRollback } from "./keys/state-confirmation.js";
 import { publishRecovery } from "./monitoring/recovery-event.js";
-import { Custody } from "./keys/custody.js";
+import type { Custody } from "./keys/custody.js";
 import { Denials } from "./monitoring/denials.js";
 import { snapshotOf, type NodeSnapshot } from "./monitoring/snapshot.js";
 import { checkMs, Health } from "./monitoring/health.js";
-import { HistoryGuard, rememberedRequests, seenName } from "./storage/history-guard.js";
-import { IgnoredMessages } from "./monitoring/ignored.js";
+import { rememberedRequests } from "./storage/history-guard.js";
 import { Journal } from "./storage/journal.js";
 import { pruneJournal } from "./storage/journal-pruning.js";
 import { readBacklog, type Backlog } from "./storage/backlog.js";
-import { KeyDirectory, type KeyEntry } from "./keys/key-directory.js";
-import { KeyLog } from "./keys/key-log.js";
+import type { KeyEntry } from "./keys/key-directory.js";
 import { NodeOutbox } from "./storage/outbox.js";
 import { PathWatch } from "./monitoring/path-watch.js";
 import { beatMs } from "./monitoring/heartbeats.js";
@@ -50,16 +56,14 @@ import { RateLimits } from "./signing/rate-limits.js";
 import { RequestHandler } from "./signing/request-handler.js";
 import { Rounds } from "./signing/rounds.js";
 import { ShareWatch } from "./keys/share-watch.js";
-import { followKeys } from "./keys/key-follower.js";
 import { reconcile } from "./storage/reconcile.js";
 import { UndeliveredRequests } from "./signing/undelivered.js";
 import { keepRosters, type RosterKeeper } from "../identity/roster-files.js";
-import { Vault, type SigningKeys, type ShareIndex, SigningPool } from "./vault/index.js";
+import { type SigningKeys, SigningPool } from "./vault/index.js";
 
 const ignoredMs = 60_000;
 const forgetMs = 5000;
 const drainMs = 5000;
-const compareMs = 5000;
 const pruneMs = 3_600_000;
 /** A node decrypts this many shares before it serves, and any others in the background. */
 const sharesAtStart = 1000;
@@ -68,7 +72,7 @@ export interface NodeOptions extends BrokerOptions {
   readonly key: IdentityKey;
   /** Called when the node cannot continue. The process must then exit and be restarted. */
   readonly onFailure: (error: HsmError) => void;
-  readonly now?: () => number;
+  readonly clock: NodeClock;
 }
 
 export interface RunningNode {
@@ -91,34 +95,30 @@ export async function startNode(options: NodeOptions): Promise<RunningNode> {
   }
 }
 
-type Undo = (() => Promise<void> | void)[];
-
 /** Each start-up step adds its cleanup to `undo`. */
 async function start(options: NodeOptions, undo: Undo): Promise<RunningNode> {
   const files = await openFiles(options, undo);
   const link = await connectToNats(options, undo);
-  const listeners: KeyEventListeners = {};
-  undo.push(options.cluster.onRoster(() => listeners.custody?.applyRoster()));
-  const history = await readHistory(options, files, link, listeners, undo);
+  const history = await readHistory(options, files, link, undo);
+  let requestsBefore = 0;
+  await retryWhileUnreachable(options, async () => {
+    requestsBefore = (await link.reader.state(streamNames.requests))?.last ?? 0;
+  });
   for await (const { seq, hash } of files.checkpoints.newestRequests(rememberedRequests)) {
     if (hash !== "") history.guard.recall(seq, hash);
   }
-  const nats = { ...link, ...(await resumeJournal(options, files, link, history, undo)) };
+  const nats = {
+    ...link,
+    requestsBefore,
+    ...(await resumeJournal(options, files, link, history, undo)),
+  };
   const compare = await republishPending(options, files, nats, history);
-  const signer = await makeSigner(options, files, nats, history, listeners, undo);
+  const signer = await makeSigner(options, files, nats, history, undo);
   return await serve(options, { ...files, ...nats, ...history, ...signer, compare }, undo);
 }
 
-/** The receiver of key events. It is set once it can handle them. */
-interface KeyEventListeners {
-  custody?: Custody;
-}
-
-interface Files {
+interface Files extends KeyFiles {
   readonly rosterFiles: RosterKeeper;
-  readonly vault: Vault;
-  readonly store: ShareIndex;
-  readonly keyLog: KeyLog;
   readonly rates: RateLimits;
   readonly journal: Journal;
   readonly checkpoints: Checkpoints;
@@ -126,17 +126,12 @@ interface Files {
 
 /** Opens the state that earlier runs have left on disk. */
 async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
-  const { config, cluster, key, log, onFailure, now = Date.now } = options;
+  const { config, cluster, key, log, onFailure } = options;
+  const { now } = options.clock;
   const { name: node, dataDir, checkpointSeconds } = config;
   const rosterFiles = keepRosters(cluster, config.cluster, log);
   undo.push(() => rosterFiles.close());
-  const vault = await Vault.open(dataDir);
-  await eraseDrafts(dataDir);
-  const keyLog = new KeyLog(dataDir, log);
-  // A node without a past has nothing to compare the stream with, and must not keep all of it in memory.
-  const isNew = [keyLogName, seenName].every((name) => !existsSync(join(dataDir, name)));
-  keyLog.isHistoryIntact = () => isNew;
-  undo.push(() => keyLog.close());
+  const keyFiles = await openKeyFiles(options, undo);
   const rates = await RateLimits.open(dataDir, now);
   const directory = join(dataDir, "journal");
   const journal = await Journal.open({ directory, key, cluster, log, onFailure });
@@ -152,12 +147,10 @@ async function openFiles(options: NodeOptions, undo: Undo): Promise<Files> {
     intervalMs: checkpointSeconds * 1000,
   });
   undo.push(() => checkpoints.close());
-  return { rosterFiles, vault, store: vault.index, keyLog, rates, journal, checkpoints };
+  return { ...keyFiles, rosterFiles, rates, journal, checkpoints };
 }
 
-interface Link {
-  readonly connection: NatsConnection;
-  readonly reader: StreamReader;
+interface Link extends Streams {
   readonly denials: Denials;
 }
 
@@ -165,7 +158,8 @@ async function connectToNats(options: NodeOptions, undo: Undo): Promise<Link> {
   const connection = await connectUnlessStopped(options);
   undo.push(() => connection.close());
   const denials = new Denials(connection, options.config.name);
-  return { connection, reader: new StreamReader(connection), denials };
+  const reader = new StreamReader(connection);
+  return { connection, reader, end: () => endOfKeys(reader), denials };
 }
 
 interface Outgoing extends Backlog {
@@ -175,7 +169,9 @@ interface Outgoing extends Backlog {
   readonly answers: Answers;
 }
 
-type NatsParts = Link & Outgoing;
+interface NatsParts extends Link, Outgoing {
+  readonly requestsBefore: number;
+}
 
 /** Finds the end of the node's hash chain. The node publishes nothing before. */
 async function resumeJournal(
@@ -185,7 +181,8 @@ async function resumeJournal(
   { directory }: History,
   undo: Undo,
 ): Promise<Outgoing> {
-  const { config, cluster, log, now = Date.now } = options;
+  const { config, cluster, log } = options;
+  const { now } = options.clock;
   const { name: node, dataDir } = config;
   const markerPath = join(dataDir, "published");
   const own = { node, cluster, reader, journal, directory, dataDir, markerPath };
@@ -217,79 +214,6 @@ async function resumeJournal(
   const isReported = damage !== undefined && last === undefined;
   if (isReported) await publishRecovery({ node, outbox, now }, damage);
   return { ...backlog, outbox, answers, isReported };
-}
-
-interface History {
-  readonly directory: KeyDirectory;
-  readonly ignored: IgnoredMessages;
-  readonly guard: HistoryGuard;
-  /** Reads THSM_KEY to its end. */
-  readonly catchUp: () => Promise<void>;
-  /** Compares the streams with what this node has seen of them. */
-  readonly requireHistory: () => Promise<void>;
-  readonly requestsBefore: number;
-}
-
-/** Reads THSM_KEY to its end, and checks the streams against what this node saw earlier. */
-async function readHistory(
-  options: NodeOptions,
-  { keyLog }: Files,
-  { connection, reader }: Link,
-  listeners: KeyEventListeners,
-  undo: Undo,
-): Promise<History> {
-  const { config, cluster, log } = options;
-  const ignored = new IgnoredMessages(log);
-  const directory = new KeyDirectory({
-    verify: keyLog.verify,
-    cluster,
-    node: config.name,
-    requireConstantTime: config.requireConstantTime,
-    ignored,
-    onChange: (entry) => listeners.custody?.consider(entry),
-    onUnknownMember: (reason) =>
-      log.warn(
-        { event: "key-event-of-unknown-member", reason },
-        "ignored a key event that does not match this node's cluster.toml: check whether the file is current",
-      ),
-    onSpared: (key, client) =>
-      log.warn(
-        { event: "destruction-of-permanent-key-ignored", key, client },
-        "a client of release 0.2.0 or earlier destroyed a former session key, which still signs: if that was intended, run thsm key destroy on an upgraded client",
-      ),
-    onCopy: ({ key, type }) =>
-      log.error(
-        { event: "somebody-speaks-in-this-node-s-name", key, type },
-        "another process is using this node's identity: check whether the node's files were copied",
-      ),
-  });
-  const { name: node, dataDir } = config;
-  const end = (): Promise<number> => endOfKeys(reader);
-  const follower = followKeys({
-    connection,
-    reader,
-    end,
-    cluster,
-    node,
-    dataDir,
-    keyLog,
-    directory,
-    log,
-  });
-  undo.push(() => follower.close());
-  const catchUp = (): Promise<void> => follower.catchUp();
-  await retryWhileUnreachable(options, catchUp);
-  const guard = await HistoryGuard.open({ dataDir, log });
-  undo.push(() => guard.save());
-  const requireHistory = (): Promise<void> => guard.compare(reader, directory.last);
-  await retryWhileUnreachable(options, requireHistory);
-  keyLog.isHistoryIntact = () => guard.isIntact;
-  await keyLog.resume();
-  let requestsBefore = 0;
-  await retryWhileUnreachable(options, async () => {
-    requestsBefore = (await reader.state(streamNames.requests))?.last ?? 0;
-  });
-  return { directory, ignored, guard, catchUp, requireHistory, requestsBefore };
 }
 
 /**
@@ -336,32 +260,26 @@ interface Signer {
 
 /** Creates the parts that store, redeal and refresh shares, and sign with them. */
 async function makeSigner(
-  { config, cluster, key, log, now = Date.now }: NodeOptions,
-  { vault, store, keyLog, rates, checkpoints }: Files,
-  { connection, reader, outbox, answers }: NatsParts,
-  { requestsBefore, ...history }: History,
-  listeners: KeyEventListeners,
+  options: NodeOptions,
+  files: Files,
+  nats: NatsParts,
+  history: History,
   undo: Undo,
 ): Promise<Signer> {
-  const { name: node, dataDir, workers, maxRequestLifetimeMs, clockToleranceMs } = config;
+  const { config, cluster, key, log, clock } = options;
+  const { name: node, workers, maxRequestLifetimeMs, clockToleranceMs } = config;
+  const { vault, store, rates, checkpoints } = files;
+  const { connection, outbox, answers, requestsBefore } = nats;
   const pool = new SigningPool(workers);
   undo.push(() => pool.close());
   const keys = vault.signingKeys(pool, log);
   const boot = toBase64url(randomBytes(16));
   const { directory, ignored } = history;
   const rounds = new Rounds({ node, boot, key, cluster, connection, ignored });
-  const shared = { ...history, node, cluster, store, outbox, log, now, clockToleranceMs };
-  const custody = await Custody.start(
+  const custody = await startCustody(
+    options,
+    { ...files, ...nats, ...history },
     {
-      ...shared,
-      key,
-      connection,
-      keyLog,
-      dataDir,
-      destroyDelaySeconds: Math.ceil(config.destroyDelayDays * 86_400),
-      dealLifetimeMs: maxRequestLifetimeMs,
-      maxShares: config.maxShares,
-      dealt: (subject) => reader.last(streamNames.deals, subject),
       onSuspended: (entry) => keys.unload(entry),
       onDead: async (dead) => {
         await keys.erase(dead);
@@ -370,9 +288,17 @@ async function makeSigner(
         if (directory.find(keyId)?.isDead !== false) await rates.forget(keyId);
       },
     },
-    vault,
-    listeners,
   );
+  const shared = {
+    ...history,
+    node,
+    cluster,
+    store,
+    outbox,
+    log,
+    now: clock.now,
+    clockToleranceMs,
+  };
   const handler = new RequestHandler({
     ...shared,
     guardChecks: custody.guardChecks,
@@ -395,7 +321,8 @@ interface Parts extends Files, NatsParts, History, Signer {
 
 /** Announces the node, and starts answering requests. */
 async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<RunningNode> {
-  const { config, key, log, onFailure, now = Date.now } = options;
+  const { config, key, log, onFailure } = options;
+  const { now } = options.clock;
   const { connection, outbox, answers, checkpoints, custody, handler, ignored } = parts;
   const { boot, rounds } = parts;
   const { name: node } = config;
@@ -441,29 +368,27 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     await pruneJournal({ ...own, cluster: options.cluster, journal: parts.journal, receipts, log });
   };
   void prune().catch(logFailure);
-  const timers = [
-    setInterval(() => void prune().catch(logFailure), pruneMs),
-    setInterval(() => announcements.beat(), beatMs),
-    setInterval(() => void health.check(), checkMs),
-    setInterval(() => void custody.tick(), beatMs),
-    setInterval(() => void custody.checkState().catch(logFailure), beatMs),
-    setInterval(() => checkpoints.tick(), beatMs),
+  const forget = (): void => {
+    answers.forgetExpired(now());
+    rounds.forgetExpired();
+  };
+  const jobs: Jobs = {
+    prune: [pruneMs, () => void prune().catch(logFailure)],
+    beat: [beatMs, () => announcements.beat()],
+    health: [checkMs, () => void health.check()],
+    ...custodyJobs(parts, logFailure),
+    checkpoints: [beatMs, () => checkpoints.tick()],
     // `checkpoints.tick` logs the missing request, and the next call tries again.
-    setInterval(() => void resume.tick().catch(() => undefined), beatMs),
-    setInterval(() => void announcements.publishIgnored().catch(logFailure), ignoredMs),
-    setInterval(() => {
-      answers.forgetExpired(now());
-      rounds.forgetExpired();
-    }, forgetMs),
-    // A failure while NATS is unreachable is harmless, because nothing is signed then.
-    setInterval(() => void parts.requireHistory().catch(() => undefined), compareMs),
-  ];
-  undo.push(() => timers.forEach((timer) => clearInterval(timer)));
+    resume: [beatMs, () => void resume.tick().catch(() => undefined)],
+    ignored: [ignoredMs, () => void announcements.publishIgnored().catch(logFailure)],
+    forget: [forgetMs, forget],
+  };
+  undo.push(options.clock.repeat(jobs));
   const consumers = consumeAll(node, parts, undelivered, log, stopping.signal);
   undo.push(() => stopping.abort());
   void watchConnection(
     connection,
-    () => afterReconnect(parts),
+    () => afterReconnect(parts, parts.compare),
     log,
     (error) => {
       if (!stopping.signal.aborted) onFailure(error);
@@ -560,14 +485,6 @@ function consumeAll(
       handle: (one) => custody.handle(one),
     }),
   ];
-}
-
-async function afterReconnect({ requireHistory, guard, catchUp, compare }: Parts): Promise<void> {
-  await requireHistory();
-  await guard.settled();
-  if (guard.breach !== undefined) return;
-  await catchUp();
-  await compare();
 }
 
 /** Asks the stream's leader, because a lagging replica may show a destroyed key as active. */

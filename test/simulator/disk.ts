@@ -75,6 +75,11 @@ export class Disk {
     return [...this.#durable].map(([path, { synced }]) => [path, synced]);
   }
 
+  /** One file of `durable`. */
+  durableFile(path: string): Buffer | undefined {
+    return this.#durable.get(path)?.synced;
+  }
+
   /** Replaces all files with an earlier result of `durable`. */
   restore(copy: readonly [path: string, bytes: Buffer][]): void {
     this.#durable = new Map(copy.map(([path, bytes]) => [path, { bytes, synced: bytes }]));

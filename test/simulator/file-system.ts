@@ -2,6 +2,7 @@
 import { basename, dirname } from "node:path";
 import type { Disk, Inode } from "./disk.js";
 
+export const simulatedPath: RegExp = /^\/(\w+)\/(\d+)(\/.*)?$/;
 const empty = Buffer.alloc(0);
 const uid = process.geteuid?.() ?? 0;
 
@@ -11,7 +12,7 @@ export function dataDirOf(machine: string, processNumber: number): string {
 
 export function fileSystem(diskOf: (machine: string) => Disk): Record<string, unknown> {
   const locate = (full: string): Place => {
-    const [, machine = "", number = "", path = "/"] = /^\/(\w+)\/(\d+)(\/.*)?$/.exec(full) ?? [];
+    const [, machine = "", number = "", path = "/"] = simulatedPath.exec(full) ?? [];
     return new Place(diskOf(machine), Number(number), path);
   };
   const remove = (full: string, { force = false } = {}): Promise<void> => {

@@ -15,6 +15,7 @@ import { cdsDataOf, signedDataOf } from "../../src/ceremony/bundle.js";
 import type { Statement } from "../../src/ceremony/statement.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import type { Body } from "./members.js";
+import { memoized } from "./memo.js";
 import type { SimulatedNode } from "./node.js";
 import type { World } from "./world.js";
 
@@ -49,7 +50,7 @@ export class GuardLedger {
 
   /** The guard that would survive a power cut. */
   storedOn(node: SimulatedNode, key: string): Written | undefined {
-    return this.statements.get(digestOf("sha256", stateOn(node, key).text, "hex"));
+    return this.statements.get(stateOn(node, key).id);
   }
 
   /** Call this whenever no process has work left, and when a node has stored a guard. */
@@ -225,12 +226,23 @@ function termsOf(guard: Written | undefined): string | undefined {
   return guard?.text.replaceAll(/^(guard|nonce|authority|node|move|survivors|repair) .*\n/gm, "");
 }
 
-function stateOn(
-  { disk }: SimulatedNode,
-  key: string,
-): { needsGuard: boolean; text: string; closed: string[] } {
-  const bytes = new Map(disk.durable()).get(`/guards/${key}.state`);
-  return bytes === undefined
-    ? { needsGuard: false, text: "", closed: [] }
-    : JSON.parse(bytes.toString());
+interface StoredState {
+  /** Of the guard. */
+  readonly id: string;
+  readonly needsGuard: boolean;
+  readonly closed: string[];
+}
+
+/** The checks read each file after every round of messages. */
+const stateIn = memoized(
+  (bytes: Buffer): StoredState => {
+    const { text, needsGuard, closed } = JSON.parse(bytes.toString());
+    return { id: digestOf("sha256", text, "hex"), needsGuard, closed };
+  },
+  (bytes) => bytes,
+);
+
+function stateOn({ disk }: SimulatedNode, key: string): StoredState {
+  const bytes = disk.durableFile(`/guards/${key}.state`);
+  return bytes === undefined ? { id: "", needsGuard: false, closed: [] } : stateIn(bytes);
 }

@@ -52,6 +52,7 @@ export class Link implements Listener {
           return stream === streamNames.keys ? { created, first: 1, last } : requests;
         }),
       lastSeq: () => this.ask(() => broker.endFor(member)),
+      last: (_stream: string, subject: string) => this.ask(() => broker.deals.get(subject)),
       reached: () => 0,
       at: (_stream: string, seq: number) =>
         this.ask(() => {

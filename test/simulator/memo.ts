@@ -15,6 +15,8 @@ type Key = (...args: never[]) => unknown;
 const pureFunctions: Readonly<Record<string, Readonly<Record<string, Key>>>> = {
   "validation/validate.js": { parseJson: (bytes: Uint8Array) => bytes },
   "identity/approvals.js": { identityFingerprint: (identity: string) => identity },
+  "identity/names.js": { nkeyBytes: (nkey: string) => nkey },
+  "process/users.js": { readUsers: () => "" },
   "node/keys/key-log.js": { nameOf: ({ hash }: Hashed) => hash },
   "ceremony/statement-text.js": { parseStatement: (text: string) => text },
   "ceremony/ssh-signature.js": {

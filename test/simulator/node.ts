@@ -1,31 +1,34 @@
 /**
- * @module A node's machine. Its process is the product's custody code, which assembles itself in `Custody.start`.
+ * @module A node's machine. Its process is the product's custody code, as `src/node/key-service.ts` assembles it.
  * Only the journal and the outbox are simulated, and nothing is signed.
  */
-import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError, unlessRefused } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
-import { eraseDrafts } from "../../src/identity/secret-file.js";
-import { Custody } from "../../src/node/keys/custody.js";
-import { HistoryGuard } from "../../src/node/storage/history-guard.js";
-import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
-import { KeyDirectory } from "../../src/node/keys/key-directory.js";
-import { KeyLog } from "../../src/node/keys/key-log.js";
-import { KeyStore } from "../../src/node/vault/key-store.js";
+import { retryWhileUnreachable } from "../../src/node/broker.js";
+import type { Jobs } from "../../src/node/clock.js";
+import {
+  afterReconnect,
+  custodyJobs,
+  openKeyFiles,
+  readHistory,
+  startCustody,
+  type History,
+  type KeyServiceOptions,
+  type Undo,
+} from "../../src/node/key-service.js";
+import type { Custody } from "../../src/node/keys/custody.js";
+import type { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import type { NodeOutbox } from "../../src/node/storage/outbox.js";
 import { ShareGapFinder } from "../../src/node/keys/share-gaps.js";
 import { ShareWatch } from "../../src/node/keys/share-watch.js";
-import { followKeys } from "../../src/node/keys/key-follower.js";
 import {
   chainStart,
-  claimedSender,
   signMessage,
   type SignedMessage,
   type StoredMessage,
 } from "../../src/streams/wire/envelope.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
-import type { StreamFollower } from "../../src/streams/follow.js";
-import { Vault } from "../../src/node/vault/index.js";
+import type { ShareIndex } from "../../src/node/vault/index.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import type { KeptShare } from "../../src/approvals/requests.js";
 import { administrator, Disk, type Inode, type Interruption } from "./disk.js";
@@ -38,14 +41,11 @@ const clockToleranceMs = 5000;
 /** As in `src/node/storage/reconcile.ts`. */
 const lossWindowMs = 600_000;
 
-interface Serving {
-  readonly directory: KeyDirectory;
-  readonly store: KeyStore;
+interface Serving extends History {
+  readonly store: ShareIndex;
   readonly gaps: ShareGapFinder;
-  readonly guard: HistoryGuard;
   readonly custody: Custody;
-  readonly tick: () => void;
-  readonly afterReconnect: () => Promise<void>;
+  readonly republish: () => Promise<void>;
 }
 
 export class SimulatedNode {
@@ -66,7 +66,8 @@ export class SimulatedNode {
   /** A snapshot's file → the events that the process which wrote it has read. */
   readonly #readBy = new Map<Inode | undefined, readonly StoredMessage[]>();
   #serving: Serving | undefined;
-  #follower: StreamFollower | undefined;
+  #jobs: Jobs = {};
+  readonly #undo: Undo = [];
 
   constructor(world: Surroundings, name: string, cluster: Cluster) {
     this.#world = world;
@@ -159,22 +160,27 @@ export class SimulatedNode {
     }
     this.disk.endProcess();
     this.link?.close();
-    void this.#follower?.close();
-    this.link = this.#serving = this.#follower = undefined;
+    // The cleanups end timers and listeners. They reach neither the disk nor the broker any more.
+    for (const step of this.#undo.splice(0)) step()?.catch(ignoreOutage);
+    this.link = this.#serving = undefined;
   }
 
-  /** The node's periodic work. */
+  /** Runs each periodic job once, whatever its interval. */
   tick(): void {
-    this.#serving?.tick();
+    if (this.#serving !== undefined) this.#publish();
+    for (const [name, [, run]] of Object.entries(this.#jobs)) {
+      if (name !== "state" || this.#world.checksState) run();
+    }
   }
 
-  /** Updates the inventory, and answers the administrator. It is not part of `tick`, so only scenarios pay for it. */
+  /** Updates the inventory, and answers the administrator. */
   checkState(): void {
-    this.#serving?.custody.checkState().catch(ignoreOutage);
+    this.#jobs["state"]?.[1]();
   }
 
   reconnect(): void {
-    this.#serving?.afterReconnect().catch(ignoreOutage);
+    if (this.#serving === undefined) return;
+    afterReconnect(this.#serving, this.#serving.republish).catch(ignoreOutage);
   }
 
   take(message: StoredMessage): void {
@@ -186,48 +192,53 @@ export class SimulatedNode {
     this.#serving?.custody.handle({ message, ack, retry: () => undefined });
   }
 
-  async #boot(link: Link): Promise<void> {
-    const { name: node, cluster } = this;
-    const { broker, destroyDelaySeconds } = this.#world;
-    const { connection, reader } = link;
-    const log = this.#world.logOf(node);
-    const processNumber = this.disk.process;
-    const dataDir = dataDirOf(node, processNumber);
-    const store = await KeyStore.open(dataDir);
-    await eraseDrafts(dataDir);
-    const keyLog = new KeyLog(dataDir, log);
-    keyLog.isHistoryIntact = () => false;
-
-    const told: { custody?: Custody } = {};
-    if (cluster.roster !== undefined) cluster.onRoster(() => told.custody?.applyRoster());
-    const ignored = new IgnoredMessages(log);
-    const directory = new KeyDirectory({
-      verify: claimedSender,
-      // Every access then unpacks the record, so nothing can rely on its identity. That is slow, so only one node does it.
-      capacity: this.#world.snapshotInterval !== undefined && node === "n1" ? 0 : undefined,
+  #options(): KeyServiceOptions {
+    const { name, cluster } = this;
+    const { destroyDelaySeconds, snapshotInterval, clock } = this.#world;
+    return {
+      config: {
+        name,
+        dataDir: dataDirOf(name, this.disk.process),
+        requireConstantTime: false,
+        destroyDelayDays: destroyDelaySeconds / 86_400,
+        maxRequestLifetimeMs: dealLifetimeMs,
+        clockToleranceMs,
+      },
       cluster,
-      node,
-      ignored,
-      onChange: (entry) => told.custody?.consider(entry),
-    });
-    const restore = directory.restore.bind(directory);
-    directory.restore = (state) => {
-      this.#world.reach("started from a snapshot");
-      const earlier = this.#readBy.get(this.disk.files.get("/keys.snapshot")) ?? [];
-      link.read.push(...earlier.slice(0, state.last?.seq));
-      return restore(state);
+      key: identityOf(name),
+      log: this.#world.logOf(name),
+      // A killed process gets no signal.
+      signal: new AbortController().signal,
+      clock: {
+        now: () => clock.nowMs,
+        repeat: (jobs) => {
+          this.#jobs = jobs;
+          return () => void (this.#jobs = {});
+        },
+      },
+      snapshotInterval,
+      // Every access then unpacks the record, so nothing can rely on its identity. That is slow, so only one node does it.
+      unpackedRecords: snapshotInterval !== undefined && name === "n1" ? 0 : undefined,
     };
-    const files = { dataDir, keyLog, snapshotInterval: this.#world.snapshotInterval };
-    const follower = followKeys({ ...files, connection, reader, cluster, node, directory, log });
-    this.#follower = follower;
-    const catchUp = (): Promise<void> => follower.catchUp();
-    await persist(catchUp);
-    const guard = await HistoryGuard.open({ dataDir, log });
-    const requireHistory = (): Promise<void> => guard.compare(reader, directory.last);
-    await persist(requireHistory);
-    keyLog.isHistoryIntact = () => guard.isIntact;
-    await keyLog.resume();
-    await persist(() => link.ask(() => this.#republishPending(directory)));
+  }
+
+  /** A process that starts from a snapshot knows its events without reading them. */
+  onSnapshotRestored(seq: number): void {
+    this.#world.reach("started from a snapshot");
+    const earlier = this.#readBy.get(this.disk.files.get("/keys.snapshot")) ?? [];
+    this.link?.read.push(...earlier.slice(0, seq));
+  }
+
+  async #boot(link: Link): Promise<void> {
+    const [options, processNumber, undo] = [this.#options(), this.disk.process, this.#undo];
+    const { log, clock } = options;
+    const end = (): Promise<number> => link.ask(() => this.#world.broker.endFor(this.name));
+    const streams = { connection: link.connection, reader: link.reader, end };
+    const files = await openKeyFiles(options, undo);
+    const history = await readHistory(options, files, streams, undo);
+    const [{ vault, store, keyLog }, { directory }] = [files, history];
+    const republish = (): Promise<void> => link.ask(() => this.#republishPending(directory));
+    await retryWhileUnreachable(options, republish);
     directory.markCaughtUp();
 
     const append = async (
@@ -240,49 +251,27 @@ export class SimulatedNode {
       if (body.type.endsWith("-confirmed")) await keyLog.sync();
       return await this.#say(processNumber, subject, body);
     };
-    const options = {
-      node,
-      key: identityOf(node),
-      cluster,
-      connection,
-      directory,
-      ignored,
-      guard,
-      catchUp,
-      requireHistory,
-      store,
-      outbox: { append } as unknown as NodeOutbox,
-      dataDir,
-      log,
-      now: Date.now,
-      clockToleranceMs,
-      destroyDelaySeconds,
-      keyLog,
-      dealLifetimeMs,
-      dealt: (subject: string) => link.ask(() => broker.deals.get(subject)),
+    const parts = { ...files, ...streams, ...history, outbox: { append } as unknown as NodeOutbox };
+    const custody = await startCustody(options, parts, {
       onSuspended: () => Promise.resolve(),
       onDead: () => Promise.resolve(),
-    };
-    const vault = new Vault(store);
-    const custody = await Custody.start(options, vault, told);
+    });
     const shares = new ShareWatch({ directory, store, vault, isLoaded: () => false, log });
     await shares.check();
     if (!link.isOpen) return;
     const gaps = new ShareGapFinder({ directory, shares, store, custody, ...withoutSigning });
+    // The job ignores every failure, and would hide a defect.
+    const requireHistory = (): Promise<void> =>
+      history.requireHistory().catch((error: unknown) => this.#onJobError(error));
+    undo.push(
+      clock.repeat(custodyJobs({ custody, requireHistory }, (error) => this.#onJobError(error))),
+    );
+    this.#serving = { ...history, store, gaps, custody, republish };
+  }
 
-    const tick = (): void => {
-      this.#publish();
-      requireHistory().catch(ignoreOutage);
-      void custody.tick();
-    };
-    const afterReconnect = async (): Promise<void> => {
-      await requireHistory();
-      await guard.settled();
-      if (guard.breach !== undefined) return;
-      await catchUp();
-      await link.ask(() => this.#republishPending(directory));
-    };
-    this.#serving = { directory, store, gaps, guard, custody, tick, afterReconnect };
+  #onJobError(error: unknown): void {
+    if (!(error instanceof HsmError))
+      this.#world.violate("defect", `${this.name}: ${describeError(error)}`);
   }
 
   /** The journal syncs each entry, so an entry is one durable write. */
@@ -340,18 +329,6 @@ const withoutSigning = {
   keys: { isLoaded: () => false, isStopped: () => false },
   rates: { refusalCause: () => undefined },
 };
-
-async function persist(step: () => Promise<void>): Promise<void> {
-  for (;;) {
-    try {
-      await step();
-      return;
-    } catch (error) {
-      ignoreOutage(error);
-      await delay(1000);
-    }
-  }
-}
 
 function ignoreOutage(error: unknown): void {
   if (!(error instanceof HsmError)) throw error;

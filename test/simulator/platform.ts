@@ -15,7 +15,7 @@ import type { HpkeKey } from "../../src/native/hpke.js";
 import { Clock, type Timer } from "./clock.js";
 import { Dice } from "./dice.js";
 import type { Disk } from "./disk.js";
-import { fileSystem } from "./file-system.js";
+import { fileSystem, simulatedPath } from "./file-system.js";
 import { forgetResults } from "./memo.js";
 
 export interface Platform {
@@ -45,6 +45,10 @@ export function installPlatform(): void {
   Object.assign(crypto, { randomBytes: (length: number) => current.entropy.bytes(length) });
   Object.assign(syncFiles.realpathSync, { native: (path: string) => path });
   Object.assign(syncFiles, {
+    existsSync: (path: string) => {
+      const [, machine, file = ""] = simulatedPath.exec(path) ?? [];
+      return machine !== undefined && current.diskOf(machine).files.has(file);
+    },
     // Only owners and modes are read this way.
     statSync: () => ({ mode: 0o600, uid: process.geteuid?.(), isFile: () => true }),
     // No other user controls a path on a simulated disk.

@@ -26,6 +26,8 @@ export interface Surroundings {
   readonly destroyDelaySeconds: number;
   /** The fewest events between two snapshots of a node. */
   readonly snapshotInterval: number | undefined;
+  /** @see Setup.checksState */
+  readonly checksState: boolean;
   /** Undefined in a cluster without a roster. */
   readonly rosters: { clusterOf(member: string): Cluster } | undefined;
   logOf(member: string): Logger;

@@ -27,6 +27,8 @@ export interface Setup {
   readonly isBobStolen: boolean;
   readonly destroyDelaySeconds: number;
   readonly snapshotInterval?: number;
+  /** Each tick includes the job that keeps the inventory. Its writes would shift the crashes of the seeds that have found defects. */
+  readonly checksState?: boolean;
   /** The first cluster.toml has the section `[keys]`. */
   readonly hasKeys?: boolean;
   /** It also has `[roster]`, with the threshold as its quorum. */
@@ -90,6 +92,10 @@ export class World implements Surroundings {
 
   get destroyDelaySeconds(): number {
     return this.setup.destroyDelaySeconds;
+  }
+
+  get checksState(): boolean {
+    return this.setup.checksState === true;
   }
 
   get snapshotInterval(): number | undefined {
@@ -227,10 +233,18 @@ export class World implements Surroundings {
   }
 
   logOf(member: string): Logger {
-    const write = ({ event, ...facts }: { event?: string; error?: unknown }): void => {
+    const write = ({
+      event,
+      ...facts
+    }: {
+      event?: string;
+      error?: unknown;
+      seq?: number;
+    }): void => {
       if (event !== "key-event") this.trace?.(`    ${member}: ${event} ${JSON.stringify(facts)}`);
       // A node can store two guards before it next waits.
       if (event === "guard-stored") this.guards?.check();
+      if (event === "snapshot-loaded") this.node(member).onSnapshotRestored(facts.seq!);
       if (event === "history-broken") this.reach("a node refuses the history");
       // The product logs the exceptions of its background work and carries on.
       if (typeof facts.error === "string" && !/\(ERR_\w+\)$/.test(facts.error)) {
