@@ -1,9 +1,7 @@
 /**
  * @module Remembers, for one run, the results of the product's pure functions that encode and decode messages. Every
  * member reads every event, and again at each start, so these functions would take a quarter of a run. No rule is among them.
- * `load` is a hook of Node's module loader, because nothing else can replace a function of an ES module.
  */
-import type { LoadHook } from "node:module";
 
 interface Hashed {
   readonly hash: string;
@@ -12,7 +10,7 @@ interface Hashed {
 type Key = (...args: never[]) => unknown;
 
 /** Module → function → what its result depends on. Without a roster, all clusters of a run have the same identities. */
-const pureFunctions: Readonly<Record<string, Readonly<Record<string, Key>>>> = {
+export const pureFunctions: Readonly<Record<string, Readonly<Record<string, Key>>>> = {
   "validation/validate.js": { parseJson: (bytes: Uint8Array) => bytes },
   "identity/approvals.js": { identityFingerprint: (identity: string) => identity },
   "identity/names.js": { nkeyBytes: (nkey: string) => nkey },
@@ -38,7 +36,6 @@ const pureFunctions: Readonly<Record<string, Readonly<Record<string, Key>>>> = {
   },
 };
 
-const product = new URL("../../src/", import.meta.url).href;
 const caches: Map<unknown, unknown>[] = [];
 
 /** It does not remember exceptions. */
@@ -60,31 +57,11 @@ export function forgetResults(): void {
   for (const cache of caches) cache.clear();
 }
 
-export const load: LoadHook = async (url, context, next) => {
-  const loaded = await next(url, context);
-  if (url === `${product}node/storage/history-guard.js` && loaded.source instanceof Uint8Array)
-    return { ...loaded, source: withTwoWrites(Buffer.from(loaded.source).toString()) };
-  const functions = url.startsWith(product) && pureFunctions[url.slice(product.length)];
-  if (!functions || !(loaded.source instanceof Uint8Array)) return loaded;
-  const lines = [
-    Buffer.from(loaded.source).toString(),
-    `import { memoized } from ${JSON.stringify(import.meta.url)};`,
-    ...Object.entries(functions).map(
-      ([name, keyOf]) => `${name} = memoized(${name}, ${keyOf.toString()});`,
-    ),
-  ];
-  return { ...loaded, source: lines.join("\n") };
-};
-
-/**
- * Saves the file `seen` in two writes, and without a random name. Seeds count writes and random bytes, so those that
- * have found defects depend on this. It is harsher than the product: a power cut may bring back the earlier file.
- */
-function withTwoWrites(source: string): string {
-  const writes =
-    'await files.writeFile(path + ".tmp", text); await files.rename(path + ".tmp", path);';
-  const changed = source.replace("await writeFileDurably(path, text, 0o600);", writes);
-  if (changed === source)
-    throw new Error("history-guard.ts saves its file in another way: update memo.ts");
-  return `${changed}\nimport files from "node:fs/promises";`;
+/** The source of a file below dist/src/, with its pure functions replaced. `memo` is the path of this module. */
+export function withMemos(file: string, source: string, memo: string): string {
+  const lines = Object.entries(pureFunctions[file] ?? {}).map(
+    ([name, keyOf]) => `${name} = memoized(${name}, ${keyOf.toString()});`,
+  );
+  if (lines.length === 0) return source;
+  return [source, `import { memoized } from ${JSON.stringify(memo)};`, ...lines].join("\n");
 }

@@ -2,6 +2,7 @@
 import type { Action, Actions } from "./action.js";
 import { attacks } from "./attacks.js";
 import { Dice } from "./dice.js";
+import { families } from "./families.js";
 import { brokerFaults, machineFaults } from "./faults.js";
 import { jointAttacks } from "./joint-attacks.js";
 import { jointOperations, longActions, operations } from "./operations.js";
@@ -9,7 +10,7 @@ import { protectionActions } from "./protections.js";
 import { sessionActions } from "./sessions.js";
 import type { Setup } from "./world.js";
 import { rosterActions } from "./roster-actions.js";
-import { firstLossSeed, lossPlanOf } from "./roster-losses.js";
+import { lossPlanOf } from "./roster-losses.js";
 import { guardActions } from "./guard-actions.js";
 
 const general: Actions = { ...operations, ...machineFaults, ...brokerFaults, ...attacks };
@@ -48,12 +49,6 @@ const jointTopics: typeof topics = [
   ["crash at a write", "generate", "hide the next decision", "interrupt after a report"],
   ["refresh", "forged restore", "redeal", "add or remove [keys]"],
 ];
-
-/** Lower seeds have no `[keys]`, so those that have found defects keep their plans. */
-const firstJointSeed = 1_000_000;
-const firstRosterSeed = 2_000_000;
-const firstGuardSeed = 3_000_000;
-const firstMixedSeed = 4_000_000;
 
 const guardTopics: typeof topics = [
   ["ceremony", "veto", "roll back", "submit again"],
@@ -124,7 +119,7 @@ export interface Plan {
 }
 
 export function planOf(seed: number): Plan {
-  if (seed >= firstLossSeed) return lossPlanOf(seed);
+  if (seed >= families.losses.first) return lossPlanOf(seed);
   const dice = new Dice(-seed);
   const plan = planOfFamily(seed, dice);
   // These steps come last and concern only some seeds, so the seeds that have found defects keep their plans.
@@ -135,10 +130,15 @@ export function planOf(seed: number): Plan {
 
 function planOfFamily(seed: number, dice: Dice): Plan {
   const plan = planWithoutRoster(seed);
-  if (seed >= firstMixedSeed)
-    return withTopics(withRoster(withGuards(plan, dice)), 2, mixedTopics, dice);
-  if (seed >= firstGuardSeed) return withTopics(withGuards(plan, dice), 2, guardTopics, dice);
-  return seed >= firstRosterSeed ? withTopics(withRoster(plan), 1, rosterTopics, dice) : plan;
+  if (seed >= families.installed.first) {
+    const { setup, steps } = withRoster(withGuards(plan, dice));
+    return withTopics({ setup: { ...setup, checksState: true }, steps }, 2, mixedTopics, dice);
+  }
+  if (seed >= families.guards.first)
+    return withTopics(withGuards(plan, dice), 2, guardTopics, dice);
+  return seed >= families.rosters.first
+    ? withTopics(withRoster(plan), 1, rosterTopics, dice)
+    : plan;
 }
 
 function withRoster({ setup, steps }: Plan): Plan {
@@ -191,7 +191,7 @@ function planWithoutRoster(seed: number): Plan {
     [4, 2],
     [5, 3],
   ]);
-  const isJoint = seed >= firstJointSeed;
+  const isJoint = seed >= families.joint.first;
   const setup: Setup = {
     nodes,
     threshold,

@@ -23,8 +23,6 @@ import { schemeName } from "./scheme.js";
 import { dealLifetimeMs } from "./surroundings.js";
 import type { World } from "./world.js";
 
-export const firstLossSeed = 9_000_000;
-
 const half = { ...schemeName, scheme: halfScheme };
 addScheme({ ...schemeOf(schemeName)!, ...half, maxStolen: (threshold) => (threshold - 1) / 2 });
 addJointScheme(half, jointSchemeOf(schemeName)!);

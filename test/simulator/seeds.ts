@@ -1,7 +1,9 @@
 /** @module The command line of the simulator. `main.ts` describes it. */
 import { hash as digestOf } from "node:crypto";
 import { parseArgs } from "node:util";
+import { Dice } from "./dice.js";
 import { injected, series } from "./directed.js";
+import { drawSeed } from "./families.js";
 import { planOf, type Plan } from "./plan.js";
 import { installPlatform } from "./platform.js";
 import { scenarios } from "./scenarios.js";
@@ -25,6 +27,8 @@ const { values, positionals } = parseArgs({
     directed: { type: "string" },
     scenarios: { type: "string" },
     mutate: { type: "string" },
+    explore: { type: "boolean" },
+    seconds: { type: "string" },
     sample: { type: "boolean" },
     trace: { type: "boolean" },
     "no-shrink": { type: "boolean" },
@@ -34,30 +38,44 @@ const { values, positionals } = parseArgs({
 });
 const [first = values.scenarios === undefined ? NaN : 0, count = 1] = positionals.map(Number);
 const also = values.also?.split(",").map(Number) ?? [];
-if (![first, count, ...also].every((one) => Number.isSafeInteger(one))) {
-  print(
-    "usage: main.js (FIRST [COUNT] [--also SEED,… | --directed TEXT [--sample]] | --scenarios TEXT) [--mutate NAME] [--trace] [--no-shrink] [--keep-going]",
-  );
-  process.exit(2);
+const seconds = Number(values.seconds ?? Infinity);
+const summary: Summary = { seeds: 0, failed: [], reached: {}, settled: {}, digest: "" };
+
+export async function main(): Promise<void> {
+  if (![first, count, ...also].every((one) => Number.isSafeInteger(one)) || Number.isNaN(seconds)) {
+    print(
+      "usage: main.js (FIRST [COUNT] [--also SEED,… | --directed TEXT [--sample] | --explore [--seconds S]] | --scenarios TEXT) [--mutate NAME] [--trace] [--no-shrink] [--keep-going]",
+    );
+    process.exit(2);
+  }
+
+  installPlatform();
+  // Refusals are exceptions, and their stacks would take much of the time.
+  if (values.trace !== true) Error.stackTraceLimit = 0;
+  if (values.scenarios !== undefined) {
+    for (const [name, plan] of Object.entries(scenarios)) {
+      if (name.includes(values.scenarios) && mayContinue()) await run(name, plan);
+    }
+  } else if (values.explore === true) {
+    const dice = new Dice(first);
+    while (summary.seeds < count && mayContinue()) {
+      const seed = drawSeed(dice);
+      // A crash or a hang leaves no summary.
+      print(`Seed ${seed}`);
+      await run(`Seed ${seed}`, planOf(seed));
+    }
+  } else if (values.directed === undefined) {
+    for (const seed of [...Array.from({ length: count }, (_, i) => first + i), ...also]) {
+      if (mayContinue()) await run(`Seed ${seed}`, planOf(seed));
+    }
+  } else await runDirected(values.directed);
+  process.stdout.write(`${JSON.stringify(summary)}\n`);
+  process.exitCode = summary.failed.length > 0 ? 1 : 0;
 }
 
-installPlatform();
-// Refusals are exceptions, and their stacks would take much of the time.
-if (values.trace !== true) Error.stackTraceLimit = 0;
-const summary: Summary = { seeds: 0, failed: [], reached: {}, settled: {}, digest: "" };
-if (values.scenarios !== undefined) {
-  for (const [name, plan] of Object.entries(scenarios)) {
-    if (name.includes(values.scenarios) && mayContinue()) await run(name, plan);
-  }
-} else if (values.directed === undefined) {
-  for (const seed of [...Array.from({ length: count }, (_, i) => first + i), ...also]) {
-    if (mayContinue()) await run(`Seed ${seed}`, planOf(seed));
-  }
-} else await runDirected(values.directed);
-process.stdout.write(`${JSON.stringify(summary)}\n`);
-process.exitCode = summary.failed.length > 0 ? 1 : 0;
-
 function mayContinue(): boolean {
+  // The other clocks are simulated.
+  if (summary.seeds > 0 && process.uptime() >= seconds) return false;
   return summary.failed.length === 0 || values["keep-going"] === true;
 }
 

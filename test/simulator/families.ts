@@ -1,0 +1,29 @@
+/** @module A seed's number decides which kind of cluster it simulates. */
+import type { Dice } from "./dice.js";
+
+/** `percent` is a family's part of the seeds in long runs. */
+export const families = {
+  /** `[keys]`, a roster and guards. */
+  installed: { first: 4_000_000, size: 5_000_000, percent: 70 },
+  /** No `[keys]`. */
+  plain: { first: 1, size: 999_999, percent: 8 },
+  joint: { first: 1_000_000, size: 1_000_000, percent: 4 },
+  rosters: { first: 2_000_000, size: 1_000_000, percent: 8 },
+  guards: { first: 3_000_000, size: 1_000_000, percent: 4 },
+  losses: { first: 9_000_000, size: 1_000_000, percent: 6 },
+} as const;
+
+export type Family = keyof typeof families;
+
+export function isInstalled(seed: number): boolean {
+  const { first, size } = families.installed;
+  return seed >= first && seed < first + size;
+}
+
+export function drawSeed(dice: Dice): number {
+  const urn = Object.values(families).flatMap((one) =>
+    Array.from({ length: one.percent }, () => one),
+  );
+  const { first, size } = dice.pick(urn)!;
+  return first + dice.below(size);
+}
