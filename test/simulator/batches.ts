@@ -1,17 +1,27 @@
 /** @module The runs that the tests make, as command lines of `main.ts`. The mutation command makes the same ones. */
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
+import type { Tier } from "../support/slow.js";
+import { families, familyNames, hasLongHistory, isOf, type Family } from "./families.js";
+import { mutations } from "./mutations.js";
 import type { Summary } from "./seeds.js";
 
 const main = fileURLToPath(new URL("main.js", import.meta.url));
 
-/** These seeds reach the rarer of those states, or fail if a rule of joint dealings is removed. */
-const chosenJointSeeds = [
-  1_000_051, 1_000_079, 1_000_100, 1_000_117, 1_000_163, 1_000_078, 1_000_137, 1_000_193,
-];
+/** With the seeds of defects and mutations, these reach every state that the family's test lists. */
+const chosen: Readonly<Record<Family, readonly number[]>> = {
+  installed: [4_000_003, 4_000_009, 4_000_012, 4_000_033, 4_000_053, 4_000_060],
+  plain: [8, 50, 57, 72, 88, 102, 152],
+  joint: [1_000_009, 1_000_016, 1_000_044, 1_000_051, 1_000_100, 1_000_117, 1_000_163],
+  rosters: [2_000_076, 2_000_162, 2_000_189, 2_000_338],
+  guards: [3_000_009, 3_000_088, 3_000_094, 3_000_254],
+  losses: [9_000_004, 9_000_005, 9_000_016],
+};
 
-/** The same for the rules of rosters. */
-const chosenRosterSeeds = [2_000_076, 2_000_162, 2_000_189, 2_000_338];
+/** Further seeds of the installed mode, so that they are the majority in each tier. */
+const installedCounts = { quick: 0, gate: 66, all: 75 };
+/** Of all families. The weekly job must end within six hours. */
+const longCount = 12_000;
 
 /** Defect → the seeds that found it. */
 const regressions = {
@@ -33,30 +43,42 @@ const regressions = {
   "nodes refused the real key after a forged restore with another public key": [
     1_000_349, 1_000_399,
   ],
+  "a rollback took a key's lock, or left a receipt that did not count": [
+    3_001_468, 3_001_700, 3_001_829,
+  ],
 };
 
-type Family = "scenarios" | "plain" | "joint" | "rosters" | "guards" | "mixed" | "directed";
+/** `long` is `SLOW=1`. */
+export type Extent = Tier | "long";
 
-export function batchesOf(isSlow: boolean): Readonly<Record<Family, readonly string[]>> {
-  const seeds = (first: number, count: number, chosen: readonly number[]): string[] => [
-    `${first}`,
-    `${isSlow ? (first === 1 ? 20_000 : 2000) : count}`,
-    "--also",
-    chosen.join(),
-  ];
-  return {
-    scenarios: ["--scenarios", ""],
-    plain: seeds(1, 200, Object.values(regressions).flat()),
-    joint: seeds(1_000_000, 50, chosenJointSeeds),
-    rosters: seeds(2_000_000, 50, chosenRosterSeeds),
-    guards: seeds(
-      3_000_000,
-      50,
-      [3_000_068, 3_000_088, 3_000_094, 3_000_254, 3_001_468, 3_001_700, 3_001_829],
-    ),
-    mixed: seeds(4_000_000, 5, [4_000_009, 4_000_012, 4_000_053, 4_000_060]),
-    directed: [...(isSlow ? ["1", "999"] : ["2", "22", "--sample"]), "--directed", ""],
-  };
+export function seedsOf(family: Family, extent: Extent): number[] {
+  const { first, percent } = families[family];
+  const catching = Object.values(mutations).flatMap(({ caughtBy }) =>
+    typeof caughtBy === "number" ? caughtBy : [],
+  );
+  const kept = [...Object.values(regressions).flat(), ...catching].filter((seed) =>
+    isOf(family, seed),
+  );
+  let length = 0;
+  if (extent === "long") length = (longCount * percent) / 100;
+  else if (family === "installed") length = installedCounts[extent];
+  const range = Array.from({ length }, (_, index) => first + index);
+  const affordable = range.filter((seed) => extent !== "gate" || !hasLongHistory(seed));
+  return [...new Set([...chosen[family], ...kept, ...affordable])];
+}
+
+export function allSeedsOf(extent: Extent): number[] {
+  return familyNames.flatMap((family) => seedsOf(family, extent));
+}
+
+export function batchOf([first, ...others]: readonly number[]): string[] {
+  return others.length === 0 ? [`${first}`] : [`${first}`, "--also", others.join()];
+}
+
+export const allScenarios: readonly string[] = ["--scenarios", ""];
+
+export function directedBatch(extent: Extent): string[] {
+  return [...(extent === "long" ? ["1", "999"] : ["2", "22", "--sample"]), "--directed", ""];
 }
 
 /**
@@ -67,22 +89,21 @@ export function limitMsFor(runs: number): number {
   return 60_000 + runs * 10_000;
 }
 
-/** The seeds that a command line runs. */
-export function seedsOf([first, count, flag, also = ""]: readonly string[]): number[] {
-  if (flag !== "--also") return [];
-  const range = Array.from({ length: Number(count) }, (_, index) => Number(first) + index);
-  return [...range, ...also.split(",").map(Number)];
-}
-
 /**
  * The simulator replaces files and clocks for good, so it needs a process of its own. `report` has the steps of a violation.
  * @throws if the process ends without a summary
  */
-export function runBatch(words: readonly string[]): Promise<Summary & { readonly report: string }> {
+export function runBatch(
+  words: readonly string[],
+  timeoutMs = 0,
+): Promise<Summary & { readonly report: string }> {
   // Runs leave much short-lived garbage, and inlining costs the compiler more time than it saves.
   const flags = ["--min-semi-space-size=32", "--single-threaded-gc", "--no-turbo-inlining"];
+  // Much code is only briefly hot, so optimizing it later saves time. Newer releases lack this flag.
+  if (process.version.startsWith("v20.")) flags.push("--interrupt-budget=1000000");
+  const options = { timeout: timeoutMs, maxBuffer: Infinity };
   return new Promise((resolve, reject) => {
-    execFile(process.execPath, [...flags, main, ...words], (error, stdout, report) => {
+    execFile(process.execPath, [...flags, main, ...words], options, (error, stdout, report) => {
       if (stdout === "") reject(error ?? new Error(report));
       else resolve({ ...(JSON.parse(stdout) as Summary), report });
     });

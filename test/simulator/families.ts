@@ -15,9 +15,16 @@ export const families = {
 
 export type Family = keyof typeof families;
 
-export function isInstalled(seed: number): boolean {
-  const { first, size } = families.installed;
+export const familyNames = Object.keys(families) as Family[];
+
+export function isOf(family: Family, seed: number): boolean {
+  const { first, size } = families[family];
   return seed >= first && seed < first + size;
+}
+
+/** Such a seed refreshes a key until old dealings are forgotten, which can cost as much as fifteen other seeds. */
+export function hasLongHistory(seed: number): boolean {
+  return seed % 50 === 2;
 }
 
 export function drawSeed(dice: Dice): number {

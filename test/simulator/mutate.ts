@@ -1,11 +1,11 @@
 /**
- * @module Removes the safety checks of `mutations.ts` one at a time, and runs the simulator as `npm test` does.
+ * @module Removes the safety checks of `mutations.ts` one at a time, and runs the simulator as the gate does.
  *
  *     node dist/test/simulator/mutate.js [TEXT]
  *
  * It tries the mutations whose name contains TEXT. It lists those that no invariant catches, and exits with 1 if there is one.
  */
-import { batchesFor, firstCatch } from "./mutation-trial.js";
+import { batchesFor, checkFirstRuns, firstCatch } from "./mutation-trial.js";
 import { mutations } from "./mutations.js";
 
 const [text = ""] = process.argv.slice(2);
@@ -15,6 +15,7 @@ if (names.length === 0) {
   process.exit(2);
 }
 
+if (text === "") await checkFirstRuns();
 const misses: string[] = [];
 for (const name of names) {
   try {

@@ -1,13 +1,31 @@
 /** @module Finds out whether the simulator notices that a safety check is gone. */
-import { batchesOf, runBatch } from "./batches.js";
-import { mutationNamed } from "./mutations.js";
+import { allScenarios, allSeedsOf, batchOf, directedBatch, runBatch } from "./batches.js";
+import { mutationNamed, mutations } from "./mutations.js";
 import type { Summary } from "./seeds.js";
 
-/** The run that caught the mutation last time, and then all runs of `npm test`. */
+/** The run that caught the mutation last time, and then all runs of the gate. */
 export function batchesFor(name: string): (readonly string[])[] {
   const { caughtBy } = mutationNamed(name);
   const first = typeof caughtBy === "number" ? [`${caughtBy}`] : ["--scenarios", caughtBy];
-  return [first, ...Object.values(batchesOf(false))];
+  return [first, allScenarios, batchOf(allSeedsOf("gate")), directedBatch("gate")];
+}
+
+/** The command lines that have passed without a mutation. */
+const passed = new Set<string>();
+
+/** Makes the first runs of all mutations on the unchanged code, in two processes instead of one for each. */
+export async function checkFirstRuns(): Promise<void> {
+  const runs = new Set(Object.values(mutations).map(({ caughtBy }) => caughtBy));
+  await requirePassing(allScenarios);
+  await requirePassing(batchOf([...runs].filter((one) => typeof one === "number")));
+  for (const name of Object.keys(mutations)) passed.add(batchesFor(name)[0]!.join(" "));
+}
+
+async function requirePassing(words: readonly string[]): Promise<void> {
+  if (passed.has(words.join(" "))) return;
+  const { failed, report } = await runBatch(words);
+  if (failed.length > 0) throw new Error(`the unchanged code fails: ${report}`);
+  passed.add(words.join(" "));
 }
 
 /**
@@ -24,9 +42,7 @@ export async function firstCatch(
     if (found === undefined) continue;
     if (found.invariant === "defect")
       throw new Error(`the mutated code throws in "${found.run}": ${found.text}`);
-    const unchanged = await runBatch(words);
-    if (unchanged.failed.length > 0)
-      throw new Error(`the unchanged code fails too: ${unchanged.report}`);
+    await requirePassing(words);
     await requireMasking(name, words);
     return found;
   }

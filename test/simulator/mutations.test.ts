@@ -3,8 +3,8 @@ import { readFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { transform } from "esbuild";
-import { needs, slow } from "../support/needs.js";
-import { batchesOf, limitMsFor, seedsOf } from "./batches.js";
+import { gate, needs, slow } from "../support/needs.js";
+import { allSeedsOf, limitMsFor } from "./batches.js";
 import { batchesFor, firstCatch } from "./mutation-trial.js";
 import { mutated, mutations, urlOf } from "./mutations.js";
 
@@ -21,21 +21,23 @@ describe("the simulator's mutations", () => {
     }
   });
 
-  it("tries first only seeds that npm test runs", () => {
-    const seeds = Object.values(batchesOf(false)).flatMap(seedsOf);
+  it("tries first only seeds that the gate runs", () => {
+    const seeds = allSeedsOf("gate");
     const first = Object.values(mutations).map(({ caughtBy }) => caughtBy);
     expect(seeds).to.include.members(first.filter((one) => typeof one === "number"));
   });
 
-  it("tells a catch from a miss", async () => {
-    const name = "key log sync before erasure";
-    const [promising = []] = batchesFor(name);
-    expect(await firstCatch(name, [["--scenarios", "wrong record"]])).to.equal(undefined);
-    expect(await firstCatch(name, [promising])).to.include({ invariant: "recovery" });
-  }).timeout(limitMsFor(20));
+  needs(gate)
+    .it("tells a catch from a miss", async () => {
+      const name = "key log sync before erasure";
+      const [promising = []] = batchesFor(name);
+      expect(await firstCatch(name, [["--scenarios", "wrong record"]])).to.equal(undefined);
+      expect(await firstCatch(name, [promising])).to.include({ invariant: "recovery" });
+    })
+    .timeout(limitMsFor(20));
 
   needs(slow)
-    .it("are all caught by the runs of npm test", async () => {
+    .it("are all caught by the runs of the gate", async () => {
       const command = fileURLToPath(new URL("mutate.js", import.meta.url));
       const failure = await new Promise((resolve) => {
         execFile(process.execPath, [command], (error, out, err) => resolve(error && out + err));

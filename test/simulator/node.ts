@@ -149,6 +149,8 @@ export class SimulatedNode {
     link.onRead = (message) => this.#world.onRead(this.name, message);
     this.link = link;
     this.#boot(link).catch((error: unknown) => {
+      // `stop` has ended this start.
+      if (!link.isOpen && error instanceof HsmError && error.code === "ERR_ABORTED") return;
       this.#world.violate("recovery", `${this.name} cannot start: ${describeError(error)}`);
     });
   }

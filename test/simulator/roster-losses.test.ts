@@ -1,19 +1,11 @@
-import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import { succeed } from "../support/run.js";
-import { isSlow } from "../support/slow.js";
-import { limitMsFor } from "./batches.js";
-import type { Summary } from "./seeds.js";
+import { gate, needs } from "../support/needs.js";
+import { passingFamily } from "./passing.js";
 
-const main = fileURLToPath(new URL("main.js", import.meta.url));
-const seeds = isSlow ? 3000 : 20;
-
-describe("the simulator of lost shares", () => {
-  it("finds no violation when survivors reshare a key, or a share is repaired", async () => {
-    const { stdout } = await succeed(process.execPath, [main, "9000000", `${seeds}`], {
-      timeoutMs: limitMsFor(seeds),
-    });
-    expect((JSON.parse(stdout.toString()) as Summary).reached).to.include.keys(
+needs(gate).describe("the simulator of lost shares", () => {
+  it("finds no violation when survivors reshare a key, or a share is repaired", async function () {
+    const summary = await passingFamily(this, "losses");
+    expect(summary.reached).to.include.keys(
       "survivors reshared without 1",
       "share repaired",
       "the attacker declares a holder lost",
@@ -23,5 +15,5 @@ describe("the simulator of lost shares", () => {
       "erased after a handover",
       "signs after the faults",
     );
-  }).timeout(limitMsFor(seeds));
+  });
 });

@@ -1,0 +1,34 @@
+import { expect } from "chai";
+import { gate, needs } from "../support/needs.js";
+import { passingFamily, purposes } from "./passing.js";
+
+const jointStates = [
+  "[keys] added",
+  "[keys] removed",
+  "generated without a node",
+  "dealt key refreshed jointly",
+  "reshared at a later attempt",
+  "envelope sent",
+  "restored after a joint dealing",
+  "forged restore with proofs",
+  "hostile resharing",
+  "wrong record",
+  "joint-ready forged",
+  "joint-confirmed forged",
+  "joint-dealt falsified",
+  "sub-share falsified",
+  "joint-confirmed falsified",
+  "joint-erased falsified",
+  "two histories",
+  "store recovered",
+  "erased after a handover",
+  "signs after the faults",
+];
+
+needs(gate).describe("the simulator with only [keys]", () => {
+  it("finds no violation with joint dealings", async function () {
+    const summary = await passingFamily(this, "joint");
+    expect(summary.reached).to.include.keys(jointStates);
+    expect(summary.settled).to.have.keys(purposes);
+  });
+});
