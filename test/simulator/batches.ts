@@ -2,7 +2,7 @@
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import type { Tier } from "../support/slow.js";
-import { families, familyNames, hasLongHistory, isOf, type Family } from "./families.js";
+import { families, familyNames, hasSnapshots, isOf, type Family } from "./families.js";
 import { mutations } from "./mutations.js";
 import type { Summary } from "./seeds.js";
 
@@ -10,16 +10,19 @@ const main = fileURLToPath(new URL("main.js", import.meta.url));
 
 /** With the seeds of defects and mutations, these reach every state that the family's test lists. */
 const chosen: Readonly<Record<Family, readonly number[]>> = {
-  installed: [4_000_003, 4_000_009, 4_000_012, 4_000_033, 4_000_053, 4_000_060],
+  installed: [4_000_003, 4_000_033, 4_000_050, 4_000_060],
   plain: [8, 50, 57, 72, 88, 102, 152],
-  joint: [1_000_009, 1_000_016, 1_000_044, 1_000_051, 1_000_100, 1_000_117, 1_000_163],
-  rosters: [2_000_076, 2_000_162, 2_000_189, 2_000_338],
-  guards: [3_000_009, 3_000_088, 3_000_094, 3_000_254],
+  joint: [1_000_009, 1_000_016, 1_000_044, 1_000_051, 1_000_117, 1_000_163],
+  rosters: [2_000_004, 2_000_005, 2_000_010, 2_000_189],
+  guards: [3_000_009],
   losses: [9_000_004, 9_000_005, 9_000_016],
 };
 
+/** These reach rare states in other ways. The gate leaves them out. */
+const spares = [1_000_100, 2_000_076, 2_000_162, 2_000_338, 3_000_088, 3_000_094, 3_000_254];
+
 /** Further seeds of the installed mode, so that they are the majority in each tier. */
-const installedCounts = { quick: 0, gate: 66, all: 75 };
+const installedCounts = { quick: 0, gate: 70, all: 70 };
 /** Of all families. The weekly job must end within six hours. */
 const longCount = 12_000;
 
@@ -56,14 +59,17 @@ export function seedsOf(family: Family, extent: Extent): number[] {
   const catching = Object.values(mutations).flatMap(({ caughtBy }) =>
     typeof caughtBy === "number" ? caughtBy : [],
   );
-  const kept = [...Object.values(regressions).flat(), ...catching].filter((seed) =>
-    isOf(family, seed),
-  );
+  const isFull = extent === "all" || extent === "long";
+  const kept = [
+    ...Object.values(regressions).flat(),
+    ...catching,
+    ...(isFull ? spares : []),
+  ].filter((seed) => isOf(family, seed));
   let length = 0;
   if (extent === "long") length = (longCount * percent) / 100;
   else if (family === "installed") length = installedCounts[extent];
   const range = Array.from({ length }, (_, index) => first + index);
-  const affordable = range.filter((seed) => extent !== "gate" || !hasLongHistory(seed));
+  const affordable = range.filter((seed) => isFull || !hasSnapshots(seed));
   return [...new Set([...chosen[family], ...kept, ...affordable])];
 }
 

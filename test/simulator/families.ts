@@ -22,9 +22,12 @@ export function isOf(family: Family, seed: number): boolean {
   return seed >= first && seed < first + size;
 }
 
-/** Such a seed refreshes a key until old dealings are forgotten, which can cost as much as fifteen other seeds. */
-export function hasLongHistory(seed: number): boolean {
-  return seed % 50 === 2;
+/**
+ * Such a seed costs two to fifteen times as much as another. Snapshots add writes, which shift the crashes, so they leave
+ * out the seeds that have found defects.
+ */
+export function hasSnapshots(seed: number): boolean {
+  return seed % 10 === 0 || (seed % 10 === 2 && seed !== 77_082);
 }
 
 export function drawSeed(dice: Dice): number {

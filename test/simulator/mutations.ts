@@ -126,6 +126,12 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "fallBack(after)",
     "after",
   ),
+  "fall back to the dealing before a forged restore": one(
+    13_245,
+    "keys/epochs.js",
+    "return isKept ?",
+    "return false ?",
+  ),
   "a false confirmation is no share": one(
     "forged confirmation",
     "keys/settlement.js",

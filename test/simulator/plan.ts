@@ -2,7 +2,7 @@
 import type { Action, Actions } from "./action.js";
 import { attacks } from "./attacks.js";
 import { Dice } from "./dice.js";
-import { families, hasLongHistory } from "./families.js";
+import { families, hasSnapshots } from "./families.js";
 import { brokerFaults, machineFaults } from "./faults.js";
 import { jointAttacks } from "./joint-attacks.js";
 import { jointOperations, longActions, operations } from "./operations.js";
@@ -247,11 +247,9 @@ function planWithoutRoster(seed: number): Plan {
     );
     return { setup: { ...setup, hasKeys: false }, steps: [...opening, ...steps.slice(1)] };
   }
-  // Snapshots add writes, which shift the crashes. So they, too, leave out the seeds that have found defects.
-  const hasSnapshots = seed % 10 === 0 || (seed % 10 === 2 && seed !== 77_082);
-  if (hasLongHistory(seed)) {
+  if (seed % 50 === 2) {
     const at = 1 + dice.below(steps.length);
     steps.splice(at, 0, stepOf("refresh until old dealings are forgotten", false));
   }
-  return { setup: hasSnapshots ? { ...setup, snapshotInterval: 4 } : setup, steps };
+  return { setup: hasSnapshots(seed) ? { ...setup, snapshotInterval: 4 } : setup, steps };
 }

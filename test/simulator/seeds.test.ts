@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import { gate, needs } from "../support/needs.js";
+import { runsAll } from "../support/slow.js";
 import { allSeedsOf, limitMsFor } from "./batches.js";
 import { Dice } from "./dice.js";
 import { drawSeed, familyNames, isOf } from "./families.js";
@@ -19,7 +20,9 @@ describe("the simulator's seeds", () => {
 
   needs(gate)
     .it("give the same run each time", async () => {
-      const words = ["1", "5", "--also", "1000001,1000003,3000001,4000005"];
+      const words = runsAll
+        ? ["1", "5", "--also", "1000001,1000003,3000001,4000050"]
+        : ["1", "--also", "4000050"];
       const [one, again] = await Promise.all([passing(words), passing(words)]);
       expect(one.reached).to.include.keys("generated");
       expect(again).to.deep.equal(one);
