@@ -18,7 +18,7 @@ const located = ["package.js", "native/[^/]+"];
 export async function loadSimulator(
   edits: readonly Edit[],
   hasStacks: boolean,
-): Promise<typeof import("./seeds.js")> {
+): Promise<{ readonly main: () => Promise<void> }> {
   const folder = mkdtempSync(join(tmpdir(), "thsm-simulator-"));
   const outfile = join(folder, "seeds.mjs");
   try {
