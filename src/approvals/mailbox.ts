@@ -19,7 +19,7 @@ import { IsPath } from "../identity/settings-file.js";
 import { silentLogger, type Logger } from "../log.js";
 import { parseJson, validated } from "../validation/validate.js";
 import { mkdir, rm } from "../process/files.js";
-import { parseOldVerdict } from "./old-verdicts.js";
+import { formatOldVerdict, parseOldVerdict } from "./old-verdicts.js";
 import { parseListing, type Kind, type Listings } from "./requests.js";
 import { nameOf, Verdict, verdictFault } from "./verdict.js";
 
@@ -72,7 +72,7 @@ export class Mailbox<K extends Kind> {
 
   /** The node calls this. It skips the write if the listing is unchanged. */
   async show(listing: Listings[K]): Promise<void> {
-    // Without the mark, the commands of release 0.4.0 write verdicts that have no code and no expiry.
+    // The mark tells `submit` that the node is newer than release 0.3.0.
     const marked = Object.assign({ checksVerdicts: true }, listing);
     const text = `${JSON.stringify(marked, undefined, 2)}\n`;
     if (text === this.#shown) return;
@@ -151,20 +151,18 @@ export class Mailbox<K extends Kind> {
   }
 
   /**
-   * The administrator calls this.
-   * @throws HsmError `ERR_UNTRUSTED_FILE` if other users could also write a verdict; `ERR_REFUSED_BY_POLICY` if the node
-   *   would ignore it
+   * The administrator calls this. It writes the format that the author of the listing reads.
+   * @throws HsmError `ERR_UNTRUSTED_FILE` if other users could also write a verdict
    */
   async submit(given: Omit<Verdict, "kind" | "time">): Promise<void> {
     await requireSafeDirectory(this.#folder);
-    const listing = this.#kind === "state" ? undefined : await this.#readListing();
-    if (listing !== undefined && listing.checksVerdicts !== true) {
-      const text =
-        "the node last ran a release before 0.4.0, which ignores this verdict: restart the node with this release, and repeat the command";
-      throw new HsmError("ERR_REFUSED_BY_POLICY", text);
-    }
     const verdict = { kind: this.#kind, ...given, time: new Date().toISOString() };
-    await writeSecretFile(this.#pathOf(nameOf(verdict)), `${JSON.stringify(verdict)}\n`);
+    const listing = this.#kind === "state" ? undefined : await this.#readListing();
+    const files: [string, string][] =
+      listing !== undefined && listing.checksVerdicts !== true
+        ? formatOldVerdict(verdict)
+        : [[nameOf(verdict), `${JSON.stringify(verdict)}\n`]];
+    for (const [name, content] of files) await writeSecretFile(this.#pathOf(name), content);
   }
 
   /** Whether the node has yet to remove this verdict. */

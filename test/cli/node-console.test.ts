@@ -1,5 +1,5 @@
 /** @module A node's administrator approves exactly the requests that the requester's fingerprint identifies. */
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -100,11 +100,15 @@ describe("thsm node approve", () => {
     expect(await approved()).to.have.length(2);
   });
 
-  it("refuses a verdict that a node of release 0.3.0 would ignore", async () => {
+  it("writes the verdicts of release 0.3.0 while the node still runs that", async () => {
     const listing = { version: 1, node: "n1", fingerprint: "", redeals: honest };
     writeFileSync(join(dataDir, "console", "state.json"), JSON.stringify(listing));
-    await failure(approve("--fingerprint", fingerprint), "ERR_REFUSED_BY_POLICY");
-    expect(await approved()).to.deep.equal([]);
+    const approving = approve("--fingerprint", fingerprint);
+    await eventually("both are approved", async () => (await approved()).length === 2);
+    await show([]);
+    await approving;
+    for (const { hash } of honest)
+      expect(readFileSync(join(dataDir, "console", hash), "utf8")).to.equal("approve\n");
   });
 
   it("approves nothing by a code of another kind, a short one, or one that the console shows", async () => {
