@@ -18,7 +18,7 @@ export interface Schedule {
 const steadyLanes = Math.min(availableParallelism(), 6);
 const extraLanes = 2;
 const sampleMs = 1000;
-const leastIdleCores = 0.4;
+const leastIdleCores = 0.25;
 
 export async function runFiles(files: readonly string[], schedule: Schedule): Promise<void> {
   const { env, name, signal, onResult } = schedule;
@@ -31,7 +31,7 @@ export async function runFiles(files: readonly string[], schedule: Schedule): Pr
     signal.addEventListener("abort", stop);
     for (;;) {
       // A later lane needs more samples in a row, so that two do not start in the same lull.
-      for (let samples = 0; samples < 2 * (lane - steadyLanes + 1) && hasWork();)
+      for (let samples = 0; samples < 2 * (lane - steadyLanes) + 1 && hasWork();)
         samples = (await isIdle()) ? samples + 1 : 0;
       if (!hasWork()) break;
       worker ??= new Worker(env, files.length === 1);

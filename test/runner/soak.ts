@@ -51,9 +51,11 @@ for (let seed = firstSeed; !signal.aborted; seed++) {
     results.push(result);
     console.log(formatFile(result));
     if (result.failures.length === 0) return;
-    console.log(
-      `To repeat: SLOW=1 THSM_SEED=${seed} npm run test:only -- ${sourceOf(result.file)}`,
-    );
+    // The simulator names its own command.
+    if (result.file !== simulator)
+      console.log(
+        `To repeat: SLOW=1 THSM_SEED=${seed} npm run test:only -- ${sourceOf(result.file)}`,
+      );
     failed.abort();
   };
   await runFiles(order, { env, signal, onResult });

@@ -10,9 +10,9 @@ import { endCommandHosts, keepCommandHosts } from "./commands.js";
 import { seed } from "./random.js";
 import { isSlow } from "./slow.js";
 import { stretchTimeouts } from "./timeouts.js";
-import { takeUnhandledRejections } from "./unhandled.js";
+import { requireNoUnhandledRejection } from "./unhandled.js";
 
-// Mocha's workers inherit the seed, so that one number repeats the whole run.
+// Child processes inherit the seed, so that one number repeats the whole run.
 process.env["THSM_SEED"] = String(seed);
 fc.configureGlobal({ seed: seed | 0 });
 
@@ -27,7 +27,7 @@ const searched = [tools, ...(process.env["PATH"] ?? "").split(":"), "/usr/sbin"]
 process.env["PATH"] = [...new Set(searched)].join(":");
 
 const preloadName = "fixed-primes.mjs";
-// Mocha's workers inherit the preload from its main process.
+// A run that a test starts inherits the preload.
 if (process.env["NODE_OPTIONS"]?.includes(preloadName) !== true) await preloadFixedPrimes();
 
 export const mochaHooks: Mocha.RootHookObject = {
@@ -39,14 +39,9 @@ export const mochaHooks: Mocha.RootHookObject = {
     if (root !== undefined) stretchTimeouts(root, isSlow ? 40 : 4);
     keepCommandHosts();
   },
-  async afterAll(this: Mocha.Context) {
+  async afterAll() {
     await endCommandHosts();
-    const text = takeUnhandledRejections().join("\n");
-    if (text === "") return;
-    // A system test abandons calls when it kills a cluster, and the real programs there exit on their own rejections.
-    if (!this.test?.parent?.suites.some(({ file }) => file?.includes("/test/system/")))
-      throw new Error(text);
-    console.log(`warning: ${text}`);
+    requireNoUnhandledRejection();
   },
 };
 

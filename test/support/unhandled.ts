@@ -6,9 +6,9 @@ process.on("unhandledRejection", (reason, promise) => unhandled.set(promise, rea
 // A test may await a promise only after it has been rejected.
 process.on("rejectionHandled", (promise) => unhandled.delete(promise));
 
-/** Describes those since the last call. */
-export function takeUnhandledRejections(): string[] {
+/** Considers those since the last call. */
+export function requireNoUnhandledRejection(): void {
   const texts = [...unhandled.values()].map((reason) => `unhandled rejection: ${inspect(reason)}`);
   unhandled.clear();
-  return texts;
+  if (texts.length > 0) throw new Error(texts.join("\n"));
 }

@@ -14,7 +14,6 @@ import { programOf } from "../../support/agents.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { need, needs, slow } from "../../support/needs.js";
 import { reservePort } from "../../support/ports.js";
-import { Chance } from "../../support/random.js";
 import type { Outcome } from "../../support/run.js";
 import { until } from "../../support/until.js";
 import { Guide } from "../programs/guide.js";
@@ -30,7 +29,6 @@ const otherOrders: readonly (readonly Part[])[] = [
   ["NATS", "name server", "nodes"],
   ["NATS", "nodes", "name server"],
 ];
-const sampled = new Chance("boot order").pick(otherOrders);
 const nodes = ["n1", "n2", "n3"];
 const bindFiles = join(packageFolder, ".tools/bind");
 const packagedModule = "/usr/lib/x86_64-linux-gnu/pkcs11/libthsm-pkcs11.so";
@@ -204,7 +202,7 @@ describe("after a power cut", function () {
     }
 
     for (const order of [nameServerFirst, ...otherOrders]) {
-      const isInGate = order === nameServerFirst || order === sampled;
+      const isInGate = order === nameServerFirst;
       needs(!isInGate && slow).it(`serves and signs in the order ${order.join(", ")}`, async () => {
         await cutPower();
         let reloader;

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { existsSync } from "node:fs";
-import { installed, need, needs, root } from "../../support/needs.js";
+import { installed, need, needs, root, slow } from "../../support/needs.js";
 import { Chance, seed } from "../../support/random.js";
 import { run } from "../../support/run.js";
 import { isSlow, runsAll } from "../../support/slow.js";
@@ -54,7 +54,7 @@ needs(root).describe("accidents to the disks", function () {
     );
   }
 
-  it("end unaided once a full disk has room again", async () => {
+  needs(slow).it("end unaided once a full disk has room again", async () => {
     expect(await runIsolated("full-disks", isSlow ? "5" : "1")).to.include("all keys sign");
   });
 });

@@ -37,7 +37,7 @@ describe(`key ceremonies with ${programs.join(" and ")}`, function () {
     );
   });
 
-  it("work with P-256 while two nodes are down", async () => {
+  needs(slow).it("work with P-256 while two nodes are down", async () => {
     await site.generateKsk("p256", "ecdsap256sha256");
     const down = ["n1", "n4"];
     try {

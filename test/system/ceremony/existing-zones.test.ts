@@ -64,7 +64,7 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     await cluster?.close();
   });
 
-  story(
+  needs(slow).using(story)(
     "while its KSK in the token gets a guard, and the zone then leaves for key files",
     async () => {
       const watched = await watch(await startOnline("ed25519"));
@@ -84,14 +84,14 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     },
   );
 
-  story(
+  needs(slow).using(story)(
     "while a guarded KSK replaces its own, and the zone then gets a second provider",
     async () => {
       await replaceKskAndAddProvider(dsTtl);
     },
   );
 
-  story("while it leaves with an online KSK", async () => {
+  needs(slow).using(story)("while it leaves with an online KSK", async () => {
     await leave(await publishKeyFiles(), dsTtl);
   });
 

@@ -185,7 +185,7 @@ describe("backups without a dealer", function () {
   }
 
   for (const algorithm of ["ed25519", "p256", "rsa"] as const) {
-    needs(algorithm === "p256" && slow).it(
+    needs(algorithm !== "rsa" && slow).it(
       `backs an existing ${algorithm} key up by resharing it`,
       async () => {
         const key = await generate(algorithm, {});

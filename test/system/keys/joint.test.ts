@@ -102,7 +102,7 @@ describe("keys without a dealer", function () {
 
   for (const algorithm of ["ed25519", "p256", "p384", "rsa"] as const) {
     // joint-backup.test.ts also refreshes and reshares a P-384 key.
-    needs(algorithm === "p384" && slow).it(
+    needs(algorithm !== "p256" && slow).it(
       `refreshes a ${algorithm} key, moves it to three nodes and back, and erases the old shares`,
       async () => {
         const key = await generate(algorithm);

@@ -8,6 +8,7 @@ import { nodeProgram } from "../../support/dev-cluster.js";
 import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { hosts, Machines, servers } from "../../support/joined-cluster.js";
+import { needs, slow } from "../../support/needs.js";
 
 describe("a cluster whose machines have joined", function () {
   this.timeout(600_000);
@@ -64,7 +65,7 @@ describe("a cluster whose machines have joined", function () {
     expect(await holders()).to.deep.equal(["n1,n6,n3,n4,n5", "n1,n6,n3,n4,n5"]);
   });
 
-  step("replaces two dead nodes, and leaves a clean audit log", async () => {
+  needs(slow).using(step)("replaces two dead nodes, and leaves a clean audit log", async () => {
     await Promise.all(["n1", "n3"].map((name) => machines.stop(name)));
     const consoles = ["n4", "n5", "n6"];
     await knot.whileSigning(async () => {
@@ -76,7 +77,7 @@ describe("a cluster whose machines have joined", function () {
     await machines.ok("audit", "verify");
   });
 
-  step("replaces a NATS server", async () => {
+  needs(slow).using(step)("replaces a NATS server", async () => {
     const { hosts: addresses = [] } = await readPart(machines.at("s1", "s1.public.toml"));
     await knot.whileSigning(async () => {
       await machines.stop("s1");
@@ -91,31 +92,34 @@ describe("a cluster whose machines have joined", function () {
     });
   });
 
-  step("replaces the workstation, which can then change the roster", async () => {
-    await rename(machines.at("admin"), machines.at("old"));
-    await machines.ok(
-      "cluster",
-      "rebuild",
-      "--out",
-      machines.at("admin"),
-      "--cluster",
-      machines.at("n4", "cluster.toml"),
-      machines.at("s1", "cluster.bundle"),
-    );
-    const all = [...servers, "n4", "n5", "n6", "n7", "n8", "client", "aud"];
-    const code = (await machines.codeOn("n4"))!;
-    await Promise.all(
-      all.map((name) => machines.join(name, code).then(() => machines.start(name))),
-    );
-    await machines.status(/^SIGNING WORKS; nodes: 5 of 5 work/);
-    const { text } = await machines.change("--quorum", "4", "--wait", "0");
-    await knot.whileSigning(() =>
-      machines.approve(/^code: (.*)$/m.exec(text)![1]!, ["n4", "n5", "n6"]),
-    );
-    expect((await machines.change("--quorum", "4")).text).to.include("The change is complete");
-    expect(
-      (await machines.thsm("status", "--as", machines.at("old", "workstation", "operator.toml")))
-        .text,
-    ).to.match(/^CANNOT SEE/);
-  });
+  needs(slow).using(step)(
+    "replaces the workstation, which can then change the roster",
+    async () => {
+      await rename(machines.at("admin"), machines.at("old"));
+      await machines.ok(
+        "cluster",
+        "rebuild",
+        "--out",
+        machines.at("admin"),
+        "--cluster",
+        machines.at("n4", "cluster.toml"),
+        machines.at("s1", "cluster.bundle"),
+      );
+      const all = [...servers, "n4", "n5", "n6", "n7", "n8", "client", "aud"];
+      const code = (await machines.codeOn("n4"))!;
+      await Promise.all(
+        all.map((name) => machines.join(name, code).then(() => machines.start(name))),
+      );
+      await machines.status(/^SIGNING WORKS; nodes: 5 of 5 work/);
+      const { text } = await machines.change("--quorum", "4", "--wait", "0");
+      await knot.whileSigning(() =>
+        machines.approve(/^code: (.*)$/m.exec(text)![1]!, ["n4", "n5", "n6"]),
+      );
+      expect((await machines.change("--quorum", "4")).text).to.include("The change is complete");
+      expect(
+        (await machines.thsm("status", "--as", machines.at("old", "workstation", "operator.toml")))
+          .text,
+      ).to.match(/^CANNOT SEE/);
+    },
+  );
 });

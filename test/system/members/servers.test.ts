@@ -245,20 +245,23 @@ describe("a cluster whose NATS servers change", function () {
     expect(await machines.ok("--json", "key", "list")).to.include('"n4"');
   });
 
-  step("moves one of three servers to another address, with its store", async () => {
-    const store = machines.at("s2-state", "jetstream", "THSM", "streams", "THSM_KEY");
-    const { birthtimeMs } = await stat(store);
-    const code = await change(await enroll("s2", 12));
-    await rejoin(["s2"], code);
-    expect((await machines.log("s2")).match(/client connections on .*/g)?.at(-1)).to.include(
-      `${network}.12:`,
-    );
-    await sign();
-    for (const name of ["s1", "s3"]) await rejoin([name], code, "--settings");
-    await rejoin(["n1", "n3", "n4", "client", "aud"], code, "--settings");
-    await machines.status(/nodes: 3 of 3.*servers: 3 of 3/);
-    expect((await stat(store)).birthtimeMs).to.equal(birthtimeMs);
-    await sign();
-    await machines.ok("audit", "verify");
-  });
+  needs(slow).using(step)(
+    "moves one of three servers to another address, with its store",
+    async () => {
+      const store = machines.at("s2-state", "jetstream", "THSM", "streams", "THSM_KEY");
+      const { birthtimeMs } = await stat(store);
+      const code = await change(await enroll("s2", 12));
+      await rejoin(["s2"], code);
+      expect((await machines.log("s2")).match(/client connections on .*/g)?.at(-1)).to.include(
+        `${network}.12:`,
+      );
+      await sign();
+      for (const name of ["s1", "s3"]) await rejoin([name], code, "--settings");
+      await rejoin(["n1", "n3", "n4", "client", "aud"], code, "--settings");
+      await machines.status(/nodes: 3 of 3.*servers: 3 of 3/);
+      expect((await stat(store)).birthtimeMs).to.equal(birthtimeMs);
+      await sign();
+      await machines.ok("audit", "verify");
+    },
+  );
 });

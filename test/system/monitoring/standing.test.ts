@@ -114,7 +114,7 @@ describe("the first line of thsm status, on the oldest and the newest nats-serve
   function onEach(title: string, body: (site: Site) => Promise<void>): void {
     const take = (site: Site): Promise<void> =>
       body(site).catch((cause: unknown) => {
-        // Mocha's workers do not pass a cause on.
+        // The summary of a run omits causes.
         throw new Error(`failed on ${site.binary}: ${inspect(cause)}`);
       });
     step(title, async () => void (await Promise.all(sites.map(take))));

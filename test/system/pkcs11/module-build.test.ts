@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { buildModule, moduleSources, modulePath } from "../../pkcs11-bridge/harness.js";
-import { needs, need, installed } from "../../support/needs.js";
+import { installed, need, needs, slow } from "../../support/needs.js";
 
 const run = promisify(execFile);
 const exported = ["C_GetFunctionList", "C_GetInterface", "C_GetInterfaceList"];
@@ -92,27 +92,28 @@ describe("the PKCS#11 module as it is built", function () {
       library: "libc.so.6",
     },
   ]) {
-    needs(installed(compiler), need(process.arch === "x64" || compiler === "clang", "x86-64")).it(
-      `compiles without a warning for ${name}`,
-      async () => {
-        const build = mkdtempSync(join(tmpdir(), "thsm-build-"));
-        try {
-          const make = await run("make", [
-            "-s",
-            "-C",
-            moduleSources,
-            `BUILD=${build}`,
-            ...parameters,
-          ]);
-          expect(make.stderr).to.equal("");
-          const path = join(build, directory, "libthsm-pkcs11.so");
-          expect(await exportsOf(path)).to.deep.equal(exported);
-          expect(await output("readelf", "-h", path)).to.contain(machine);
-          expect(await output("readelf", "-dW", path)).to.contain(`[${library}]`);
-        } finally {
-          rmSync(build, { recursive: true });
-        }
-      },
-    );
+    needs(
+      compiler !== "clang" && slow,
+      installed(compiler),
+      need(process.arch === "x64" || compiler === "clang", "x86-64"),
+    ).it(`compiles without a warning for ${name}`, async () => {
+      const build = mkdtempSync(join(tmpdir(), "thsm-build-"));
+      try {
+        const make = await run("make", [
+          "-s",
+          "-C",
+          moduleSources,
+          `BUILD=${build}`,
+          ...parameters,
+        ]);
+        expect(make.stderr).to.equal("");
+        const path = join(build, directory, "libthsm-pkcs11.so");
+        expect(await exportsOf(path)).to.deep.equal(exported);
+        expect(await output("readelf", "-h", path)).to.contain(machine);
+        expect(await output("readelf", "-dW", path)).to.contain(`[${library}]`);
+      } finally {
+        rmSync(build, { recursive: true });
+      }
+    });
   }
 });

@@ -11,6 +11,7 @@ import {
   conformancePaths,
 } from "../../pkcs11-bridge/harness.js";
 import { isSlow } from "../../support/slow.js";
+import { needs, slow } from "../../support/needs.js";
 
 const valgrind = [
   "-q",
@@ -56,7 +57,7 @@ describe("the PKCS#11 module's conformance", function () {
       expect(code, stderr).to.equal(0);
     });
 
-    it(`${name} (valgrind)`, async () => {
+    needs(slow).it(`${name} (valgrind)`, async () => {
       const [program, module] = conformancePaths("plain");
       const rounds = scenario.length > 1 && !isSlow ? ["2"] : scenario.slice(1);
       const parameters = [...valgrind, program, module, scenario[0] ?? "", ...rounds];

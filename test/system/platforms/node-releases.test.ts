@@ -4,6 +4,7 @@ import { join, resolve } from "node:path";
 import { expect } from "chai";
 import { need, needs, slow } from "../../support/needs.js";
 import { succeed } from "../../support/run.js";
+import { runsAll } from "../../support/slow.js";
 
 const folder = resolve(".tools/node");
 const releases = existsSync(folder) ? readdirSync(folder) : [];
@@ -27,6 +28,7 @@ describe("other releases of Node.js", function () {
       const env = {
         ...process.env,
         SLOW: "",
+        THSM_TEST_TIER: runsAll ? "gate" : "quick",
         PATH: `${join(folder, release)}:${process.env["PATH"]}`,
       };
       // Only RSA's arithmetic goes through Node's own OpenSSL.

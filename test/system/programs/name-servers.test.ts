@@ -355,7 +355,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
       ));
   });
 
-  describe("PowerDNS", () => {
+  needs(slow).describe("PowerDNS", () => {
     const step = rowsOf(procedure());
     for (const [what, title, algorithm] of [
       ["a zone signed by the server", "Generate and assign a key", "RSASHA256"],
@@ -382,7 +382,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
     }
   });
 
-  needs(installed("ods-signerd")).describe("OpenDNSSEC", () => {
+  needs(slow, installed("ods-signerd")).describe("OpenDNSSEC", () => {
     const opendnssec = packaged("libhsm-bin");
     const follow = (title: string): Promise<string> => guide("opendnssec").follow(title);
     const zoneStep = procedure();

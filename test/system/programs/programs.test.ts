@@ -13,7 +13,7 @@ import { fixture, procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { startInstallation, type Installation } from "./installation.js";
 import { packaged, row, rowsOf, version } from "./table.js";
-import { installed, need, needs, skipWithout } from "../../support/needs.js";
+import { installed, need, needs, skipWithout, slow } from "../../support/needs.js";
 import { findProgram } from "../../../src/process/find-program.js";
 
 describe("programs of Debian", function () {
@@ -108,7 +108,7 @@ describe("programs of Debian", function () {
     });
   });
 
-  describe("TLS", () => {
+  needs(slow).describe("TLS", () => {
     const openssl = version(/OpenSSL ([\w.]+)/, "openssl", "version");
     const gnutls = version(/gnutls-serv ([\d.]+)/, "gnutls-serv", "--version");
     const nginx = version(/nginx\/([\d.]+)/, "nginx", "-v");
@@ -182,7 +182,7 @@ describe("programs of Debian", function () {
     }
   });
 
-  describe("SSH", () => {
+  needs(slow).describe("SSH", () => {
     const ssh = version(/OpenSSH_(\w[\w.]+)/, "ssh", "-V");
     let port: number;
     const step = rowsOf(procedure());
@@ -263,7 +263,7 @@ UsePAM no
   });
 
   // bin/setup installs no JDK.
-  needs(installed("java")).describe("Java", () => {
+  needs(slow, installed("java")).describe("Java", () => {
     const java = version(/version "([\w.]+)"/, "java", "-version");
     const step = rowsOf(procedure());
 

@@ -15,6 +15,7 @@ import { auditAndClose } from "../../support/final-audit.js";
 import { smallZone } from "../../support/small-zone.js";
 import { fixture } from "../../support/steps.js";
 import { findProgram } from "../../../src/process/find-program.js";
+import { needs, slow } from "../../support/needs.js";
 
 interface Listed {
   readonly keyId: string;
@@ -305,7 +306,7 @@ describe("elliptic keys on a cluster", function () {
     });
   });
 
-  describe("New shares", () => {
+  needs(slow).describe("New shares", () => {
     let client: HsmClient;
     before(async () => {
       client = await cluster.client();

@@ -8,16 +8,19 @@ import { packageFolder } from "../../../src/package.js";
 import { previous, previousBuild, releasesWithRoster, unpack } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
-import { needs, releasedBuild } from "../../support/needs.js";
+import { needs, releasedBuild, slow } from "../../support/needs.js";
 import { succeed } from "../../support/run.js";
 import { convert, streamsThat, withWorkstation } from "./conversion.js";
 
 const nodes = ["n1", "n2", "n3"];
 
 for (const release of releasesWithRoster) {
-  describe(`the cluster with a roster that ${release} stored`, function () {
-    opens(this, release);
-  });
+  needs(release !== previous.version && slow).describe(
+    `the cluster with a roster that ${release} stored`,
+    function () {
+      opens(this, release);
+    },
+  );
 }
 
 function opens(suite: Mocha.Suite, release: string): void {
