@@ -21,8 +21,12 @@ const chosen: Readonly<Record<Family, readonly number[]>> = {
 /** These reach rare states in other ways. The gate leaves them out. */
 const spares = [1_000_100, 2_000_076, 2_000_162, 2_000_338, 3_000_088, 3_000_094, 3_000_254];
 
-/** Further seeds of the installed mode, so that they are the majority in each tier. */
-const installedCounts = { quick: 0, gate: 70, all: 70 };
+/** How many of a family's first seeds a tier adds. The installed mode must have the majority in each tier. */
+const counts: Readonly<Record<Tier, Partial<Record<Family, number>>>> = {
+  quick: {},
+  gate: { installed: 70 },
+  all: { installed: 125, rosters: 20, guards: 20, losses: 20 },
+};
 /** Of all families. The weekly job must end within six hours. */
 const longCount = 12_000;
 
@@ -65,9 +69,7 @@ export function seedsOf(family: Family, extent: Extent): number[] {
     ...catching,
     ...(isFull ? spares : []),
   ].filter((seed) => isOf(family, seed));
-  let length = 0;
-  if (extent === "long") length = (longCount * percent) / 100;
-  else if (family === "installed") length = installedCounts[extent];
+  const length = extent === "long" ? (longCount * percent) / 100 : (counts[extent][family] ?? 0);
   const range = Array.from({ length }, (_, index) => first + index);
   const affordable = range.filter((seed) => isFull || !hasSnapshots(seed));
   return [...new Set([...chosen[family], ...kept, ...affordable])];

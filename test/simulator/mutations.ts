@@ -105,6 +105,12 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "await rm(join(dataDir, nodeSnapshotName), { force: true });",
     "",
   ),
+  "only a new node logs a stream before comparing it": one(
+    "rollback: restart on a false history",
+    "node/key-service.js",
+    "() => isNew",
+    "() => true",
+  ),
   "a refused event is stored again": one(
     "rollback: confirmations before their key",
     "node/keys/key-directory.js",

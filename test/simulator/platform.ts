@@ -46,7 +46,7 @@ export function installPlatform(): void {
   Object.assign(syncFiles.realpathSync, { native: (path: string) => path });
   Object.assign(syncFiles, {
     existsSync: (path: string) => {
-      const [, machine, file = ""] = simulatedPath.exec(path) ?? [];
+      const [, machine, , file = ""] = simulatedPath.exec(path) ?? [];
       return machine !== undefined && current.diskOf(machine).files.has(file);
     },
     // Only owners and modes are read this way.

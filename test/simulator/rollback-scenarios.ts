@@ -3,6 +3,7 @@ import { publishDecision } from "../../src/client/keys/decisions.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
 import { guardGaps, statementWith, vetoOf } from "../../src/keys/guard-record.js";
 import { planRecovery } from "../../src/keys/recovery.js";
+import { keyLogName } from "../../src/streams/key-log.js";
 import { reasonAfter } from "../../src/streams/wire/erasures.js";
 import { order, restartAccepting } from "./administrator.js";
 import { copyOf, type Store } from "./broker.js";
@@ -147,6 +148,30 @@ async function destructionUnderGuard(world: World): Promise<void> {
   await requireGuardInLog(world);
 }
 
+/** The store shows a destruction in place of a refresh. A starting node reads it before it compares the histories. */
+async function restartOnFalseHistory(world: World): Promise<void> {
+  const before = copyOf(world.broker.main);
+  await requireSuccess(world, () => refresh(world));
+  await seconds(world, 2);
+  for (const node of world.nodes) node.stop();
+  world.broker.replace(before);
+  const alice = world.startClient("alice");
+  await world.run();
+  const record = recordOf(world)!;
+  const reason = reasonAfter(record.lastDecision, "simulated");
+  await publishDecision(alice.bus, alice.name, record, { type: "destroyed", reason });
+  const node = world.node("n1");
+  const logged = (): string => node.disk.files.get(`/${keyLogName}`)!.bytes.toString();
+  const genuine = logged();
+  world.startNode(node);
+  await seconds(world, 2);
+  if (logged() !== genuine)
+    world.violate("recovery", "n1 appends a history to its key log that nobody has accepted");
+  await restartAccepting(world, node);
+  await seconds(world, 2);
+  requirePremise(logged() !== genuine, "n1 logs the history once it is accepted");
+}
+
 /** n1 repeats its receipt while the guard still lacks n2's confirmation. */
 async function receiptTooEarly(world: World): Promise<void> {
   await loseConfirmations(world);
@@ -254,6 +279,7 @@ export const rollbackScenarios: Readonly<Record<string, Plan>> = {
   "rollback: gap before a veto": withKey(three, (world) => gapBefore(world, "veto"), guards),
   "rollback: erasure after a restore": scripted(guards, erasureAfterRestore),
   "rollback: destruction under the guard": withKey(three, destructionUnderGuard, guards),
+  "rollback: restart on a false history": withKey(two, restartOnFalseHistory),
   "rollback: restore": scripted(guards, (world) => restoreWithoutGuard(world, false)),
   "rollback: restore after an erasure": scripted(guards, (world) =>
     restoreWithoutGuard(world, true),
