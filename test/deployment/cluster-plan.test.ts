@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { Authority } from "../../src/deployment/tls.js";
 import { dayMs } from "../../src/util/durations.js";
-import { run, succeed } from "../support/run.js";
+import { succeed, type Outcome } from "../support/run.js";
 import { runThsm, succeedThsm } from "../support/commands.js";
 
 describe("a cluster's directory without plan.toml", function () {
@@ -43,8 +43,7 @@ describe("a cluster's directory without plan.toml", function () {
       ]);
     await create("cluster");
     await rm(at("cluster", "plan.toml"));
-    const renew = (of: string): ReturnType<typeof run> =>
-      runThsm(["cluster", "renew", "--dir", at(of)]);
+    const renew = (of: string): Promise<Outcome> => runThsm(["cluster", "renew", "--dir", at(of)]);
     const refused = await renew("cluster");
     expect(refused.code).to.equal(2);
     expect(refused.text)
