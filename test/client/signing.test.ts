@@ -141,10 +141,9 @@ describe("signing through five nodes, three of which are enough", () => {
     }
   });
 
-  it("sends no long salt to nodes that have not announced support for it", async () => {
+  it("signs with a long salt before the nodes have announced their capabilities", async () => {
     const what = { ...input(), encoding: "pss", saltLength: 65 } as const;
-    // The timeout is so short that the client does not wait for an announcement.
-    await failure(session.sign(what, { timeoutMs: 200 }), "ERR_UNSUPPORTED_MECHANISM");
+    expect(await session.sign(what)).to.have.lengthOf(128);
   });
 
   it("asks somebody else when a node is silent, and the silent one last from then on", async () => {

@@ -289,7 +289,7 @@ describe("the native elliptic arithmetic", function () {
 
   it("leaves no Ed25519 nonce in memory after an answer", async () => {
     const child = spawn(process.execPath, [
-      fileURLToPath(new URL("native/one-answer.js", import.meta.url)),
+      fileURLToPath(new URL("../scheme/native/one-answer.js", import.meta.url)),
     ]);
     try {
       const state = fromHex(String(await once(child.stdout, "data")).trim());
