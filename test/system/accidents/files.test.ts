@@ -13,7 +13,6 @@ import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { accidents, filesByKind, inflict, type Accident } from "./damage.js";
 import { asInProduction, folders, nodes, Site } from "./site.js";
-import { needs, slow } from "../../support/needs.js";
 
 interface Case {
   readonly hosts: readonly string[];
@@ -170,7 +169,7 @@ describe("accidents to the hosts' files", function () {
     expect(closed).to.include(site.vetoed);
   });
 
-  needs(slow).using(step)("include all nodes being reverted at once", async () => {
+  step("include all nodes being reverted at once", async () => {
     await rm(site.cluster.path("recent"), { recursive: true, force: true });
     await site.copyTo(site.cluster.path("recent"));
     await site.heal();
