@@ -12,6 +12,8 @@ import { eventually } from "../../support/eventually.js";
 import { succeed } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { startRig, type Rig } from "./rig.js";
+import { waitForSlowNodes } from "../../support/patient-clients.js";
+import { replacements } from "../../support/replace.js";
 
 describe("the daily audit of an archive", function () {
   this.timeout(120_000);
@@ -36,9 +38,11 @@ describe("the daily audit of an archive", function () {
     await history.close();
   }
 
+  const replace = replacements();
   const step = procedure();
 
   step("reads the new segment and the one before", async () => {
+    waitForSlowNodes(replace);
     await rig.sign(20);
     await runArchive({ configFile: rig.auditorFile });
     for (const fromSegment of [1, 2]) {

@@ -33,6 +33,8 @@ import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 import { messageHeaders } from "../../../src/streams/headers.js";
 import { startRig, type Rig } from "./rig.js";
+import { waitForSlowNodes } from "../../support/patient-clients.js";
+import { replacements } from "../../support/replace.js";
 
 const textOf = (report: AuditReport | undefined): string =>
   (report?.findings ?? []).map(({ code, text }) => `${code} ${text}`).join("\n");
@@ -81,9 +83,11 @@ describe("thsm audit archive", function () {
     }
   }
 
+  const replace = replacements();
   const step = procedure();
 
   step("archives once a day, and warns when that stops", async () => {
+    waitForSlowNodes(replace);
     await rig.sign(10);
     await checkpointed();
     expect(await warnings(0)).to.equal("");
@@ -200,6 +204,7 @@ describe("thsm audit archive", function () {
   });
 
   step("gives an auditor without the archive a note, and a new bookmark", async () => {
+    waitForSlowNodes(replace);
     const history = await openHistory({ configFile: rig.auditorFile });
     await writeHistory(history.source, join(rig.dir, "export"));
     await history.close();
