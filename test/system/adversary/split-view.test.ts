@@ -99,8 +99,10 @@ describe("a broker that shows one node another history", function () {
     async () => {
       let held: Packet | undefined;
       let swapped = 0;
+      const known = await stored();
       place.proxy.lie = (packet, link) => {
-        if (!isShown(packet, link)) return [packet];
+        // NATS may still redeliver what the first step has dropped.
+        if (!isShown(packet, link) || Number(packet.reply.split(".")[5]) <= known) return [packet];
         if (held === undefined) {
           held = packet;
           return [];

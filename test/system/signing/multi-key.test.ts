@@ -123,7 +123,7 @@ describe("requests for several keys", function () {
     let dropped = 0;
     intercept((answer) => (answer.body.node === "n2" && ++dropped ? undefined : answer));
     await until("an answer is lost", async () => {
-      expect(await signAll(keys, 12_000)).to.deep.equal(allSigned());
+      expect(await signAll()).to.deep.equal(allSigned());
       return dropped > 0;
     });
   });

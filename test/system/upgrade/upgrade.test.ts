@@ -85,6 +85,7 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
   step("fails no signature while the other members restart", async () => {
     await Promise.all(["n4", "n5"].map((name) => machines.start(name)));
     await upgrade("client", "s2", "s3", "n3");
+    await machines.status(/nodes: 5 of 5 work/);
     const { nodes: heard, agents = [] } = await status();
     expect([...heard, ...agents].map(({ software }) => software)).to.deep.equal(
       [...nodes, ...servers].map(() => softwareVersion),
