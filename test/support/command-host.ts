@@ -17,8 +17,8 @@ const signals = ["SIGINT", "SIGTERM", "SIGHUP", "SIGUSR1"];
 
 function lastingState(): string {
   const { readableFlowing, destroyed } = process.stdin;
-  const hooks = [process.listenerCount("exit"), process.sourceMapsEnabled];
-  return [process.geteuid?.(), process.getegid?.(), readableFlowing, destroyed, ...hooks].join();
+  const hooks = process.listenerCount("exit");
+  return [process.geteuid?.(), process.getegid?.(), readableFlowing, destroyed, hooks].join();
 }
 
 async function serve({ program, words, env, cwd, marker }: CommandRequest): Promise<void> {

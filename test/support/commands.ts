@@ -36,7 +36,8 @@ export async function runThsm(
   words: readonly string[],
   options: RunOptions = {},
 ): Promise<Outcome> {
-  if (idle === undefined || options.input !== undefined)
+  // With --debug, source maps must be enabled before the program is loaded.
+  if (idle === undefined || options.input !== undefined || words.includes("--debug"))
     return await run(process.execPath, [thsmProgram, ...words], options);
   const { env = process.env, cwd = process.cwd(), timeoutMs = 300_000, onScreen } = options;
   const fixed = Object.entries(env).filter(([name]) => !readByEachCommand.test(name));
