@@ -15,7 +15,7 @@ export const thsmProgram: string = fileURLToPath(
   new URL("../../programs/thsm.js", import.meta.url),
 );
 const hostProgram = fileURLToPath(new URL("command-host.js", import.meta.url));
-/** Each command reads these anew. Any other variable may take effect only when a process starts. */
+/** Each command reads these again. Any other variable may take effect only when a process starts. */
 const readByEachCommand = /^THSM_(?!ARITHMETIC)/;
 
 /** With the environment of their start. Undefined outside a test file, as in a benchmark. */
