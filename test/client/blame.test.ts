@@ -20,6 +20,7 @@ import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { activeKey, clearNodes, ScriptedNode, spoil, type Behaviour } from "./scripted-node.js";
 import { replacements } from "../support/replace.js";
+import { waitForSlowNodes } from "../support/patient-clients.js";
 
 const hourMs = 3_600_000;
 
@@ -61,8 +62,7 @@ describe("a lying node among five", function () {
   });
   beforeEach(async () => {
     responseTimeoutMs = hourMs;
-    replace.getter(NodeHealth.prototype, "responseTimeoutMs", () => responseTimeoutMs);
-    replace.value(NodeHealth.prototype, "responseTimeoutWithin", () => responseTimeoutMs);
+    waitForSlowNodes(replace, () => responseTimeoutMs);
     for (const node of nodes) node.reset();
     said.length = 0;
     await clear();

@@ -18,6 +18,7 @@ import { eventually } from "../support/eventually.js";
 import { failure } from "../support/errors.js";
 import { activeKey, clearNodes, dealt, holdAnswers, ScriptedNode, spoil } from "./scripted-node.js";
 import { replacements } from "../support/replace.js";
+import { waitForSlowNodes } from "../support/patient-clients.js";
 
 const hourMs = 3_600_000;
 
@@ -43,8 +44,7 @@ describe("signing through five nodes, three of which are enough", () => {
   });
   beforeEach(async () => {
     responseTimeoutMs = hourMs;
-    replace.getter(NodeHealth.prototype, "responseTimeoutMs", () => responseTimeoutMs);
-    replace.value(NodeHealth.prototype, "responseTimeoutWithin", () => responseTimeoutMs);
+    waitForSlowNodes(replace, () => responseTimeoutMs);
     for (const node of nodes) node.reset();
     await clearNodes(cluster);
     client = await connect({ configFile: await cluster.clientConfig("alice") });

@@ -58,7 +58,7 @@ function asTarget(file: string): string {
   return relative(tests, join(build, file));
 }
 
-/** Mocha's processes share one build. The lock keeps one from running a program that another still writes. */
+/** The runner's workers share one build. The lock keeps one from running a program that another still writes. */
 async function make(folder: string, targets: readonly string[]): Promise<void> {
   const command = [
     "make",

@@ -57,7 +57,7 @@ async function isIdle(): Promise<boolean> {
   return idleMs() - before >= leastIdleCores * sampleMs;
 }
 
-/** Aborts on Ctrl-C and similar signals. */
+/** Unlike that of `thsm`, this one survives a second signal, because npm forwards the Ctrl-C that the terminal has sent. */
 export function untilInterrupted(): AbortSignal {
   const interrupted = new AbortController();
   for (const name of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(name, () => interrupted.abort());

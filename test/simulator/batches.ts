@@ -27,7 +27,7 @@ const counts: Readonly<Record<Tier, Partial<Record<Family, number>>>> = {
   gate: { installed: 70 },
   all: { installed: 125, rosters: 20, guards: 20, losses: 20 },
 };
-/** Of all families. The weekly job must end within six hours. */
+/** Of all families. */
 const longCount = 12_000;
 
 /** Defect → the seeds that found it. */

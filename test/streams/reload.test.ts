@@ -49,7 +49,7 @@ describe("a command's login during a reload of the server", () => {
     });
   });
 
-  it("is tried once more if the server drops it silently, which uses up the timeout", async () => {
+  it("is retried once if the server drops it silently and the timeout expires", async () => {
     let drops = 1;
     await withServer(
       onLogin((socket) => (drops-- > 0 ? socket.end() : socket.write("PONG\r\n"))),

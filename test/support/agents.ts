@@ -32,7 +32,7 @@ import { eventually } from "./eventually.js";
 import { reservePort } from "./ports.js";
 import { stepOf, type Change } from "./rosters.js";
 import { runThsm } from "./commands.js";
-import { type Outcome } from "./run.js";
+import type { Outcome } from "./run.js";
 import { assembleCluster } from "../../src/procedures/no-roster/index.js";
 
 export interface AgentClusterOptions {

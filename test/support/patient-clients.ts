@@ -5,7 +5,10 @@ import type { Replacements } from "./replace.js";
 const hourMs = 3_600_000;
 
 /** Applies to the clients in this process, until the test ends. */
-export function waitForSlowNodes(replace: Replacements): void {
-  replace.getter(NodeHealth.prototype, "responseTimeoutMs", () => hourMs);
-  replace.value(NodeHealth.prototype, "responseTimeoutWithin", () => hourMs);
+export function waitForSlowNodes(
+  replace: Replacements,
+  timeoutMs: () => number = () => hourMs,
+): void {
+  replace.getter(NodeHealth.prototype, "responseTimeoutMs", timeoutMs);
+  replace.value(NodeHealth.prototype, "responseTimeoutWithin", timeoutMs);
 }

@@ -279,10 +279,7 @@ function knownFieldsOf(type: new () => object, plain: unknown): unknown {
 }
 
 /** Whether this is the only scheme of release 0.1.0, which publishes no events for keys of other schemes. */
-export function isFirstScheme(body: {
-  readonly algorithm?: unknown;
-  readonly scheme?: unknown;
-}): boolean {
+function isFirstScheme(body: { readonly algorithm?: unknown; readonly scheme?: unknown }): boolean {
   return body.algorithm === "rsa" && body.scheme === "shoup";
 }
 

@@ -72,7 +72,7 @@ needs(releasedBuild(previous.commit)).describe("concurrent calls for different k
   });
 
   step(
-    "are signed separately once a node turns the setting off, also those under way",
+    "are signed separately after a node turns the setting off, including calls in flight",
     async () => {
       await appendFile(configOf(cluster, "n3"), "multiKeyRequests = false\n");
       await cluster.processes.stop("n3");
