@@ -245,6 +245,26 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     expect(await audit()).to.match(/^(AUDIT_TRIMMED.*\n?){3}$/);
   });
 
+  it("loses no unarchived entry if a tenth of the stream arrives during a trim", async () => {
+    for (const auditor of ["aud", "aud2"]) await receipt(auditor, 1, 120);
+    const request = connection.request.bind(connection);
+    let arrived = 0;
+    // Half arrive before the agent's change, and half after it.
+    const write = async (): Promise<void> => {
+      for (const end = Math.min(arrived + 10, 20); arrived < end; arrived++)
+        await store(
+          signMessage(keyOf("alice"), "THSM_SHARE", "thsm.v1.share.n1.alice.s.1", { arrived }),
+        );
+    };
+    connection.request = async (subject, ...rest) => {
+      if (!/\.(UPDATE|PURGE)\.THSM_SHARE$/.test(subject)) return await request(subject, ...rest);
+      await write();
+      return await request(subject, ...rest).finally(write);
+    };
+    expect((await trim())[1]).to.be.within(70, 121);
+    expect(await reader.state("THSM_SHARE")).to.include({ last: 220 });
+  });
+
   it("logs no warning for a stream that does not exist yet", async () => {
     await connection.request("$JS.API.STREAM.DELETE.THSM_SHARE", "", { timeout: 30_000 });
     expect(await trim()).to.deep.equal([1, 0, 1]);

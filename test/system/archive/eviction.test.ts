@@ -1,6 +1,6 @@
 /**
  * @module Knot signs on three NATS servers, of which one is dead: without an auditor, with one, and with streams that
- * refuse. `EVICTION_KIB` and `EVICTION_TURNS` make the long run shorter.
+ * refuse. `EVICTION_KIB` and `EVICTION_TURNS` set the length of the second scenario.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
@@ -31,6 +31,7 @@ import { smallZone } from "../../support/small-zone.js";
 import { procedure } from "../../support/steps.js";
 import { startRig, type Rig } from "./rig.js";
 import { critical } from "../../../src/agent/trim-plan.js";
+import { isSlow } from "../../support/slow.js";
 
 const pin = "48291673";
 const living = ["s1", "s2"];
@@ -48,10 +49,10 @@ describe("small migrated streams that evict", function () {
   scenario({ kibibytes: 128, turns: [3, 1.2], isMigrated: true });
 });
 
-needs(slow).describe("streams of 10 MiB that evict", function () {
+needs(slow).describe("larger streams that evict", function () {
   this.timeout(3_600_000);
-  const kibibytes = Number(process.env["EVICTION_KIB"] ?? 10_240);
-  const turns = Number(process.env["EVICTION_TURNS"] ?? 10);
+  const kibibytes = Number(process.env["EVICTION_KIB"] ?? (isSlow ? 10_240 : 256));
+  const turns = Number(process.env["EVICTION_TURNS"] ?? (isSlow ? 10 : 2));
   scenario({ kibibytes, turns: [turns, Math.min(2, turns)], isMigrated: false });
 });
 
@@ -138,6 +139,7 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
   /**
    * During a trim, a migrated stream drops one more entry for each that arrives. The margin for that is a tenth of the stream,
    * which is less than one signing of the zone here. So the agents trim only while nothing writes.
+   * agent/trimmer.test.ts writes during a trim.
    */
   async function betweenTrims<T>(write: () => Promise<T>): Promise<T> {
     await awaitTrims();
