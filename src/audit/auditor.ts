@@ -1,7 +1,7 @@
 /** @module Reads auditor.toml, and opens the audit log read-only. */
 import { existsSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { connect, type NatsConnection } from "nats";
+import type { NatsConnection } from "nats";
 import { HsmError, reasonOf } from "../errors.js";
 import { readCluster, type Cluster } from "../identity/cluster.js";
 import { silentLogger, type Logger } from "../log.js";
@@ -9,6 +9,7 @@ import { readIdentityFile } from "../identity/identity-file.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import { readConfig } from "../identity/settings-file.js";
 import { guardInbound } from "../streams/inbound.js";
+import { connectSafely } from "../streams/transport.js";
 import { StreamReader } from "../streams/read.js";
 import { Receipts } from "../streams/receipts.js";
 import { Archive, type ArchiveOptions } from "./archive/archive.js";
@@ -173,7 +174,11 @@ export async function openLive(configFile: string): Promise<LiveStreams> {
  */
 export async function connectScratch(server: string): Promise<NatsConnection> {
   try {
-    const connection = await connect({ servers: server, timeout: connectMs, reconnect: false });
+    const connection = await connectSafely({
+      servers: server,
+      timeout: connectMs,
+      reconnect: false,
+    });
     return guardInbound(connection, silentLogger);
   } catch (cause) {
     const text = `cannot connect to ${server}: ${reasonOf(cause)}`;

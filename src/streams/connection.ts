@@ -4,7 +4,6 @@
 import { setTimeout as delay } from "node:timers/promises";
 import {
   AuthorizationError,
-  connect,
   NatsConnectionImpl,
   PermissionViolationError,
   TimeoutError,
@@ -26,6 +25,7 @@ import { readLogin } from "./login.js";
 import { distantMs, nearerServer } from "./nearest.js";
 import type { LeaderProbe } from "./probe.js";
 import { knownVulnerabilities } from "./server-versions.js";
+import { connectSafely } from "./transport.js";
 
 export interface NatsOptions {
   readonly servers: readonly string[];
@@ -142,7 +142,7 @@ async function firstConnection(
   { servers, tls, timeoutMs, signal, log, onFailure }: NatsOptions,
 ): Promise<NatsConnection> {
   const isStopped = (): boolean => signal?.aborted ?? false;
-  const deadlineMs = Date.now() + (timeoutMs ?? Infinity);
+  const deadlineMs = performance.now() + (timeoutMs ?? Infinity);
   // One frozen or unreachable server must not delay the attempts on the others.
   const firstMs = servers.length > 1 ? dialMs : firstTryMs;
   const logged = new Set<string>();
@@ -170,7 +170,7 @@ async function firstConnection(
       const isDropped = cause instanceof TimeoutError ? logins > 0 : isLoginTimeout(cause);
       const mayBeReload = tries === 1 && (failure.kind === "login" || isDropped);
       const shouldRetry = timeoutMs === undefined || isLoginTimeout(cause);
-      if (!mayBeReload && (!shouldRetry || Date.now() >= deadlineMs)) {
+      if (!mayBeReload && (!shouldRetry || performance.now() >= deadlineMs)) {
         throw new HsmError("ERR_BROKER_UNREACHABLE", text, { cause });
       }
       onFailure?.(expired.length > 0 ? text : describeFailure(servers, cause));
@@ -200,7 +200,7 @@ async function preferLed(
   let chosen = first;
   const attempt = async (server: string): Promise<void> => {
     const other = guardInbound(
-      await connect({ ...settings, servers: server, timeout: dialMs }),
+      await connectSafely({ ...settings, servers: server, timeout: dialMs }),
       log,
     );
     if ((await probe(other)) === "led" && chosen === first) return void (chosen = other);
@@ -219,7 +219,7 @@ async function connectNearby(
   settings: ConnectionOptions,
   servers: readonly string[],
 ): Promise<NatsConnection> {
-  const first = await connect(settings);
+  const first = await connectSafely(settings);
   if (servers.length < 2) return first;
   // `Link` handles a server that has failed since the login.
   const pingMs = await Promise.race([first.rtt().catch(() => 0), delay(dialMs, 0, { ref: false })]);
@@ -228,7 +228,7 @@ async function connectNearby(
   const nearer = servers.find((server) => addressOf(server) === address);
   if (nearer === undefined) return first;
   const ordered = [...new Set([nearer, ...servers])];
-  const second = await connect({ ...settings, servers: ordered, noRandomize: true }).catch(
+  const second = await connectSafely({ ...settings, servers: ordered, noRandomize: true }).catch(
     () => undefined,
   );
   if (second !== undefined) void first.close();
@@ -254,7 +254,8 @@ async function hiddenCauseOf(
 function isLoginTimeout(cause: unknown): boolean {
   if (cause instanceof TimeoutError) return true;
   // Node.js reports a connection that the server closes during the handshake as reset.
-  if (codeOf(cause) === "ECONNRESET") return true;
+  const causes = [cause, cause instanceof Error ? cause.cause : undefined];
+  if (causes.some((one) => codeOf(one) === "ECONNRESET")) return true;
   return cause instanceof AuthorizationError && cause.message === "Authentication Timeout";
 }
 

@@ -71,7 +71,8 @@ export async function consume(options: ConsumeOptions): Promise<void> {
       // It may have fired while the consumer was looked up.
       if (signal.aborted) stop();
       void listen(messages, options);
-      const failure = await messages.closed();
+      const timer = setInterval(() => followClock(messages), heartbeatMs).unref();
+      const failure = await messages.closed().finally(() => clearInterval(timer));
       signal.removeEventListener("abort", stop);
       if (failure instanceof Error) throw failure;
     } catch (error) {
@@ -87,6 +88,13 @@ export async function consume(options: ConsumeOptions): Promise<void> {
     }
     await delay(retryMs, undefined, { signal }).catch(() => undefined);
   }
+}
+
+/** The library times heartbeats by the wall clock. If that is set back during an outage, it would not repeat its pull. */
+function followClock(messages: ConsumerMessages): void {
+  const monitor: unknown = Reflect.get(messages, "monitor");
+  if (monitor instanceof Object && "last" in monitor)
+    monitor.last = Math.min(Number(monitor.last), Date.now());
 }
 
 async function listen(messages: ConsumerMessages, { silent }: ConsumeOptions): Promise<void> {

@@ -215,6 +215,9 @@ export class Link {
   }
 
   #tick(): void {
+    // The library spaces its dials by the wall clock. If that is set back, it would wait until the old time returns.
+    for (const server of this.#connection.protocol.servers.getServers())
+      server.lastConnect = Math.min(server.lastConnect, Date.now());
     if (!this.isConnected) {
       this.#silence = 0;
       return;

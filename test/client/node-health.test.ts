@@ -165,6 +165,21 @@ describe("a client's view of its nodes", () => {
     expect(health.isAlive("n1")).to.equal(false);
   });
 
+  it("hears a node that restarts after both clocks were set back", async () => {
+    const beat = (boot: string): void => {
+      const more = { boot: boot.repeat(22), time: new Date(Date.now()).toISOString() };
+      const at = formatSubject({ kind: "beat", node: "n1" });
+      send(signMessage(keys.n1, "", at, { ...examples["beat"]?.body, ...more }));
+    };
+    beat("B");
+    // The virtual clock restores the real function.
+    const now = Date.now;
+    Date.now = () => now() - 7_200_000;
+    await soon("its silence", () => !health.isAlive("n1"));
+    beat("C");
+    expect(health.isAlive("n1")).to.equal(true);
+  });
+
   it("takes a time for past only if its own clock and k nodes agree", async () => {
     const ends = new Date(Date.now() + 1000).toISOString();
     const beat = (node: MemberName): void => {

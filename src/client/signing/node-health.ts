@@ -114,7 +114,11 @@ export class NodeHealth {
     // If this process was suspended or busy, only one tick passes, however long that took.
     this.#timer = setInterval(() => {
       this.#followMembers(cluster);
-      for (const state of this.#states.values()) state.silence += 1;
+      for (const state of this.#states.values()) {
+        state.silence += 1;
+        // This host's clock may have been set back together with the node's.
+        state.heardMs = Math.min(state.heardMs, Date.now());
+      }
       if (this.#hasAnyHeartbeat) this.#listened += 1;
     }, tickMs);
     this.#timer.unref();

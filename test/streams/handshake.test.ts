@@ -1,0 +1,120 @@
+import { once } from "node:events";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { connect, createServer, type AddressInfo, type Socket } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createUser } from "@nats-io/nkeys";
+import { expect } from "chai";
+import type { NatsConnection } from "nats";
+import { NodeTransport } from "nats/lib/node_transport.js";
+import { Authority, createTlsKey } from "../../src/deployment/tls.js";
+import { silentLogger } from "../../src/log.js";
+import type { TlsFiles } from "../../src/streams/certificates.js";
+import { connectNats } from "../../src/streams/connection.js";
+import { startNatsServer, type NatsServer } from "../support/nats-server.js";
+import { replacements } from "../support/replace.js";
+import { eventually } from "../support/eventually.js";
+
+describe("a connection with TLS", () => {
+  const replace = replacements();
+  let dir: string;
+  let tls: TlsFiles;
+  let server: NatsServer;
+  let connection: NatsConnection | undefined;
+  /** The proxy's end of each connection. */
+  let sockets: Socket[];
+  let isFirstMuted: boolean;
+  const proxy = createServer((near) => {
+    const far = connect(Number(new URL(server.url).port), "127.0.0.1");
+    near.on("error", () => undefined).on("close", () => far.destroy());
+    far.on("error", () => near.destroy()).pipe(near);
+    if (sockets.push(near) === 1 && isFirstMuted) near.resume();
+    else near.pipe(far);
+  });
+
+  async function write(name: string, content: string | Uint8Array): Promise<string> {
+    await writeFile(join(dir, name), content, { mode: 0o600 });
+    return join(dir, name);
+  }
+
+  before(async () => {
+    dir = await mkdtemp(join(tmpdir(), "thsm-handshake-"));
+    const [authority, { key, request }] = [Authority.create("test"), createTlsKey("s1")];
+    const cert = authority.certify(request, { name: "s1", usage: "server", hosts: ["localhost"] });
+    tls = {
+      caFile: await write("ca", authority.pem.cert),
+      certFile: await write("cert", cert),
+      keyFile: await write("key", key),
+    };
+    const config = `host: 127.0.0.1\ntls { cert_file: "${tls.certFile}", key_file: "${tls.keyFile}" }\n`;
+    server = await startNatsServer({ dir, config });
+    await once(proxy.listen(0, "127.0.0.1"), "listening");
+  });
+  beforeEach(() => void ([sockets, isFirstMuted] = [[], false]));
+  afterEach(() => connection?.close());
+  after(async () => {
+    proxy.close();
+    await server.stop();
+    await rm(dir, { recursive: true });
+  });
+
+  async function open(): Promise<NatsConnection> {
+    return (connection = await connectNats({
+      servers: [`tls://127.0.0.1:${(proxy.address() as AddressInfo).port}`],
+      name: "op",
+      loginFile: await write("login", createUser().getSeed()),
+      tls,
+      log: silentLogger,
+      timeoutMs: 3_600_000,
+    }));
+  }
+
+  async function reconnect(one: NatsConnection): Promise<void> {
+    const statuses = one.status();
+    for (const socket of sockets) socket.destroy();
+    for await (const { type } of statuses) if (type === "reconnect") break;
+    await one.flush();
+  }
+
+  it("is made again if its handshake is too slow for the server", async () => {
+    // The server never receives the first ClientHello, so its own deadline closes that connection.
+    isFirstMuted = true;
+    await open();
+    expect(sockets.length).to.be.above(1);
+  });
+
+  for (const step of ["peekInfo", "loadFile", "setupHandlers"] as const) {
+    it(`survives a reset at ${step}, in the first dial and in a later one`, async () => {
+      const original = Reflect.get(NodeTransport.prototype, step) as (...all: unknown[]) => unknown;
+      let resets = 1;
+      function resetting(this: NodeTransport, ...all: unknown[]): unknown {
+        const [result, { socket }] = [original.apply(this, all), this];
+        if (resets === 0) return result;
+        resets -= 1;
+        const [{ localPort }, isGreeting] = [socket, step === "peekInfo"];
+        const reset = (near?: Socket): unknown => near?.resetAndDestroy();
+        const near = sockets.find((one) => !one.destroyed && one.remotePort === localPort);
+        if (near === undefined) proxy.once("connection", reset);
+        else reset(near);
+        // The reset arrives while the file is being read.
+        return isGreeting
+          ? result
+          : eventually("the reset", () => socket.destroyed).then(() => result);
+      }
+      replace.value(NodeTransport.prototype, step, resetting);
+      const opened = await open();
+      expect(resets++).to.equal(0);
+      await reconnect(opened);
+      expect(resets).to.equal(0);
+    });
+  }
+
+  for (const hours of [-2, 2]) {
+    it(`is made again after the clock has moved by ${hours} hours`, async () => {
+      const [opened, now] = [await open(), Date.now];
+      replace.value(Date, "now", () => now() + hours * 3_600_000);
+      await reconnect(opened);
+      expect(sockets.length).to.be.above(1);
+    });
+  }
+});
