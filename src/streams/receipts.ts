@@ -11,13 +11,17 @@ import { chainStart, type StoredMessage } from "./wire/envelope.js";
 import type { Entry, StreamReader, StreamState } from "./read.js";
 import type { Archived } from "./wire/receipt-event.js";
 import { rotatedStreams } from "./eviction.js";
-import { keptStreams, type KeptStream } from "./wire/subjects.js";
+import { keptStreams, keySubject, type KeptStream } from "./wire/subjects.js";
+import { SnapshotFile, snapshotPath } from "./snapshot-file.js";
+import { openClusterEvent, type ClusterEvent } from "./wire/cluster-events.js";
 import { TopicReader } from "./topic-reader.js";
 
 /** THSM_KEY is never trimmed, so it takes only this many receipts of an auditor per day, unless the streams grow fast. */
 const receiptsPerDay = 4;
 /** A receipt that newly covers this fraction of a stream's capacity is always stored. */
 const notableGrowth = 0.05;
+/** A snapshot is written once it saves this many round trips. */
+const receiptsPerSnapshot = 8;
 
 /** Where an auditor hands its receipts to the agents, in the account AUDITORS. */
 export function handOverSubject(auditor: string): string {
@@ -108,11 +112,24 @@ export class Receipts {
   #topic: TopicReader;
   /** By auditor, newest first. */
   readonly #latest = new Map<string, StoredReceipt[]>();
+  #file: SnapshotFile<Pick<StoredMessage, "seq" | "hash">[]> | undefined;
 
   constructor(cluster: Cluster, reader: StreamReader) {
     this.#cluster = cluster;
     this.#reader = reader;
     this.#topic = new TopicReader(cluster, reader, "receipt");
+  }
+
+  /** For a command that runs often. Without a snapshot, each receipt ever stored costs a round trip. */
+  static async withSnapshot(
+    { cluster, name }: { readonly cluster: Cluster; readonly name: string },
+    reader: StreamReader,
+    stateDirectory?: string,
+  ): Promise<Receipts> {
+    const receipts = new Receipts(cluster, reader);
+    const path = await snapshotPath(`receipts.${name}`, cluster, stateDirectory);
+    if (path !== undefined) receipts.#file = new SnapshotFile(path, cluster, "receipts");
+    return receipts;
   }
 
   /** Reads the receipts stored since the last call. @throws HsmError `ERR_BROKER`, `ERR_BROKER_UNREACHABLE` */
@@ -121,12 +138,41 @@ export class Receipts {
       this.#latest.clear();
       this.#topic = new TopicReader(this.#cluster, this.#reader, "receipt");
     }
-    for await (const { event, message } of this.#topic.read()) {
-      if (event.type !== "archived" || !this.isNew(event)) continue;
-      const earlier = this.#latest.get(event.auditor) ?? [];
-      this.#latest.set(event.auditor, [{ event, message }, ...earlier].slice(0, receiptsPerDay));
-    }
+    if (this.#latest.size === 0) await this.#resume();
+    let added = 0;
+    for await (const { event, message } of this.#topic.read())
+      added += Number(this.#add(event, message));
+    if (added < receiptsPerSnapshot) return this;
+    const kept = [...this.#latest.values()].flatMap((latest) => latest.toReversed());
+    const places = kept.map(({ message: { seq, hash } }) => ({ seq, hash }));
+    // A failure only makes the next run slower.
+    await this.#file?.write(places).written.catch(() => undefined);
     return this;
+  }
+
+  #add(event: ClusterEvent | undefined, message: StoredMessage): boolean {
+    if (event?.type !== "archived" || !this.isNew(event)) return false;
+    const earlier = this.#latest.get(event.auditor) ?? [];
+    this.#latest.set(event.auditor, [{ event, message }, ...earlier].slice(0, receiptsPerDay));
+    return true;
+  }
+
+  /** The snapshot only says where the receipts are. A new roster may add the sender of one that was skipped. */
+  async #resume(): Promise<void> {
+    const [cluster, reader] = [this.#cluster, this.#reader];
+    const { content: places = [] } = (await this.#file?.read()) ?? {};
+    if (places.length === 0 || this.#file?.isObsolete === true) return;
+    const entries = await Promise.all(
+      places.map(({ seq }) => reader.nextEntry("THSM_KEY", keySubject("receipt"), seq)),
+    );
+    if (places.some(({ hash }, i) => entryHash(entries[i]) !== hash)) return;
+    for (const message of entries.flatMap((one) => (one && "message" in one ? one.message : [])))
+      this.#add(
+        unlessRefused(() => openClusterEvent(cluster, message)),
+        message,
+      );
+    const last = Math.max(...places.map(({ seq }) => seq));
+    this.#topic = new TopicReader(cluster, reader, "receipt", last);
   }
 
   /** False after a rollback of the store. */

@@ -11,13 +11,16 @@ export class TopicReader {
   readonly #cluster: Cluster;
   readonly #reader: Pick<StreamReader, "nextEntry" | "lastEntry">;
   readonly #subject: string;
-  #seq = 0;
+  #seq: number;
 
+  /** Reading starts after the entry `seq`. */
   constructor(
     cluster: Cluster,
     reader: Pick<StreamReader, "nextEntry" | "lastEntry">,
     topic: Topic,
+    seq: number = 0,
   ) {
+    this.#seq = seq;
     this.#cluster = cluster;
     this.#reader = reader;
     this.#subject = keySubject(topic);

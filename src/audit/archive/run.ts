@@ -91,7 +91,9 @@ export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun
     if (imports.length > 0) await forgetLastAudit(directory);
     for (const exported of imports) await importExport(directory, exported);
     const reader = new StreamReader(connection);
-    const receipts = await new Receipts(cluster, reader).update();
+    // Receipts show that the archive is complete, so their snapshot must lie outside it.
+    const receipts = await Receipts.withSnapshot({ cluster, name: auditor }, reader);
+    await receipts.update();
     const archive = await Archive.open({ directory, cluster, auditor, receipts });
     const archiver = { auditor, key, cluster, connection, reader, receipts, archive };
     return await run({ ...archiver, confirmJournals: config.confirmJournals }, options);
