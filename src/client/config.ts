@@ -23,6 +23,8 @@ import {
   Min,
 } from "../validation/validators.js";
 
+export const maxEnrollmentMs = 60_000;
+
 export class ClientConfig extends LoginSettings {
   @Setting("the client's name in cluster.toml")
   @Matches(memberName)
@@ -73,7 +75,7 @@ export class ClientConfig extends LoginSettings {
 
   @Setting(
     "number of nodes that must store their share before a new key is activated",
-    "n−1, but at least k+1 and at most n",
+    "n−1, but at least k+1 and at most n; k after `enrollmentMs` for a generated key with a backup",
   )
   @IsOptional()
   @IsInt()
@@ -84,7 +86,7 @@ export class ClientConfig extends LoginSettings {
   @Setting("time in milliseconds for the nodes to accept their shares of a new key")
   @IsInt()
   @Min(1000)
-  @Max(60_000)
+  @Max(maxEnrollmentMs)
   readonly enrollmentMs: number = 20_000;
 
   @Setting(

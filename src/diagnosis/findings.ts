@@ -68,6 +68,8 @@ export const warningCodes = [
   "unit-fault",
   "machine-fault",
   "backup-missing",
+  "key-lacks-shares",
+  "rollover-blocked",
 ] as const;
 
 /** The kind of a warning. Later releases may add codes. */

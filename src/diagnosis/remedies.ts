@@ -165,6 +165,8 @@ export const remediesOfWarnings: Partial<
   "key-destroyed": ["KEY_SHARES", "keepKey"],
   "key-without-quorum": ["KEY_SHARES", "onThoseNodes"],
   "key-at-risk": ["KEY_SHARES", "redealHelp"],
+  "key-lacks-shares": ["KEY_SHARES", "redealHelp"],
+  "rollover-blocked": ["STATUS", "onThoseNodes"],
   "key-not-moved": ["KEY_SHARES", "redealAll"],
   "key-unconfirmed": ["KEY_SHARES", "onThoseNodes"],
   "knot-fault zone-key": ["KNOT_ZONE", "keepZoneKey"],

@@ -83,14 +83,22 @@ export function isApprovedReplacement(
     request.parties.toSorted().join() === succession.nodes.toSorted().join() &&
     request.threshold === record.dealing.threshold &&
     repairedHolders(record.dealing, request.absent).length === 0 &&
+    !hasSeveralNewcomers(cluster, record) &&
     request.custodians === undefined &&
     request.clients === undefined
   );
+}
+
+/** A party without a share proves only its identity, and two shares can determine a key. */
+function hasSeveralNewcomers(cluster: Cluster, { dealing }: KeyRecord): boolean {
+  const isServing = (node: string): boolean => cluster.find("node", node)?.retired === false;
+  return neverHolders(dealing).filter(isServing).length > 1;
 }
 
 /** Why a daemon leaves this key to a person. Undefined if it reshares the key by itself. */
 export function whyNotAutomatic(cluster: Cluster, record: KeyRecord): string | undefined {
   if (!usesResharing(cluster, record)) return "it needs a dealer";
   if (guardInForce(record) !== undefined) return "its approvers must approve the move";
+  if (hasSeveralNewcomers(cluster, record)) return "several of its nodes have never had a share";
   return isAtRiskInResharing(record) ? "it is an imported RSA key without a backup" : undefined;
 }

@@ -13,7 +13,7 @@ export const enlargeKeys =
 export const reserveFault: Fault = {
   code: "stream-filling",
   stops: "nothing",
-  text: `THSM_KEY has reached its reserve of 10 %, so no key is generated, imported or refreshed: ${enlargeKeys}`,
+  text: `THSM_KEY has reached its reserve of 10 %, so no key is generated, imported or refreshed, and a rollover will stop its zone: ${enlargeKeys}`,
 };
 const declared = streamSettings(developmentLimits, 1);
 

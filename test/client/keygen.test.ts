@@ -13,7 +13,7 @@ import { Dealer } from "../../src/client/dealer/dealer.js";
 import { destroyKey } from "../../src/client/keys/destroy.js";
 import { sharesFromDealer } from "../../src/client/changes/share-delivery.js";
 import { IdentityLock } from "../../src/client/identity-lock.js";
-import { defaultMinimum } from "../../src/client/keygen/key-proposal.js";
+import { defaultMinimum } from "../../src/client/keygen/minimum.js";
 import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/deal-new-key.js";
 import { Session } from "../../src/client/session.js";
 import { custodianOf } from "../../src/custodians/custodian-key.js";
@@ -216,6 +216,20 @@ describe("generating and destroying a key", () => {
   it("goes on without a silent node when fewer are enough", async () => {
     dealWith(4, "silent");
     expect((await runUntilLate({ minimum: 3 })).dealing.holders).to.deep.equal([1, 2, 3, 5]);
+  });
+
+  it("waits even for a node that is gone before it goes below the minimum", async () => {
+    dealWith(4, "silent");
+    replace.value(bus.health, "isGone", (node) => node === "n4");
+    // A client that did not wait would reach the test signature without another event.
+    const isDue = (): boolean => progress.some((one) => one.step === "accepted" && one.done === 4);
+    let steps: string[] = [];
+    const record = await runUntilLate({ fewest: 3 }, undefined, {}, () => {
+      steps = progress.map(({ step }) => step);
+      return isDue();
+    });
+    expect(record.dealing.holders).to.deep.equal([1, 2, 3, 5]);
+    expect(steps).to.not.include("test");
   });
 
   it("treats a node that ignores a newer kind of key as absent, and names it if it is needed", async () => {

@@ -337,6 +337,7 @@ describe("the approval of a replacement", () => {
     expect(covers(without(2), ["n6"])).to.equal(true);
     expect(covers(without(2), ["n6"], [])).to.equal(false);
     expect(covers(without(2), ["n6", "n1"])).to.equal(false);
+    expect(covers(without(2, 3), ["n6", "n3"]), "two nodes that prove no share").to.equal(false);
     // The successor had a share and lost it, so this is a repair.
     const lost = without(2);
     const repaired = { ...lost, dealing: { ...lost.dealing, everHolders: [1, 2, 3, 4, 5] } };

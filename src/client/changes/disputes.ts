@@ -5,7 +5,26 @@
 
 export class Disputes {
   /** Each has at least one faulty node. The likelier one comes first. */
-  readonly #sets: (readonly string[])[] = [];
+  #sets: (readonly string[])[] = [];
+  readonly #unable = new Set<string>();
+
+  /** For a failure that no other node can have caused. */
+  addUnable(nodes: readonly string[]): void {
+    this.addFaulty(nodes);
+    for (const node of nodes) this.#unable.add(node);
+  }
+
+  isUnable(node: string): boolean {
+    return this.#unable.has(node);
+  }
+
+  /** Drops the disputes that involve these nodes. Returns whether there were any. */
+  excuse(nodes: readonly string[]): boolean {
+    const { length } = this.#sets;
+    this.#sets = this.#sets.filter((set) => !set.some((node) => nodes.includes(node)));
+    for (const node of nodes) this.#unable.delete(node);
+    return this.#sets.length < length;
+  }
 
   addFaulty(nodes: readonly string[]): void {
     for (const node of nodes) this.addOneOf([node]);

@@ -43,6 +43,8 @@ export interface ShareSource {
   readonly distribute?: (record: KeyRecord) => Promise<void>;
   /** How long the parties have to accept. */
   readonly acceptMs: number;
+  /** Until this many have accepted, even a party that is down gets all of that time. Default: the dealing's minimum. */
+  readonly wanted?: number;
   /** The error for a dealing that too many parties have rejected, or that too few have accepted in time. */
   readonly explain: (record: KeyRecord) => HsmError;
   /** The time for the test signature. Default: until the dealing expires. */
@@ -228,6 +230,7 @@ export class ChangeDriver<Kind extends ChangeKind> {
   /** Returns the parties that have accepted, once the others have rejected, are down, or are late. */
   async #awaitAcceptance({
     acceptMs,
+    wanted,
     distribute,
     explain,
     onStep,
@@ -242,7 +245,8 @@ export class ChangeDriver<Kind extends ChangeKind> {
       // A silent node counts as absent, even if it only lacks an upgrade. Otherwise one node could block every rollover.
       const awaited = late.aborted ? [] : silentParties(dealing);
       if (dealing.accepted.size + awaited.length < proposal.minimum) throw explain(record);
-      const isEnough = dealing.accepted.size >= proposal.minimum;
+      const isEnough =
+        dealing.accepted.size >= (wanted ?? proposal.minimum) || awaited.length === 0;
       if (isEnough && awaited.every((node) => health.isGone(node)))
         return ascending(dealing.accepted);
       await distribute?.(record);

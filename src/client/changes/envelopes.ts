@@ -51,7 +51,7 @@ export class EnvelopeCollector {
     if (envelopes.every((one) => one !== undefined))
       return jointBackupBytes(head, dealing.proposal, envelopes);
     const faulty = nodes.filter((_, i) => envelopes[i] === undefined);
-    this.#disputes.addFaulty(faulty);
+    this.#disputes.addUnable(faulty);
     throw new ChangeFailed(`${faulty.join(", ")} did not send a valid backup envelope in time`);
   }
 

@@ -97,7 +97,7 @@ export async function dealJointly(
   const joint = driver.change;
   if (failure === undefined || joint === undefined) return failure;
   const next = context.bus.keys.recordIn(keyId, joint.dealing ?? "")?.dealing;
-  if (next !== undefined) disputes.addFaulty(namesOf(next, next.rejected.keys()));
+  if (next !== undefined) disputes.addUnable(namesOf(next, next.rejected.keys()));
   if (joint.complaint !== undefined) {
     const { node, blames } = joint.complaint;
     disputes.addComplaint(
@@ -130,26 +130,26 @@ async function sharesFromNodes(
     while (performance.now() < endsMs && !silent().every((node) => bus.health.isGone(node)));
     return silent();
   };
-  const blame = (nodes: readonly string[], what: string): void => {
-    disputes.addFaulty(nodes);
-    if (nodes.length > 0) throw new ChangeFailed(`${nodes.join(", ")} ${what}`);
-  };
 
   await bus.keys.catchUp();
   await driver.until(() => driver.change !== undefined, AbortSignal.timeout(stepMs));
   const { receivers, dealers } = driver.requireOpen();
   const late = AbortSignal.timeout(stepMs);
   const unready = await awaitStep("ready", receivers);
-  disputes.addFaulty(unready);
+  disputes.addUnable(unready);
   const unaware = (): string[] => clients.filter((one) => !driver.requireOpen().seen.has(one));
   await driver.until(() => unaware().length === 0, late);
   if (unready.length + unaware().length > 0) throw new NoResponse([...unready, ...unaware()]);
-  blame(await awaitStep("dealt", dealers), "did not deal sub-shares in time");
+  const idle = await awaitStep("dealt", dealers);
+  disputes.addFaulty(idle);
+  requireNone(idle, "did not deal sub-shares in time");
 
   const joint = driver.requireOpen();
   const present = bus.keys.record(base.keyId) ?? base;
   const round = new JointRound(present, joint, () => bus.keys.key(base));
-  blame(round.wronglyDealt(joint), "published invalid commitments");
+  const invalid = round.wronglyDealt(joint);
+  disputes.addUnable(invalid);
+  requireNone(invalid, "published invalid commitments");
   const fields = { ...numbersOf(round, joint, disputes), ...recordedTerms(present, joint) };
   return {
     dealing: { fields, lifetimeMs: dealingMs(stepMs) },
@@ -158,6 +158,10 @@ async function sharesFromNodes(
     explain: ({ dealing }) => new ChangeFailed(whyNotAccepted(dealing, disputes)),
     onStep,
   };
+}
+
+function requireNone(nodes: readonly string[], what: string): void {
+  if (nodes.length > 0) throw new ChangeFailed(`${nodes.join(", ")} ${what}`);
 }
 
 function numbersOf(round: JointRound, joint: JointRecord, disputes: Disputes): object {

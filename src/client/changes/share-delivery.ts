@@ -106,9 +106,9 @@ function timeoutError(bus: Bus, { dealing, proposal }: KeyRecord, enrollmentMs: 
   ];
   const remedy =
     causes.length === 0 ? "start them" : `${causes.join(". ")}. Repair or start those nodes`;
-  // A redeal needs all of its nodes, so minimumAccepted does not apply.
+  // A redeal needs all of its nodes, so minimumAccepted does not apply. No setting goes below the threshold.
   const alternative =
-    kind === "generation"
+    kind === "generation" && proposal.minimum > proposal.threshold
       ? `, or set minimumAccepted in client.toml below ${proposal.minimum}`
       : "";
   return new HsmError(

@@ -5,6 +5,7 @@ import type { Bus } from "../bus.js";
 import { ChangeDriver, type ChangeContext } from "../changes/driver.js";
 import { sharesFromDealer } from "../changes/share-delivery.js";
 import { withoutRepeats } from "../changes/progress.js";
+import { maxEnrollmentMs } from "../config.js";
 import type { Dealer } from "../dealer/dealer.js";
 import { publishKeyEvent, type Decision } from "../keys/decisions.js";
 import { decideAll, initialDecisions } from "../keys/key-updates.js";
@@ -36,10 +37,11 @@ export async function dealAndActivate(
   const { hash } = await publishKeyEvent(
     bus,
     keyId,
-    proposalOf(context, keyId, options, dealt, parties),
+    proposalOf(recordedTerms(context), keyId, options, dealt, parties),
   );
   const failure = await new ChangeDriver(context, "generation", keyId, hash, signal).run(() => ({
     ...sharesFromDealer(bus, dealer, { enrollmentMs, backup: options.backup }, signal),
+    wanted: context.minimum,
     prepare: (record) => decideAll(bus, client, record, decisions, { signal }),
     onStep: (step, { ready, accepted }) => {
       if (step === "test" || step === "active") report({ step });
@@ -54,6 +56,13 @@ export async function dealAndActivate(
   const { cause } = failure ?? {};
   const reason = failure === undefined ? "it was destroyed at once" : reasonOf(cause);
   throw new HsmError("ERR_KEY_ABANDONED", `no key was created: ${reason}`, { cause });
+}
+
+/** The wait for absent nodes uses up the enrollment time, so the dealing lasts longer, as far as nodes allow. */
+function recordedTerms(terms: ProposalTerms): ProposalTerms {
+  const { fewest, enrollmentMs } = terms;
+  if (fewest === undefined) return terms;
+  return { ...terms, minimum: fewest, enrollmentMs: Math.min(maxEnrollmentMs, 2 * enrollmentMs) };
 }
 
 /** The attributes that a new key gets before its activation. @throws as `isMadeUndestroyable` */

@@ -38,6 +38,8 @@ export class JointGeneration {
   readonly #disputes = new Disputes();
   /** The sets of nodes that have failed. */
   readonly #tried = new Set<string>();
+  #attempts = 0;
+  #hasPardoned = false;
   #failure: Failure | undefined;
 
   constructor(context: ChangeContext & ProposalTerms, options: NewKeyOptions, signal: AbortSignal) {
@@ -51,15 +53,16 @@ export class JointGeneration {
    * @throws HsmError `ERR_KEY_ABANDONED` if no further attempt can succeed
    */
   async attempt(keyId: string): Promise<KeyRecord | undefined> {
-    const { bus, client, enrollmentMs } = this.#context;
+    const { bus, client, minimum, enrollmentMs } = this.#context;
     const [{ backup, onProgress }, signal] = [this.#options, this.#signal];
     const decisions = decisionsOf(bus, this.#options);
     const dealers = await this.#chooseNodes();
     const report = withoutRepeats(onProgress);
     report({ step: "propose" });
-    const base = await this.#propose(keyId);
+    const base = await this.#propose(keyId, Math.min(minimum, dealers.length));
     if (base === undefined) return undefined;
     this.#tried.add(dealers.join());
+    this.#attempts += 1;
     this.#failure = await dealJointly(
       this.#context,
       {
@@ -91,40 +94,61 @@ export class JointGeneration {
   }
 
   async #chooseNodes(): Promise<string[]> {
-    const { bus, cluster, minimum, enrollmentMs } = this.#context;
+    const { bus, cluster, minimum, fewest = minimum, enrollmentMs } = this.#context;
     const all = cluster.parties.map(({ name }) => name);
-    const { suspects } = this.#disputes;
-    const trusted = all.filter((node) => !suspects.includes(node));
-    const present = (): string[] => trusted.filter((node) => !bus.health.isGone(node));
-    if (trusted.length >= minimum) {
-      await awaitHeartbeats(() => present().length >= minimum, enrollmentMs, this.#signal);
+    const isGone = (node: string): boolean => bus.health.isGone(node);
+    const isOut = (node: string): boolean =>
+      bus.health.isOutOfService(node) || this.#disputes.isUnable(node);
+    const trusted = (): string[] => all.filter((node) => !this.#disputes.suspects.includes(node));
+    const present = (): string[] => trusted().filter((node) => !isGone(node));
+    const isEnough = (): boolean => {
+      if (present().length >= minimum) return true;
+      // A node that returns during the wait gets another attempt.
+      if (fewest < minimum && this.#disputes.excuse(all.filter(isGone))) this.#tried.clear();
+      return false;
+    };
+    if (fewest < minimum || trusted().length >= minimum) {
+      await awaitHeartbeats(isEnough, enrollmentMs, this.#signal);
     }
     const nodes = present();
     const { reason = "", cause } = this.#failure ?? {};
-    if (nodes.length >= minimum) {
-      const isWorthTrying = !this.#tried.has(nodes.join()) && this.#tried.size < all.length;
+    // A false complaint must not remove a working node and so make the complainant indispensable.
+    const areOthersOut = all.every((node) => nodes.includes(node) || isOut(node));
+    if (nodes.length >= (areOthersOut ? fewest : minimum)) {
+      const isWorthTrying = !this.#tried.has(nodes.join()) && this.#attempts < all.length;
       if (isWorthTrying) return nodes;
       throw this.#error(reason);
+    }
+    // A suspect may only have restarted, or have been slow.
+    const running = all.filter((node) => !isGone(node));
+    if (fewest < minimum && running.length >= fewest && !this.#hasPardoned) {
+      this.#hasPardoned = true;
+      const able = running.filter((node) => !isOut(node));
+      this.#disputes.excuse(able.length >= fewest ? able : running);
+      this.#tried.clear();
+      return await this.#chooseNodes();
     }
     const missing = all.filter((node) => !nodes.includes(node));
     const isSilence = cause === undefined || cause instanceof NoResponse;
     const causes = isSilence ? causesOfSilence(bus, missing) : [reason];
     const remedy =
       causes.length === 0 ? "start them" : `${causes.join(". ")}. Repair or start those nodes`;
-    throw this.#error(
-      `${missing.join(", ")} did not accept a share; ${remedy}, or set minimumAccepted in client.toml below ${minimum}`,
-    );
+    const alternative =
+      nodes.length < this.#context.threshold
+        ? ""
+        : `, or set minimumAccepted in client.toml below ${minimum}`;
+    throw this.#error(`${missing.join(", ")} did not accept a share; ${remedy}${alternative}`);
   }
 
   /** Undefined if another process with the same operation ID has proposed this key first. */
-  async #propose(keyId: string): Promise<KeyRecord | undefined> {
+  async #propose(keyId: string, minimum: number): Promise<KeyRecord | undefined> {
     const { bus, cluster, threshold, enrollmentMs } = this.#context;
     const parties = cluster.parties.map(({ name }) => name);
     const { algorithm, scheme } = schemeFor(this.#options);
     const blank = { algorithm, scheme, threshold, parties: parties.length, numbers: {} };
     const options = { ...this.#options, requires: ["dealerless", "resharing"] };
     const { hash } = await publishKeyEvent(bus, keyId, {
-      ...proposalOf(this.#context, keyId, options, blank, parties),
+      ...proposalOf({ ...this.#context, minimum }, keyId, options, blank, parties),
       ...validFor(attemptMs(enrollmentMs)),
     });
     await bus.keys.catchUp();

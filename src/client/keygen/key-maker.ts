@@ -17,7 +17,6 @@ import { Dealer } from "../dealer/dealer.js";
 import { isLossAccepted, lossWarning } from "../keys/key-loss.js";
 import { publishDecision } from "../keys/decisions.js";
 import {
-  defaultMinimum,
   keyIdOf,
   requirementsOf,
   schemeFor,
@@ -26,6 +25,7 @@ import {
 } from "./key-proposal.js";
 import { dealAndActivate, type KeygenContext } from "./deal-new-key.js";
 import { JointGeneration, whyDealer } from "./generate-jointly.js";
+import { defaultMinimum, replacesSpareShare } from "./minimum.js";
 import { requireResult } from "./result.js";
 import type { PreparedDealers } from "../dealer/prepared-dealers.js";
 
@@ -47,6 +47,8 @@ export interface MakerContext {
 interface KeyJob {
   readonly options: NewKeyOptions;
   readonly deadlineMs: number;
+  /** False for an import or a restore, which can wait for the nodes. */
+  readonly isGenerated: boolean;
 }
 
 /** Nodes that lack one of these would stay silent, and the generation would fail late and without a cause. */
@@ -92,7 +94,8 @@ export class KeyMaker {
       await this.#requireOfNodes(bus, need, options, this.signalOf(options, deadlineMs));
     }
     this.#warnOfLoss(bus, options);
-    const record = await this.#activated(bus, { options, deadlineMs }, dealer);
+    const job = { options, deadlineMs, isGenerated: dealer === undefined };
+    const record = await this.#activated(bus, job, dealer);
     const terms = { ...options, ...this.terms(options) };
     return bus.keys.info(
       await requireResult(bus, record, terms, this.signalOf(options, deadlineMs)),
@@ -152,8 +155,9 @@ export class KeyMaker {
   }
 
   /** Undefined if a dealer generates the key. @throws HsmError `ERR_REFUSED_BY_POLICY` if the caller forbids that */
-  #jointGeneration(bus: Bus, { options, deadlineMs }: KeyJob): JointGeneration | undefined {
-    const context = this.#changeContext(bus, options);
+  #jointGeneration(bus: Bus, job: KeyJob): JointGeneration | undefined {
+    const { options, deadlineMs } = job;
+    const context = this.#changeContext(bus, job);
     const reason = whyDealer(context.cluster, context, options);
     if (reason === undefined) {
       return new JointGeneration(context, options, this.signalOf(options, deadlineMs));
@@ -170,10 +174,17 @@ export class KeyMaker {
     return undefined;
   }
 
-  #changeContext(bus: Bus, options: NewKeyOptions): Omit<KeygenContext, "dealer"> {
-    const { cluster, openSession } = this.#context;
+  #changeContext(bus: Bus, { options, isGenerated }: KeyJob): Omit<KeygenContext, "dealer"> {
+    const { cluster, config, openSession } = this.#context;
+    const terms = this.terms(options);
+    const mayUseQuorum =
+      isGenerated &&
+      config.minimumAccepted === undefined &&
+      !requirementsOf(options).includes("guard") &&
+      replacesSpareShare(cluster.keys, terms.threshold, options.backup);
     return {
-      ...this.terms(options),
+      ...terms,
+      fewest: mayUseQuorum ? terms.threshold : undefined,
       bus,
       cluster,
       openSession: () => openSession(bus, options.token),
@@ -207,10 +218,11 @@ export class KeyMaker {
   async #deal(
     bus: Bus,
     keyId: string,
-    { options, deadlineMs }: KeyJob,
+    job: KeyJob,
     dealer: KeygenContext["dealer"],
   ): Promise<KeyRecord> {
-    const context = { ...this.#changeContext(bus, options), dealer };
+    const { options, deadlineMs } = job;
+    const context = { ...this.#changeContext(bus, job), dealer };
     return await dealAndActivate(context, keyId, options, this.signalOf(options, deadlineMs));
   }
 

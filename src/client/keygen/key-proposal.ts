@@ -83,16 +83,10 @@ export interface ProposalTerms {
   readonly client: string;
   readonly threshold: number;
   readonly minimum: number;
+  /** Replaces `minimum` once the other nodes have had `enrollmentMs` to take part. */
+  readonly fewest?: number | undefined;
   /** How long nodes have to accept. */
   readonly enrollmentMs: number;
-}
-
-/**
- * The default of `minimumAccepted`. One node may be down, so that a dead node does not block every rollover,
- * provided that the key still tolerates the loss of another.
- */
-export function defaultMinimum(parties: number, threshold: number): number {
-  return Math.max(parties - 1, Math.min(parties, threshold + 1));
 }
 
 /** Derives the key ID from the client, the operation and the attempt, so that a retry finds the same key. */

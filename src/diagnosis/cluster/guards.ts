@@ -96,7 +96,7 @@ export function withMoveAdvice(
   records: readonly KeyRecord[],
 ): StatusFinding {
   const { code, text, keys = [] } = finding;
-  const isMove = code === "key-not-moved" || code === "key-at-risk";
+  const isMove = ["key-not-moved", "key-at-risk", "key-lacks-shares"].includes(code);
   const isGuarded = (one: KeyRecord): boolean =>
     guardInForce(one) !== undefined && keys.includes(one.keyId);
   if (!isMove || !records.some(isGuarded)) return finding;

@@ -23,6 +23,7 @@ import { findingsOfJointKeys } from "./joint-keys.js";
 import { isLossAccepted, riskPage } from "../../client/keys/key-loss.js";
 import type { KeyNeeds } from "./health.js";
 import { findingsByKeys, type StatusFinding } from "../findings.js";
+import { findingsOfFewShares } from "./rollovers.js";
 import { replacementText } from "./rosters.js";
 import { guardInForce } from "../../keys/guard-record.js";
 
@@ -73,6 +74,7 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
       one.needsRestore ? undefined : (replacements.get(one.keyId) ?? retiredText(one)),
     ),
     ...findingsByKeys("key-at-risk", atRisk, riskText),
+    ...findingsOfFewShares(records),
     ...unfinishedWork(records, Date.now()),
     ...findingsOfJointKeys(records),
   ].map((finding) => withMoveAdvice(finding, guarded));

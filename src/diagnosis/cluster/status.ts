@@ -21,6 +21,8 @@ import { healthOf, type Standing } from "./health.js";
 import { notesOnBackups } from "./backups.js";
 import type { StatusFinding } from "../findings.js";
 import { exclusionOf, findingsOfMembers } from "./members.js";
+import { defaultBackup } from "../../client/default-backup.js";
+import { findingsOfRollovers, type Generator } from "./rollovers.js";
 import { sharesOf } from "./shares.js";
 import { copiesOf, findingsOfStreams, statusOf, findingsOfReplicas } from "./streams.js";
 import type { BlameStatus, ClusterStatus, Deadline, StreamStatus } from "./types.js";
@@ -137,11 +139,18 @@ export async function statusWith(
       requestMs,
       stateDirectory: own?.outboxDirectory,
       acceptKeyLoss: config?.acceptKeyLoss,
+      generator: own && (await generatorOf(own, cluster)),
       makesNoBackups: own !== undefined && own.backupDirectory === undefined,
     });
   } finally {
     await member.connection.close();
   }
+}
+
+/** The doctor reports a custodian's file that cannot be read. */
+async function generatorOf(config: ClientConfig, { keys }: Viewer["cluster"]): Promise<Generator> {
+  const backup = await defaultBackup(config, keys).catch(() => undefined);
+  return { threshold: config.threshold, minimumAccepted: config.minimumAccepted, backup };
 }
 
 function unreachableError(greeted: readonly Greeting[]): HsmError {
@@ -159,6 +168,7 @@ interface Viewpoint extends Required<LocalStatusOptions> {
   readonly stateDirectory: string | undefined;
   readonly acceptKeyLoss: readonly string[] | undefined;
   readonly makesNoBackups: boolean;
+  readonly generator: Generator | undefined;
 }
 
 interface Verdict {
@@ -172,7 +182,7 @@ function judge(
   { cluster, name, role }: Viewer,
   observed: Observed,
   lives: KeyOverview | undefined,
-  { requestMs, acceptKeyLoss, clockLimitMs }: Viewpoint,
+  { requestMs, acceptKeyLoss, clockLimitMs, generator }: Viewpoint,
 ): Verdict {
   const { greeted, isEveryServerUp, nodes, reports, blames, streams } = observed;
   const factsWith = (correctionMs: number): NodeFacts[] =>
@@ -245,6 +255,7 @@ function judge(
       clockLimitMs,
     ),
     ...(advised?.findings ?? []),
+    ...findingsOfRollovers(lives?.records ?? [], { ...view, isWorking: isSound }, generator),
     ...findingsOfGuards(cluster, lives?.records ?? []),
     ...(lives?.approvals.findings ?? []),
     ...(lives?.custody.warnings ?? []).map(

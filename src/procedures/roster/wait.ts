@@ -97,7 +97,7 @@ export async function awaitRoster(
 }
 
 const unfinished =
-  /^(key-(not-moved|needs-restore|without-\w+)|roster-differs|agent-(down|behind))$/;
+  /^(key-(not-moved|lacks-shares|needs-restore|without-\w+)|roster-differs|agent-(down|behind))$/;
 
 /** The warnings of `thsm status` that a change can leave. */
 export async function leftovers(

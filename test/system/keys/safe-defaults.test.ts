@@ -15,14 +15,7 @@ import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { procedure } from "../../support/steps.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
-
-async function createCustodians(scratch: TestCluster, names: string[]): Promise<string[]> {
-  for (const name of names) {
-    const out = ["--out", scratch.root, "--code-out", scratch.path(`${name}.code`)];
-    await scratch.thsmJson("custodian", "create", "--name", name, ...out);
-  }
-  return names.map((name) => scratch.path(`${name}.custodian.toml`));
-}
+import { createCustodians } from "../../support/custodians.js";
 
 async function statusOf(
   cluster: TestCluster,

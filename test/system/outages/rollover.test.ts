@@ -1,0 +1,141 @@
+/** @module Knot rolls its keys while only a quorum of the nodes runs. */
+import { appendFile, readdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import type { HsmClient } from "../../../src/client/index.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { spawnNodeWith } from "../../node/harness.js";
+import { createCustodians } from "../../support/custodians.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { auditAndClose } from "../../support/final-audit.js";
+import { Knot, zone } from "../../support/knot.js";
+import { needs, slow } from "../../support/needs.js";
+import { configOf, sayAt, startServing } from "../../support/new-nodes.js";
+import { smallZone } from "../../support/small-zone.js";
+import { procedure } from "../../support/steps.js";
+import { storedBodies } from "../../support/stored-bodies.js";
+
+describe("three of five nodes, in a cluster with custodians", function () {
+  this.timeout(300_000);
+  const absent = ["n2", "n4"];
+  const present = ["n1", "n3", "n5"];
+  const step = procedure();
+  let scratch: TestCluster;
+  let cluster: TestCluster;
+  let client: HsmClient;
+  let knot: Knot;
+  let config: string;
+
+  before(async () => {
+    scratch = new TestCluster();
+    cluster = await TestCluster.start({
+      custodians: await createCustodians(scratch, ["anna", "bert"]),
+      prepare: ({ dir }) => appendFile(join(dir, "client/client.toml"), "\nenrollmentMs = 10000\n"),
+    });
+    [client, config] = [await cluster.client(), cluster.env["THSM_CONFIG"]!];
+    knot = await Knot.create(cluster, { ...smallZone(2), policy: "algorithm: ecdsap256sha256" });
+    knot.start();
+    await knot.finishSigning();
+    for (const node of absent) await cluster.kill(node);
+  });
+  after(async () => {
+    await client?.close();
+    await auditAndClose(cluster).finally(() => scratch.close());
+  });
+
+  async function keysWith(code: string, viewer = config): Promise<string[]> {
+    const { findings } = await clusterStatus(viewer);
+    return findings.flatMap((one) => (one.code === code ? (one.keys ?? []) : []));
+  }
+  const generate = (file: string, ...flags: string[]) =>
+    cluster.thsm("key", "generate", "--config", file, "--label", "k", "--algorithm", ...flags);
+  const incomplete = async (): Promise<string[]> =>
+    (await client.keys("dns")).flatMap(({ keyId, lacking }) => (lacking.length > 0 ? keyId : []));
+
+  step("roll a zone's P-256 key, and take an RSA key, each with a backup", async () => {
+    await knot.ctl("zone-key-rollover", zone, "zsk");
+    await client.generateKey({ token: "dns", label: "rsa", modulusBits: 1024 });
+    await knot.waitFor(/ZSK rollover started([^]*?next signing){3}| error: /);
+    expect(knot.logged).to.not.include(" error: ");
+    expect(await knot.validate()).to.be.above(4);
+    await knot.stop();
+    const keys = (await client.keys("dns")).filter(({ lacking }) => lacking.length > 0);
+    expect(keys.map(({ algorithm }) => algorithm)).to.have.members(["p256", "rsa"]);
+    for (const key of keys) {
+      expect(key).to.deep.include({ threshold: 3, lacking: absent });
+      if (key.algorithm === "p256") expect(key.exposures).to.deep.equal([]);
+      expect(await readdir(join(config, "../backup"))).to.include(
+        `${key.keyId}-${key.epoch}.backup`,
+      );
+    }
+    expect(await keysWith("key-lacks-shares")).to.have.members(await incomplete());
+    for (const viewer of [config, cluster.env["THSM_AUDITOR_CONFIG"]])
+      expect(await keysWith("rollover-blocked", viewer)).to.deep.equal([]);
+  });
+
+  step("generate no key that is locked, has no backup, or needs more by a setting", async () => {
+    const text = await readFile(config, "utf8");
+    const [bare, strict] = [join(config, "../bare.toml"), join(config, "../strict.toml")];
+    await writeFile(bare, text.replace(/^automaticBackups.*\n/m, ""));
+    await writeFile(strict, `${text}minimumAccepted = 4\n`);
+    const outcomes = await Promise.all([
+      generate(bare, "p256"),
+      generate(strict, "p256"),
+      generate(config, "p256", "--locked"),
+    ]);
+    for (const outcome of outcomes)
+      expect(outcome.text).to.include("n2, n4 did not accept a share");
+    for (const viewer of [bare, strict])
+      expect(await keysWith("rollover-blocked", viewer)).to.include.members(await incomplete());
+  });
+
+  step("give the others their shares in an approved redeal, and not before", async () => {
+    await Promise.all(absent.map((node) => startServing(cluster, node)));
+    const keyIds = await keysWith("key-lacks-shares");
+    expect(keyIds).to.have.lengthOf(2);
+    for (const keyId of keyIds) {
+      const [{ code, text }] = await Promise.all([
+        cluster.thsm("key", "redeal", keyId, "--reason", keyId),
+        ...present.map((node) => sayAt(configOf(cluster, node), keyId)),
+      ]);
+      expect(code, text).to.equal(0);
+    }
+    expect([await incomplete(), await keysWith("key-lacks-shares")]).to.deep.equal([[], []]);
+  });
+
+  needs(slow).using(step)("try again with a node that restarts during the generation", async () => {
+    const attempts = async () => await storedBodies(cluster, "THSM_KEY", "joint-proposed");
+    const before = (await attempts()).length;
+    for (const node of absent) await cluster.kill(node);
+    // The first attempt waits for the absent nodes, so n1 restarts within it.
+    let restart: Promise<void> | undefined;
+    const key = await client.generateKey({
+      token: "dns",
+      label: "again",
+      algorithm: "ed25519",
+      onProgress: (progress) => {
+        if (progress.step === "ready" && progress.done === 3)
+          restart ??= cluster.kill("n1").then(() => startServing(cluster, "n1"));
+      },
+    });
+    await restart;
+    expect(key.lacking).to.deep.equal(absent);
+    expect((await attempts()).length).to.be.above(before + 1);
+  });
+
+  needs(slow).using(step)("leave out no working node because of a false complaint", async () => {
+    const preload = new URL("../../keys/wrong-sub-shares.js?complain", import.meta.url);
+    const node = spawnNodeWith(preload, configOf(cluster, "n4"));
+    try {
+      await node.logged('"serving"');
+      expect((await generate(config, "p256")).text).to.match(
+        /no key was created: .*n4: received an invalid sub-share/,
+      );
+      const attempts = await storedBodies(cluster, "THSM_KEY", "joint-proposed");
+      const sets = attempts.map((one) => Reflect.get(one, "dealers") as number[]);
+      expect(sets.filter((one) => one.includes(4) && one.length < 4)).to.deep.equal([]);
+    } finally {
+      await node.stop();
+    }
+  });
+});
