@@ -88,7 +88,7 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
     const { code, text } = await run(
       launcher,
       [
-        ..."node_modules/.bin/mocha --fail-zero --require ./emulated.js".split(" "),
+        ..."node_modules/.bin/mocha --fail-zero --timeout 60000 --require ./emulated.js".split(" "),
         ...files.map((name) => `dist/test/${name}.test.js`),
       ],
       {
