@@ -1,4 +1,4 @@
-/** @module How fast Knot DNS signs a zone while one node of five lies. */
+/** @module Knot DNS signs a zone while one node of five lies. The long loop also compares its speed. */
 import { expect } from "chai";
 import { auditorConfigOf } from "../../../src/procedures/dev/cluster.js";
 import { clearNode, openHistory } from "../../../src/index.js";
@@ -19,10 +19,11 @@ import {
 } from "./behaviours.js";
 import { compare, type Pace } from "./ratio.js";
 import { needs, slow } from "../../support/needs.js";
+import { isSlow } from "../../support/slow.js";
 
 const goal = 0.8;
 const untoldMs = 1000;
-const delegationsToMeasure = 160;
+const delegationsToMeasure = isSlow ? 160 : 10;
 for (const [proofs, behaviours] of [
   ["on-failure", [wrongShares, ...others]],
   ["always", withProofs],
@@ -98,18 +99,24 @@ for (const [proofs, behaviours] of [
         });
       }
 
+      async function expectAsFast(behaviour: Behaviour): Promise<void> {
+        const { ratio, rounds } = await compare(goal, async () => {
+          await heal();
+          const healthy = await sign();
+          liar.lie = behaviour.lie;
+          return [healthy, await sign()];
+        });
+        const told = `${ratio.toFixed(2)} of healthy; by rounds ${rounds.join("; ")}`;
+        console.log(`        ${behaviour.name}: ${told}`);
+        expect(ratio, told).to.be.at.least(goal);
+      }
+
       function behave(behaviour: Behaviour): void {
-        it(`signs its zone as fast with ${behaviour.name}, and all learn of it`, async () => {
+        it(`signs its zone with ${behaviour.name}, and all learn of it`, async () => {
           const startMs = Date.now();
-          const { ratio, rounds } = await compare(goal, async () => {
-            await heal();
-            const healthy = await sign();
-            liar.lie = behaviour.lie;
-            return [healthy, await sign()];
-          });
-          const told = `${ratio.toFixed(2)} of healthy; by rounds ${rounds.join("; ")}`;
-          console.log(`        ${behaviour.name}: ${told}`);
-          expect(ratio, told).to.be.at.least(goal);
+          await (isSlow ? expectAsFast(behaviour) : heal());
+          liar.lie = behaviour.lie;
+          await sign();
           await until("the charge", async () => {
             const { status } = await statusOf(cluster);
             if (status.blames.length === 0) await sign();

@@ -22,7 +22,7 @@ import {
   type Behaviour,
 } from "./behaviours.js";
 import { compare, type Pace } from "./ratio.js";
-import { runsAll } from "../../support/slow.js";
+import { isSlow, runsAll } from "../../support/slow.js";
 import { smallZone } from "../../support/small-zone.js";
 import { needs, slow } from "../../support/needs.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
@@ -122,8 +122,8 @@ describe("a lying node", function () {
     const { name, lie } = behaviour;
     it(`with ${name}: signing goes on, status and evidence name it`, async () => {
       const startMs = Date.now();
-      // What speed is worth anything on, the gate's machine is not.
-      await (runsAll ? expectAsFast(lie) : forgive());
+      // A comparison of speeds needs many rounds.
+      await (isSlow ? expectAsFast(lie) : forgive());
       liar.lie = lie;
       await until("the charge", async () => {
         await signFor(200);
