@@ -6,7 +6,6 @@ import { randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { majorityOf } from "../../util/threshold.js";
 import type { CallOptions, GenerateKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";
 import type { ClientConfig } from "../config.js";
@@ -25,7 +24,7 @@ import {
 } from "./key-proposal.js";
 import { dealAndActivate, type KeygenContext } from "./deal-new-key.js";
 import { JointGeneration, whyDealer } from "./generate-jointly.js";
-import { defaultMinimum, replacesSpareShare } from "./minimum.js";
+import { replacesSpareShare, sharingOfNew } from "./minimum.js";
 import { requireResult } from "./result.js";
 import type { PreparedDealers } from "../dealer/prepared-dealers.js";
 
@@ -252,15 +251,9 @@ export class KeyMaker {
    */
   terms(options: Pick<GenerateKeyOptions, "algorithm">): ProposalTerms {
     const { cluster, config } = this.#context;
-    const parties = cluster.parties.length;
-    const configured = config.threshold ?? cluster.keys?.threshold ?? majorityOf(parties);
-    const threshold = schemeFor(options).thresholdFor?.(configured) ?? configured;
-    const minimum = config.minimumAccepted ?? defaultMinimum(parties, threshold);
     return {
       client: this.#client,
-      threshold,
-      // If the scheme has changed the threshold, the configured minimum may be below it.
-      minimum: threshold === configured ? minimum : Math.max(threshold, minimum),
+      ...sharingOfNew(cluster, config, schemeFor(options)),
       enrollmentMs: config.enrollmentMs,
     };
   }

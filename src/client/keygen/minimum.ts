@@ -1,7 +1,29 @@
 /** @module How many nodes must take a share of a new key. Pure. */
+import type { Cluster } from "../../identity/cluster.js";
 import { generationFault, type KeySettings } from "../../identity/key-settings.js";
+import type { Scheme } from "../../scheme/index.js";
+import { majorityOf } from "../../util/threshold.js";
 import type { BackupWish } from "../api.js";
 import { custodianSetOf } from "../changes/backup.js";
+
+/** From client.toml. */
+export interface SharingSettings {
+  readonly threshold?: number | undefined;
+  readonly minimumAccepted?: number | undefined;
+}
+
+/** The threshold of a new key, and how many nodes must usually accept it. */
+export function sharingOfNew(
+  { parties: { length }, keys }: Pick<Cluster, "parties" | "keys">,
+  settings: SharingSettings,
+  scheme: Scheme | undefined,
+): { threshold: number; minimum: number } {
+  const configured = settings.threshold ?? keys?.threshold ?? majorityOf(length);
+  const threshold = scheme?.thresholdFor?.(configured) ?? configured;
+  const minimum = settings.minimumAccepted ?? defaultMinimum(length, threshold);
+  // If the scheme has changed the threshold, the configured minimum may be below it.
+  return { threshold, minimum: threshold === configured ? minimum : Math.max(threshold, minimum) };
+}
 
 /** The default of `minimumAccepted`. One node may be down, provided that the key still tolerates the loss of another. */
 export function defaultMinimum(parties: number, threshold: number): number {

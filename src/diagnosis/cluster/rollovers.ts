@@ -1,21 +1,23 @@
 /** @module What `thsm status` reports on key generation while nodes are down. Pure. */
 import type { BackupWish } from "../../client/api.js";
-import { defaultMinimum, replacesSpareShare } from "../../client/keygen/minimum.js";
+import {
+  defaultMinimum,
+  replacesSpareShare,
+  sharingOfNew,
+  type SharingSettings,
+} from "../../client/keygen/minimum.js";
 import type { MarginView } from "../../client/keys/margins.js";
 import { presentBackup } from "../../keys/backups.js";
 import { neverHolders } from "../../keys/dealing.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { needsGuard } from "../../keys/guard-record.js";
 import { schemeOf } from "../../scheme/schemes.js";
-import { majorityOf } from "../../util/threshold.js";
 import { findingsByKeys, type StatusFinding } from "../findings.js";
 
 const page = "docs/keys/keys.md, “Generate a key while nodes are down”";
 
 /** How the asking client generates keys. */
-export interface Generator {
-  readonly threshold?: number | undefined;
-  readonly minimumAccepted?: number | undefined;
+export interface Generator extends SharingSettings {
   readonly backup: BackupWish | undefined;
 }
 
@@ -51,14 +53,12 @@ export function findingsOfRollovers(
     return { backup: backup && { ...backup, directory: "" } };
   };
   return findingsByKeys("rollover-blocked", lasting, ({ proposal, dealing }) => {
-    const { threshold: configured, minimumAccepted, backup } = generatorOf(proposal.token);
-    const wanted = configured ?? keys?.threshold ?? majorityOf(parties.length);
-    const threshold = schemeOf(proposal)?.thresholdFor?.(wanted) ?? wanted;
-    const needed =
-      minimumAccepted ??
-      (replacesSpareShare(keys, threshold, backup)
-        ? threshold
-        : defaultMinimum(parties.length, threshold));
+    const generator = generatorOf(proposal.token);
+    const { threshold, minimum } = sharingOfNew(cluster, generator, schemeOf(proposal));
+    const mayUseQuorum =
+      generator.minimumAccepted === undefined &&
+      replacesSpareShare(keys, threshold, generator.backup);
+    const needed = mayUseQuorum ? threshold : minimum;
     if (working < dealing.threshold || working >= needed) return undefined;
     return `: a rollover will stop the zone, because a new key needs ${needed} nodes, and ${working} work. Start the others, or see ${page}`;
   });
