@@ -109,8 +109,9 @@ export function supportJoint(
     joint.end === undefined ? withChange(before, { ...joint, ...fields }) : before;
   if ("client" in event) return update({ seen: new Set(seen).add(event.client) });
   const { node } = event;
+  const isEarly = receivers.includes(node) && !ready.has(node);
   const endedBy = (reason: string, blames: readonly string[] = []): KeyRecord =>
-    update({ end: `${node}: ${reason}`, complaint: { node, blames } });
+    update({ end: `${node}: ${reason}`, complaint: { node, blames, ...(isEarly && { isEarly }) } });
   if (event.type === "joint-refused" && participantsOf(joint).includes(node)) {
     return endedBy(event.reason, event.blames);
   }

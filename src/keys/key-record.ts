@@ -157,7 +157,12 @@ export interface JointRecord extends ChangeOf<"joint", StepEvent<"request", "joi
   /** Set once all dealers have published their commitments, so that the new dealing may follow. */
   readonly transcript?: string | undefined;
   /** The node that ended the attempt, and those that it accuses. */
-  readonly complaint?: { readonly node: string; readonly blames: readonly string[] };
+  readonly complaint?: {
+    readonly node: string;
+    readonly blames: readonly string[];
+    /** It refused to join, as with a wrong clock. No other node can have caused that. */
+    readonly isEarly?: boolean;
+  };
 }
 
 /** A custodian set: any `opening` of these custodians can open the backup together. */

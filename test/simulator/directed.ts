@@ -210,4 +210,10 @@ export function* series(): Generator<[string, (point: number) => Plan]> {
       yield [name, (point) => interruptedSealing(how, isSealed, point, injected)];
     }
   }
+  const byQuorum = { run: (world: World) => generate(world, nodes, true, false, ["n3"]) };
+  // n3 writes nothing. A key without a spare share needs its backup after the loss of a disk.
+  for (const [name, fault] of faults()) {
+    if (/ n3/.test(name) || fault.loser !== undefined) continue;
+    yield [`generation by a quorum: ${name}`, (point) => interrupted(byQuorum, fault, point)];
+  }
 }

@@ -35,6 +35,36 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "bytes));\n        await file.sync()",
     "bytes))",
   ),
+  "a backup in place of the spare share": one(
+    "quorum: no backup",
+    "client/keygen/minimum.js",
+    "backup !== undefined &&",
+    "true ||",
+  ),
+  "wait for absent nodes": one(
+    "quorum: a node returns during the wait",
+    "client/keygen/node-choice.js",
+    "().length >= this.#minimum",
+    "().length >= this.#fewest",
+  ),
+  "no working node is left out of a quorum's key": one(
+    "quorum: a false complaint",
+    "client/keygen/node-choice.js",
+    "(areOthersOut ?",
+    "(true ?",
+  ),
+  "a quorum does without a node that refuses": one(
+    "quorum: a node refuses to join",
+    "client/changes/disputes.js",
+    "isEarly === true",
+    "false",
+  ),
+  "a replacement gives a quorum's key no newcomers": one(
+    "quorum: no shares through a replacement",
+    "keys/replacement.js",
+    "!hasSeveralNewcomers(cluster, record) &&",
+    "",
+  ),
   "keep an unrecorded share": one(
     "salvaged shares: files lost, store lost",
     "node/keys/erasures.js",

@@ -6,5 +6,5 @@ describe("the simulator's scenarios", () => {
   it("find no violation where a key depends on a single safety check", async () => {
     const summary = await passing(allScenarios);
     expect(summary.reached).to.include.keys("store recovered", "hostile holders replaced");
-  }).timeout(limitMsFor(35));
+  }).timeout(limitMsFor(41));
 });

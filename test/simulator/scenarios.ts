@@ -33,6 +33,7 @@ import {
 import { recoverStore } from "./store-recovery.js";
 import type { World } from "./world.js";
 import { rollbackScenarios } from "./rollback-scenarios.js";
+import { quorumScenarios } from "./quorum-scenarios.js";
 import { consoleScenarios } from "./console-scenarios.js";
 
 /** alice publishes a decision, and does not wait for the nodes. */
@@ -425,4 +426,5 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   "forged confirmation, hostile spare": withKey(three, forgedConfirmation, { hostileNodes: 1 }),
   ...rollbackScenarios,
   ...consoleScenarios,
+  ...quorumScenarios,
 };

@@ -40,10 +40,11 @@ export async function generate(
   parties: readonly string[],
   hasCustodians = false,
   isImported = false,
+  absent: readonly string[] = [],
 ): Promise<void> {
   const { threshold } = world.setup;
   world.keyIds.push(world.entropy.bytes(16).toString("hex"));
-  const traits = { isImported, isUndestroyable: false, hasCustodians };
+  const traits = { isImported, isUndestroyable: false, hasCustodians, absent };
   await command(world, (dealer) => dealer.generate({ parties, threshold, ...traits }));
 }
 
@@ -59,6 +60,7 @@ export async function reshare(
   world: World,
   parties: readonly string[],
   approvers?: readonly string[],
+  absent: readonly string[] = [],
 ): Promise<void> {
   const record = recordOf(world);
   if (record === undefined) return;
@@ -68,6 +70,7 @@ export async function reshare(
     threshold: base.threshold,
     base,
     lost: [],
+    absent,
     approvers: approvers ?? holderNames(base),
   };
   await command(world, (dealer) => dealer.redeal(record, move));

@@ -2,6 +2,8 @@
  * @module Chooses the nodes to leave out of the next attempt at a joint dealing. A complaint proves nothing, but the
  * complainant or the accused is at fault.
  */
+import { participantsOf } from "../../keys/joint.js";
+import type { JointRecord } from "../../keys/key-record.js";
 
 export class Disputes {
   /** Each has at least one faulty node. The likelier one comes first. */
@@ -32,6 +34,18 @@ export class Disputes {
 
   addOneOf(nodes: readonly string[]): void {
     this.#sets.push([...new Set(nodes)]);
+  }
+
+  /** Adds the complaint with which a node has ended the attempt, if any. */
+  addEnding(joint: JointRecord): void {
+    if (joint.complaint === undefined) return;
+    const { node, blames, isEarly } = joint.complaint;
+    if (isEarly === true) this.addUnable([node]);
+    else
+      this.addComplaint(
+        node,
+        participantsOf(joint).filter((one) => blames.includes(one)),
+      );
   }
 
   addComplaint(node: string, blames: readonly string[]): void {

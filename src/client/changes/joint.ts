@@ -4,7 +4,7 @@ import { custodianSetFields } from "../../keys/backups.js";
 import { isBlank, type DealingRecord } from "../../keys/dealing.js";
 import { proposedNumbers } from "../../keys/group-key.js";
 import { JointRound } from "../../keys/joint-round.js";
-import { participantsOf, recordedTerms } from "../../keys/joint.js";
+import { recordedTerms } from "../../keys/joint.js";
 import type { JointRecord, KeyRecord } from "../../keys/key-record.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import { ascending } from "../../util/threshold.js";
@@ -98,13 +98,7 @@ export async function dealJointly(
   if (failure === undefined || joint === undefined) return failure;
   const next = context.bus.keys.recordIn(keyId, joint.dealing ?? "")?.dealing;
   if (next !== undefined) disputes.addUnable(namesOf(next, next.rejected.keys()));
-  if (joint.complaint !== undefined) {
-    const { node, blames } = joint.complaint;
-    disputes.addComplaint(
-      node,
-      participantsOf(joint).filter((one) => blames.includes(one)),
-    );
-  }
+  disputes.addEnding(joint);
   return failure;
 }
 

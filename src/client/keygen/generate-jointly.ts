@@ -1,11 +1,10 @@
-/** @module Has the nodes generate a key. Every node of an attempt must accept, so a retry leaves out the suspects. */
+/** @module Has the nodes generate a key. */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { generationFault } from "../../identity/key-settings.js";
 import { isBlank } from "../../keys/dealing.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { custodianSetOf } from "../changes/backup.js";
-import { Disputes } from "../changes/disputes.js";
 import { NoResponse, type ChangeContext, type Failure } from "../changes/driver.js";
 import { attemptMs, dealJointly } from "../changes/joint.js";
 import { withoutRepeats } from "../changes/progress.js";
@@ -16,6 +15,7 @@ import { decideAll } from "../keys/key-updates.js";
 import { jointSchemeOf } from "../../scheme/party-schemes.js";
 import { decisionsOf } from "./deal-new-key.js";
 import { proposalOf, schemeFor, type NewKeyOptions, type ProposalTerms } from "./key-proposal.js";
+import { NodeChooser } from "./node-choice.js";
 
 /** Why a dealer must generate this key. Undefined if the nodes do. Whether the nodes answer plays no part. */
 export function whyDealer(
@@ -35,17 +35,20 @@ export class JointGeneration {
   readonly #context: ChangeContext & ProposalTerms;
   readonly #options: NewKeyOptions;
   readonly #signal: AbortSignal;
-  readonly #disputes = new Disputes();
-  /** The sets of nodes that have failed. */
-  readonly #tried = new Set<string>();
-  #attempts = 0;
-  #hasPardoned = false;
+  readonly #chooser: NodeChooser;
   #failure: Failure | undefined;
 
   constructor(context: ChangeContext & ProposalTerms, options: NewKeyOptions, signal: AbortSignal) {
     this.#context = context;
     this.#options = options;
     this.#signal = signal;
+    const { bus, cluster, enrollmentMs } = context;
+    const all = cluster.parties.map(({ name }) => name);
+    this.#chooser = new NodeChooser(all, context, {
+      isGone: (node) => bus.health.isGone(node),
+      isOutOfService: (node) => bus.health.isOutOfService(node),
+      wait: (isEnough) => awaitHeartbeats(isEnough, enrollmentMs, signal),
+    });
   }
 
   /**
@@ -61,8 +64,7 @@ export class JointGeneration {
     report({ step: "propose" });
     const base = await this.#propose(keyId, Math.min(minimum, dealers.length));
     if (base === undefined) return undefined;
-    this.#tried.add(dealers.join());
-    this.#attempts += 1;
+    this.#chooser.noteAttempt(dealers);
     this.#failure = await dealJointly(
       this.#context,
       {
@@ -70,7 +72,7 @@ export class JointGeneration {
         dealers,
         backup,
         stepMs: enrollmentMs,
-        disputes: this.#disputes,
+        disputes: this.#chooser.disputes,
         prepare: (record) => decideAll(bus, client, record, decisions, { signal }),
         onRound: (step, { length: done }, total) => {
           if (step === "ready") report({ step, done, total });
@@ -94,41 +96,12 @@ export class JointGeneration {
   }
 
   async #chooseNodes(): Promise<string[]> {
-    const { bus, cluster, minimum, fewest = minimum, enrollmentMs } = this.#context;
-    const all = cluster.parties.map(({ name }) => name);
-    const isGone = (node: string): boolean => bus.health.isGone(node);
-    const isOut = (node: string): boolean =>
-      bus.health.isOutOfService(node) || this.#disputes.isUnable(node);
-    const trusted = (): string[] => all.filter((node) => !this.#disputes.suspects.includes(node));
-    const present = (): string[] => trusted().filter((node) => !isGone(node));
-    const isEnough = (): boolean => {
-      if (present().length >= minimum) return true;
-      // A node that returns during the wait gets another attempt.
-      if (fewest < minimum && this.#disputes.excuse(all.filter(isGone))) this.#tried.clear();
-      return false;
-    };
-    if (fewest < minimum || trusted().length >= minimum) {
-      await awaitHeartbeats(isEnough, enrollmentMs, this.#signal);
-    }
-    const nodes = present();
+    const { bus, cluster, minimum } = this.#context;
+    const { outcome, nodes } = await this.#chooser.choose();
+    if (outcome === "try") return nodes;
     const { reason = "", cause } = this.#failure ?? {};
-    // A false complaint must not remove a working node and so make the complainant indispensable.
-    const areOthersOut = all.every((node) => nodes.includes(node) || isOut(node));
-    if (nodes.length >= (areOthersOut ? fewest : minimum)) {
-      const isWorthTrying = !this.#tried.has(nodes.join()) && this.#attempts < all.length;
-      if (isWorthTrying) return nodes;
-      throw this.#error(reason);
-    }
-    // A suspect may only have restarted, or have been slow.
-    const running = all.filter((node) => !isGone(node));
-    if (fewest < minimum && running.length >= fewest && !this.#hasPardoned) {
-      this.#hasPardoned = true;
-      const able = running.filter((node) => !isOut(node));
-      this.#disputes.excuse(able.length >= fewest ? able : running);
-      this.#tried.clear();
-      return await this.#chooseNodes();
-    }
-    const missing = all.filter((node) => !nodes.includes(node));
+    if (outcome === "failed before") throw this.#error(reason);
+    const missing = cluster.parties.map(({ name }) => name).filter((node) => !nodes.includes(node));
     const isSilence = cause === undefined || cause instanceof NoResponse;
     const causes = isSilence ? causesOfSilence(bus, missing) : [reason];
     const remedy =

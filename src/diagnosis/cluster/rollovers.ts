@@ -12,6 +12,7 @@ import { neverHolders } from "../../keys/dealing.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { needsGuard } from "../../keys/guard-record.js";
 import { schemeOf } from "../../scheme/schemes.js";
+import { dayMs } from "../../util/durations.js";
 import { findingsByKeys, type StatusFinding } from "../findings.js";
 
 const page = "docs/keys/keys.md, “Generate a key while nodes are down”";
@@ -28,7 +29,8 @@ export function findingsOfFewShares(records: readonly KeyRecord[]): StatusFindin
     if (everHolders.length >= defaultMinimum(parties.length, threshold)) return undefined;
     // The first backup of an Ed25519 key has no spare envelope.
     const flags = proposal.algorithm === "ed25519" ? ", with --custodians for a new backup" : "";
-    return `: ${neverHolders(dealing).join(", ")} got no share, so the key tolerates fewer failures. When all nodes are up, run thsm key redeal KEY${flags}. Until then, publish no DS record for it (${page})`;
+    const risk = flags === "" ? "" : ", and one compromised holder can destroy it";
+    return `: ${neverHolders(dealing).join(", ")} got no share, so the key tolerates fewer failures${risk}. When all nodes are up, run thsm key redeal KEY${flags}. Until then, publish no DS record for it (${page})`;
   });
 }
 
@@ -46,6 +48,7 @@ export function findingsOfRollovers(
   // People roll a guarded key, and can wait for the nodes.
   const lasting = records.filter((one) => isLasting(one) && !needsGuard(one));
   const newest = new Map(lasting.map((one) => [one.proposal.token, one]));
+  const failing = repeatedFailures(records);
   const generatorOf = (token: string): Generator => {
     if (own !== undefined && client !== undefined && cluster.mayUse(client, token)) return own;
     const record = newest.get(token);
@@ -59,9 +62,21 @@ export function findingsOfRollovers(
       generator.minimumAccepted === undefined &&
       replacesSpareShare(keys, threshold, generator.backup);
     const needed = mayUseQuorum ? threshold : minimum;
-    if (working < dealing.threshold || working >= needed) return undefined;
+    if (working < dealing.threshold) return undefined;
+    if (working >= needed) return failing.get(proposal.token);
     return `: a rollover will stop the zone, because a new key needs ${needed} nodes, and ${working} work. Start the others, or see ${page}`;
   });
+}
+
+/** A warning for each token whose last two generations have failed today, as when a running node disrupts them. */
+function repeatedFailures(records: readonly KeyRecord[]): Map<string, string> {
+  const counts = new Map<string, number>();
+  for (const { state, proposal } of records) {
+    if (state === "proposed" || Date.parse(proposal.time) < Date.now() - dayMs) continue;
+    counts.set(proposal.token, state === "abandoned" ? (counts.get(proposal.token) ?? 0) + 1 : 0);
+  }
+  const text = `: a rollover will stop the zone, because the token's last attempts to generate a key have failed. The client's log has the reason (${page})`;
+  return new Map([...counts].flatMap(([token, count]) => (count < 2 ? [] : [[token, text]])));
 }
 
 function isLasting({ state, owner }: KeyRecord): boolean {

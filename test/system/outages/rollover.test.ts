@@ -134,6 +134,7 @@ describe("three of five nodes, in a cluster with custodians", function () {
       const attempts = await storedBodies(cluster, "THSM_KEY", "joint-proposed");
       const sets = attempts.map((one) => Reflect.get(one, "dealers") as number[]);
       expect(sets.filter((one) => one.includes(4) && one.length < 4)).to.deep.equal([]);
+      expect(await keysWith("rollover-blocked")).to.not.deep.equal([]);
     } finally {
       await node.stop();
     }
