@@ -84,8 +84,8 @@ async function claimDirectory(files: LocalFiles): Promise<void> {
   try {
     await lockDirectory(files.dir, agentFiles.lock);
     await rm(files.path("state"), { force: true });
-    const { state, reports, awaitStreams, serverConf } = agentFiles;
-    for (const name of [state, reports, awaitStreams, `${serverConf}.new`])
+    const { state, reports, awaitStreams, isolated, repair, serverConf } = agentFiles;
+    for (const name of [state, reports, awaitStreams, isolated, repair, `${serverConf}.new`])
       await eraseDrafts(files.dir, name);
   } catch (error) {
     throw asHsmError(

@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import { dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
+import { isolates } from "../deployment/nats-config.js";
 import { isWrittenByAgent, type ServerConf } from "../deployment/server-conf.js";
 import { HsmError } from "../errors.js";
 import { readIfPresent, syncDirectory, writeFileDurably } from "../identity/secret-file.js";
@@ -23,6 +24,8 @@ export class Reloader {
   #pending: { readonly probe: string; readonly since: number; signalledAt: number } | undefined;
   /** When the server was last found not to be running. */
   #absentAt = -Infinity;
+  /** A reload that disables JetStream deletes the server's list of streams. */
+  #needsRestart = false;
 
   /** `isOutdated` tells whether the settings have changed since the caller read them. */
   constructor(
@@ -60,7 +63,10 @@ export class Reloader {
     if ((isNew || isUp || isLate) && now - this.#pending.signalledAt > repeatMs) {
       // A starting server reads the file anyway, and a reload would reject the members that are logging in.
       const isStarting = !isNew && !isUp && now - this.#absentAt < repeatMs;
-      await signalServer(pidFile, isStarting ? 0 : "SIGHUP");
+      const wouldDisable = isolates(text) && (!isUp || connection.info?.jetstream === true);
+      const signal = this.#needsRestart || wouldDisable ? "SIGTERM" : "SIGHUP";
+      this.#needsRestart = false;
+      await signalServer(pidFile, isStarting ? 0 : signal);
       if (!isStarting) this.#pending.signalledAt = now;
     }
     if (!isLate) return false;
@@ -91,6 +97,7 @@ export class Reloader {
       // thsm join may have written a new address meanwhile, and is about to restart the server with it.
       if (await this.#isOutdated()) return true;
       await rename(draft, this.#file);
+      this.#needsRestart ||= isolates(found ?? "") !== isolates(text);
     } finally {
       await rm(draft, { force: true });
     }

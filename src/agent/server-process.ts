@@ -32,7 +32,10 @@ export async function testConfiguration(file: string): Promise<void> {
 }
 
 /** Signal 0 only checks that it runs. @throws HsmError `ERR_BROKER_UNREACHABLE` if the file names no running server */
-export async function signalServer(pidFile: string, signal: "SIGHUP" | 0): Promise<void> {
+export async function signalServer(
+  pidFile: string,
+  signal: "SIGHUP" | "SIGTERM" | 0,
+): Promise<void> {
   try {
     const pid = Number(await readFile(pidFile, "utf8"));
     // The file outlives the server, and SIGHUP would end most programs that got its id.

@@ -31,6 +31,8 @@ import { TopicReader, syncRosters } from "../streams/topic-reader.js";
 import { LastChange } from "./last-change.js";
 import { LeaderPlacer } from "./leader-placer.js";
 import type { LocalFiles } from "./local-files.js";
+import { ReplicaRepair } from "./replica/repair.js";
+import { ReplicaWatch } from "./replica/watch.js";
 import { StreamKeeper, type StreamGoal } from "./stream-keeper.js";
 import { moveStreams } from "./stream-mover.js";
 import { Trimmer } from "./trimmer.js";
@@ -38,6 +40,7 @@ import type { Warnings } from "./warnings.js";
 import type { ReportKeeper } from "./report-keeper.js";
 
 const passMs = 1000;
+const slowCheckMs = 15_000;
 const silenceMs = 5000;
 /** Longer than most elections of a stream's leader. */
 const graceMs = 5000;
@@ -62,6 +65,7 @@ export interface AgentContext {
   streams?: StreamKeeper;
   /** The members that the server must not admit, and those of them that this agent has found itself. */
   suspended?: { readonly all: string[]; readonly own: string[] };
+  replica?: () => Partial<AgentBeat>;
   livePeers?: () => AgentBeat[];
   connection?: NatsConnection | undefined;
 }
@@ -162,6 +166,10 @@ async function tasksOf(
     );
   context.livePeers = livePeers;
   const placer = new LeaderPlacer(connection, log);
+  const replica = { files, connection, peers: livePeers, log };
+  const watch = new ReplicaWatch(replica);
+  const repair = new ReplicaRepair(replica, watch);
+  context.replica = () => ({ ...watch.report, ...repair.report });
   let rosters: { readonly topic: TopicReader; readonly since: number } | undefined;
   return {
     "read the rosters": async () => {
@@ -179,6 +187,14 @@ async function tasksOf(
       const republishes = isRepublishing(files.dir);
       await keeper.maintain({ ...goalOf(context.loaded, peers), republishes });
     },
+    "check or repair its copy of THSM_KEY": async () => {
+      const warn = (text?: string): void => context.warnings.set("replica", text);
+      const slow = setTimeout(warn, slowCheckMs, "it is still checking its copy of THSM_KEY");
+      await watch.check().finally(() => clearTimeout(slow));
+      warn(await repair.pass());
+    },
+    "hand over the leadership of THSM_KEY": () => watch.handOver(),
+    "confirm its copy of THSM_KEY to a damaged server": () => repair.answerPeer(),
     "place the leader": () =>
       placer.pass(mayLead(context, livePeers()), files.config.leaderDistanceMs),
   };
@@ -258,6 +274,7 @@ function heartbeatOf(context: AgentContext, connection: NatsConnection): () => v
       suspended: suspended?.own ?? [],
       unchangedMs: lastChange.observe(connection.info?.server_id ?? "", roster, performance.now()),
       warnings: warnings.all,
+      ...context.replica?.(),
     };
     if (isConnected(connection))
       connection.publish(agentBeatSubject(config.name), JSON.stringify(beat), { reply: agentMark });

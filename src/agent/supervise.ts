@@ -5,6 +5,7 @@ import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { agentFiles, readAgentConfig } from "../deployment/agent-config.js";
+import { isolates } from "../deployment/nats-config.js";
 import { restrictsLogins } from "../deployment/server-conf.js";
 import { HsmError } from "../errors.js";
 import type { Logger } from "../log.js";
@@ -44,7 +45,8 @@ export async function supervise(configFile: string, log: Logger, stop: AbortSign
 
 /** Waits until the agent has rewritten a damaged file. */
 async function runServer(conf: string, log: Logger, signal: AbortSignal): Promise<string> {
-  while (!restrictsLogins(await readFile(conf, "utf8").catch(() => ""))) {
+  const read = (): Promise<string> => readFile(conf, "utf8").catch(() => "");
+  while (!restrictsLogins(await read())) {
     log.error(
       { event: "server-conf-incomplete", path: conf },
       "waiting for a complete server.conf",
@@ -52,7 +54,11 @@ async function runServer(conf: string, log: Logger, signal: AbortSignal): Promis
     await delay(restartMs, undefined, { signal }).catch(() => undefined);
     if (signal.aborted) return "it never started";
   }
-  return await run(natsServerProgram(), ["-c", conf], signal);
+  const wasIsolated = isolates(await read());
+  if (signal.aborted) return "it never started";
+  const reason = await run(natsServerProgram(), ["-c", conf], signal);
+  // The agent stops the server to begin or end an isolation.
+  return isolates(await read()) === wasIsolated ? reason : await runServer(conf, log, signal);
 }
 
 /** Resolves with the reason why the child has ended. */

@@ -15,8 +15,9 @@ export class Warnings {
     this.#log = log;
   }
 
+  /** Within the limits of a heartbeat. */
   get all(): string[] {
-    return [...this.#texts.values()].map((text) => text.slice(0, 1000));
+    return [...this.#texts.values()].slice(0, 16).map((text) => text.slice(0, 1000));
   }
 
   set(task: string, reason: string | undefined): void {

@@ -71,6 +71,10 @@ ${exitCodes}`,
       "for a day, let the provisioner change streams and delete consumers, and operators republish token objects",
     )
     .addOption(new Option("--lock", "end --unlock now").conflicts("unlock"))
+    .option(
+      "--repair",
+      "permit the agent once more to replace a damaged copy of THSM_KEY, which restarts the server",
+    )
     .option("--republish", "for a day, make the streams republish, before a return to 0.3.0")
     .addHelpText(
       "after",

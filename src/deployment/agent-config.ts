@@ -37,10 +37,16 @@ export const agentFiles = {
   republish: "agent.republish",
   /** Exists while the cluster grows to three servers, until they have the streams. */
   awaitStreams: "agent.await-streams",
+  /** Exists while the server is isolated, because its copy of THSM_KEY is damaged. */
+  isolated: "agent.isolated",
+  /** Holds `repairRequest`, or the folder of the last repair, which forbids another. */
+  repair: "agent.repair",
   state: "agent-state.json",
   reports: "agent-reports",
   lock: "agent.lock",
 } as const;
+
+export const repairRequest = "requested";
 
 export const packagedServer = "/usr/lib/threshold-hsm/bin/nats-server";
 

@@ -31,6 +31,8 @@ export interface AgentInput {
   /** While the cluster grows, the server admits only its agent. The agent of the original server copies the streams. */
   readonly growth?: "waits" | "copies" | undefined;
   readonly isUnlocked: boolean;
+  /** The server's copy of THSM_KEY is damaged, so it runs without JetStream. */
+  readonly isIsolated?: boolean;
 }
 
 /** For the placement of the leader. The first also serves the budgets, needs no system user, and lists only the connections of the caller's account. */
@@ -38,6 +40,8 @@ export const placementCalls = {
   connections: "$SYS.REQ.ACCOUNT.PING.CONNZ",
   stepDown: "$JS.API.STREAM.LEADER.STEPDOWN.THSM_REQ",
 } as const;
+
+export const keyStepDown = "$JS.API.STREAM.LEADER.STEPDOWN.THSM_KEY";
 
 const anybody = reportSubjects("*");
 const updates = keptStreams.map((stream) => `$JS.API.STREAM.UPDATE.${stream}`);
@@ -72,6 +76,7 @@ export function agentPermissions(agent: AgentInput): NatsPermissions {
         "$JS.API.DIRECT.GET.THSM_AUDIT.>",
         ...updates,
         ...Object.values(placementCalls),
+        keyStepDown,
         ...created.map((stream) => `$JS.API.STREAM.CREATE.${stream}`),
         ...(agent.growth === "copies" ? copying : []),
         ...agent.nodes.flatMap((node) => [

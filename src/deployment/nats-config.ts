@@ -105,6 +105,13 @@ export const defaultMaxBytes: number = 2 * 1024 ** 3;
  */
 export const unlimitedBytes: number = 1024 ** 5;
 
+const isolation = "  enabled: false # because this server's copy of THSM_KEY is damaged";
+
+/** Whether this server.conf is that of an isolated server. */
+export function isolates(text: string): boolean {
+  return text.includes(isolation);
+}
+
 /**
  * Renders a nats-server configuration file.
  * @throws HsmError `ERR_INVALID_CONFIG` for an invalid name, key, path or address, a duplicate name or key, or
@@ -131,6 +138,7 @@ export function renderNatsConfig(cluster: NatsConfigInput): string {
     ...(tls === undefined ? [] : renderTls(tls, "")),
     ...(cluster.cluster === undefined ? [] : renderCluster(cluster.cluster)),
     "jetstream {",
+    ...(agent?.isIsolated === true ? [isolation] : []),
     `  store_dir: ${path(cluster.storeDir)}`,
     "  max_mem: 64M",
     `  max_file: ${agent ? unlimitedBytes : maxBytes + auditMaxBytes}`,

@@ -62,6 +62,7 @@ export async function serverConfOf(
     createsStreams: existsSync(join(dir, agentFiles.createStreams)),
     growth,
     isUnlocked: isUnlocked(config, nowMs),
+    isIsolated: config.hosts.length > 1 && existsSync(join(dir, agentFiles.isolated)),
   };
   const { omitted, ...users } = usersOf(config, growth ? [] : cluster.members, nowMs);
   const input = { ...settingsOf(dir, config, cluster.name), ...users };

@@ -24,16 +24,18 @@ export async function filesIn(folder: string): Promise<StoredFile[]> {
   return files;
 }
 
-/** The folder of a stream in the store of a single server. */
 export function streamFolder(storeDir: string, stream: string): string {
   return join(storeDir, "jetstream", "THSM", "streams", stream);
+}
+
+export function raftFolder(storeDir: string, group: string): string {
+  return join(storeDir, "jetstream", "SYS", "_js_", group);
 }
 
 /** Only the store of a clustered server has Raft logs. */
 export function hasSingleStore(storeDir: string): boolean {
   return (
-    existsSync(streamFolder(storeDir, streamNames.keys)) &&
-    !existsSync(join(storeDir, "jetstream", "SYS", "_js_"))
+    existsSync(streamFolder(storeDir, streamNames.keys)) && !existsSync(raftFolder(storeDir, ""))
   );
 }
 

@@ -10,6 +10,7 @@ export const warningCodes = [
   "agent-down",
   "agent-behind",
   "agent-warning",
+  "replica-damaged",
   "stream-missing",
   "stream-leaderless",
   "stream-full",

@@ -25,6 +25,7 @@ const remedies = {
   onItsHost: "thsm doctor    # on {HOST}",
   onThoseNodes: "thsm doctor    # on each of those nodes",
   onServers: "thsm doctor    # on each NATS server",
+  repairReplica: "thsm agent set --repair    # on that server",
   restartServer: "systemctl restart nats-server",
   startServer: "systemctl start nats-server; thsm doctor",
   reloadServer: "nats-server --signal reload",
@@ -87,6 +88,7 @@ const remedies = {
 };
 
 const withRoster: Partial<Record<RemedyName, string>> = {
+  repairReplica: "thsm agent set --repair    # on that server",
   restartServer: "systemctl restart thsm-nats",
   startServer: "systemctl start thsm-nats; thsm doctor",
   reloadServer: "systemctl reload thsm-nats",
@@ -136,6 +138,7 @@ export const remediesOfWarnings: Partial<
   "agent-down": ["AGENT", "onServers"],
   "agent-behind": ["AGENT", "onServers"],
   "agent-warning": ["AGENT", "onServers"],
+  "replica-damaged": ["AGENT", "repairReplica"],
   "stream-missing": ["STREAM_MISSING", "findStore"],
   "stream-leaderless": ["JETSTREAM_OFF", "onServers"],
   "stream-full": ["STREAM_FILLS", "growStream"],

@@ -8,6 +8,7 @@ import {
   agentConfigOf,
   agentFiles,
   readAgentConfig,
+  repairRequest,
   writeAgentConfig,
   type AgentConfig,
   isUnlocked,
@@ -15,7 +16,7 @@ import {
 import { readAgentState, settingsDigest, type AgentState } from "../deployment/agent-state.js";
 import { HsmError, reasonOf } from "../errors.js";
 import { readCluster } from "../identity/cluster.js";
-import { writeFileDurably } from "../identity/secret-file.js";
+import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
 import type { WhenFull } from "../streams/eviction.js";
 import { dayMs } from "../util/durations.js";
 import { printIfTerminal } from "../process/terminal.js";
@@ -33,9 +34,11 @@ export interface AgentChange {
   readonly unlock?: boolean;
   readonly lock?: boolean;
   readonly republish?: boolean;
+  readonly repair?: boolean;
 }
 
 const applyMs = 20_000;
+const repairMs = 30_000;
 
 export interface AgentSettings extends Pick<
   AgentConfig,
@@ -66,8 +69,27 @@ export async function changeAgentSettings(
     const config = await change(file, flags);
     if (flags.republish === true)
       await writeFileDurably(join(dirname(file), agentFiles.republish), "", 0o644);
+    if (flags.repair === true) await requestRepair(dirname(file));
     return settingsOf(config, await whenApplied(dirname(file), config));
   });
+}
+
+/** Waits for the outcome, so that the agent's warnings describe it. A request that is not met by then stays. */
+async function requestRepair(dir: string): Promise<void> {
+  const marker = join(dir, agentFiles.repair);
+  await writeFileDurably(marker, repairRequest, 0o644);
+  printIfTerminal("waiting for the repair");
+  for (
+    const deadline = performance.now() + repairMs;
+    performance.now() < deadline;
+    await delay(250)
+  ) {
+    const state = await readAgentState(dir);
+    if (state === undefined) return;
+    const folder = (await readIfPresent(marker))?.toString("utf8");
+    const warning = state.warnings.find((text) => text.startsWith("its copy of THSM_KEY"));
+    if (folder === undefined ? warning === undefined : warning?.includes(folder)) return;
+  }
 }
 
 function settingsOf(config: AgentConfig, state: AgentState | undefined): AgentSettings {

@@ -14,7 +14,7 @@ import {
 } from "../validation/validators.js";
 import { softwareForm } from "./wire/beats.js";
 import { whenFullModes, type WhenFull } from "./eviction.js";
-import { formatVersion, IsList, IsName, IsVersion } from "./wire/fields.js";
+import { formatVersion, IsList, IsName, IsText, IsVersion, MayBeAbsent } from "./wire/fields.js";
 
 export const agentBeatMs = 500;
 
@@ -52,6 +52,14 @@ export class AgentBeat {
   @IsString({ each: true })
   @MaxLength(1000, { each: true })
   readonly warnings!: readonly string[];
+  /** `last sum` of the server's copy of THSM_KEY. Absent while that is unchecked, corrupt or has a gap. */
+  @MayBeAbsent() @Matches(/^\d{1,16} [0-9a-f]{1,16}$/) readonly copy?: string | undefined;
+  @MayBeAbsent() @IsText(200) readonly damage?: string | undefined;
+  /** The request for evidence that precedes a repair, and this server's signed answer to another's request. */
+  @MayBeAbsent()
+  @Matches(/^[0-9a-f]{32} \d{1,16}( \d{1,16}-\d{1,16}){0,64}$/)
+  readonly question?: string | undefined;
+  @MayBeAbsent() @IsString() @MaxLength(16_384) readonly answer?: string | undefined;
 }
 
 /** Ignores a heartbeat without `agentMark`. */

@@ -1,9 +1,7 @@
 /** @module What a machine has found by checking itself, and its signature. Reports are not stored in a stream. */
-import { createPrivateKey, hash, sign, verify, X509Certificate } from "node:crypto";
-import { isIP } from "node:net";
+import { hash, type X509Certificate } from "node:crypto";
 import { HsmError } from "../errors.js";
 import { roles, type Cluster, type Role } from "../identity/cluster.js";
-import { readSecretFile } from "../identity/secret-file.js";
 import { parseJson, validated } from "../validation/validate.js";
 import { IsBoolean, IsIn, Matches } from "../validation/validators.js";
 import { softwareForm } from "./wire/beats.js";
@@ -17,7 +15,7 @@ import {
   IsVersion,
   MayBeAbsent,
 } from "./wire/fields.js";
-import { endpointOf } from "./greetings.js";
+import { serverOf, signAsServer } from "./server-signature.js";
 import { readLoginKey } from "./login.js";
 import { IdentityPublicKey } from "../identity/identity-key.js";
 import { nkeyBytes } from "../identity/names.js";
@@ -98,13 +96,7 @@ export async function signReport(
   if (tls === undefined) return { payload: fitted(report), signature: "" };
   const [certificate] = await readCertificates(tls.certFile);
   const payload = fitted(Object.assign(report, { certificate: certificate?.toString() }));
-  const secret = await readSecretFile(tls.keyFile);
-  try {
-    const signature = sign("sha256", signedBytes(payload), createPrivateKey(secret));
-    return { payload, signature: signature.toString("base64") };
-  } finally {
-    secret.fill(0);
-  }
+  return { payload, signature: await signAsServer(signedBytes(payload), tls.keyFile) };
 }
 
 function fitted({ zones, ...rest }: MachineReport): string {
@@ -149,31 +141,6 @@ export function openReport(
   if (sender !== undefined)
     return { payload, signature: proof.subarray(0, 128).toString("base64"), report, sender };
   throw new HsmError("ERR_INVALID_SIGNATURE", `the report is not signed by ${role} ${name}`);
-}
-
-function serverOf(
-  { name, certificate = "" }: MachineReport,
-  signed: Buffer,
-  proof: Buffer,
-  { servers }: Pick<Cluster, "servers">,
-  authorities: readonly X509Certificate[],
-): string | undefined {
-  try {
-    const own = new X509Certificate(certificate);
-    const isSigned =
-      own.subject === `CN=${name}` &&
-      authorities.some(({ publicKey }) => own.verify(publicKey)) &&
-      verify("sha256", signed, own.publicKey, proof);
-    // A member's certificate names no host.
-    const hosts = servers.filter((server) => {
-      const { host } = endpointOf(server);
-      return isIP(host) === 0 ? own.checkHost(host, { subject: "never" }) : own.checkIP(host);
-    });
-    // Servers that share a host differ only in their names.
-    return isSigned && hosts.length > 0 ? (hosts.length === 1 ? hosts[0] : name) : undefined;
-  } catch {
-    return undefined;
-  }
 }
 
 /** How far a report's time may be ahead, before a report with an earlier time may replace it. */

@@ -26,6 +26,8 @@ const keyBatchSize = 128;
 /** Number of retries, and their initial delay, when a replica lags. */
 const lagTries = 8;
 const lagMs = 5;
+/** For two seconds after an election, only the leader may answer reads, and its copy may have a gap. */
+const gapPatience = { forMs: 5000, everyMs: 500, againAfterMs: 60_000 };
 
 type Pending = Entry | Promise<Entry | undefined>;
 
@@ -44,6 +46,7 @@ export class StreamReader {
    * replica.
    */
   #getsBatches: boolean | undefined;
+  #gapSinceMs = -Infinity;
 
   constructor(connection: NatsConnection) {
     this.#connection = connection;
@@ -61,6 +64,18 @@ export class StreamReader {
    * @throws HsmError `ERR_BROKER_UNREACHABLE` if no later entry is found either
    */
   async at(stream: StreamName, seq: number): Promise<Entry | undefined> {
+    for (; ; await delay(gapPatience.everyMs)) {
+      const entry = await this.#at(stream, seq);
+      if (entry !== undefined || stream !== streamNames.keys || !this.#connection.info?.cluster)
+        return entry;
+      // A reader that skips a key event keeps a wrong state. But a gap in all copies must not delay each entry.
+      const nowMs = performance.now();
+      if (nowMs > this.#gapSinceMs + gapPatience.againAfterMs) this.#gapSinceMs = nowMs;
+      if (nowMs > this.#gapSinceMs + gapPatience.forMs) return undefined;
+    }
+  }
+
+  async #at(stream: StreamName, seq: number): Promise<Entry | undefined> {
     for (let attempt = 0; attempt < lagTries; attempt++) {
       const entry = entryOf(stream, await this.#get(`$JS.API.DIRECT.GET.${stream}`, { seq }));
       if (entry?.seq === seq) return entry;

@@ -66,6 +66,21 @@ describe("reading a stream", () => {
     expect(entries.map(({ seq }) => seq)).to.deep.equal(hashes.map((_, i) => i + 1));
   });
 
+  it("does not skip a key event while only a replica with a gap answers", async () => {
+    const [hash] = await publish(2);
+    const send = connection.publish.bind(connection);
+    let answers = 0;
+    connection.info!.cluster = "three";
+    connection.publish = (subject, query, options) => {
+      const isDamaged = subject.includes("DIRECT.GET") && ++answers <= 18;
+      const moved = `${query as string}`
+        .replace('"seq":1}', '"seq":9}')
+        .replace('"seq":1,', '"seq":2,');
+      send(subject, isDamaged ? moved : query, options);
+    };
+    expect(await reader.at(stream, 1)).to.have.nested.property("message.hash", hash);
+  });
+
   it("reports junk where it stands, and reads on behind it", async () => {
     await publish(1);
     connection.publish("thsm.v1.key.junk", "no signature");

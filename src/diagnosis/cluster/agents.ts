@@ -12,6 +12,8 @@ const listenMs = 6 * agentBeatMs;
 export interface AgentsSeen extends Pick<ClusterStatus, "agents" | "findings"> {
   /** A server's address → the time since it last started or loaded a roster. */
   readonly unchangedMs?: ReadonlyMap<string, number>;
+  /** The servers whose copy of THSM_KEY is damaged. */
+  readonly damaged?: readonly string[];
 }
 
 /** Listens to the agents of the servers that have greeted. */
@@ -47,15 +49,25 @@ export async function observeAgents(
   const agents = [...beats.values()]
     .toSorted((a, b) => a.index - b.index)
     .map(({ server, software }) => ({ server, software }));
+  const damaged = [...servers.keys()].filter((name) => beats.get(name)?.damage !== undefined);
   const findings = [...servers].flatMap(([name, server]): StatusFinding[] => {
     const [beat, who] = [beats.get(name), `NATS server ${oneLine(name)} (${addressOf(server)})`];
     if (beat === undefined) {
       const text = `the agent of ${who} is down, so that server gets no new rosters or certificates: run thsm doctor on its host`;
       return [{ code: "agent-down", text }];
     }
-    const warnings = beat.warnings.map(
-      (text) => ({ code: "agent-warning", text: `${who}: ${oneLine(text)}` }) as const,
-    );
+    const warnings = beat.warnings.map((text): StatusFinding => ({
+      code: "agent-warning",
+      text: `${who}: ${oneLine(text)}`,
+    }));
+    if (beat.damage !== undefined) {
+      const advice =
+        cluster.servers.length - damaged.length >= 2
+          ? "run thsm agent set --repair on its host. Until then, do not empty or replace another server"
+          : "empty no store, and see docs/repair/recovery.md";
+      const text = `${who} has a damaged copy of THSM_KEY: ${advice}`;
+      warnings.unshift({ code: "replica-damaged", text });
+    }
     if (isCurrent(beat)) return warnings;
     const has = beat.roster === "" ? "" : ` (it has a roster ${parseInt(beat.roster, 10)})`;
     const text = `${who} has not applied this host's roster ${cluster.roster?.version}${has}: run thsm doctor on its host. A change by hand needs thsm join there`;
@@ -64,5 +76,5 @@ export async function observeAgents(
   const unchangedMs = new Map(
     [...servers].map(([name, url]) => [addressOf(url), beats.get(name)?.unchangedMs ?? Infinity]),
   );
-  return { agents, findings, unchangedMs };
+  return { agents, findings, unchangedMs, damaged };
 }

@@ -33,6 +33,8 @@ export interface ServerReserve extends Reserve {
   readonly behind: readonly string[];
   /** Servers that run but store nothing, because JetStream shuts down when the disk is full. */
   readonly stopped: readonly string[];
+  /** Servers whose copy of THSM_KEY is damaged. Absent if there are none. */
+  readonly damaged?: readonly string[];
   /** Streams that have no leader, and so accept no messages. */
   readonly leaderless: readonly string[];
   /** Streams that were never created, or were deleted. */
@@ -94,6 +96,7 @@ export interface Facts {
   readonly keys?: readonly KeyNeeds[] | undefined;
   /** Undefined if the asking member may not inspect the streams. */
   readonly streams?: readonly StreamCopies[] | undefined;
+  readonly damaged?: readonly string[] | undefined;
   /** A node reports that a stream does not accept its messages. */
   readonly isUnheard?: boolean;
   /**
@@ -205,7 +208,12 @@ function nodesOf(facts: Facts): NodeReserve {
   };
 }
 
-function serversOf({ greetings, streams = [], isUnheard = false }: Facts): ServerReserve {
+function serversOf({
+  greetings,
+  streams = [],
+  isUnheard = false,
+  damaged = [],
+}: Facts): ServerReserve {
   const absent = greetings.filter(({ absence }) => absence !== undefined);
   const copies = streams.flatMap(({ replicas }) => replicas);
   const names = [
@@ -218,6 +226,7 @@ function serversOf({ greetings, streams = [], isUnheard = false }: Facts): Serve
   const behind: string[] = [];
   const stopped: string[] = [];
   for (const name of [...new Set(names)].toSorted()) {
+    if (damaged.includes(name)) continue;
     const own = watched.filter((one) => one.name === name);
     const isOffline = copies.some((one) => one.name === name && one.offline);
     const isSilent = own.some(({ current, silentMs }) => !current && silentMs > silenceMs);
@@ -242,7 +251,11 @@ function serversOf({ greetings, streams = [], isUnheard = false }: Facts): Serve
   // A standalone server has no leader to notice that it stores nothing, and still serves what it stored before.
   if (isUnheard && all.length === 1 && !isExplained) stopped.push(...all);
   const total = all.length;
-  const present = total - away.length - behind.length - stopped.length;
+  const unfit = [...away, ...behind, ...stopped];
+  const present = Math.max(
+    0,
+    total - unfit.length - damaged.filter((name) => !unfit.includes(name)).length,
+  );
   const needed = majorityOf(total);
   return {
     total,
@@ -252,6 +265,7 @@ function serversOf({ greetings, streams = [], isUnheard = false }: Facts): Serve
     away,
     behind,
     stopped,
+    ...(damaged.length === 0 ? {} : { damaged }),
     leaderless: streams
       .filter(({ isLed, isMissing }) => !isLed && !isMissing)
       .map(({ stream }) => stream),
@@ -273,6 +287,7 @@ function nodesText({ refusing, full, behind, ...reserve }: NodeReserve): string 
 function serversText({
   behind,
   stopped,
+  damaged = [],
   leaderless,
   missing,
   full,
@@ -283,6 +298,7 @@ function serversText({
     reserveText(reserve),
     ...list("behind", behind),
     ...list("storing nothing, as after a full disk", stopped),
+    ...list("damaged", damaged),
     ...list("without a leader", leaderless),
     ...list("without the streams", missing),
     ...list("full", full),

@@ -235,6 +235,7 @@ function judge(
       shares?.margins.some((one) => one.spare < 0 && signersOf(one).length >= one.threshold) ===
         true,
     keys: shares?.needs,
+    damaged: observed.agents.damaged,
     streams: streams.views.map((one) => copiesOf(one, faults)),
     isUnheard: nodes.some(({ node, lacks }) => lacks === "streams" && !isDenied(node)),
     areBacklogsKnown: [...working].every((node) => reports.has(node)),

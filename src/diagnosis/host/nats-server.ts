@@ -1,4 +1,5 @@
 /** @module The machine of a NATS server: its configuration, certificates and disk, its process, and its routes. */
+import { isolates } from "../../deployment/nats-config.js";
 import { once } from "node:events";
 import { statfs } from "node:fs/promises";
 import { get } from "node:http";
@@ -265,7 +266,10 @@ async function checkRunning(
     return line === undefined ? "" : `; it logged: ${line.slice(line.indexOf("[ERR]") + 6)}`;
   };
   const [restart, reload] = [startCommand(service, owner), run.remedy("reloadServer")];
-  if (hasJetStream === false) {
+  if (hasJetStream === false && isolates(config.text)) {
+    const text = "nats-server runs without JetStream, because its copy of THSM_KEY is damaged";
+    run.report("JETSTREAM_OFF", text, run.remedy("repairReplica"), path);
+  } else if (hasJetStream === false) {
     const text = `nats-server is running, but JetStream is disabled until it is restarted with enough disk space and its jetstream section${logged(/JetStream/)}`;
     run.report("JETSTREAM_OFF", text, restart, path);
   }

@@ -202,7 +202,7 @@ function checkInfo(run: DoctorRun, server: string, { info }: Admission): void {
     run.report("SETTING_WRONG", text, run.remedy("editServers"), "max_payload");
   }
   if (info.jetstream === true) return;
-  const text = `JetStream is disabled on the NATS server ${address}, so it stores nothing: its disk may have been full, or its server.conf may lack the jetstream section`;
+  const text = `JetStream is disabled on the NATS server ${address}, so it stores nothing: its disk may have been full, its store may be damaged, or its server.conf may lack the jetstream section`;
   run.report("JETSTREAM_OFF", text, on(server, "thsm doctor"), info.server_name);
 }
 

@@ -1,0 +1,95 @@
+/** @module Summarises this server's copy of THSM_KEY. After the first pass, it reads the changed files, and one more per minute. */
+import { stat } from "node:fs/promises";
+import { codeOf } from "../../errors.js";
+import { blockIndexes, blockPath, readBlock } from "./blocks.js";
+
+const scrubMs = 60_000;
+/** Other errors say nothing about the file. */
+const diskErrors: readonly unknown[] = ["EIO", "EBADMSG", "EISDIR", "EACCES"];
+
+/** The first and last of consecutive sequence numbers. */
+export type Run = [first: number, last: number];
+
+export interface Copy {
+  readonly last: number;
+  /** `last sum`. Equal copies have the same, however their files are divided. It detects only accidents. */
+  readonly summary: string;
+  readonly runs: readonly Run[];
+  readonly fault: string | undefined;
+}
+
+interface Part extends Pick<Copy, "runs" | "fault"> {
+  readonly stamp: string;
+  readonly sum: bigint;
+}
+
+export class CopyReader {
+  readonly folder: string;
+  #parts = new Map<number, Part>();
+  #scrubbed = { turn: 0, atMs: performance.now() };
+
+  constructor(folder: string) {
+    this.folder = folder;
+  }
+
+  get files(): number {
+    return this.#parts.size;
+  }
+
+  /** @throws what reading throws */
+  async read(nowMs: number = performance.now()): Promise<Copy> {
+    const indexes = await blockIndexes(this.folder);
+    if (nowMs >= this.#scrubbed.atMs + scrubMs) {
+      this.#scrubbed = { turn: this.#scrubbed.turn + 1, atMs: nowMs };
+      this.#parts.delete(indexes[this.#scrubbed.turn % indexes.length] ?? 0);
+    }
+    const parts = new Map<number, Part>();
+    for (const index of indexes) parts.set(index, await this.#part(index));
+    this.#parts = parts;
+    const all = [...parts.values()];
+    const runs = joined(all.flatMap((part) => part.runs));
+    const last = runs.at(-1)?.[1] ?? 0;
+    const sum = all.reduce((total, part) => total + part.sum, 0n);
+    const fault = all.find((part) => part.fault)?.fault ?? gapIn(runs);
+    return { last, summary: `${last} ${BigInt.asUintN(64, sum).toString(16)}`, runs, fault };
+  }
+
+  async #part(index: number): Promise<Part> {
+    let stamp = "";
+    try {
+      const { ino, size, ctimeMs } = await stat(blockPath(this.folder, index));
+      stamp = [ino, size, ctimeMs].join();
+      const known = this.#parts.get(index);
+      if (known?.stamp === stamp) return known;
+      const { entries, fault } = await readBlock(this.folder, index);
+      const sum = entries.reduce(
+        (total, { digest, headerBytes }) => total + digest.readBigUInt64LE() + BigInt(headerBytes),
+        0n,
+      );
+      return { stamp, sum, fault, runs: joined(entries.map(({ seq }) => [seq, seq])) };
+    } catch (error) {
+      if (!diskErrors.includes(codeOf(error))) throw error;
+      return { stamp, sum: 0n, fault: `${index}.blk cannot be read (${codeOf(error)})`, runs: [] };
+    }
+  }
+}
+
+function joined(runs: readonly Run[]): Run[] {
+  const result: Run[] = [];
+  for (const [first, last] of runs) {
+    const before = result.at(-1);
+    if (before?.[1] === first - 1) before[1] = last;
+    else result.push([first, last]);
+  }
+  return result;
+}
+
+function gapIn(runs: readonly Run[]): string | undefined {
+  let next = 1;
+  for (const [first, last] of runs) {
+    if (first > next) return `it lacks the entries ${next} to ${first - 1}`;
+    if (first < next) return `entry ${first} is out of order`;
+    next = last + 1;
+  }
+  return undefined;
+}

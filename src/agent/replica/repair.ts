@@ -1,0 +1,126 @@
+/**
+ * @module Sets a damaged copy of THSM_KEY aside, so that NATS copies the stream again, and answers a peer that wants to do so.
+ * The stream's Raft log goes with it, because its snapshot would make the gap again. The other streams stay.
+ */
+import { existsSync } from "node:fs";
+import { statfs } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
+import { repairRequest } from "../../deployment/agent-config.js";
+import { activeStore, filesIn, raftFolder } from "../../deployment/server-store.js";
+import { readIfPresent, syncDirectory, writeFileDurably } from "../../identity/secret-file.js";
+import { mkdir, rename, rm } from "../../process/files.js";
+import type { AgentBeat } from "../../streams/agent-beats.js";
+import { readCertificates } from "../../streams/certificates.js";
+import { endpointOf } from "../../streams/greetings.js";
+import type { Copy } from "./copy.js";
+import { answer, ask, obstacleTo, type Question } from "./evidence.js";
+import { commonEnd, isIntact } from "./verdict.js";
+import type { ReplicaOptions, ReplicaWatch } from "./watch.js";
+
+const questionMs = 30_000;
+const notIsolated = "the server has yet to restart without JetStream";
+const command = "thsm agent set --repair";
+
+export class ReplicaRepair {
+  readonly #options: ReplicaOptions;
+  readonly #watch: ReplicaWatch;
+  #question: (Question & { readonly untilMs: number }) | undefined;
+  #answer: { readonly question: string; readonly text: string | undefined } | undefined;
+
+  constructor(options: ReplicaOptions, watch: ReplicaWatch) {
+    this.#options = options;
+    this.#watch = watch;
+  }
+
+  /** For the heartbeat. */
+  get report(): Pick<AgentBeat, "question" | "answer"> {
+    return { question: this.#question?.text, answer: this.#answer?.text };
+  }
+
+  /** Call it about once a second. @throws what reading throws */
+  async answerPeer(): Promise<void> {
+    const watch = this.#watch;
+    const { question } = this.#options.peers().find((peer) => peer.question) ?? {};
+    if (
+      question === undefined ||
+      !isIntact(watch.report) ||
+      !(await watch.leadership())?.isCurrent
+    ) {
+      this.#answer = undefined;
+    } else if (question !== this.#answer?.question) {
+      const tls = { certFile: this.#tls("server.crt"), keyFile: this.#tls("server.key") };
+      this.#answer = { question, text: await answer(watch.reader.folder, question, tls) };
+    }
+  }
+
+  /** Call it after each check, never during one. Returns a warning. @throws HsmError, and what reading and writing throw */
+  async pass(): Promise<string | undefined> {
+    const marker = this.#options.files.path("repair");
+    const state = (await readIfPresent(marker))?.toString("utf8");
+    const { copy, report } = this.#watch;
+    const refusal = this.#refusal(state);
+    if (refusal !== undefined) this.#question = undefined;
+    if (copy !== undefined && report.damage !== undefined) {
+      const obstacle = refusal ?? (await this.#lackOfEvidence(copy)) ?? (await this.#setAside());
+      return (
+        obstacle &&
+        `its copy of THSM_KEY is damaged (${report.damage}), and is not replaced, because ${obstacle}. See docs/repair/troubleshooting.md, “A NATS server's store is damaged”`
+      );
+    }
+    if (state === repairRequest && isIntact(report)) await rm(marker);
+    if (state === undefined || state === repairRequest) return undefined;
+    return `its copy of THSM_KEY was damaged, and ${state} has what was set aside: check the disk, then run ${command} to permit the next repair`;
+  }
+
+  #refusal(state: string = repairRequest): string | undefined {
+    const { files, peers } = this.#options;
+    if (peers().filter(isIntact).length < 2)
+      return "fewer than two other servers report intact copies";
+    if (!this.#watch.isIsolated) return notIsolated;
+    if (!files.config.tls) return "servers without TLS cannot authenticate their evidence";
+    if (state === repairRequest) return undefined;
+    return `it was damaged before: check the disk, then run ${command}`;
+  }
+
+  async #lackOfEvidence(copy: Copy): Promise<string | undefined> {
+    const { files, peers } = this.#options;
+    if (this.#question === undefined || performance.now() > this.#question.untilMs) {
+      const end = commonEnd(peers());
+      const question = await ask(this.#watch.reader.folder, copy, end);
+      // The peers get a millisecond to read each entry.
+      this.#question = { ...question, untilMs: performance.now() + questionMs + end };
+    }
+    const servers = files.cluster.servers.filter(
+      (one) => endpointOf(one).host !== files.config.host,
+    );
+    const authorities = await readCertificates(this.#tls("ca.crt"));
+    return obstacleTo(this.#question, peers().filter(isIntact), { servers }, authorities);
+  }
+
+  /** If the agent dies here, the copy is whole in one of its two places. */
+  async #setAside(): Promise<string | undefined> {
+    const { files, log } = this.#options;
+    const [{ reader }, store] = [this.#watch, activeStore(files.config)];
+    const group = (await this.#watch.info())?.cluster?.raft_group ?? "";
+    if (!/^S-R\d+F-\w+$/.test(group)) return "NATS does not name the stream's Raft group";
+    const stored = existsSync(reader.folder) ? await filesIn(reader.folder) : [];
+    const { bavail, bsize } = await statfs(store);
+    if (bavail * bsize < 2 * stored.reduce((sum, { size }) => sum + size, 0))
+      return `${store} has no room for a second copy`;
+    if (!this.#watch.isIsolated) return notIsolated;
+    const path = join(store, `damaged-${new Date().toISOString().replaceAll(":", "")}`);
+    this.#question = undefined;
+    await mkdir(path, { mode: 0o700 });
+    await writeFileDurably(files.path("repair"), path, 0o644);
+    const moved = [raftFolder(store, group), reader.folder].filter((one) => existsSync(one));
+    for (const folder of moved) await rename(folder, join(path, basename(folder)));
+    for (const folder of [path, store, ...moved.map(dirname)]) await syncDirectory(folder);
+    log.warn({ event: "replica-set-aside", path }, "the server will copy THSM_KEY from the others");
+    this.#watch.forget();
+    return undefined;
+  }
+
+  #tls(file: string): string {
+    return join(this.#options.files.dir, "tls", file);
+  }
+}

@@ -1,0 +1,77 @@
+/** @module Decides whether this server's copy of THSM_KEY is damaged, and whether the server must leave JetStream. Pure. */
+import type { AgentBeat } from "../../streams/agent-beats.js";
+import type { Copy } from "./copy.js";
+
+/** A record that the server is writing looks corrupt for a moment. */
+const confirmMs = 2000;
+/** Far longer than an election, or than a pause in a catch-up. */
+const stallMs = 30_000;
+
+export type Peer = Pick<AgentBeat, "copy" | "damage">;
+
+/** What the stream's leader reports. */
+export interface Leadership {
+  readonly last: number;
+  /** Whether it has nothing more to send to this server. Otherwise a short copy only lags. */
+  readonly isCurrent: boolean;
+  readonly areOthersUp: boolean;
+}
+
+export interface Observation {
+  readonly copy: Pick<Copy, "last" | "summary" | "fault">;
+  /** The agents that are heard. Those of release 0.4.0 report no copy. */
+  readonly peers: readonly Peer[];
+  readonly led: Leadership | undefined;
+}
+
+export interface Verdict {
+  readonly damage?: string | undefined;
+  /** The summary of the copy for which the server is isolated. */
+  readonly isolated?: string | undefined;
+  /** A condition that counts only if it lasts. */
+  readonly pending?: { readonly text: string; readonly sinceMs: number } | undefined;
+}
+
+export function isIntact({ copy, damage }: Peer): boolean {
+  return copy !== undefined && damage === undefined;
+}
+
+/** The last entry that both peers hold, or 0. */
+export function commonEnd(peers: readonly Peer[]): number {
+  const ends = peers.filter(isIntact).map(({ copy = "" }) => parseInt(copy, 10));
+  return ends.length < 2 ? 0 : Math.min(...ends);
+}
+
+export function judge(before: Verdict, seen: Observation, nowMs: number): Verdict {
+  const { copy, peers, led } = seen;
+  const pendingOf = (text: string): NonNullable<Verdict["pending"]> =>
+    before.pending?.text === text ? before.pending : { text, sinceMs: nowMs };
+  if (before.isolated !== undefined) {
+    if (copy.fault === undefined && copy.summary !== before.isolated) return {};
+    if (led !== undefined) return { ...before, pending: undefined };
+    // After a second failure, signing needs this server's vote.
+    const pending = pendingOf("no leader");
+    const isNeeded = nowMs >= pending.sinceMs + stallMs;
+    return isNeeded ? { damage: before.damage } : { ...before, pending };
+  }
+  const found = suspicionOf(seen);
+  if (found === undefined) return {};
+  const pending = pendingOf(found.text);
+  if (nowMs < pending.sinceMs + found.waitMs) return { damage: before.damage, pending };
+  const isSpare =
+    led?.areOthersUp === true && peers.some(isIntact) && !peers.some(({ damage }) => damage);
+  return { damage: found.text, isolated: isSpare ? copy.summary : undefined, pending };
+}
+
+function suspicionOf({
+  copy,
+  peers,
+  led,
+}: Observation): { text: string; waitMs: number } | undefined {
+  if (copy.fault !== undefined) return { text: copy.fault, waitMs: confirmMs };
+  if (led?.isCurrent === true && copy.last < Math.max(led.last, commonEnd(peers)))
+    return { text: `it lacks the entries after ${copy.last}`, waitMs: stallMs };
+  const [one, other] = peers.filter(isIntact).map((peer) => peer.copy);
+  const isOutvoted = one === other && one?.startsWith(`${copy.last} `) && one !== copy.summary;
+  return isOutvoted ? { text: "it differs from both other copies", waitMs: confirmMs } : undefined;
+}

@@ -1,0 +1,128 @@
+/**
+ * @module Checks this server's copy of THSM_KEY, because NATS never compares replicas. A damaged server is isolated: it
+ * restarts without JetStream, and only routes its members' messages. Nothing less keeps a replica out of elections.
+ */
+import type { StreamInfo } from "@nats-io/jetstream";
+import type { NatsConnection } from "nats";
+import { keyStepDown } from "../../deployment/agent-permissions.js";
+import { activeStore, streamFolder } from "../../deployment/server-store.js";
+import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
+import type { Logger } from "../../log.js";
+import { rm } from "../../process/files.js";
+import type { AgentBeat } from "../../streams/agent-beats.js";
+import { isConnected } from "../../streams/connection.js";
+import { keepsUp } from "../../streams/replicas.js";
+import { canChooseLeader } from "../../streams/server-versions.js";
+import { streamNames } from "../../streams/wire/subjects.js";
+import type { LocalFiles } from "../local-files.js";
+import { CopyReader, type Copy } from "./copy.js";
+import { judge, type Leadership, type Verdict } from "./verdict.js";
+
+const timeout = 2000;
+/** Keeps the work per second independent of the stream's size. */
+const pausePerFileMs = 10;
+
+export interface ReplicaOptions {
+  readonly files: LocalFiles;
+  readonly connection: NatsConnection;
+  readonly peers: () => readonly AgentBeat[];
+  readonly log: Logger;
+}
+
+export class ReplicaWatch {
+  readonly reader: CopyReader;
+  /** Undefined while it is unchecked. */
+  copy: Copy | undefined;
+  readonly #options: ReplicaOptions;
+  #verdict: Verdict | undefined;
+  #nextReadMs = 0;
+
+  constructor(options: ReplicaOptions) {
+    this.#options = options;
+    this.reader = new CopyReader(streamFolder(activeStore(options.files.config), streamNames.keys));
+  }
+
+  /** For the heartbeat. A copy with an unconfirmed fault is neither intact nor damaged. */
+  get report(): Pick<AgentBeat, "copy" | "damage"> {
+    const copy = this.copy?.fault === undefined ? this.copy?.summary : undefined;
+    return { copy, damage: this.#verdict?.damage };
+  }
+
+  /** Whether the running server is isolated, so that it has no file of the stream open. */
+  get isIsolated(): boolean {
+    const { connection } = this.#options;
+    const isOff = isConnected(connection) && connection.info?.jetstream !== true;
+    return this.#verdict?.isolated !== undefined && isOff;
+  }
+
+  /** For a copy that was set aside. The next check ends the isolation. */
+  forget(): void {
+    [this.copy, this.#verdict] = [undefined, {}];
+  }
+
+  /** Call it about once a second. @throws what reading and writing throw */
+  async check(): Promise<void> {
+    const { files, connection, peers, log } = this.#options;
+    const marker = files.path("isolated");
+    const saved = (await readIfPresent(marker))?.toString("utf8").split("\n");
+    const before = (this.#verdict ??= {
+      isolated: saved?.[0],
+      damage: saved && (/^[ -~]{1,200}/.exec(saved[1] ?? "")?.[0] ?? "the cause is unknown"),
+    });
+    // A server that was killed removes its torn record when it starts.
+    if (!isConnected(connection)) {
+      [this.copy, this.#verdict] = [undefined, { ...before, pending: undefined }];
+      return;
+    }
+    if (performance.now() < this.#nextReadMs) return;
+    const copy = (this.copy = await this.reader.read().catch((error: unknown) => {
+      this.copy = undefined;
+      throw error;
+    }));
+    this.#nextReadMs = performance.now() + pausePerFileMs * this.reader.files;
+    const led = await this.leadership();
+    this.#verdict = judge(before, { copy, led, peers: peers() }, performance.now());
+    const { damage: reason, isolated } = this.#verdict;
+    if (reason !== undefined && reason !== before.damage)
+      log.error({ event: "replica-damaged", reason }, "this server's copy of THSM_KEY is damaged");
+    if (isolated === saved?.[0]) return;
+    if (isolated === undefined) await rm(marker);
+    else await writeFileDurably(marker, `${isolated}\n${reason}\n`, 0o644);
+  }
+
+  /** Call it about once a second. A follower that catches up deletes what its leader lacks, so a gap waits for no verdict. */
+  async handOver(): Promise<void> {
+    const { files, connection, peers } = this.#options;
+    const hasGap = this.copy?.runs.some(([first]) => first > 1) === true;
+    if (!hasGap && this.#verdict?.damage === undefined) return;
+    const { leader, replicas = [] } = (await this.info())?.cluster ?? {};
+    const next = replicas.find(
+      (one) => keepsUp(one) && !peers().some(({ server, damage }) => server === one.name && damage),
+    );
+    if (leader !== files.config.name || next === undefined) return;
+    const choice = JSON.stringify({ placement: { preferred: next.name } });
+    const canChoose = canChooseLeader(connection.info?.version ?? "");
+    await connection.request(keyStepDown, canChoose ? choice : "", { timeout });
+  }
+
+  /** Undefined without a leader. */
+  async leadership(): Promise<Leadership | undefined> {
+    const { name } = this.#options.files.config;
+    const { cluster, state } = (await this.info()) ?? {};
+    if (!cluster?.leader || state === undefined) return undefined;
+    const up = [{ name: cluster.leader, lag: 0 }, ...(cluster.replicas ?? []).filter(keepsUp)];
+    return {
+      last: state.last_seq,
+      isCurrent: up.some((one) => one.name === name && !one.lag),
+      areOthersUp: up.filter((one) => one.name !== name).length >= 2,
+    };
+  }
+
+  /** Undefined if NATS does not answer. */
+  info(): Promise<Partial<StreamInfo> | undefined> {
+    return this.#options.connection
+      .request(`$JS.API.STREAM.INFO.${streamNames.keys}`, "", { timeout })
+      .then((reply) => reply.json<StreamInfo>())
+      .catch(() => undefined);
+  }
+}

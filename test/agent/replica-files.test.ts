@@ -1,0 +1,144 @@
+/** @module The agent's reader and its evidence, on files that real servers have written. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { dirname } from "node:path";
+import { jetstream, jetstreamManager } from "@nats-io/jetstream";
+import { expect } from "chai";
+import { connect } from "nats";
+import { blockPath } from "../../src/agent/replica/blocks.js";
+import { CopyReader } from "../../src/agent/replica/copy.js";
+import { answer, ask, obstacleTo, type Question } from "../../src/agent/replica/evidence.js";
+import { streamFolder } from "../../src/deployment/server-store.js";
+import { readCertificates } from "../../src/streams/certificates.js";
+import { AgentCluster } from "../support/agents.js";
+import { eventually } from "../support/eventually.js";
+import { natsServers, versionOf } from "../support/nats-servers.js";
+import { reservePort } from "../support/ports.js";
+
+describe("the files of THSM_KEY", function () {
+  this.timeout(120_000);
+  const site = new AgentCluster({ servers: 3 });
+  let block: Buffer;
+  let count = 0;
+
+  /** Forty entries, whose lengths leave every remainder in the checksum. Every other one has headers. */
+  async function written(binary: string): Promise<Buffer> {
+    const [port, store] = [await reservePort(), site.at(`store${count++}`)];
+    const server = spawn(binary, ["-js", "-a", "127.0.0.1", "-p", `${port}`, "-sd", store], {
+      stdio: "ignore",
+    });
+    try {
+      const nats = await eventually("NATS", () => connect({ port }).catch(() => undefined), 60_000);
+      const options = { timeout: 60_000 };
+      const { streams } = await jetstreamManager(nats, options);
+      await streams.add({ name: "THSM_KEY", subjects: ["thsm.v1.key.>"] });
+      for (let i = 0; i < 40; i++) {
+        const id = i % 2 === 0 ? { msgID: `${100 + i}`.padEnd(5, "x") } : {};
+        await jetstream(nats, options).publish("thsm.v1.key.a", "abc".repeat(i), id);
+      }
+      await nats.close();
+    } finally {
+      if (server.kill()) await once(server, "exit");
+    }
+    return await readFile(blockPath(streamFolder(store, "THSM_KEY").replace("/THSM/", "/$G/"), 1));
+  }
+  async function folderWith(bytes: Buffer, folder = site.at(`copy${count++}`)): Promise<string> {
+    await mkdir(dirname(blockPath(folder, 1)), { recursive: true });
+    await writeFile(blockPath(folder, 1), bytes);
+    return folder;
+  }
+  const read = async (bytes: Buffer) => await new CopyReader(await folderWith(bytes)).read();
+  const changedAt = (at: number) =>
+    Buffer.from(block.map((byte, i) => (i === at ? byte ^ 1 : byte)));
+  const endOf = (entries: number): number => {
+    let at = 0;
+    for (let i = 0; i < entries; i++) at += block.readUInt16LE(at);
+    return at;
+  };
+
+  before(async () => {
+    await site.install();
+    block = await written(site.binary);
+  });
+  after(() => site.close());
+
+  for (const binary of natsServers) {
+    it(`are intact as nats-server ${versionOf(binary)} writes them`, async () => {
+      const { summary } = await read(block);
+      expect(await read(await written(binary))).to.deep.equal({
+        last: 40,
+        runs: [[1, 40]],
+        summary,
+        fault: undefined,
+      });
+    });
+  }
+
+  it("show a change of any byte of a record, and keep the later entries readable", async () => {
+    const whole = await read(block);
+    for (let at = endOf(2); at < endOf(3); at++) {
+      const { summary, fault, runs } = await read(changedAt(at));
+      expect(summary, `byte ${at}`).to.not.equal(whole.summary);
+      // The length of the headers has no checksum.
+      if (at - endOf(2) >= 35 && at - endOf(2) < 39) continue;
+      expect(fault).to.equal(`1.blk is corrupt at byte ${endOf(2)}`);
+      expect(runs.flat()).to.deep.equal([1, 2, 4, 40]);
+    }
+  });
+
+  it("show missing and repeated entries, also to a reader that has seen them intact", async () => {
+    const reader = new CopyReader(await folderWith(block));
+    for (const [bytes, fault] of [
+      [block, undefined],
+      [block.subarray(endOf(3)), "it lacks the entries 1 to 3"],
+      [Buffer.concat([block, block.subarray(endOf(38))]), "entry 39 is out of order"],
+      [block.subarray(0, -1), `1.blk is corrupt at byte ${endOf(39)}`],
+    ] as const) {
+      await folderWith(bytes, reader.folder);
+      expect((await reader.read()).fault).to.equal(fault);
+    }
+  });
+
+  describe("may be set aside", () => {
+    const asking = async (bytes: Buffer) =>
+      await ask(await folderWith(bytes), await read(bytes), 40);
+    async function from(server: string, { text }: Question, bytes = block, signer = server) {
+      const [cert, key] =
+        signer === "op" ? ["cert.pem", "key.pem"] : ["tls/server.crt", "tls/server.key"];
+      const tls = { certFile: site.at(signer, cert), keyFile: site.at(signer, key) };
+      return { server, answer: await answer(await folderWith(bytes), text, tls) };
+    }
+    const obstacle = async (question: Question, ...peers: ReturnType<typeof from>[]) =>
+      obstacleTo(
+        question,
+        await Promise.all(peers),
+        site.cluster,
+        await readCertificates(site.at("s3/tls/ca.crt")),
+      );
+
+    it("only on fresh, signed answers of two servers with intact copies", async () => {
+      const [asked, earlier] = [await asking(changedAt(200)), await asking(changedAt(200))];
+      const first = from("s1", asked);
+      expect(await obstacle(asked, first, from("s2", asked))).to.equal(undefined);
+      for (const second of [
+        first,
+        from("s2", earlier),
+        from("s2", asked, changedAt(200)),
+        from("s2", asked, block, "s1"),
+        from("op", asked),
+        Promise.resolve({ server: "s2", answer: "junk" }),
+      ])
+        expect(await obstacle(asked, first, second)).to.include("have yet to confirm");
+    });
+
+    it("only if the peers hold the entries behind the damage, and agree on the rest", async () => {
+      const short = block.subarray(0, endOf(39));
+      const [long, cut] = [await asking(changedAt(200)), await asking(block.subarray(0, 500))];
+      expect(await obstacle(long, from("s1", long), from("s2", long, short))).to.equal(
+        "it holds entries that s2 lacks",
+      );
+      expect(await obstacle(cut, from("s1", cut), from("s2", cut, short))).to.include("differ");
+    });
+  });
+});

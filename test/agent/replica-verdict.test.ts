@@ -1,0 +1,57 @@
+import { expect } from "chai";
+import {
+  judge,
+  type Observation,
+  type Peer,
+  type Verdict,
+} from "../../src/agent/replica/verdict.js";
+
+describe("the verdict on a copy of THSM_KEY", () => {
+  const [intact, damaged, ofRelease] = [{ copy: "9 a" }, { damage: "a gap" }, {}];
+  const seen = (summary: string, peers: Peer[], fault?: string, isCurrent = true): Observation => ({
+    copy: { last: parseInt(summary), summary, fault },
+    peers,
+    led: { last: 0, isCurrent, areOthersUp: true },
+  });
+  const gap = (...peers: Peer[]) => seen("9 b", peers, "a gap");
+  const alone = { last: 9, isCurrent: true, areOthersUp: false };
+  const sound: Verdict = {};
+  const lasting = (one: Observation, before = sound) => judge(judge(before, one, 1), one, 60_000);
+  const outcome = ({ damage, isolated }: Verdict) =>
+    isolated ? "isolated" : damage ? "reported" : "sound";
+
+  for (const [what, one, expected] of [
+    ["equal copies", seen("9 a", [intact, intact]), "sound"],
+    ["a copy that lags", seen("3 c", [intact, intact], undefined, false), "sound"],
+    ["a copy that is ahead", seen("12 c", [intact, intact]), "sound"],
+    ["a short copy that NATS calls current", seen("3 c", [intact, intact]), "isolated"],
+    ["a copy that only one peer exceeds", seen("9 a", [intact, { copy: "12 c" }]), "sound"],
+    ["a lost end on a single server", { ...seen("3 c", []), led: alone }, "reported"],
+    ["a gap while another server is down", { ...gap(intact), led: alone }, "reported"],
+    ["a copy that is outvoted", seen("9 b", [intact, intact]), "isolated"],
+    ["a copy with which one peer agrees", seen("9 a", [intact, { copy: "9 b" }]), "sound"],
+    ["a gap", gap(intact), "isolated"],
+    ["a gap in two copies", gap(intact, damaged), "reported"],
+    ["a gap beside agents of 0.4.0", gap(ofRelease, ofRelease), "reported"],
+    ["a gap on a single server", gap(), "reported"],
+  ] as const) {
+    it(`is "${expected}" for ${what}`, () => expect(outcome(lasting(one))).to.equal(expected));
+  }
+
+  it("takes neither a write in progress nor a slow catch-up for damage", () => {
+    let [writing, copying] = [sound, sound];
+    for (let last = 1; last < 9; last++) {
+      writing = judge(writing, seen("9 a", [intact], `torn at ${last}`), last * 60_000);
+      copying = judge(copying, seen(`${last} c`, [intact, intact]), last * 60_000);
+      expect([writing, copying].map(outcome)).to.deep.equal(["sound", "sound"]);
+    }
+  });
+
+  it("ends an isolation only when the copy is replaced, or the others have no leader", () => {
+    const next = (one: Observation) => outcome(lasting(one, lasting(gap(intact))));
+    expect(next(gap())).to.equal("isolated");
+    expect(next(seen("9 b", []))).to.equal("isolated");
+    expect(next(seen("0 0", [intact, intact], undefined, false))).to.equal("sound");
+    expect(next({ ...gap(intact), led: undefined })).to.equal("reported");
+  });
+});

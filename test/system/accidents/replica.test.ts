@@ -1,0 +1,218 @@
+/** @module One of three NATS servers has a damaged copy of THSM_KEY. */
+import { existsSync } from "node:fs";
+import { readdir, readFile, rm, stat, truncate, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { jetstream, type JetStreamManager } from "@nats-io/jetstream";
+import { expect } from "chai";
+import { CopyReader } from "../../../src/agent/replica/copy.js";
+import { keyStepDown } from "../../../src/deployment/agent-permissions.js";
+import { streamFolder } from "../../../src/deployment/server-store.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { keySubject } from "../../../src/streams/wire/subjects.js";
+import { AgentCluster } from "../../support/agents.js";
+import { needs, slow } from "../../support/needs.js";
+import { runsAll } from "../../support/slow.js";
+import { procedure } from "../../support/steps.js";
+
+/** Each gets the block files, oldest first. */
+const accidents = {
+  "loses its oldest block": (files: string[]) => rm(files[0]!),
+  "loses its newest block": (files: string[]) => rm(files.at(-1)!),
+  "has a truncated block": async (files: string[]) =>
+    await truncate(files.at(-1)!, (await stat(files.at(-1)!)).size - 3000),
+  "has a changed byte": async (files: string[]) => {
+    const bytes = await readFile(files[0]!);
+    bytes[3000]! ^= 1;
+    await writeFile(files[0]!, bytes, { flag: "r+" });
+  },
+};
+type Accident = keyof typeof accidents;
+
+describe("a damaged copy of THSM_KEY on one of three servers", function () {
+  this.timeout(400_000);
+  const site = new AgentCluster({ servers: 3, storage: 512 << 20 });
+  const step = procedure();
+  const labels: string[] = [];
+  let manager: JetStreamManager;
+
+  const folder = (server: string) => streamFolder(site.at(server, "store"), "THSM_KEY");
+  const copyOf = (server: string) => new CopyReader(folder(server)).read();
+  const status = () => clusterStatus(site.at("op/operator.toml"));
+  const warns = (server: string, text: string) =>
+    site.until(text, async () => (await site.state(server))?.warnings.join().includes(text));
+  const asides = async () =>
+    (await readdir(site.at("s3/store"))).filter((name) => name.startsWith("damaged-")).toSorted();
+  const leader = async () =>
+    (await manager.streams.info("THSM_KEY").catch(() => undefined))?.cluster?.leader;
+  const permitRepair = () => site.thsm("s3/agent.toml", "agent", "set", "--repair");
+  /** Restarts it as systemd would. */
+  const startS3 = (): void => {
+    const server = site.startServer("s3");
+    server.once("exit", () => server.killed || startS3());
+  };
+
+  async function blocks(server: string): Promise<string[]> {
+    const dir = join(folder(server), "msgs");
+    const names = (await readdir(dir)).filter((name) => name.endsWith(".blk"));
+    return names.toSorted((a, b) => parseInt(a) - parseInt(b)).map((name) => join(dir, name));
+  }
+  async function generate(): Promise<void> {
+    labels.push(`k${labels.length}`);
+    const flags = ["--label", labels.at(-1)!, "--algorithm", "ed25519"];
+    const { code, text } = await site.thsm("alice/client.toml", "key", "generate", ...flags);
+    expect(code, text).to.equal(0);
+  }
+  /** A new client must find the oldest and the newest key. `until` allows the two minutes that the manual states. */
+  const signs = () =>
+    site.until("signatures", async () => {
+      for (const label of new Set([labels[0]!, labels.at(-1)!])) {
+        await rm(site.at("sig"), { force: true });
+        const args = ["sign", "--key", label, "-o", site.at("sig"), site.at("op/cluster.toml")];
+        if ((await site.thsm("alice/client.toml", ...args)).code !== 0) return false;
+      }
+      return true;
+    });
+  const agreed = () =>
+    site.until("equal copies", async () => {
+      if (site.servers.some((one) => existsSync(site.at(one, "agent.isolated")))) return undefined;
+      const copies = await Promise.all(site.servers.map(copyOf)).catch(() => []);
+      const isSame = copies.every(({ summary, fault }) => !fault && summary === copies[0]!.summary);
+      return isSame ? copies[0] : undefined;
+    });
+  async function elect(server: string): Promise<void> {
+    const operator = await site.connect("op");
+    const choice = JSON.stringify({ placement: { preferred: server } });
+    await site
+      .until(`${server} as leader`, async () => {
+        if ((await leader()) === server) return true;
+        await operator.request(keyStepDown, choice).catch(() => undefined);
+        return false;
+      })
+      .finally(() => operator.close());
+  }
+  /** As after fsck. The agent starts last, so that the server can take its role first. */
+  async function restartWith(accident: Accident, role: string): Promise<void> {
+    await site.stop("agent-s3", "SIGTERM");
+    await site.stop("s3", "SIGTERM");
+    await accidents[accident](await blocks("s3"));
+    startS3();
+    await elect(role === "leader" ? "s3" : "s1");
+    site.startAgent("s3");
+  }
+
+  before(async () => {
+    await site.install();
+    await site.start();
+    site.startNodes();
+    manager = await site.manager();
+    for (const node of ["n1", "n2", "n3"])
+      await site.until(node, () => site.logs.get(node)?.includes('"serving"'));
+    await generate();
+    const filler = jetstream(await site.connect("op"));
+    while ((await blocks("s3")).length < 2)
+      await filler.publish(keySubject("tls"), Buffer.alloc(60_000));
+    await generate();
+  });
+  after(() => site.close());
+
+  const all = Object.keys(accidents).flatMap((one) => [
+    [one, "leader"],
+    [one, "follower"],
+  ]) as [Accident, string][];
+  for (const [accident, role] of runsAll ? all : all.slice(0, 1)) {
+    step(`is replaced unaided if the ${role} ${accident}`, async () => {
+      const [whole, { length }] = [await agreed(), await asides()];
+      await restartWith(accident, role);
+      const [copy] = await Promise.all([agreed(), signs()]);
+      expect(copy.summary).to.equal(whole.summary);
+      const kept = (await asides()).slice(length);
+      // NATS itself may fetch a lost end again.
+      expect(kept.length).to.be.within(/newest|truncated/.test(accident) ? 0 : 1, 1);
+      for (const name of kept) {
+        const { last } = await new CopyReader(site.at("s3/store", name, "THSM_KEY")).read();
+        expect(last).to.be.above(0);
+        await warns("s3", name);
+      }
+      expect((await permitRepair()).text).to.not.include("THSM_KEY");
+      await elect("s3");
+      await generate();
+    });
+  }
+
+  needs(slow).using(step)(
+    "loses no key event that a truncated leader has acknowledged",
+    async () => {
+      const { last } = await agreed();
+      await restartWith("has a truncated block", "leader");
+      await generate();
+      expect((await agreed()).last).to.be.above(last);
+      await signs();
+      await permitRepair();
+    },
+  );
+
+  step("is found in a running server, which its container restarts", async () => {
+    await site.stop("agent-s3", "SIGTERM");
+    await site.stop("s3", "SIGTERM");
+    site.startAgent("s3", ["--supervise"]);
+    await elect("s3");
+    const whole = await agreed();
+    await accidents["has a changed byte"](await blocks("s3"));
+    await warns("s3", "was damaged, and");
+    expect((await agreed()).summary).to.equal(whole.summary);
+  });
+
+  step("stays the second time, but neither leads nor serves, and status names it", async () => {
+    const before = await asides();
+    await restartWith("loses its oldest block", "leader");
+    await warns("s3", "it was damaged before");
+    await site.until("another leader", async () => /s[12]/.test((await leader()) ?? ""));
+    const readers = await Promise.all([0, 1, 2].map((server) => site.connect("op", server)));
+    for (let i = 0; i < 90; i++) {
+      const reader = readers[i % 3]!;
+      const reply = await reader.request("$JS.API.DIRECT.GET.THSM_KEY", '{"seq":1}', {
+        timeout: 30_000,
+      });
+      expect(reply.headers?.get("Nats-Sequence")).to.equal("1");
+    }
+    await signs();
+    await generate();
+    const {
+      standing: { summary },
+      findings,
+    } = await status();
+    expect(summary)
+      .to.match(/NATS servers: .*damaged: s3$/)
+      .and.not.match(/servers: .*1 may fail/);
+    expect(findings.find(({ code }) => code === "replica-damaged")?.text).to.match(
+      /s3.*thsm agent set --repair.*do not empty/,
+    );
+    expect(await asides()).to.deep.equal(before);
+  });
+
+  needs(slow).using(step)("gives its vote while a second server is down", async () => {
+    await site.stop("s2");
+    await signs();
+    await warns("s3", "fewer than two other servers");
+    site.startServer("s2");
+    await warns("s3", "it was damaged before");
+  });
+
+  step("stays while a second copy is damaged, and is then replaced on request", async () => {
+    const before = await asides();
+    await accidents["has a changed byte"](await blocks("s2"));
+    await warns("s2", "fewer than two other servers");
+    await warns("s3", "fewer than two other servers");
+    const requested = permitRepair();
+    await signs();
+    expect((await status()).standing.servers.damaged).to.deep.equal(["s2", "s3"]);
+    expect(await asides()).to.deep.equal(before);
+    const whole = await copyOf("s1");
+    // The same change restores the byte.
+    await accidents["has a changed byte"](await blocks("s2"));
+    expect((await agreed()).summary).to.equal(whole.summary);
+    await requested;
+    expect(await asides()).to.have.lengthOf(before.length + 1);
+    await signs();
+  });
+});
