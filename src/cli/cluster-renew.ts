@@ -9,14 +9,17 @@ import { workstationFlag } from "./workstation-flag.js";
 export function addRenewCommand(cluster: Command, program: Command): void {
   cluster
     .command("renew")
-    .description("renew the TLS certificates of all members and NATS servers for 825 days")
+    .description("renew the TLS certificates of all members and NATS servers")
     .addOption(workstationFlag())
-    .option("--due", "skip certificates that are known to be less than a year old; for a timer")
+    .option(
+      "--due",
+      "skip certificates that are known to be less than a year old, or to last over 825 more days; for a timer",
+    )
     .addHelpText(
       "after",
       `
-Run this on the admin workstation before the certificates expire, because a
-member with an expired certificate cannot connect. The private keys do not
+Run this on the admin workstation once a year. The NATS servers' certificates
+last 825 days, and signing stops when they expire. The private keys do not
 change. The command publishes the certificates, and each machine installs its
 own. See docs/operate/credentials.md.
 

@@ -4,6 +4,7 @@ import { isIP } from "node:net";
 import { join } from "node:path";
 import { readSecretFile, writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
 import { mkdir } from "../process/files.js";
+import { certificateDays } from "../streams/certificates.js";
 import { folder, isRetired, ofRole, type ClusterPlan } from "./cluster-plan.js";
 import type { PublicPart } from "./public-part.js";
 import type { Authority, TlsUsage } from "./tls.js";
@@ -68,6 +69,7 @@ export async function issueCertificates(
   hasRoutes: boolean,
 ): Promise<(CertificateSlot & { readonly cert: string; readonly ca: string })[]> {
   const issued = [];
+  const life = part.role === "server" && { validDays: certificateDays };
   for (const slot of part.role === "server" ? serverSlots(hasRoutes) : [memberSlot]) {
     const { usage } = slot;
     const [ca, request = ""] =
@@ -77,7 +79,7 @@ export async function issueCertificates(
     const hosts = usage === "member" ? [] : certifiedHosts(part.hosts ?? []);
     issued.push({
       ...slot,
-      cert: ca.certify(request, { name: part.name, hosts, usage }),
+      cert: ca.certify(request, { name: part.name, hosts, usage, ...life }),
       ca: ca.pem.cert,
     });
   }

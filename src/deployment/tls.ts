@@ -16,9 +16,11 @@ import {
 import { isIP } from "node:net";
 import forge from "node-forge";
 import { HsmError, reasonOf } from "../errors.js";
+import { certificateDays } from "../streams/certificates.js";
 import { dayMs } from "../util/durations.js";
 
-export const certificateDays = 825;
+/** For CAs and members. A member's certificate cannot pass as a server's, and the roster revokes its login. */
+const lastingDays = 30 * 365;
 
 /** PEM. The key is secret: PKCS#8, not encrypted. */
 export interface Certificate {
@@ -41,7 +43,7 @@ export interface TlsSubject {
   /** A server's host names and addresses. Empty for members. */
   readonly hosts: readonly string[];
   readonly usage: TlsUsage;
-  /** Default 825. CA certificates are valid for 10 years. */
+  /** Default: 30 years for a member, and otherwise 825 days. */
   readonly validDays?: number;
 }
 
@@ -92,7 +94,7 @@ export class Authority {
       { name: "keyUsage", critical: true, keyCertSign: true, cRLSign: true },
     ];
     const issuer = { name, key: pair.key, keyId: pair.keyId };
-    const cert = certify({ name, validDays: 3650, extensions, owner: pair, issuer });
+    const cert = certify({ name, validDays: lastingDays, extensions, owner: pair, issuer });
     return new Authority({ cert, key: toPem(pair.key) });
   }
 
@@ -102,7 +104,12 @@ export class Authority {
    */
   certify(
     request: string,
-    { name, hosts, usage, validDays = certificateDays }: TlsSubject,
+    {
+      name,
+      hosts,
+      usage,
+      validDays = usage === "member" ? lastingDays : certificateDays,
+    }: TlsSubject,
   ): string {
     const owner = ownerOf(request);
     if (owner === undefined) {

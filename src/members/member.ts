@@ -14,7 +14,7 @@ import { leaderProbe } from "../streams/probe.js";
 import { IsArray, IsBoolean, IsOptional, IsString, Matches } from "../validation/validators.js";
 import { keepRosters } from "../identity/roster-files.js";
 import { StreamReader } from "../streams/read.js";
-import { keepCertificate } from "../streams/renewals.js";
+import { keepExpiringCertificate } from "../streams/renewals.js";
 import { syncRosters } from "../streams/topic-reader.js";
 
 /** The setting `acceptKeyLoss`. */
@@ -121,7 +121,7 @@ export async function connectMember(
   void connection.closed().then(() => rosterFiles.close());
   // The caller finds and explains a stream that cannot be read.
   const synced = syncRosters(cluster, new StreamReader(connection))
-    .then(() => keepCertificate({ cluster, connection, name, log }, cluster.tlsOf(config)))
+    .then(() => keepExpiringCertificate({ cluster, connection, name, log }, cluster.tlsOf(config)))
     .catch(() => undefined);
   await Promise.race([synced, delay(overrides.timeoutMs ?? connectMs, undefined, { ref: false })]);
   return connection;

@@ -19,6 +19,10 @@ export interface TlsFiles {
   readonly keyFile: string;
 }
 
+/** The life of a NATS server's certificates. Only their expiry, or a new CA, shuts out a replaced server. */
+export const certificateDays = 825;
+/** Fourteen months: a renewal is due after twelve. */
+const overdueMs = 426 * dayMs;
 const warnMs = 30 * dayMs;
 const maxPemBytes = 4 << 20;
 
@@ -29,6 +33,19 @@ export interface Expiry {
   readonly endsMs: number;
   /** Undefined unless it has expired, or expires soon. */
   readonly warning: string | undefined;
+}
+
+type Validity = Pick<X509Certificate, "validFrom" | "validTo">;
+
+/** Whether it outlasts a server's new certificate, and so needs no renewal. */
+export function isLasting({ validTo }: Validity): boolean {
+  return Date.parse(validTo) > Date.now() + certificateDays * dayMs;
+}
+
+/** Whether it should have been renewed two months ago, which leaves at most thirteen. */
+export function isOverdue({ validFrom, validTo }: Validity): boolean {
+  const sinceMs = Math.max(Date.parse(validFrom), Date.parse(validTo) - certificateDays * dayMs);
+  return Date.now() - sinceMs >= overdueMs;
 }
 
 /**
@@ -66,8 +83,14 @@ export async function serverExpiries(
   timeoutMs: number = 5000,
 ): Promise<Expiry[]> {
   const expiries = servers.map((server) =>
-    serverExpiry(server, files, timeoutMs).then(
-      (endsMs) => [expiry("certificate", server, endsMs, warnMs, `of the NATS server ${server}`)],
+    serverValidity(server, files, timeoutMs).then(
+      (validity) => {
+        const [endsMs, withinMs] = [
+          Date.parse(validity.validTo),
+          isOverdue(validity) ? Infinity : warnMs,
+        ];
+        return [expiry("certificate", server, endsMs, withinMs, `of the NATS server ${server}`)];
+      },
       () => [],
     ),
   );
@@ -110,9 +133,13 @@ export async function readCertificates(file: string): Promise<X509Certificate[]>
   }
 }
 
-async function serverExpiry(server: string, files: TlsFiles, timeoutMs: number): Promise<number> {
+async function serverValidity(
+  server: string,
+  files: TlsFiles,
+  timeoutMs: number,
+): Promise<Validity> {
   return await withHandshake(server, files, timeoutMs, (encrypted) =>
-    Promise.resolve(Date.parse(encrypted.getPeerCertificate().valid_to)),
+    Promise.resolve(new X509Certificate(encrypted.getPeerCertificate().raw)),
   );
 }
 

@@ -6,16 +6,14 @@ import type { Cluster } from "../identity/cluster.js";
 import { reissueOf } from "../identity/reissue.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
-import { dayMs, hourMs } from "../util/durations.js";
-import { readCertificates, type TlsFiles } from "./certificates.js";
+import { hourMs } from "../util/durations.js";
+import { isLasting, isOverdue, readCertificates, type TlsFiles } from "./certificates.js";
 import { StreamReader } from "./read.js";
 import { keySubject, storedSubject } from "./wire/subjects.js";
 import { TopicReader } from "./topic-reader.js";
 
 type Files = Pick<TlsFiles, "certFile" | "caFile">;
 
-/** Fourteen months: a renewal is due after twelve. */
-const overdueMs = 426 * dayMs;
 const pollMs = 60_000;
 /** Lets a replica receive the hinted entry, and merges a flood of hints. */
 const hintMs = 200;
@@ -105,10 +103,19 @@ export async function keepCertificate(holder: Holder, files: Files | undefined):
   await queue;
 }
 
+/** For commands, which run often: a lasting certificate saves them the reading of all renewals. */
+export async function keepExpiringCertificate(
+  holder: Holder,
+  files: Files | undefined,
+): Promise<void> {
+  const [own] = files === undefined ? [] : await readCertificates(files.certFile).catch(() => []);
+  if (own === undefined || !isLasting(own)) await keepCertificate(holder, files);
+}
+
 /** A warning if the certificate should have been renewed two months ago. */
 export async function overdueCertificate(certFile: string): Promise<string[]> {
   const [own] = await readCertificates(certFile);
-  if (own === undefined || Date.now() - Date.parse(own.validFrom) < overdueMs) return [];
+  if (own === undefined || !isOverdue(own)) return [];
   const date = new Date(own.validTo).toISOString().slice(0, 10);
   return [
     `certificate ${certFile} is older than 14 months, and expires on ${date}: run thsm cluster renew on the admin workstation, and check its timer (docs/operate/credentials.md)`,

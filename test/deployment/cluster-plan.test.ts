@@ -66,7 +66,7 @@ describe("a cluster's directory without plan.toml", function () {
 
     expect(renewed.text).not.to.include("the CA expires");
     const { now } = Date;
-    Date.now = () => now() - (3650 - 824) * dayMs;
+    Date.now = () => now() - (30 * 365 - 824) * dayMs;
     const { cert, key } = Authority.create("old").pem;
     Date.now = now;
     await writeFile(at("next", "ca", "ca.crt"), cert);

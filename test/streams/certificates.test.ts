@@ -35,8 +35,8 @@ describe("a look at a NATS server's certificate", () => {
   });
 });
 
-describe("a CA of ten years", () => {
-  it("is reported during its last year", async () => {
+describe("a CA of thirty years", () => {
+  it("is reported during the last tenth of its life", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-certificates-"));
     const [file, now] = [join(dir, "ca.pem"), Date.now.bind(Date)];
     await writeFile(file, Authority.create("test").pem.cert);
@@ -45,8 +45,8 @@ describe("a CA of ten years", () => {
       return expiringFiles({ caFile: file, certFile: file, keyFile: "" });
     };
     try {
-      expect(await warningsAfter(3650 - 400)).to.deep.equal([]);
-      expect((await warningsAfter(3650 - 300)).join()).to.match(/^CA .* replace the CA[^,]*$/);
+      expect(await warningsAfter(27 * 365 - 10)).to.deep.equal([]);
+      expect((await warningsAfter(27 * 365 + 10)).join()).to.match(/^CA .* replace the CA[^,]*$/);
     } finally {
       Date.now = now;
       await rm(dir, { recursive: true });

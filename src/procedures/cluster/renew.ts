@@ -10,7 +10,7 @@ import { HsmError } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { reissueOf } from "../../identity/reissue.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
-import { readCertificates } from "../../streams/certificates.js";
+import { isLasting, readCertificates } from "../../streams/certificates.js";
 import { dayMs } from "../../util/durations.js";
 import { TopicReader } from "../../streams/topic-reader.js";
 import { isPartOf, missingParts, requireAuthorities } from "../../deployment/workstation.js";
@@ -100,7 +100,7 @@ async function publish(
 
 function isRecent(pem: string, { cert, ca }: { cert: string; ca: string }): boolean {
   const same = reissueOf(new X509Certificate(cert), pem, [new X509Certificate(ca)], Date.now());
-  return same !== undefined && isYoung(same);
+  return same !== undefined && (isYoung(same) || isLasting(same));
 }
 
 function isYoung({ validFrom }: X509Certificate): boolean {
@@ -130,9 +130,8 @@ function invalid(message: string): HsmError {
 
 /** A certificate is useless once its CA has expired. The CA of the routes is never the older one. */
 async function caExpiry(dir: string): Promise<string[]> {
-  const { certificateDays } = await import("../../deployment/tls.js");
   return (await readCertificates(join(dir, caFolder, "ca.crt")))
-    .filter(({ validTo }) => Date.parse(validTo) < Date.now() + certificateDays * dayMs)
+    .filter((ca) => !isLasting(ca))
     .map(
       ({ validTo }) =>
         `the CA expires on ${new Date(validTo).toISOString().slice(0, 10)}, before a new certificate does, and no member can connect after that. Replace it with thsm cluster change --new-ca, which needs every administrator (docs/operate/credentials.md)`,

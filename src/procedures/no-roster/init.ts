@@ -210,7 +210,7 @@ ${caAdvice(dir, tls)}`;
 function caAdvice(dir: string, tls: boolean): string {
   if (!tls) return "TLS is disabled, so the whole cluster must run on this machine.";
   return `Store ${join(dir, caFolder)} and plan.toml together, offline. You need them to add members (thsm cluster change)
-and to renew the certificates, which expire in 825 days (thsm cluster renew).`;
+and to renew the NATS servers' certificates, which expire in 825 days (thsm cluster renew).`;
 }
 
 function invalid(message: string): HsmError {

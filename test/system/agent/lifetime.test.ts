@@ -2,7 +2,8 @@
 import { X509Certificate } from "node:crypto";
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { processesOf } from "../../../src/diagnosis/host/processes.js";
-import { openMember } from "../../../src/members/member.js";
+import { silentLogger } from "../../../src/log.js";
+import { Renewals } from "../../../src/streams/renewals.js";
 import { expect } from "chai";
 import { renewCertificates } from "../../../src/procedures/cluster/renew.js";
 import { connect } from "../../../src/client/index.js";
@@ -32,7 +33,7 @@ async function authorityOf(site: AgentCluster): Promise<Authority> {
   });
 }
 
-// nats-server's clock cannot be set. So the workstation lives in the past, and the first certificates last until today.
+// The workstation lives in the past. The first certificates, also the members' as in release 0.4.0, last until today.
 describe("three years of certificates", function () {
   this.timeout(180_000);
   const site = new AgentCluster({ binary });
@@ -40,14 +41,8 @@ describe("three years of certificates", function () {
   const renew = async (days: number) =>
     (await daysAgo(days, () => renewCertificates(site.dir, true))).published;
   const everyone = ["s1", "n1", "n2", "n3", "alice", "bob", "aud"];
-  const online = [
-    "s1/tls/server.crt",
-    "s1/tls/agent.crt",
-    "n1/cert.pem",
-    "n2/cert.pem",
-    "op/cert.pem",
-    "provisioner/cert.pem",
-  ];
+  const ofServer = ["s1/tls/server.crt", "s1/tls/agent.crt"];
+  const online = ["n1/cert.pem", "n2/cert.pem", "op/cert.pem", "provisioner/cert.pem"];
   const ageOf = async (file: string): Promise<number> =>
     Math.floor(
       (Date.now() - Date.parse(new X509Certificate(await readFile(site.at(file))).validFrom)) /
@@ -112,20 +107,25 @@ describe("three years of certificates", function () {
   });
 
   step(
-    "running machines install each year's certificates, and the server loads its own",
+    "members install one lasting certificate, and the server loads a new one each year",
     async () => {
+      await site.stop("n3");
       for (const days of [732, 366, 0]) {
-        expect(await renew(days)).to.deep.equal(everyone);
+        expect(await renew(days)).to.deep.equal(days === 732 ? everyone : ["s1"]);
         expect(await renew(days)).to.deep.equal([]);
-        await reachAge(days, days === 732 ? [...online, "n3/cert.pem"] : online);
-        await site.stop("n3");
+        await reachAge(days, ofServer);
+        await reachAge(732, online);
+        if (days !== 732) continue;
+        await site.until("an early warning", async () =>
+          / in 9\d days/.test((await expiring())[0]?.warning ?? ""),
+        );
       }
       await site.until("the reload", async () => (await expiring()).length === 0);
     },
   );
 
   step("machines that were offline for over a year catch up", async () => {
-    expect(await ageOf("n3/cert.pem")).to.equal(732);
+    expect(await ageOf("n3/cert.pem")).to.equal(1098);
     site.startNodes(["n3"]);
     await sign();
     const { code, text } = await site.thsm(
@@ -138,7 +138,7 @@ describe("three years of certificates", function () {
     expect(code, text).to.equal(0);
     const client = await connect({ configFile: site.at("bob/client.toml") });
     try {
-      await reachAge(0, ["n3/cert.pem", "bob/cert.pem", "aud/cert.pem"]);
+      await reachAge(732, ["n3/cert.pem", "bob/cert.pem", "aud/cert.pem"]);
     } finally {
       await client.close();
     }
@@ -150,12 +150,20 @@ describe("three years of certificates", function () {
     const { tlsRequest = "" } = site.parts.find(({ name }) => name === "aud")!;
     for (const more of [
       { usage: "member", validDays: 1 },
-      { usage: "server", validDays: 900 },
+      { usage: "server", validDays: 20_000 },
     ] as const) {
       const certificate = ca.certify(tlsRequest, { name: "aud", hosts: [], ...more });
       await site.publish("op", { type: "tls-renewed", operator: "op", holder: "aud", certificate });
     }
-    await (await openMember(site.at("aud/auditor.toml"))).connection.close();
+    const holder = {
+      cluster: site.cluster,
+      connection: await site.connect("aud"),
+      name: "aud",
+      log: silentLogger,
+    };
+    await new Renewals(holder, [
+      { certFile: site.at("aud/cert.pem"), caFile: site.at("aud/ca.pem") },
+    ]).install();
     expect(await readFile(site.at("aud/cert.pem"), "utf8")).to.equal(before);
   });
 

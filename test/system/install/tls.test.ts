@@ -1,10 +1,12 @@
 import { execFile } from "node:child_process";
 import { X509Certificate } from "node:crypto";
+import { once } from "node:events";
 import { mkdtempSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { connect as connectTls } from "node:tls";
 import { promisify } from "node:util";
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
@@ -154,6 +156,43 @@ describe("TLS between servers and members", function () {
     const route = tls.routes["s1"];
     expect(await outcome(login(server.url, "alice", tls.ca, route))).not.to.equal("connected");
     expect(await outcome(login(server.url, "alice", strangers.ca, alice))).to.match(/certificate/i);
+  });
+
+  it("does not take a member's certificate for a server's, or on a route", async () => {
+    // nats.js checks this name when it dials an address.
+    const { key, request } = createTlsKey("localhost");
+    const cert = new Authority(tls.ca).certify(request, {
+      name: "localhost",
+      hosts: [],
+      usage: "member",
+    });
+    const [port = 0] = await reservePorts(1);
+    const config = renderNatsConfig({
+      ...exampleInput(keys, join(dir, "posing")),
+      serverName: "s1",
+      tls: await files("posing", tls.ca, { cert, key }),
+      cluster: {
+        name: "thsm",
+        host: "127.0.0.1",
+        port,
+        advertise: `127.0.0.1:${port}`,
+        routes: (await reservePorts(2)).map((other) => `127.0.0.1:${other}`),
+        tls: await files("posing-route", tls.routeCa, tls.routes["s1"]),
+      },
+    });
+    const server = await startNatsServer({ config, dir: join(dir, "run-posing") });
+    servers.push(server);
+    expect(await outcome(login(server.url, "alice", tls.ca, tls.members["alice"]))).to.match(
+      /certificate purpose/,
+    );
+    const greeting = (own?: Certificate): Promise<string> => {
+      const socket = connectTls({ host: "127.0.0.1", port, ca: tls.routeCa.cert, ...own });
+      return once(socket, "data")
+        .then(String, String)
+        .finally(() => socket.destroy());
+    };
+    await untilItWorks(async () => expect(await greeting(tls.routes["s2"])).to.match(/^INFO /));
+    expect(await greeting({ cert, key })).to.match(/alert|ECONNRESET/);
   });
 
   it("carries a replicated stream over three servers, and survives the loss of one", async () => {

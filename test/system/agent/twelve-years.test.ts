@@ -1,0 +1,154 @@
+/** @module A new cluster with all its clocks years ahead, that of nats-server included. */
+import { verify } from "node:crypto";
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import { AgentCluster, programOf } from "../../support/agents.js";
+import { compile } from "../../support/compile.js";
+import { versionOf } from "../../support/nats-servers.js";
+import { installed, needs } from "../../support/needs.js";
+import { replacements } from "../../support/replace.js";
+import { run, succeed } from "../../support/run.js";
+import { procedure } from "../../support/steps.js";
+import { Clock } from "../ceremony/clock.js";
+
+const yearSeconds = 365.25 * 86_400;
+
+/** Go programs ignore LD_PRELOAD, so this build has a `time.Now` that adds the seconds in THSM_TEST_AHEAD. */
+async function buildServer(dir: string, version: string): Promise<string> {
+  const original = join(
+    (await succeed("go", ["env", "GOROOT"])).stdout.toString().trim(),
+    "src/time/time.go",
+  );
+  const [patched, overlay] = [join(dir, "time.go"), join(dir, "overlay.json")];
+  const source = (await readFile(original, "utf8"))
+    .replace("import (", '$&\n"syscall"')
+    .replace(/func Now\(\) Time \{\n.*\n/, "$&sec += int64(ahead)\n");
+  await writeFile(
+    patched,
+    `${source}var aheadText, _ = syscall.Getenv("THSM_TEST_AHEAD")\nvar ahead, _ = atoi(aheadText)\n`,
+  );
+  await writeFile(overlay, JSON.stringify({ Replace: { [original]: patched } }));
+  await succeed(
+    "go",
+    ["install", "-overlay", overlay, `github.com/nats-io/nats-server/v2@v${version}`],
+    { env: { ...process.env, GOBIN: dir }, timeoutMs: 1_200_000 },
+  );
+  return join(dir, "nats-server");
+}
+
+needs(installed("go")).describe(
+  "a cluster whose workstation only renews certificates",
+  function () {
+    this.timeout(1_500_000);
+    const site = new AgentCluster({ isArchiving: true });
+    const [replace, step] = [replacements(), procedure()];
+    const nodes = ["n1", "n2", "n3"];
+    const algorithms = ["ed25519", "p256"];
+    const firstCertificates = new Map<string, string>();
+    let clock: Clock;
+    after(() => site.close());
+
+    const asAlice = (...args: string[]): string[] => [
+      ...programOf("thsm"),
+      "--config",
+      site.at("alice/client.toml"),
+      ...args,
+    ];
+    const thsm = async (...args: string[]): Promise<Buffer> =>
+      (await succeed(process.execPath, asAlice(...args))).stdout;
+    const status = async (): Promise<string> =>
+      (await run(process.execPath, asAlice("status"))).text;
+    const logged = (name: string, event: RegExp) =>
+      site.until(`${event.source} of ${name}`, () => event.test(site.logs.get(name) ?? ""));
+
+    /** Stops everything, and starts the server and its agent in that year. */
+    async function enter(year: number): Promise<void> {
+      for (const name of [...nodes, "agent-s1", "s1"]) await site.stop(name, "SIGTERM");
+      site.logs.clear();
+      clock.advanceTo(Math.floor(Date.now() / 1000) + year * yearSeconds);
+      replace.value(process, "env", {
+        ...process.env,
+        ...clock.env,
+        THSM_TEST_AHEAD: `${year * yearSeconds}`,
+      });
+      site.startServer("s1");
+      await logged("s1", /Server is ready/);
+      site.startAgent("s1");
+    }
+
+    async function renewIn(year: number): Promise<void> {
+      await enter(year);
+      await thsm("cluster", "renew", "--due", "--dir", site.dir);
+      await logged("agent-s1", /certificate-renewed.*agent\.crt/);
+    }
+
+    async function generate(year: number): Promise<void> {
+      site.startNodes();
+      for (const node of nodes) await logged(node, /"serving"/);
+      for (const algorithm of algorithms)
+        await thsm("key", "generate", "--label", `${algorithm}-${year}`, "--algorithm", algorithm);
+      await thsm(
+        "audit",
+        "archive",
+        "--auditor",
+        site.at("aud/auditor.toml"),
+        "--archive",
+        site.at("archive"),
+      );
+    }
+
+    async function rollOver(from: number, year: number): Promise<void> {
+      await enter(year);
+      // The members must be able to connect without any renewal.
+      for (const [file, pem] of firstCertificates) await writeFile(file, pem);
+      await generate(year);
+      const [message, signature] = [site.at("ca/ca.crt"), site.at("signature")];
+      for (const algorithm of algorithms) {
+        for (const key of [`${algorithm}-${from}`, `${algorithm}-${year}`]) {
+          await thsm("sign", "--key", key, "-o", `${signature}-${year}-${key}`, message);
+          const pem = await thsm("key", "show", "--pem", key);
+          expect(
+            verify(
+              null,
+              await readFile(message),
+              pem,
+              await readFile(`${signature}-${year}-${key}`),
+            ),
+            key,
+          ).to.equal(true);
+        }
+        await thsm("key", "destroy", `${algorithm}-${from}`);
+      }
+      expect(await status())
+        .to.include("SIGNING WORKS")
+        .and.not.match(/WARNING.*(certificate|CA |clock)/);
+    }
+
+    step("is installed today", async () => {
+      await site.install();
+      site.binary = await buildServer(site.dir, versionOf(site.binary));
+      await compile("test/system/ceremony/clock.c", site.at("clock.so"), ["-shared", "-fPIC"]);
+      clock = new Clock(site.at("clock.so"), site.at("clock"));
+      for (const file of [...nodes, "alice", "aud"].map((name) => site.at(name, "cert.pem")))
+        firstCertificates.set(file, await readFile(file, "utf8"));
+      await site.start();
+      await generate(0);
+    });
+
+    step("warns a year before the server's certificate expires", async () => {
+      await enter(1.25);
+      expect(await status()).to.match(/WARNING certificate of the NATS server .* in 368 days/);
+    });
+
+    step("signs and rolls keys after 3 years", async () => {
+      await renewIn(2);
+      await rollOver(0, 3);
+    });
+
+    step("signs and rolls keys after 12 years", async () => {
+      for (const year of [4, 6, 8, 10, 11.5]) await renewIn(year);
+      await rollOver(3, 12);
+    });
+  },
+);
