@@ -49,6 +49,19 @@ export async function listSegments(directory: string): Promise<Segment[]> {
     .map((name) => ({ first: Number.parseInt(name, 10), path: join(directory, name) }));
 }
 
+/** Starts the name of a folder with consecutive files that an archive lacks. */
+export const unconfirmedPrefix = "unconfirmed-";
+
+/** The journal's folders of unconfirmed files, and then the journal itself. */
+export async function journalParts(directory: string): Promise<string[]> {
+  const names = (await namesIn(directory)).filter((name) => name.startsWith(unconfirmedPrefix));
+  const parts = [];
+  // A crash may have left a folder empty.
+  for (const folder of names.toSorted().map((name) => join(directory, name)))
+    if ((await listSegments(folder)).length > 0) parts.push(folder);
+  return [...parts, directory];
+}
+
 async function namesIn(directory: string): Promise<string[]> {
   try {
     return await readdir(directory);

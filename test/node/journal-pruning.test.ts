@@ -1,5 +1,5 @@
 /** @module A node deletes journal files only if the runs that the auditors derive from their archives cover them. */
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { utimes } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -7,7 +7,7 @@ import { expect } from "chai";
 import { chainsIn } from "../../src/audit/archive/node-chains.js";
 import { silentLogger as log } from "../../src/log.js";
 import { pruneJournal, type PruningOptions } from "../../src/node/storage/journal-pruning.js";
-import { listSegments } from "../../src/streams/journal-segments.js";
+import { journalParts, listSegments } from "../../src/streams/journal-segments.js";
 import { Journal, verifyJournal } from "../../src/node/storage/journal.js";
 import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
 import type { StoredReceipt } from "../../src/streams/receipts.js";
@@ -61,7 +61,7 @@ describe("deleting journal files", () => {
 
   const without = (n: number): SignedMessage[] => all.toSpliced(n - 1, 1);
 
-  /** Returns the first message that remains. `aud` has everything, and `aud2` has `chains`. */
+  /** Returns the first message that remains, in any folder. `aud` has everything, and `aud2` has `chains`. */
   async function prune(
     chains: string[] | undefined,
     more: Partial<PruningOptions> = {},
@@ -74,7 +74,13 @@ describe("deleting journal files", () => {
     const receipts = { of: (name: string) => ({ event: events[name] }) as StoredReceipt };
     const usual = { node: "n1", cluster, journal, directory, days: 7, published: 12, log };
     await pruneJournal({ ...usual, receipts, ...more });
-    return (await listSegments(directory))[0]?.first;
+    return (await layout())[0]?.[0];
+  }
+
+  /** The files of each folder that was set aside, and then those of the journal. */
+  async function layout(): Promise<number[][]> {
+    const parts = await Promise.all((await journalParts(directory)).map(listSegments));
+    return parts.map((files) => files.map(({ first }) => first));
   }
 
   it("leaves a valid journal after each file, and keeps the newest two", async () => {
@@ -93,17 +99,41 @@ describe("deleting journal files", () => {
     }
   });
 
-  it("stops at a message that NATS lost, until its file is moved away", async () => {
-    const chains = await archive(without(4));
-    expect(await prune(chains)).to.equal(3);
-    expect(await prune(chains)).to.equal(3);
-    rmSync((await listSegments(directory))[0]!.path);
-    expect(await prune(chains)).to.equal(9);
+  it("sets aside the file of a message that NATS lost, and deletes the later ones", async () => {
+    // As after a crash before the first move.
+    mkdirSync(join(directory, "unconfirmed-1-3"));
+    await prune(await archive(without(4)));
+    await prune(await archive(without(4)));
+    expect(await layout()).to.deep.equal([[3], [9, 11]]);
+    const parts = await journalParts(directory);
+    expect(await Promise.all(parts.map((one) => verifyJournal(one, key, cluster)))).to.deep.equal([
+      2, 4,
+    ]);
+  });
+
+  it("gives each gap a folder", async () => {
+    await prune(await archive(without(6).slice(1)));
+    expect(await layout()).to.deep.equal([[1], [5], [9, 11]]);
+  });
+
+  it("sets aside the files before a missing one", async () => {
+    rmSync((await listSegments(directory))[2]!.path);
+    await prune(await archive(all));
+    expect(await layout()).to.deep.equal([
+      [1, 3],
+      [9, 11],
+    ]);
+  });
+
+  it("moves nothing while no later file can be deleted", async () => {
+    await prune(undefined);
+    await prune(await archive(without(1)), { published: 3 });
+    await prune(await archive(without(1)), {}, Date.now() - 4 * dayMs);
+    expect(await layout()).to.deep.equal([[1, 3, 5, 7, 9, 11]]);
   });
 
   it("keeps files that one archive may lack", async () => {
     expect(await prune(undefined)).to.equal(1);
-    expect(await prune(await archive(without(1)))).to.equal(1);
     expect(await prune(await archive(all), { receipts: { of: () => undefined } })).to.equal(1);
     expect(await prune((await archive(all)).map((one) => one.replace("n1", "n2")))).to.equal(1);
     const none = rosterCluster({ roster: { quorum: 3, archiving: [] } });
@@ -119,6 +149,10 @@ describe("deleting journal files", () => {
     expect(rangesOf(await archive(other))).to.deep.equal(["n1 1 12"]);
     expect(await prune(await archive(other))).to.equal(1);
     expect(await prune(await archive([...other.slice(0, 4), ...all.slice(4)]))).to.equal(1);
+    expect(await layout()).to.deep.equal([
+      [1, 3],
+      [9, 11],
+    ]);
   });
 
   it("keeps unpublished messages", async () => {

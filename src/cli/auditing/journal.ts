@@ -1,6 +1,7 @@
 /** @module `thsm audit journal`: shows who signed with which key, from copies of the nodes' journals. */
 import type { Command } from "commander";
 import { summariseJournal, type JournalSummary } from "../../audit/index.js";
+import { journalParts } from "../../streams/journal-segments.js";
 import { oneLine } from "../../util/one-line.js";
 import { alignColumns } from "../../util/columns.js";
 import { print, type GlobalOptions } from "../context.js";
@@ -16,7 +17,11 @@ export function addJournalCommand(program: Command, audit: Command): void {
     .action(async (directories: string[], flags: ScopeFlags & { cluster?: string }) => {
       const [scope, cluster] = [scopeOf(flags), await clusterOf(flags.cluster)];
       const journals: JournalSummary[] = [];
-      for (const one of directories) journals.push(await summariseJournal(one, cluster, scope));
+      for (const directory of directories) {
+        // The summary explains a directory that cannot be read.
+        for (const one of await journalParts(directory).catch(() => [directory]))
+          journals.push(await summariseJournal(one, cluster, scope));
+      }
       const rows = journals.flatMap(({ node = "", uses }) =>
         uses.map(({ client, key, first, last, inputs }) => [
           client,

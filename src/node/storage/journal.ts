@@ -4,7 +4,7 @@
  * forking it. No share depends on the journal, so damage is reported and never stops the node.
  */
 import { mkdir, rename } from "node:fs/promises";
-import { basename, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
@@ -20,6 +20,7 @@ import {
   listSegments,
   segmentPath,
   type JournalEntry,
+  type Segment,
   type WrittenEntry,
 } from "../../streams/journal-segments.js";
 import { chunksBefore, type JournalEnd } from "./journal-tail.js";
@@ -126,13 +127,7 @@ export class Journal {
   async restartAt(end: ChainEnd): Promise<void> {
     const { directory } = this.#options;
     await this.#segment?.close();
-    const folder = join(directory, `replaced-${Date.now()}`);
-    for (const { path } of await listSegments(directory)) {
-      await mkdir(folder, { recursive: true, mode: 0o700 });
-      await rename(path, join(folder, basename(path)));
-      await syncDirectory(folder);
-    }
-    await syncDirectory(directory);
+    await setAside(await listSegments(directory), join(directory, `replaced-${Date.now()}`));
     [this.#segment, this.#last, this.#start] = [undefined, undefined, end];
   }
 
@@ -224,6 +219,18 @@ export class Journal {
       await syncDirectory(directory);
     }
     return this.#segment;
+  }
+}
+
+/** Moves the oldest files into a folder of the journal. A crash loses none, and leaves no gap among the others. */
+export async function setAside(files: readonly Segment[], folder: string): Promise<void> {
+  if (files.length === 0) return;
+  await mkdir(folder, { recursive: true, mode: 0o700 });
+  await syncDirectory(dirname(folder));
+  for (const { path } of files) {
+    await rename(path, join(folder, basename(path)));
+    await syncDirectory(folder);
+    await syncDirectory(dirname(folder));
   }
 }
 

@@ -4,10 +4,12 @@ import { dirname, join } from "node:path";
 import { expect } from "chai";
 import { runArchive } from "../../../src/audit/index.js";
 import { readNodeConfig } from "../../../src/node/config.js";
+import { setAside } from "../../../src/node/storage/journal.js";
 import { listSegments, segmentPath } from "../../../src/streams/journal-segments.js";
 import { chainRunsOf, type Archived } from "../../../src/streams/wire/receipt-event.js";
 import { Receipts } from "../../../src/streams/receipts.js";
 import { dayMs } from "../../../src/util/durations.js";
+import { succeedThsm } from "../../support/commands.js";
 import { eventually } from "../../support/eventually.js";
 import { procedure } from "../../support/steps.js";
 import { startRig, type Rig } from "./rig.js";
@@ -58,6 +60,18 @@ describe("archived journals", function () {
     await rig.startNode("n1");
     await rig.sign(3);
     expect((await rig.audit()).findings).to.deep.equal([]);
+  });
+
+  step("are read by thsm audit journal together with the files that were set aside", async () => {
+    const directory = join(
+      (await readNodeConfig(rig.hosts.at("n1", "node.toml"))).dataDir,
+      "journal",
+    );
+    const folder = join(directory, "unconfirmed-1-1");
+    await setAside((await listSegments(directory)).slice(0, 1), folder);
+    const cluster = rig.hosts.at("aud", "cluster.toml");
+    const { text } = await succeedThsm(["audit", "journal", "--cluster", cluster, directory]);
+    expect(text).to.include(`${folder}: node n1`).and.include(`${directory}: node n1`);
   });
 
   step("are not confirmed by a damaged archive", async () => {
