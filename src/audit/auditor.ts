@@ -126,7 +126,10 @@ async function liveSource(
     return await withArchive(liveHistory(connection), archive, owner);
   const reader = new StreamReader(connection);
   const receipts =
-    typeof archive === "string" ? await new Receipts(owner.cluster, reader).update() : undefined;
+    typeof archive === "string"
+      ? await Receipts.withSnapshot({ cluster: owner.cluster, name: owner.auditor }, reader)
+      : undefined;
+  await receipts?.update();
   const live = liveHistory(connection, true);
   // The bounds come first, so that the archive has all that was trimmed before them.
   await live.bounds();

@@ -117,10 +117,40 @@ export class StreamReader {
     return entry;
   }
 
-  /** The first entry on a subject or wildcard from number `from` on. */
-  async nextEntry(stream: StreamName, subject: string, from = 1): Promise<Entry | undefined> {
-    const query = { seq: from, next_by_subj: subject };
+  /** The first entry on a subject or wildcard from that number or time on. A server before 2.11 ignores a time. */
+  async nextEntry(
+    stream: StreamName,
+    subject: string,
+    from: number | Date = 1,
+  ): Promise<Entry | undefined> {
+    const query = {
+      [typeof from === "number" ? "seq" : "start_time"]: from,
+      next_by_subj: subject,
+    };
     return entryOf(stream, await this.#get(`$JS.API.DIRECT.GET.${stream}`, query));
+  }
+
+  /** As `nextEntry`, with those of the following entries up to `to` that one batch returns. */
+  async nextEntries(
+    stream: StreamName,
+    subject: string,
+    from: number,
+    to: number,
+  ): Promise<Entry[]> {
+    const first = await this.nextEntry(stream, subject, from);
+    if (first === undefined) return [];
+    if (first.seq >= to || this.#getsBatches === false) return [first];
+    const found = new Map<number, Entry>();
+    const query = JSON.stringify({ seq: first.seq, next_by_subj: subject, batch: keyBatchSize });
+    let previous = 0;
+    await this.#requests.gather(`$JS.API.DIRECT.GET.${stream}`, query, (answer) => {
+      // Other subjects leave gaps in the numbers, so only this header shows that a reply was lost.
+      if (Number(answer.headers?.last("Nats-Last-Sequence")) !== previous) return false;
+      previous = addEntry(found, stream, answer) ?? to;
+      return previous < to && found.size < keyBatchSize;
+    });
+    this.#noteBatch(found.size);
+    return found.has(first.seq) ? [...found.values()] : [first];
   }
 
   /**
@@ -205,9 +235,13 @@ export class StreamReader {
       const seq = addEntry(found, stream, answer);
       return seq !== undefined && seq < last && ++answers < batch;
     });
-    if (found.size > 1) this.#getsBatches = true;
-    else if (found.size === 1) this.#getsBatches ??= false;
+    this.#noteBatch(found.size);
     return found;
+  }
+
+  #noteBatch(entries: number): void {
+    if (entries > 1) this.#getsBatches = true;
+    else if (entries === 1) this.#getsBatches ??= false;
   }
 
   /** Returns the stored message without validating it, or undefined if there is none. */

@@ -120,7 +120,7 @@ export class Receipts {
     this.#topic = new TopicReader(cluster, reader, "receipt");
   }
 
-  /** For a command that runs often. Without a snapshot, each receipt ever stored costs a round trip. */
+  /** For a command that runs often. Without a snapshot, it reads every receipt ever stored. */
   static async withSnapshot(
     { cluster, name }: { readonly cluster: Cluster; readonly name: string },
     reader: StreamReader,

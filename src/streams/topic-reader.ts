@@ -2,21 +2,21 @@
 import { unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { StoredMessage } from "./wire/envelope.js";
-import type { StreamReader } from "./read.js";
+import type { Entry, StreamReader } from "./read.js";
 import { keySubject, streamNames } from "./wire/subjects.js";
 import { openClusterEvent, type ClusterEvent, type Topic } from "./wire/cluster-events.js";
 
 /** Reads one topic. Each call of `read` continues where the previous one ended. */
 export class TopicReader {
   readonly #cluster: Cluster;
-  readonly #reader: Pick<StreamReader, "nextEntry" | "lastEntry">;
+  readonly #reader: Pick<StreamReader, "nextEntries" | "lastEntry">;
   readonly #subject: string;
   #seq: number;
 
   /** Reading starts after the entry `seq`. */
   constructor(
     cluster: Cluster,
-    reader: Pick<StreamReader, "nextEntry" | "lastEntry">,
+    reader: Pick<StreamReader, "nextEntries" | "lastEntry">,
     topic: Topic,
     seq: number = 0,
   ) {
@@ -33,8 +33,11 @@ export class TopicReader {
   async *read(): AsyncGenerator<{ event: ClusterEvent; message: StoredMessage }> {
     const end = (await this.#reader.lastEntry(streamNames.keys, this.#subject))?.seq ?? 0;
     if (end < this.#seq) this.#seq = 0;
+    let batch: Entry[] = [];
     while (this.#seq < end) {
-      const entry = await this.#reader.nextEntry(streamNames.keys, this.#subject, this.#seq + 1);
+      if (batch.length === 0)
+        batch = await this.#reader.nextEntries(streamNames.keys, this.#subject, this.#seq + 1, end);
+      const entry = batch.shift();
       if (entry === undefined || entry.seq <= this.#seq) return;
       this.#seq = entry.seq;
       if (!("message" in entry)) continue;

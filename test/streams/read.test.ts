@@ -57,6 +57,16 @@ describe("reading a stream", () => {
     });
   }
 
+  it("finds an entry by its time, unless the server is too old", async () => {
+    await publish(3);
+    const time = new Date(Date.now() + 2);
+    await eventually("that time", () => Date.now() > time.getTime());
+    const last = await reader.lastSeq(stream, allKeys);
+    await publisher.publish(keyMessage(cluster.key("alice"), { i: 3 }));
+    const isOld = /^2\.(9|10)\./.test(connection.info?.version ?? "");
+    expect((await reader.nextEntry(stream, allKeys, time))?.seq).to.equal(isOld ? 1 : last + 1);
+  });
+
   it("replays 2,000 messages in order", async () => {
     const hashes = await publish(2000);
     const entries = await all(reader.replay(stream, 1, 2000));

@@ -51,6 +51,7 @@ describe("receipts that are read with a snapshot", () => {
     };
     const reader = {
       lastEntry: () => at(stream.length),
+      nextEntries: async (_stream: string, _subject: string, seq: number) => [await at(seq)],
       nextEntry: (_stream: string, _subject: string, seq: number) => at(seq),
     } as unknown as StreamReader;
     requests = 0;
