@@ -107,7 +107,7 @@ function withClusterFlags(command: Command): Command {
     .addOption(storageOption())
     .option(
       "--zones <count>",
-      "size THSM_KEY for five years of this many zones, which adds to the default --storage",
+      "size THSM_KEY for twelve years of this many zones, which adds to the default --storage (default: 30)",
       integerBetween(1, 99_999),
     )
     .addOption(whenFullOption("default: evict if an auditor archives"))

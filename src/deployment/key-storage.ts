@@ -4,9 +4,12 @@ import { defaultMaxBytes } from "./nats-config.js";
 import { HsmError } from "../errors.js";
 import { bytesPerShare, limitsFor, reserve } from "../streams/settings.js";
 
-/** For the forecast only. Release 0.3.0 rejects a bundle with `keyStorage`, so that needs `--zones`. */
-const defaultZones = 100;
-const months = 60;
+const defaultZones = 30;
+const plannedMonths = 144;
+/** With `--zones`, a `--storage` that allows fewer is refused. */
+const leastMonths = 60;
+/** Two archiving auditors store one each day. The size is rounded up, which also covers renewed certificates. */
+const receipts = { perMonth: 61, bytes: 2500, bytesPerNode: 300 } as const;
 const mebibyte = 1 << 20;
 
 /** Returns the settings, and a sentence on how long they last. @throws HsmError `ERR_INVALID_ARGUMENT` */
@@ -16,17 +19,20 @@ export function sizeForZones(
 ): Pick<ClusterPlan, "natsBytes" | "keyStorage"> & { readonly forecast: string } {
   const count = zones ?? defaultZones;
   // Each zone starts with two keys, and rolls one of them every month.
-  const monthly = (count * nodes * bytesPerShare) / (1 - reserve);
-  const bytesNeeded = zones === undefined ? 0 : monthly * (2 + months);
-  const needed = Math.ceil(bytesNeeded / mebibyte) * mebibyte;
+  const rollover = (count * nodes * bytesPerShare) / (1 - reserve);
+  const monthly =
+    rollover +
+    (receipts.perMonth * (receipts.bytes + nodes * receipts.bytesPerNode)) / (1 - reserve);
+  const needed = Math.ceil((2 * rollover + plannedMonths * monthly) / mebibyte) * mebibyte;
   const natsBytes = storage ?? defaultMaxBytes + needed;
-  if (storage !== undefined && storage < 2 * needed) {
+  const most = Math.floor((storage ?? Infinity) / 2 / mebibyte) * mebibyte;
+  if (zones !== undefined && most < rollover * (2 + leastMonths)) {
     const text = `${zones} zones need ${needed / mebibyte} MiB for THSM_KEY: specify a --storage of at least twice that`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   const usual = limitsFor(natsBytes).keys;
-  const bytes = Math.max(needed, usual);
-  const years = Math.max(0, bytes / monthly - 2) / 12;
+  const bytes = Math.max(Math.min(needed, most), usual);
+  const years = Math.max(0, bytes - 2 * rollover) / monthly / 12;
   const forecast = `THSM_KEY holds ${Math.floor(bytes / mebibyte)} MiB, which lasts ${count} zones with monthly rollovers about ${years.toFixed(1)} years. To enlarge it, run thsm agent set --key-storage.`;
   return { natsBytes, ...(bytes > usual && { keyStorage: bytes }), forecast };
 }

@@ -230,13 +230,27 @@ describe("the size of THSM_KEY", () => {
       return new Date(now - days * dayMs).toISOString();
     };
     const messages = bursts.reduce((sum, [, entries]) => sum + entries, 0);
-    const state = { messages, last_seq: messages, bytes: 1000 * messages, first_ts: timeOf(1) };
+    const state = {
+      messages,
+      first_seq: 1,
+      last_seq: messages,
+      bytes: 1000 * messages,
+      first_ts: timeOf(1),
+    };
     let reads = 0;
-    const nextEntry = (_: string, __: string, seq: number) =>
-      Promise.resolve((reads++, { seq, message: { time: timeOf(seq) } }));
+    const serverWith = (knowsTimes: boolean) => ({
+      nextEntry(_: string, __: string, from: number | Date) {
+        const before = bursts.filter(([days]) => knowsTimes && now - days * dayMs < Number(from));
+        const seq =
+          typeof from === "number" ? from : before.reduce((sum, [, entries]) => sum + entries, 1);
+        reads += Number(knowsTimes);
+        return Promise.resolve({ seq, message: { time: timeOf(seq) } });
+      },
+    });
     const info = { config: { max_bytes: 1000 * capacity }, state } as StreamInfo;
     const view = { stream: "THSM_KEY", isLed: true, isMissing: false };
-    const ms = await keysLastMs({ nextEntry } as never, info, now);
+    const ms = await keysLastMs(serverWith(true) as never, info, now);
+    expect(await keysLastMs(serverWith(false) as never, info, now)).to.equal(ms);
     const warnings = findingsOfStreams({ views: [{ ...view, lastsMs: ms }], denied: [] }, [], true);
     return {
       days: ms && Math.round(ms / dayMs),
@@ -245,7 +259,7 @@ describe("the size of THSM_KEY", () => {
     };
   }
 
-  it("is forecast from the monthly rollovers, with a warning three months ahead", async () => {
+  it("is forecast from the monthly rollovers, with a warning a year ahead", async () => {
     const history: [number, number][] = [
       [70, 400_000],
       [40, 100_000],
@@ -253,7 +267,8 @@ describe("the size of THSM_KEY", () => {
     ];
     const roomy = await forecast(2_000_000, ...history);
     expect(roomy).to.deep.include({ days: 12 * 31, warnings: [] });
-    expect(roomy.reads).to.be.at.most(40);
+    expect(roomy.reads).to.equal(2);
+    expect((await forecast(1_950_000, ...history)).warnings.join()).to.include("about 359 days");
     const { warnings } = await forecast(888_888, ...history);
     expect(warnings.join()).to.match(/in about 62 days: run thsm agent set --key-storage/);
   });
@@ -275,12 +290,16 @@ describe("the size of THSM_KEY", () => {
     expect(run.findings[0]?.command).to.match(/^thsm agent set --key-storage SIZE/);
   });
 
-  it("lasts the expected zones five years, or states what the storage allows", async () => {
+  it("lasts the expected zones twelve years, or states what the storage allows", async () => {
     const large = sizeForZones({ zones: 10_000 }, 5);
-    expect(large.forecast).to.include("10000 zones with monthly rollovers about 5.0 years");
+    expect(large.forecast).to.include("10000 zones with monthly rollovers about 12.0 years");
     expect(large.natsBytes! - large.keyStorage!).to.equal(2 ** 31);
-    expect(sizeForZones({}, 5)).to.not.have.property("keyStorage");
-    expect(sizeForZones({ storage: 64 << 20 }, 5).forecast).to.include("about 0.0 years");
+    expect(sizeForZones({}, 5).forecast).to.match(/165 MiB, which lasts 30 zones .* 12.0 years/);
+    // The receipts take more than one zone does.
+    expect(sizeForZones({ zones: 1, storage: 100 << 20 }, 5).keyStorage).to.equal(42 << 20);
+    expect(sizeForZones({ storage: 100 * 2 ** 30 }, 5)).to.not.have.property("keyStorage");
+    expect(sizeForZones({ zones: 500, storage: 2 ** 31 }, 5).forecast).to.include("5.6 years");
+    expect(sizeForZones({ storage: 64 << 20 }, 5).forecast).to.include("about 2.2 years");
     await failure(
       () => sizeForZones({ zones: 10_000, storage: 2 ** 31 }, 5),
       "ERR_INVALID_ARGUMENT",

@@ -1,4 +1,4 @@
-/** @module Forecasts when THSM_KEY reaches its reserve, from a few dozen of its entries. */
+/** @module Forecasts when THSM_KEY reaches its reserve, from a few of its entries. */
 import type { StreamInfo } from "@nats-io/jetstream";
 import type { StreamReader } from "../../streams/read.js";
 import { reserve } from "../../streams/settings.js";
@@ -15,7 +15,12 @@ export async function keysLastMs(
   nowMs: number,
 ): Promise<number | undefined> {
   const entriesBefore = async (ms: number): Promise<number> => {
-    let [low, high] = [0, Date.parse(state.first_ts) < ms ? state.last_seq : 0];
+    if (!(Date.parse(state.first_ts) < ms)) return 0;
+    const { seq = state.last_seq + 1 } =
+      (await reader.nextEntry(streamNames.keys, allKeys, new Date(ms))) ?? {};
+    // An old server returns the first entry instead, and needs a search.
+    if (seq > state.first_seq) return seq - 1;
+    let [low, high] = [0, state.last_seq];
     while (low < high) {
       const middle = Math.ceil((low + high) / 2);
       const entry = await reader.nextEntry(streamNames.keys, allKeys, middle);

@@ -42,8 +42,7 @@ const retryMs = 400;
 const flushMs = 1000;
 const nodeSubscriptions = 9;
 const nanosInMs = 1_000_000;
-/** Enough to order disks. */
-const keysWarningMs = 90 * dayMs;
+const keysWarningMs = 365 * dayMs;
 /** A stream or the account counts as filling from here on. */
 export const alarmShare = 0.8;
 
