@@ -35,6 +35,8 @@ export interface ArchiveOptions {
   readonly receipts?: Pick<Receipts, "of"> | undefined;
   /** Ignore the segments after this one. */
   readonly upTo?: number | undefined;
+  /** Read only this many of the newest segments. Do not audit or extend such a part. */
+  readonly newest?: number;
 }
 
 /** The entries of one stream that a part contributes. */
@@ -63,6 +65,7 @@ export class Archive {
     auditor,
     receipts,
     upTo = Infinity,
+    newest = Infinity,
   }: ArchiveOptions): Promise<Archive> {
     const archive = new Archive(directory);
     const names = await readdir(directory).catch((cause: unknown) => {
@@ -72,8 +75,10 @@ export class Archive {
     for (const name of names.filter((one) => one.startsWith(importPrefix)))
       await archive.#readImport(name);
     const numbers = names.flatMap((name) => segmentNumber(name) ?? []).filter((one) => one <= upTo);
-    for (const number of numbers.toSorted((one, other) => one - other))
-      await archive.add(number, cluster);
+    numbers.sort((one, other) => one - other);
+    // A count, so that a missing old segment is still a fault.
+    archive.#highest = Math.max(0, numbers.length - newest);
+    for (const number of numbers.slice(-newest)) await archive.add(number, cluster);
     const stored = receipts?.of(archive.#segments.at(-1)?.receipt.auditor ?? auditor);
     if (stored !== undefined) archive.#expect(stored.event.segment, stored.message.hash);
     return archive;

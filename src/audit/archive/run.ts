@@ -32,6 +32,8 @@ import { handOver, type HandOver } from "./hand-over.js";
 const dailyMs = dayMs - hourMs / 2;
 /** A segment is also due when the entries that are not archived take this fraction of a stream's capacity. */
 const dueFraction = 0.15;
+/** A run that has nothing to do looks only at this many segments. */
+const watchedSegments = 32;
 
 export interface ArchiveRunOptions {
   /** Path of auditor.toml. */
@@ -94,13 +96,38 @@ export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun
     // Receipts show that the archive is complete, so their snapshot must lie outside it.
     const receipts = await Receipts.withSnapshot({ cluster, name: auditor }, reader);
     await receipts.update();
-    const archive = await Archive.open({ directory, cluster, auditor, receipts });
-    const archiver = { auditor, key, cluster, connection, reader, receipts, archive };
-    return await run({ ...archiver, confirmJournals: config.confirmJournals }, options);
+    const parts = { auditor, key, cluster, connection, reader, receipts };
+    const recent = await Archive.open({ ...parts, directory, newest: watchedSegments });
+    const idle =
+      options.isForced === true ? undefined : await idleRun({ ...parts, archive: recent });
+    if (idle !== undefined) return idle;
+    const archive = await Archive.open({ ...parts, directory });
+    return await run({ ...parts, archive, confirmJournals: config.confirmJournals }, options);
   } finally {
     await connection.close();
     await release?.();
   }
+}
+
+/** The outcome of almost every minute's run. Undefined if anything is due or in doubt. */
+async function idleRun(archiver: Archiver): Promise<ArchiveRun | undefined> {
+  const { archive, receipts } = archiver;
+  const [last, newest] = [await readLastAudit(archive.directory), archive.segments.at(-1)];
+  const isIdle =
+    last?.findings === 0 &&
+    Math.abs(Date.now() - Date.parse(last.time)) < dailyMs &&
+    archive.faults === 0 &&
+    newest !== undefined &&
+    !receipts.isNew(newest.receipt) &&
+    (await auditPause(archive.directory)) === undefined &&
+    !(
+      (await hasChanged(archive)) ||
+      (await hasDiverged(archiver)) ||
+      (await isSegmentDue(archiver))
+    );
+  return isIdle
+    ? { outcome: "not-due", segment: newest.directory, receipt: "stored", findings: 0 }
+    : undefined;
 }
 
 async function run(archiver: Archiver, options: ArchiveRunOptions): Promise<ArchiveRun> {
