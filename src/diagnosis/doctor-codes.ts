@@ -40,7 +40,7 @@ export const doctorCodes = {
   },
   DISK_FULL: {
     meaning:
-      "A disk of a node, client or NATS server is full or nearly full. A full disk stops that member from signing or storing.",
+      "A disk of a node, client, auditor or NATS server is full or nearly full. A full disk stops that member from signing or storing.",
     advice: "See docs/repair/troubleshooting.md, “A full disk”.",
   },
   DISK_READ_ONLY: {
@@ -48,8 +48,9 @@ export const doctorCodes = {
     advice: "Remount the disk, or add `ReadWritePaths` to the systemd unit.",
   },
   DISK_SMALL: {
-    meaning: "A NATS server may store more than its disk can hold.",
-    advice: "See docs/operate/storage.md, “Stream capacity”.",
+    meaning:
+      "A disk will be full within a year, or a NATS server may store more than its disk can hold.",
+    advice: "See docs/operate/storage.md, “Disks”.",
   },
   LOCK_HELD: {
     meaning: "A foreign or frozen process holds the lock of a node's data or of the PIN attempts.",

@@ -96,9 +96,11 @@ async function tryWriting(directory: string): Promise<void> {
   }
 }
 
-async function checkSpace(run: DoctorRun, path: string, code: string): Promise<void> {
+/** `code` is that of a write that has failed. */
+export async function checkSpace(run: DoctorRun, path: string, code: string = ""): Promise<void> {
   const { bavail, bsize, blocks, files, ffree } = await statfs(path);
   const { point } = await mountOf("self", path);
+  run.facts.disks.add(point);
   const keep = `free some space or enlarge the disk, but delete nothing in ${path}`;
   const free = bavail * bsize;
   if (files > 0 && ffree < Math.min(1000, minFreeFraction * files)) {

@@ -37,6 +37,7 @@ import { installedModule, loadModule, checkP11Kit, trySigning } from "./programs
 import { DoctorRun, hardeningCodes, type Purpose } from "./doctor-run.js";
 import { applyCommand, findService } from "./service.js";
 import { checkPlan } from "./workstation.js";
+import { forecastDisks } from "./disk-forecast.js";
 import { readSavedZones } from "./saved-zones.js";
 import { checkUnits } from "./units.js";
 import { clockLimitMs, reportWarnings } from "./cluster-view.js";
@@ -145,6 +146,7 @@ export async function examine(
   if (options.sign !== undefined) await sign(run, client, pin ?? client?.pin, options.sign);
   if (named.length === 0 || run.facts.units.size > 0)
     await run.passes("the systemd units", () => checkUnits(run));
+  if (named.length === 0) await forecastDisks(run);
   if (!run.isLight) await viewCluster(run, examined);
   if (run.findings.every(({ code }) => hardeningCodes.has(code)))
     for (const line of run.logged) run.note(line);

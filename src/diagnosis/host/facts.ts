@@ -54,6 +54,8 @@ export class HostFacts {
   /** The units that must start at boot, and the code of the finding if one does not. */
   readonly units: Map<string, DoctorCode> = new Map<string, DoctorCode>();
   readonly deadlines: Moment[] = [];
+  /** The mount points of the directories that services write. */
+  readonly disks: Set<string> = new Set<string>();
   readonly jobs: Moment[] = [];
   /** From an earlier run, until Knot has been asked. */
   zones: readonly ListedZone[] = [];

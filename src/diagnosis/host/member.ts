@@ -23,7 +23,7 @@ import {
   commandOf,
 } from "./fix-commands.js";
 import { canRead, checkSecret, checkSettings } from "./files.js";
-import { checkDirectory } from "./directories.js";
+import { checkDirectory, checkSpace } from "./directories.js";
 import { mayLogIn } from "../../identity/membership.js";
 import { checkLink } from "./link.js";
 import { checkPath } from "./network.js";
@@ -44,6 +44,8 @@ class MemberFile extends LoginSettings {
   @IsOptional() @IsInt() readonly maxRequestLifetimeMs?: number;
   /** Clients only. */
   @IsOptional() @IsPath() readonly pinAttemptsFile?: string;
+  /** Auditors only. */
+  @IsOptional() @IsPath() readonly archive?: string;
 }
 
 export interface Member {
@@ -99,6 +101,10 @@ export async function readMember(
     }
   });
   const login = isReadable ? await readLoginOf(run, member) : undefined;
+  const { archive } = file;
+  // The first run of the timer creates the directory.
+  if (archive !== undefined)
+    await asOwner(owner, () => checkSpace(run, archive)).catch(() => undefined);
   // A member with a fault in its files may still be able to report it.
   const role =
     login?.role ??
