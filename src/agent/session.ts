@@ -170,6 +170,7 @@ async function tasksOf(
   const watch = new ReplicaWatch(replica);
   const repair = new ReplicaRepair(replica, watch);
   context.replica = () => ({ ...watch.report, ...repair.report });
+  const warn = (text?: string): void => context.warnings.set("replica", text);
   let rosters: { readonly topic: TopicReader; readonly since: number } | undefined;
   return {
     "read the rosters": async () => {
@@ -188,7 +189,6 @@ async function tasksOf(
       await keeper.maintain({ ...goalOf(context.loaded, peers), republishes });
     },
     "check or repair its copy of THSM_KEY": async () => {
-      const warn = (text?: string): void => context.warnings.set("replica", text);
       const slow = setTimeout(warn, slowCheckMs, "it is still checking its copy of THSM_KEY");
       await watch.check().finally(() => clearTimeout(slow));
       warn(await repair.pass());

@@ -83,7 +83,7 @@ describe("reading a stream", () => {
     connection.info!.cluster = "three";
     connection.publish = (subject, query, options) => {
       const isDamaged = subject.includes("DIRECT.GET") && ++answers <= 18;
-      const moved = `${query as string}`
+      const moved = (query as string)
         .replace('"seq":1}', '"seq":9}')
         .replace('"seq":1,', '"seq":2,');
       send(subject, isDamaged ? moved : query, options);

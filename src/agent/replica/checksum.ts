@@ -20,7 +20,6 @@ const lanes = new BigUint64Array(20);
 const halves = new Uint32Array(lanes.buffer);
 const bytes = new Uint8Array(lanes.buffer);
 const input = bytes.subarray(8 * packet);
-const { asUintN } = BigInt;
 
 export function checksumOf(key: Buffer, data: Uint8Array): bigint {
   lanes.set(seeds, mul0);
@@ -38,7 +37,7 @@ export function checksumOf(key: Buffer, data: Uint8Array): bigint {
     for (let i = 0; i < 4; i++) lanes[packet + i] = swapped(lane(v0 + (i ^ 2)));
     mix();
   }
-  return asUintN(64, lane(v0) + lane(v1) + lane(mul0) + lane(mul1));
+  return BigInt.asUintN(64, lane(v0) + lane(v1) + lane(mul0) + lane(mul1));
 }
 
 function mixRemainder(rest: Uint8Array): void {
@@ -57,9 +56,9 @@ function mixRemainder(rest: Uint8Array): void {
 
 function mix(): void {
   for (let i = 0; i < 4; i++) {
-    lanes[v1 + i] = asUintN(64, lane(v1 + i) + lane(packet + i) + lane(mul0 + i));
+    lanes[v1 + i] = BigInt.asUintN(64, lane(v1 + i) + lane(packet + i) + lane(mul0 + i));
     multiply(mul0 + i, v1 + i, v0 + i);
-    lanes[v0 + i] = asUintN(64, lane(v0 + i) + lane(mul1 + i));
+    lanes[v0 + i] = BigInt.asUintN(64, lane(v0 + i) + lane(mul1 + i));
     multiply(mul1 + i, v0 + i, v1 + i);
   }
   addShuffled(v0, v1);
@@ -67,12 +66,12 @@ function mix(): void {
 }
 
 function multiply(to: number, low: number, high: number): void {
-  lanes[to] = asUintN(64, lane(to) ^ (asUintN(32, lane(low)) * (lane(high) >> 32n)));
+  lanes[to] = BigInt.asUintN(64, lane(to) ^ (BigInt.asUintN(32, lane(low)) * (lane(high) >> 32n)));
 }
 
 function addShuffled(to: number, from: number): void {
   for (let i = 0; i < 32; i++) input[i] = bytes[8 * from + (shuffle[i] ?? 0)] ?? 0;
-  for (let i = 0; i < 4; i++) lanes[to + i] = asUintN(64, lane(to + i) + lane(packet + i));
+  for (let i = 0; i < 4; i++) lanes[to + i] = BigInt.asUintN(64, lane(to + i) + lane(packet + i));
 }
 
 function lane(at: number): bigint {
@@ -80,5 +79,5 @@ function lane(at: number): bigint {
 }
 
 function swapped(value: bigint): bigint {
-  return asUintN(64, (value << 32n) | (value >> 32n));
+  return BigInt.asUintN(64, (value << 32n) | (value >> 32n));
 }

@@ -32,10 +32,6 @@ export class CopyReader {
     this.folder = folder;
   }
 
-  get files(): number {
-    return this.#parts.size;
-  }
-
   /** @throws what reading throws */
   async read(nowMs: number = performance.now()): Promise<Copy> {
     const indexes = await blockIndexes(this.folder);

@@ -19,8 +19,8 @@ import { CopyReader, type Copy } from "./copy.js";
 import { judge, type Leadership, type Verdict } from "./verdict.js";
 
 const timeout = 2000;
-/** Keeps the work per second independent of the stream's size. */
-const pausePerFileMs = 10;
+/** The pause after a read, so that a large or busy stream takes a small part of a core. */
+const pause = { factor: 20, maxMs: 5000 };
 
 export interface ReplicaOptions {
   readonly files: LocalFiles;
@@ -74,12 +74,14 @@ export class ReplicaWatch {
       [this.copy, this.#verdict] = [undefined, { ...before, pending: undefined }];
       return;
     }
-    if (performance.now() < this.#nextReadMs) return;
+    const startMs = performance.now();
+    if (startMs < this.#nextReadMs) return;
     const copy = (this.copy = await this.reader.read().catch((error: unknown) => {
       this.copy = undefined;
       throw error;
     }));
-    this.#nextReadMs = performance.now() + pausePerFileMs * this.reader.files;
+    const endMs = performance.now();
+    this.#nextReadMs = endMs + Math.min(pause.maxMs, pause.factor * (endMs - startMs));
     const led = await this.leadership();
     this.#verdict = judge(before, { copy, led, peers: peers() }, performance.now());
     const { damage: reason, isolated } = this.#verdict;

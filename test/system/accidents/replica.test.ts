@@ -81,10 +81,14 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
     });
   async function elect(server: string): Promise<void> {
     const operator = await site.connect("op");
+    let [nextMs, pauseMs] = [0, 500];
     const choice = JSON.stringify({ placement: { preferred: server } });
     await site
       .until(`${server} as leader`, async () => {
         if ((await leader()) === server) return true;
+        // Each election interrupts a catch-up, during which the server cannot win.
+        if (performance.now() < nextMs) return false;
+        nextMs = performance.now() + (pauseMs *= 2);
         await operator.request(keyStepDown, choice).catch(() => undefined);
         return false;
       })
