@@ -24,8 +24,8 @@ export class Reloader {
   #pending: { readonly probe: string; readonly since: number; signalledAt: number } | undefined;
   /** When the server was last found not to be running. */
   #absentAt = -Infinity;
-  /** A reload that disables JetStream deletes the server's list of streams. */
-  #needsRestart = false;
+  /** Of the file that was replaced last. */
+  #wasIsolated = false;
 
   /** `isOutdated` tells whether the settings have changed since the caller read them. */
   constructor(
@@ -63,9 +63,9 @@ export class Reloader {
     if ((isNew || isUp || isLate) && now - this.#pending.signalledAt > repeatMs) {
       // A starting server reads the file anyway, and a reload would reject the members that are logging in.
       const isStarting = !isNew && !isUp && now - this.#absentAt < repeatMs;
-      const wouldDisable = isolates(text) && (!isUp || connection.info?.jetstream === true);
-      const signal = this.#needsRestart || wouldDisable ? "SIGTERM" : "SIGHUP";
-      this.#needsRestart = false;
+      // A reload would delete the list of streams when it disables JetStream, and later remove the members' JetStream API.
+      const restart = isNew || isUp ? "SIGTERM" : 0;
+      const signal = isolates(text) || (isNew && this.#wasIsolated) ? restart : "SIGHUP";
       await signalServer(pidFile, isStarting ? 0 : signal);
       if (!isStarting) this.#pending.signalledAt = now;
     }
@@ -97,7 +97,7 @@ export class Reloader {
       // thsm join may have written a new address meanwhile, and is about to restart the server with it.
       if (await this.#isOutdated()) return true;
       await rename(draft, this.#file);
-      this.#needsRestart ||= isolates(found ?? "") !== isolates(text);
+      this.#wasIsolated = isolates(found ?? "");
     } finally {
       await rm(draft, { force: true });
     }

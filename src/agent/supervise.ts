@@ -57,8 +57,10 @@ async function runServer(conf: string, log: Logger, signal: AbortSignal): Promis
   const wasIsolated = isolates(await read());
   if (signal.aborted) return "it never started";
   const reason = await run(natsServerProgram(), ["-c", conf], signal);
-  // The agent stops the server to begin or end an isolation.
-  return isolates(await read()) === wasIsolated ? reason : await runServer(conf, log, signal);
+  // The agent stops an isolated server instead of reloading it.
+  if (!wasIsolated && !isolates(await read())) return reason;
+  await delay(restartMs, undefined, { signal }).catch(() => undefined);
+  return await runServer(conf, log, signal);
 }
 
 /** Resolves with the reason why the child has ended. */

@@ -71,6 +71,7 @@ describe("the files of THSM_KEY", function () {
         runs: [[1, 40]],
         summary,
         fault: undefined,
+        isReadable: true,
       });
     });
   }

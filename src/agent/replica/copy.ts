@@ -16,9 +16,10 @@ export interface Copy {
   readonly summary: string;
   readonly runs: readonly Run[];
   readonly fault: string | undefined;
+  readonly isReadable: boolean;
 }
 
-interface Part extends Pick<Copy, "runs" | "fault"> {
+interface Part extends Pick<Copy, "runs" | "fault" | "isReadable"> {
   readonly stamp: string;
   readonly sum: bigint;
 }
@@ -47,7 +48,13 @@ export class CopyReader {
     const last = runs.at(-1)?.[1] ?? 0;
     const sum = all.reduce((total, part) => total + part.sum, 0n);
     const fault = all.find((part) => part.fault)?.fault ?? gapIn(runs);
-    return { last, summary: `${last} ${BigInt.asUintN(64, sum).toString(16)}`, runs, fault };
+    return {
+      last,
+      summary: `${last} ${BigInt.asUintN(64, sum).toString(16)}`,
+      runs,
+      fault,
+      isReadable: all.every((part) => part.isReadable),
+    };
   }
 
   async #part(index: number): Promise<Part> {
@@ -62,10 +69,22 @@ export class CopyReader {
         (total, { digest, headerBytes }) => total + digest.readBigUInt64LE() + BigInt(headerBytes),
         0n,
       );
-      return { stamp, sum, fault, runs: joined(entries.map(({ seq }) => [seq, seq])) };
+      return {
+        stamp,
+        sum,
+        fault,
+        isReadable: true,
+        runs: joined(entries.map(({ seq }) => [seq, seq])),
+      };
     } catch (error) {
       if (!diskErrors.includes(codeOf(error))) throw error;
-      return { stamp, sum: 0n, fault: `${index}.blk cannot be read (${codeOf(error)})`, runs: [] };
+      return {
+        stamp,
+        sum: 0n,
+        fault: `${index}.blk cannot be read (${codeOf(error)})`,
+        runs: [],
+        isReadable: false,
+      };
     }
   }
 }

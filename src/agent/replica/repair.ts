@@ -84,6 +84,7 @@ export class ReplicaRepair {
 
   async #lackOfEvidence(copy: Copy): Promise<string | undefined> {
     const { files, peers } = this.#options;
+    if (!copy.isReadable) return "an unreadable file may have entries that the others lack";
     if (this.#question === undefined || performance.now() > this.#question.untilMs) {
       const end = commonEnd(peers());
       const question = await ask(this.#watch.reader.folder, copy, end);
@@ -116,7 +117,7 @@ export class ReplicaRepair {
     for (const folder of moved) await rename(folder, join(path, basename(folder)));
     for (const folder of [path, store, ...moved.map(dirname)]) await syncDirectory(folder);
     log.warn({ event: "replica-set-aside", path }, "the server will copy THSM_KEY from the others");
-    this.#watch.forget();
+    await this.#watch.forget();
     return undefined;
   }
 

@@ -2,10 +2,11 @@
  * @module Checks this server's copy of THSM_KEY, because NATS never compares replicas. A damaged server is isolated: it
  * restarts without JetStream, and only routes its members' messages. Nothing less keeps a replica out of elections.
  */
+import { existsSync } from "node:fs";
 import type { StreamInfo } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { keyStepDown } from "../../deployment/agent-permissions.js";
-import { activeStore, streamFolder } from "../../deployment/server-store.js";
+import { activeStore, raftFolder, streamFolder } from "../../deployment/server-store.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import type { Logger } from "../../log.js";
 import { rm } from "../../process/files.js";
@@ -13,7 +14,7 @@ import type { AgentBeat } from "../../streams/agent-beats.js";
 import { isConnected } from "../../streams/connection.js";
 import { keepsUp } from "../../streams/replicas.js";
 import { canChooseLeader } from "../../streams/server-versions.js";
-import { streamNames } from "../../streams/wire/subjects.js";
+import { keptStreams, streamNames } from "../../streams/wire/subjects.js";
 import type { LocalFiles } from "../local-files.js";
 import { CopyReader, type Copy } from "./copy.js";
 import { judge, type Leadership, type Verdict } from "./verdict.js";
@@ -55,9 +56,10 @@ export class ReplicaWatch {
     return this.#verdict?.isolated !== undefined && isOff;
   }
 
-  /** For a copy that was set aside. The next check ends the isolation. */
-  forget(): void {
+  /** Ends the isolation, because the copy is gone. */
+  async forget(): Promise<void> {
     [this.copy, this.#verdict] = [undefined, {}];
+    await rm(this.#options.files.path("isolated"), { force: true });
   }
 
   /** Call it about once a second. @throws what reading and writing throw */
@@ -65,6 +67,8 @@ export class ReplicaWatch {
     const { files, connection, peers, log } = this.#options;
     const marker = files.path("isolated");
     const saved = (await readIfPresent(marker))?.toString("utf8").split("\n");
+    const isEmptied = !existsSync(raftFolder(activeStore(files.config), ""));
+    if (saved !== undefined && isEmptied) return await this.forget();
     const before = (this.#verdict ??= {
       isolated: saved?.[0],
       damage: saved && (/^[ -~]{1,200}/.exec(saved[1] ?? "")?.[0] ?? "the cause is unknown"),
@@ -82,7 +86,9 @@ export class ReplicaWatch {
     }));
     const endMs = performance.now();
     this.#nextReadMs = endMs + Math.min(pause.maxMs, pause.factor * (endMs - startMs));
-    const led = await this.leadership();
+    const led = await ((before.pending ?? before.damage)
+      ? this.#ofAllStreams()
+      : this.leadership());
     this.#verdict = judge(before, { copy, led, peers: peers() }, performance.now());
     const { damage: reason, isolated } = this.#verdict;
     if (reason !== undefined && reason !== before.damage)
@@ -108,9 +114,9 @@ export class ReplicaWatch {
   }
 
   /** Undefined without a leader. */
-  async leadership(): Promise<Leadership | undefined> {
+  async leadership(stream?: string): Promise<Leadership | undefined> {
     const { name } = this.#options.files.config;
-    const { cluster, state } = (await this.info()) ?? {};
+    const { cluster, state } = (await this.info(stream)) ?? {};
     if (!cluster?.leader || state === undefined) return undefined;
     const up = [{ name: cluster.leader, lag: 0 }, ...(cluster.replicas ?? []).filter(keepsUp)];
     return {
@@ -120,10 +126,18 @@ export class ReplicaWatch {
     };
   }
 
+  /** An isolation takes a replica from every stream. */
+  async #ofAllStreams(): Promise<Leadership | undefined> {
+    const all = await Promise.all(keptStreams.map((stream) => this.leadership(stream)));
+    const keys = all[keptStreams.indexOf(streamNames.keys)];
+    if (keys === undefined || all.includes(undefined)) return undefined;
+    return { ...keys, areOthersUp: all.every((one) => one?.areOthersUp) };
+  }
+
   /** Undefined if NATS does not answer. */
-  info(): Promise<Partial<StreamInfo> | undefined> {
+  info(stream: string = streamNames.keys): Promise<Partial<StreamInfo> | undefined> {
     return this.#options.connection
-      .request(`$JS.API.STREAM.INFO.${streamNames.keys}`, "", { timeout })
+      .request(`$JS.API.STREAM.INFO.${stream}`, "", { timeout })
       .then((reply) => reply.json<StreamInfo>())
       .catch(() => undefined);
   }

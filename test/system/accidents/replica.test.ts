@@ -171,7 +171,14 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
     await restartWith("loses its oldest block", "leader");
     await warns("s3", "it was damaged before");
     await site.until("another leader", async () => /s[12]/.test((await leader()) ?? ""));
+    // A change of its configuration must not cost the isolated server its JetStream API.
+    await site.adopt(await site.adding("operator", "op2"));
+    await site.applied();
     const readers = await Promise.all([0, 1, 2].map((server) => site.connect("op", server)));
+    await site.until("the API through s3", () =>
+      readers[2]!.request("$JS.API.STREAM.INFO.THSM_KEY").catch(() => undefined),
+    );
+    expect(readers[2]!.info?.jetstream).to.not.equal(true);
     for (let i = 0; i < 90; i++) {
       const reader = readers[i % 3]!;
       const reply = await reader.request("$JS.API.DIRECT.GET.THSM_KEY", '{"seq":1}', {
@@ -218,5 +225,15 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
     await requested;
     expect(await asides()).to.have.lengthOf(before.length + 1);
     await signs();
+  });
+
+  needs(slow).using(step)("is replaced when an administrator empties the store", async () => {
+    const whole = await agreed();
+    for (const file of await blocks("s3")) await rm(file);
+    await warns("s3", "it was damaged before");
+    await site.stop("s3", "SIGTERM");
+    await rm(site.at("s3/store/jetstream"), { recursive: true });
+    startS3();
+    expect((await agreed()).summary).to.equal(whole.summary);
   });
 });
