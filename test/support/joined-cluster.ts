@@ -59,29 +59,24 @@ export class Machines {
   async create(
     hasRoster: boolean,
     names: readonly string[] = [...servers, ...nodes],
+    flags: readonly string[] = [],
   ): Promise<void> {
     const port = await reservePort();
     await mkdir(this.at(), { recursive: true });
     await writeFile(this.at("pin"), "48291673", { mode: 0o600 });
     const line = hasRoster ? ["--line"] : [];
-    const lines = await Promise.all([
-      ...servers
-        .filter((name) => names.includes(name))
-        .map((name, i) =>
-          this.identity(
-            "server",
-            name,
-            ...line,
-            "--host",
-            `127.${port >> 8}.${port & 255}.${i + 1}`,
-          ),
-        ),
-      ...nodes
-        .filter((name) => names.includes(name))
-        .map((name) => this.identity("node", name, ...line)),
-      this.identity("client", "client", ...line, "--pin-source", this.at("pin")),
-      this.identity("auditor", "aud", ...line),
-    ]);
+    // One after another, because concurrent commands each need a process.
+    const lines: string[] = [];
+    for (const [i, name] of servers.filter((one) => names.includes(one)).entries()) {
+      const address = `127.${port >> 8}.${port & 255}.${i + 1}`;
+      lines.push(await this.identity("server", name, ...line, "--host", address));
+    }
+    for (const name of nodes.filter((one) => names.includes(one)))
+      lines.push(await this.identity("node", name, ...line));
+    lines.push(
+      await this.identity("client", "client", ...line, "--pin-source", this.at("pin")),
+      await this.identity("auditor", "aud", ...line),
+    );
     const parts = hasRoster
       ? ["--bundles", ...lines]
       : hosts.map((name) => this.at(name, `${name}.public.toml`));
@@ -99,6 +94,7 @@ export class Machines {
       "dns=client",
       ...sync,
       ...parts,
+      ...flags,
     );
     // Three servers cannot share the monitoring port of one machine.
     for (const file of hasRoster ? ["plan.toml", "cluster.bundle"] : ["plan.toml"])
@@ -165,6 +161,25 @@ export class Machines {
 
   async stop(name: string): Promise<void> {
     await this.#processes.stop(name);
+  }
+
+  /** Starts the auditor's archiving, with the period of its timer. */
+  async startArchiving(): Promise<void> {
+    const args = [this.#program("thsm"), "audit", "archive", "--every", "60"];
+    await this.#processes.start({
+      name: "aud",
+      command: process.execPath,
+      args,
+      env: this.root.env,
+    });
+  }
+
+  /** Kills the host's process group, so a NATS server dies with its agent. */
+  async crash(name: string): Promise<void> {
+    const pid = await this.#processes.find(name);
+    if (pid === undefined) expect.fail(`${name} does not run: ${await this.log(name)}`);
+    process.kill(-pid, "SIGKILL");
+    await this.stop(name);
   }
 
   async startKnot(): Promise<Knot> {

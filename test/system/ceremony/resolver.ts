@@ -9,6 +9,8 @@ import { until } from "../../support/until.js";
 import type { Clock } from "./clock.js";
 
 export interface Resolver {
+  readonly port: number;
+  readonly log: () => string;
   /** Replaces the parent's DS records. Each line is the RDATA of one. */
   readonly delegate: (ds: string) => Promise<void>;
   /** Returns the RDATA of the zone's CDS record. @throws unless the resolver authenticates all answers */
@@ -35,12 +37,12 @@ export async function startResolver(
   cluster: TestCluster,
   clock: Clock,
   zonePort: number,
+  parent?: { readonly port: number; readonly ttl: number },
 ): Promise<Resolver> {
-  const [port, parentPort] = [await reservePort(), await reservePort()];
+  const [port, parentPort] = [await reservePort(), parent?.port ?? (await reservePort())];
   const dir = cluster.path(`resolver-${port}`);
   const [knotConf, unboundConf] = [join(dir, "knot.conf"), join(dir, "unbound.conf")];
-  const parentZone =
-    "$TTL 1d\n@ SOA ns hostmaster 1 1h 15m 1w 1h\n@ NS ns\nns A 127.0.0.1\nexample NS ns\n";
+  const parentZone = `$TTL ${parent?.ttl ?? "1d"}\n@ SOA ns hostmaster 1 1h 15m 1w 1h\n@ NS ns\nns A 127.0.0.1\nexample NS ns\n`;
   await mkdir(dir);
   await writeFile(join(dir, "com.zone"), parentZone);
   await writeFile(knotConf, parentSettings(dir, parentPort));
@@ -63,6 +65,8 @@ export async function startResolver(
   unbound.stderr.on("data", (chunk: Buffer) => (log += chunk.toString("utf8")));
   await until("Unbound serves", () => log.includes("start of service"));
   return {
+    port,
+    log: () => log,
     async delegate(ds) {
       const records = ds.split("\n").map((one) => `example DS ${one}\n`);
       await writeFile(join(dir, "com.zone"), [parentZone, ...records]);

@@ -155,9 +155,13 @@ export class Site {
       "-euc",
       "mkdir -p /run/knot /var/lib/knot; mount -t tmpfs tmpfs /var/lib/knot",
     ]);
-    await succeed("sh", ["-euc", "cp ../keys/*.ds ../keys/approvers.txt ."], {
-      cwd: guide(page).path(),
-    });
+    await succeed(
+      "sh",
+      ["-euc", "cp ../keys/approvers.txt $(find ../keys -maxdepth 1 -name '*.ds') ."],
+      {
+        cwd: guide(page).path(),
+      },
+    );
     await guide("knot").follow("Create a zone");
     await host.succeed("sh", ["-euc", installation[program], "sh", tools]);
     await guide(page).follow("Configure");
