@@ -1,4 +1,4 @@
-/** @module Knot rolls its keys while only a quorum of the nodes runs. */
+/** @module Key generation while only a quorum of the nodes runs. `life/zone.test.ts` has the name servers' rollovers. */
 import { appendFile, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -8,10 +8,8 @@ import { spawnNodeWith } from "../../node/harness.js";
 import { createCustodians } from "../../support/custodians.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { auditAndClose } from "../../support/final-audit.js";
-import { Knot, zone } from "../../support/knot.js";
 import { needs, slow } from "../../support/needs.js";
 import { configOf, sayAt, startServing } from "../../support/new-nodes.js";
-import { smallZone } from "../../support/small-zone.js";
 import { procedure } from "../../support/steps.js";
 import { storedBodies } from "../../support/stored-bodies.js";
 
@@ -23,19 +21,16 @@ describe("three of five nodes, in a cluster with custodians", function () {
   let scratch: TestCluster;
   let cluster: TestCluster;
   let client: HsmClient;
-  let knot: Knot;
   let config: string;
 
   before(async () => {
     scratch = new TestCluster();
     cluster = await TestCluster.start({
+      daemon: false,
       custodians: await createCustodians(scratch, ["anna", "bert"]),
       prepare: ({ dir }) => appendFile(join(dir, "client/client.toml"), "\nenrollmentMs = 10000\n"),
     });
     [client, config] = [await cluster.client(), cluster.env["THSM_CONFIG"]!];
-    knot = await Knot.create(cluster, { ...smallZone(2), policy: "algorithm: ecdsap256sha256" });
-    knot.start();
-    await knot.finishSigning();
     for (const node of absent) await cluster.kill(node);
   });
   after(async () => {
@@ -52,13 +47,11 @@ describe("three of five nodes, in a cluster with custodians", function () {
   const incomplete = async (): Promise<string[]> =>
     (await client.keys("dns")).flatMap(({ keyId, lacking }) => (lacking.length > 0 ? keyId : []));
 
-  step("roll a zone's P-256 key, and take an RSA key, each with a backup", async () => {
-    await knot.ctl("zone-key-rollover", zone, "zsk");
-    await client.generateKey({ token: "dns", label: "rsa", modulusBits: 1024 });
-    await knot.waitFor(/ZSK rollover started([^]*?next signing){3}| error: /);
-    expect(knot.logged).to.not.include(" error: ");
-    expect(await knot.validate()).to.be.above(4);
-    await knot.stop();
+  step("generate a P-256 key, and take an RSA key, each with a backup", async () => {
+    await Promise.all([
+      client.generateKey({ token: "dns", label: "p256", algorithm: "p256" }),
+      client.generateKey({ token: "dns", label: "rsa", modulusBits: 1024 }),
+    ]);
     const keys = (await client.keys("dns")).filter(({ lacking }) => lacking.length > 0);
     expect(keys.map(({ algorithm }) => algorithm)).to.have.members(["p256", "rsa"]);
     for (const key of keys) {

@@ -1,0 +1,58 @@
+/** @module A zone stays valid for as long as a quorum of nodes runs. A validating resolver is the only judge. */
+import { expect } from "chai";
+import { Machines } from "../../support/joined-cluster.js";
+import { need, needs, slow } from "../../support/needs.js";
+import { isInstalled, type Algorithm, type Program } from "../ceremony/site.js";
+import { install, loseAllSpares, loseTwoNodes } from "./cluster.js";
+import { LivingZone } from "./living-zone.js";
+import { realTime, skippingTime } from "./policies.js";
+
+describe("a zone on three NATS servers and five nodes", function () {
+  this.timeout(600_000);
+  let machines: Machines;
+
+  beforeEach(() => install((machines = new Machines())));
+  afterEach(() => machines.root.close());
+
+  async function survive(
+    failure: (machines: Machines) => Promise<void>,
+    program: Program,
+    algorithm: Algorithm,
+    timers = skippingTime,
+  ): Promise<void> {
+    const zone = await LivingZone.start(machines.root, program, algorithm, timers);
+    await zone.during(failure(machines));
+    await zone.liveThroughRollovers();
+  }
+
+  describe("without two nodes, a NATS server, the auditor and the workstation", () => {
+    it("validates while Knot rolls its P-256 keys and restarts", () =>
+      survive(loseAllSpares, "Knot", "ecdsap256sha256"));
+
+    needs(slow).it("validates while Knot rolls its RSA keys and restarts", () =>
+      survive(loseAllSpares, "Knot", "rsasha256"),
+    );
+
+    needs(slow).it("validates in real time, with lifetimes of minutes", () =>
+      survive(loseAllSpares, "Knot", "ecdsap256sha256", realTime),
+    );
+  });
+
+  needs(slow, need(isInstalled("BIND"), "bin/setup --with-bind")).describe(
+    "without two nodes",
+    () => {
+      it("validates while BIND rolls its P-256 keys and restarts", () =>
+        survive(loseTwoNodes, "BIND", "ecdsap256sha256"));
+
+      it("validates while BIND rolls its RSA keys and restarts", () =>
+        survive(loseTwoNodes, "BIND", "rsasha256"));
+    },
+  );
+
+  needs(slow).it("expires without three nodes, and the resolver reports it", async () => {
+    const zone = await LivingZone.start(machines.root, "Knot", "ecdsap256sha256", skippingTime);
+    await zone.during(Promise.all([loseTwoNodes(machines), machines.crash("n2")]));
+    const verdict = await zone.liveThroughRollovers().then(() => "valid", String);
+    expect(verdict).to.match(/a bogus or missing answer[^]*validation failure.*signature expired/);
+  });
+});
