@@ -37,6 +37,13 @@ describe("the warnings of thsm status", () => {
   const cases: [what: string, found: object, expected: string[]][] = [
     ["none when all is well", { streams: [stream(799)] }, []],
     ["a stream from 80 % on", { streams: [stream(800)] }, ["THSM_REQ is 80 % full"]],
+    [
+      "the effect of a filling THSM_KEY on rollovers",
+      { streams: [{ ...stream(857), stream: "THSM_KEY" }] },
+      [
+        "THSM_KEY is 85 % full: once a new key would take it above 90 %, a rollover will stop its zone",
+      ],
+    ],
     ["none for a stream without a limit", { streams: [stream(800, -1)] }, []],
     [
       "a node that is not heard",
