@@ -428,6 +428,7 @@ async function watchHealth(
     connection,
     requests,
     hasAgents: cluster.roster !== undefined,
+    nodes: () => cluster.parties.length,
     threads: () => pool.progress,
     journal: () => outbox.progress,
   });

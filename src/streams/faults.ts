@@ -1,7 +1,13 @@
 /** @module Finds faults in the streams and in the consumers of a node. */
 import type { ConsumerInfo, StreamInfo } from "@nats-io/jetstream";
 import { evicts } from "./eviction.js";
-import { developmentLimits, reserve, streamSettings, nodeConsumers } from "./settings.js";
+import {
+  bytesPerShare,
+  developmentLimits,
+  reserve,
+  streamSettings,
+  nodeConsumers,
+} from "./settings.js";
 import { usageOf } from "./stream-usage.js";
 import { streamNames, type StreamName } from "./wire/subjects.js";
 import { type Fault, parseFault, isClusterFault } from "./wire/fault-line.js";
@@ -24,6 +30,7 @@ const declared = streamSettings(developmentLimits, 1);
 export function streamFaultsOf(
   { config, state }: Pick<StreamInfo, "config" | "state">,
   hasAgents: boolean = false,
+  nodes: number = 0,
 ): Fault[] {
   const { name } = config;
   const wanted = declared.find((one) => one.name === name);
@@ -54,7 +61,9 @@ export function streamFaultsOf(
     const text = `${name} is full and refuses messages (docs/repair/troubleshooting.md, “A full stream”)`;
     faults.push({ code: "stream-full", stops: "signing", text });
   }
-  if (name === streamNames.keys && usageOf({ config, state }) >= 1 - reserve)
+  // With agents, clients refuse the key that would reach the reserve, so the stream stops short of it.
+  const bytes = state.bytes + (hasAgents ? nodes * bytesPerShare : 0);
+  if (name === streamNames.keys && usageOf({ config, state: { ...state, bytes } }) >= 1 - reserve)
     faults.push(reserveFault);
   if (refusing.length + drifted.length > 0) {
     faults.push({
@@ -107,6 +116,7 @@ export function clusterFaultsOf(
   infos: readonly StreamInfo[],
   reports: readonly { readonly faults: readonly string[] }[],
   hasAgents: boolean = false,
+  nodes: number = 0,
 ): Fault[] {
   const relayed = reports.map(({ faults }) => faults.map(parseFault).filter(isClusterFault));
   const agreed = [...new Set(relayed.flat().map(nameOf))].flatMap((name) => {
@@ -114,7 +124,7 @@ export function clusterFaultsOf(
     // During an upgrade, a single node may be the only one that reports.
     return same.length >= 2 && 2 * same.length > reports.length ? mostCommon(same) : [];
   });
-  const seen = infos.flatMap((info) => streamFaultsOf(info, hasAgents));
+  const seen = infos.flatMap((info) => streamFaultsOf(info, hasAgents, nodes));
   // A stream that nodes publish to can refuse them before its figures show it, for example at the account's limit.
   const published: string[] = [streamNames.shares, streamNames.audit];
   const isNew = (fault: Fault): boolean =>

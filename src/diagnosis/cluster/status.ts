@@ -217,6 +217,7 @@ function judge(
     streams.views.flatMap(({ info }) => info ?? []),
     [...reports.values()],
     cluster.roster !== undefined,
+    cluster.parties.length,
   );
   const isDenied = (node: string): boolean =>
     ownFaults(reports.get(node)).some(({ code }) => code === "permission-denied");

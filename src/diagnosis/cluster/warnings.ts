@@ -104,7 +104,6 @@ function findingsOfUsage({
   const isDue = lastsMs < fullWarningMs && unarchived === undefined && isRotated(stream);
   if (bytes < alarmShare * maxBytes && !isDue) return [];
   const forecast = isDue ? `, and will be full in ${Math.floor(lastsMs / dayMs)} days` : "";
-  // Clients refuse a key that would reach the reserve, so a small stream refuses well below 90 %.
   const effect =
     stream === streamNames.keys
       ? ": once a new key would take it above 90 %, a rollover will stop its zone"

@@ -35,6 +35,7 @@ export interface PathWatchOptions {
   /** The newest request that has reached the node, and whether it may read requests without its consumer. */
   readonly requests: { readonly newest: number; readonly mayRead: boolean };
   readonly hasAgents?: boolean;
+  readonly nodes?: () => number;
   readonly threads: () => Progress;
   readonly journal: () => Progress;
   /** Default: `performance.now`. */
@@ -98,7 +99,7 @@ export class PathWatch {
   /** Derives the faults from what NATS has answered. */
   judge(answers: PathAnswers): void {
     const { requests, keys, shares, audit, reader } = answers;
-    const { hasAgents = false } = this.#options;
+    const { hasAgents = false, nodes } = this.#options;
     const away = typeof requests === "object" ? silentReplicas(requests) : undefined;
     this.serversDown = away?.length;
     this.lag = typeof reader === "object" ? reader.num_pending + reader.num_ack_pending : undefined;
@@ -109,7 +110,7 @@ export class PathWatch {
     const stalls = this.#stalls(answers);
     this.faults = [
       ...faultsOfStream(streamNames.requests, requests, hasAgents),
-      ...faultsOfStream(streamNames.keys, keys, hasAgents),
+      ...faultsOfStream(streamNames.keys, keys, hasAgents, nodes?.()),
       ...faultsOfStream(streamNames.shares, shares, hasAgents),
       ...faultsOfStream(streamNames.audit, audit, hasAgents),
       ...(away ?? []).map((server): Fault => {
@@ -196,8 +197,13 @@ async function answerOf<T>(question: Promise<T>): Promise<Answer<T>> {
   }
 }
 
-function faultsOfStream(stream: StreamName, info: Answer<StreamInfo>, hasAgents: boolean): Fault[] {
-  if (info !== "absent") return info === undefined ? [] : streamFaultsOf(info, hasAgents);
+function faultsOfStream(
+  stream: StreamName,
+  info: Answer<StreamInfo>,
+  hasAgents: boolean,
+  nodes?: number,
+): Fault[] {
+  if (info !== "absent") return info === undefined ? [] : streamFaultsOf(info, hasAgents, nodes);
   return [{ code: "stream-missing", stops: "signing", text: `${stream} does not exist` }];
 }
 

@@ -68,7 +68,8 @@ describe("the reserve of THSM_KEY", function () {
   });
 
   step("refuses new keys and refreshes, and names the remedy", async () => {
-    await fill(0.9);
+    // Just below the reserve, where clients leave the stream.
+    await fill(0.9 - 16_400 / capacity);
     // The nodes have yet to notice it.
     await failure(client.generateKey({ ...keyOptions, label: "early" }), "ERR_STREAM_FULL");
     await until("the nodes report it", async () => {
@@ -85,6 +86,7 @@ describe("the reserve of THSM_KEY", function () {
   });
 
   step("takes a redeal", async () => {
+    await fill(0.9);
     const running = thsm("key", "redeal", key.keyId, "--reason", "rescue");
     await Promise.all([running, ...["n1", "n2"].map((n) => sayAt(configOf(cluster, n), "rescue"))]);
   });
