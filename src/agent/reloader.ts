@@ -49,6 +49,7 @@ export class Reloader {
   ): Promise<boolean> {
     const { probe, pidFile } = agent;
     const isNew = await this.#install(text);
+    if (isNew === "outdated") return false;
     const isUp = connection !== undefined && isConnected(connection);
     if (!isNew && isUp && (await echoes(connection, probe))) {
       this.#pending = undefined;
@@ -78,7 +79,7 @@ export class Reloader {
   }
 
   /** Returns whether the file has changed. */
-  async #install(text: string): Promise<boolean> {
+  async #install(text: string): Promise<boolean | "outdated"> {
     const found = (await readIfPresent(this.#file))?.toString("utf8");
     if (found === text) return false;
     const draft = `${this.#file}.new`;
@@ -95,7 +96,7 @@ export class Reloader {
         );
       }
       // thsm join may have written a new address meanwhile, and is about to restart the server with it.
-      if (await this.#isOutdated()) return true;
+      if (await this.#isOutdated()) return "outdated";
       await rename(draft, this.#file);
       this.#wasIsolated = isolates(found ?? "");
     } finally {

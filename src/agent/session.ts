@@ -166,7 +166,13 @@ async function tasksOf(
     );
   context.livePeers = livePeers;
   const placer = new LeaderPlacer(connection, log);
-  const replica = { files, connection, peers: livePeers, log };
+  const replica = {
+    files,
+    connection,
+    peers: livePeers,
+    log,
+    hasLoadedIsolation: () => context.loaded?.agent.isIsolated === true,
+  };
   const watch = new ReplicaWatch(replica);
   const repair = new ReplicaRepair(replica, watch);
   context.replica = () => ({ ...watch.report, ...repair.report });

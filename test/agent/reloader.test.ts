@@ -53,7 +53,7 @@ describe("an agent whose settings change while it tests a new server.conf", () =
       const outcome = await new Reloader(file, silentLogger, joins)
         .apply(conf, undefined)
         .catch(String);
-      expect(outcome).to.include("cannot reload");
+      expect(outcome).to.equal(false);
       expect(await readFile(file, "utf8")).to.equal("port: 2");
     } finally {
       await rm(dir, { recursive: true });

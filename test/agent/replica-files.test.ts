@@ -32,16 +32,20 @@ describe("the files of THSM_KEY", function () {
       const nats = await eventually("NATS", () => connect({ port }).catch(() => undefined), 60_000);
       const options = { timeout: 60_000 };
       const { streams } = await jetstreamManager(nats, options);
-      await streams.add({ name: "THSM_KEY", subjects: ["thsm.v1.key.>"] });
+      await streams.add({ name: "THSM_KEY", subjects: ["thsm.v1.key.>"], max_bytes: 120_000 });
       for (let i = 0; i < 40; i++) {
         const id = i % 2 === 0 ? { msgID: `${100 + i}`.padEnd(5, "x") } : {};
         await jetstream(nats, options).publish("thsm.v1.key.a", "abc".repeat(i), id);
       }
+      // It does not fit into the first block.
+      await jetstream(nats, options).publish("thsm.v1.key.a", Buffer.alloc(31_000));
       await nats.close();
     } finally {
       if (server.kill()) await once(server, "exit");
     }
-    return await readFile(blockPath(streamFolder(store, "THSM_KEY").replace("/THSM/", "/$G/"), 1));
+    const folder = streamFolder(store, "THSM_KEY").replace("/THSM/", "/$G/");
+    expect(await new CopyReader(folder).read()).to.include({ last: 41, fault: undefined });
+    return await readFile(blockPath(folder, 1));
   }
   async function folderWith(bytes: Buffer, folder = site.at(`copy${count++}`)): Promise<string> {
     await mkdir(dirname(blockPath(folder, 1)), { recursive: true });

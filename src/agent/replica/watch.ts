@@ -27,6 +27,8 @@ export interface ReplicaOptions {
   readonly files: LocalFiles;
   readonly connection: NatsConnection;
   readonly peers: () => readonly AgentBeat[];
+  /** Whether the server has confirmed a server.conf that isolates it. */
+  readonly hasLoadedIsolation: () => boolean;
   readonly log: Logger;
 }
 
@@ -51,9 +53,9 @@ export class ReplicaWatch {
 
   /** Whether the running server is isolated, so that it has no file of the stream open. */
   get isIsolated(): boolean {
-    const { connection } = this.#options;
+    const { connection, hasLoadedIsolation } = this.#options;
     const isOff = isConnected(connection) && connection.info?.jetstream !== true;
-    return this.#verdict?.isolated !== undefined && isOff;
+    return this.#verdict?.isolated !== undefined && isOff && hasLoadedIsolation();
   }
 
   /** Ends the isolation, because the copy is gone. */
@@ -130,7 +132,8 @@ export class ReplicaWatch {
   async #ofAllStreams(): Promise<Leadership | undefined> {
     const all = await Promise.all(keptStreams.map((stream) => this.leadership(stream)));
     const keys = all[keptStreams.indexOf(streamNames.keys)];
-    if (keys === undefined || all.includes(undefined)) return undefined;
+    const lacksVote = this.#verdict?.isolated !== undefined && all.includes(undefined);
+    if (keys === undefined || lacksVote) return undefined;
     return { ...keys, areOthersUp: all.every((one) => one?.areOthersUp) };
   }
 

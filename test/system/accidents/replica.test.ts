@@ -1,14 +1,15 @@
 /** @module One of three NATS servers has a damaged copy of THSM_KEY. */
+import { hash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { readdir, readFile, rm, stat, truncate, writeFile } from "node:fs/promises";
-import { join } from "node:path";
-import { jetstream, type JetStreamManager } from "@nats-io/jetstream";
+import { basename, join } from "node:path";
+import type { JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
+import { checksumOf } from "../../../src/agent/replica/checksum.js";
 import { CopyReader } from "../../../src/agent/replica/copy.js";
 import { keyStepDown } from "../../../src/deployment/agent-permissions.js";
 import { streamFolder } from "../../../src/deployment/server-store.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
-import { keySubject } from "../../../src/streams/wire/subjects.js";
 import { AgentCluster } from "../../support/agents.js";
 import { needs, slow } from "../../support/needs.js";
 import { runsAll } from "../../support/slow.js";
@@ -28,16 +29,40 @@ const accidents = {
 };
 type Accident = keyof typeof accidents;
 
+/** Moves the second half of a block to a new one. NATS would need 4 MiB for that, which every new client would read. */
+async function split(file: string): Promise<void> {
+  const [bytes, index] = [await readFile(file), parseInt(basename(file)) + 1];
+  const key = hash("sha256", `THSM_KEY-${index}`, "buffer");
+  let middle = 0;
+  while (middle < bytes.length / 2) middle += bytes.readUIntLE(middle, 3);
+  for (let at = middle; at < bytes.length; at += bytes.readUIntLE(at, 3)) {
+    const record = bytes.subarray(at, at + bytes.readUIntLE(at, 3));
+    const end = 22 + record.readUInt16LE(20);
+    const covered = [
+      record.subarray(4, 20),
+      record.subarray(22, end),
+      record.subarray(end + 4, -8),
+    ];
+    record.writeBigUInt64LE(checksumOf(key, Buffer.concat(covered)), record.length - 8);
+  }
+  await writeFile(join(file, `../${index}.blk`), bytes.subarray(middle));
+  await truncate(file, middle);
+}
+
 describe("a damaged copy of THSM_KEY on one of three servers", function () {
   this.timeout(400_000);
-  const site = new AgentCluster({ servers: 3, storage: 512 << 20 });
+  const site = new AgentCluster({ servers: 3 });
   const step = procedure();
   const labels: string[] = [];
   let manager: JetStreamManager;
 
   const folder = (server: string) => streamFolder(site.at(server, "store"), "THSM_KEY");
   const copyOf = (server: string) => new CopyReader(folder(server)).read();
-  const status = () => clusterStatus(site.at("op/operator.toml"));
+  const status = () =>
+    site.until("a status that has heard every agent", async () => {
+      const seen = await clusterStatus(site.at("op/operator.toml"));
+      return seen.agents?.length === 3 ? seen : undefined;
+    });
   const warns = (server: string, text: string) =>
     site.until(text, async () => (await site.state(server))?.warnings.join().includes(text));
   const asides = async () =>
@@ -88,7 +113,7 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
         if ((await leader()) === server) return true;
         // Each election interrupts a catch-up, during which the server cannot win.
         if (performance.now() < nextMs) return false;
-        nextMs = performance.now() + (pauseMs *= 2);
+        nextMs = performance.now() + Math.min(16_000, (pauseMs *= 2));
         await operator.request(keyStepDown, choice).catch(() => undefined);
         return false;
       })
@@ -98,6 +123,7 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
   async function restartWith(accident: Accident, role: string): Promise<void> {
     await site.stop("agent-s3", "SIGTERM");
     await site.stop("s3", "SIGTERM");
+    await split((await blocks("s3")).at(-1)!);
     await accidents[accident](await blocks("s3"));
     startS3();
     await elect(role === "leader" ? "s3" : "s1");
@@ -112,9 +138,6 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
     for (const node of ["n1", "n2", "n3"])
       await site.until(node, () => site.logs.get(node)?.includes('"serving"'));
     await generate();
-    const filler = jetstream(await site.connect("op"));
-    while ((await blocks("s3")).length < 2)
-      await filler.publish(keySubject("tls"), Buffer.alloc(60_000));
     await generate();
   });
   after(() => site.close());
@@ -137,7 +160,7 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
         expect(last).to.be.above(0);
         await warns("s3", name);
       }
-      expect((await permitRepair()).text).to.not.include("THSM_KEY");
+      expect((await permitRepair()).text).to.not.include("damaged");
       await elect("s3");
       await generate();
     });
@@ -177,6 +200,9 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
     const readers = await Promise.all([0, 1, 2].map((server) => site.connect("op", server)));
     await site.until("the API through s3", () =>
       readers[2]!.request("$JS.API.STREAM.INFO.THSM_KEY").catch(() => undefined),
+    );
+    await site.until("the routes of s3", () =>
+      readers[2]!.request("$JS.API.DIRECT.GET.THSM_KEY", '{"seq":1}').catch(() => undefined),
     );
     expect(readers[2]!.info?.jetstream).to.not.equal(true);
     for (let i = 0; i < 90; i++) {
