@@ -75,6 +75,7 @@ describe("the files of THSM_KEY", function () {
         runs: [[1, 40]],
         summary,
         fault: undefined,
+        hasGap: false,
         isReadable: true,
       });
     });
@@ -103,6 +104,14 @@ describe("the files of THSM_KEY", function () {
       await folderWith(bytes, reader.folder);
       expect((await reader.read()).fault).to.equal(fault);
     }
+  });
+
+  it("show at once an end that the server has recorded as deleted", async () => {
+    const folder = await folderWith(block.subarray(0, endOf(6)));
+    // As nats-server 2.15.3 wrote it after the truncation of a block with 14 entries.
+    const tombstone = "1e0000000e000000000000400005b3037d81f6180000d49e17985fadfa0c";
+    await writeFile(blockPath(folder, 2), tombstone, "hex");
+    expect((await new CopyReader(folder).read()).fault).to.equal("it lacks the entries 7 to 14");
   });
 
   describe("may be set aside", () => {

@@ -44,6 +44,7 @@ export interface AgentClusterOptions {
   /** The streams are from before the migration to a roster. */
   readonly isMigrated?: boolean;
   readonly whenFull?: "evict";
+  readonly syncAlways?: boolean;
   /** Protects the identity of bob, which PKCS#11 needs. */
   readonly pin?: string;
 }
@@ -124,6 +125,7 @@ export class AgentCluster {
         storeDir,
         storage,
         provisioner,
+        syncAlways: this.#options.syncAlways,
         whenFull: this.#options.whenFull,
         isNew: this.#options.isMigrated !== true,
       });

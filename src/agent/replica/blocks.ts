@@ -28,6 +28,8 @@ export interface Block {
   /** Those with a correct checksum, also behind a damaged one. */
   readonly entries: readonly BlockEntry[];
   readonly fault: string | undefined;
+  /** The highest number in any record. A server that syncs records a lost end as deleted, and never fetches it again. */
+  readonly end: number;
 }
 
 /** `folder` is that of the stream. */
@@ -52,6 +54,7 @@ export async function readBlock(folder: string, index: number): Promise<Block> {
   const key = hash("sha256", `${streamNames.keys}-${index}`, "buffer");
   const entries: BlockEntry[] = [];
   let fault: string | undefined;
+  let end = 0;
   for (let [at, count] = [0, 1]; at >= 0 && at < bytes.length; count++) {
     // The agent's heartbeats must continue.
     if (count % 64 === 0) await nextTurn();
@@ -62,10 +65,11 @@ export async function readBlock(folder: string, index: number): Promise<Block> {
     } else {
       // The two highest bits of the number mark a deletion or a skipped number.
       if (record.seq > 0 && Number.isSafeInteger(record.seq)) entries.push(record);
+      end = Math.max(end, bytes.readUIntLE(at + 4, 6));
       at += record.length;
     }
   }
-  return { entries, fault };
+  return { entries, fault, end };
 }
 
 function recordIn(bytes: Buffer, key: Buffer): (BlockEntry & { length: number }) | undefined {

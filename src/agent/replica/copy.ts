@@ -16,12 +16,14 @@ export interface Copy {
   readonly summary: string;
   readonly runs: readonly Run[];
   readonly fault: string | undefined;
+  readonly hasGap: boolean;
   readonly isReadable: boolean;
 }
 
 interface Part extends Pick<Copy, "runs" | "fault" | "isReadable"> {
   readonly stamp: string;
   readonly sum: bigint;
+  readonly end: number;
 }
 
 export class CopyReader {
@@ -47,12 +49,15 @@ export class CopyReader {
     const runs = joined(all.flatMap((part) => part.runs));
     const last = runs.at(-1)?.[1] ?? 0;
     const sum = all.reduce((total, part) => total + part.sum, 0n);
-    const fault = all.find((part) => part.fault)?.fault ?? gapIn(runs);
+    const next = all.reduce((most, { end }) => Math.max(most, end), 0) + 1;
+    const gap = gapIn([...runs, [next, next]]);
+    const fault = all.find((part) => part.fault)?.fault ?? gap;
     return {
       last,
       summary: `${last} ${BigInt.asUintN(64, sum).toString(16)}`,
       runs,
       fault,
+      hasGap: gap !== undefined,
       isReadable: all.every((part) => part.isReadable),
     };
   }
@@ -64,7 +69,7 @@ export class CopyReader {
       stamp = [ino, size, ctimeMs].join();
       const known = this.#parts.get(index);
       if (known?.stamp === stamp) return known;
-      const { entries, fault } = await readBlock(this.folder, index);
+      const { entries, fault, end } = await readBlock(this.folder, index);
       const sum = entries.reduce(
         (total, { digest, headerBytes }) => total + digest.readBigUInt64LE() + BigInt(headerBytes),
         0n,
@@ -72,6 +77,7 @@ export class CopyReader {
       return {
         stamp,
         sum,
+        end,
         fault,
         isReadable: true,
         runs: joined(entries.map(({ seq }) => [seq, seq])),
@@ -81,6 +87,7 @@ export class CopyReader {
       return {
         stamp,
         sum: 0n,
+        end: 0,
         fault: `${index}.blk cannot be read (${codeOf(error)})`,
         runs: [],
         isReadable: false,

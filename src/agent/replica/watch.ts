@@ -103,8 +103,7 @@ export class ReplicaWatch {
   /** Call it about once a second. A follower that catches up deletes what its leader lacks, so a gap waits for no verdict. */
   async handOver(): Promise<void> {
     const { files, connection, peers } = this.#options;
-    const hasGap = this.copy?.runs.some(([first]) => first > 1) === true;
-    if (!hasGap && this.#verdict?.damage === undefined) return;
+    if (!this.copy?.hasGap && this.#verdict?.damage === undefined) return;
     const { leader, replicas = [] } = (await this.info())?.cluster ?? {};
     const next = replicas.find(
       (one) => keepsUp(one) && !peers().some(({ server, damage }) => server === one.name && damage),

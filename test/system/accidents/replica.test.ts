@@ -51,7 +51,7 @@ async function split(file: string): Promise<void> {
 
 describe("a damaged copy of THSM_KEY on one of three servers", function () {
   this.timeout(400_000);
-  const site = new AgentCluster({ servers: 3 });
+  const site = new AgentCluster({ servers: 3, syncAlways: true });
   const step = procedure();
   const labels: string[] = [];
   let manager: JetStreamManager;
@@ -120,13 +120,18 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
       .finally(() => operator.close());
   }
   /** As after fsck. The agent starts last, so that the server can take its role first. */
-  async function restartWith(accident: Accident, role: string): Promise<void> {
+  async function restartWith(
+    accident: Accident,
+    role: string,
+    meanwhile?: () => Promise<void>,
+  ): Promise<void> {
     await site.stop("agent-s3", "SIGTERM");
     await site.stop("s3", "SIGTERM");
     await split((await blocks("s3")).at(-1)!);
     await accidents[accident](await blocks("s3"));
     startS3();
     await elect(role === "leader" ? "s3" : "s1");
+    await meanwhile?.();
     site.startAgent("s3");
   }
 
@@ -153,13 +158,10 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
       const [copy] = await Promise.all([agreed(), signs()]);
       expect(copy.summary).to.equal(whole.summary);
       const kept = (await asides()).slice(length);
-      // NATS itself may fetch a lost end again.
-      expect(kept.length).to.be.within(/newest|truncated/.test(accident) ? 0 : 1, 1);
-      for (const name of kept) {
-        const { last } = await new CopyReader(site.at("s3/store", name, "THSM_KEY")).read();
-        expect(last).to.be.above(0);
-        await warns("s3", name);
-      }
+      expect(kept).to.have.lengthOf(1);
+      const { last } = await new CopyReader(site.at("s3/store", kept[0]!, "THSM_KEY")).read();
+      expect(last).to.be.above(0);
+      await warns("s3", kept[0]!);
       expect((await permitRepair()).text).to.not.include("damaged");
       await elect("s3");
       await generate();
@@ -170,9 +172,10 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
     "loses no key event that a truncated leader has acknowledged",
     async () => {
       const { last } = await agreed();
-      await restartWith("has a truncated block", "leader");
-      await generate();
-      expect((await agreed()).last).to.be.above(last);
+      await restartWith("has a truncated block", "leader", async () => {
+        await site.publishStep(site.step(await site.adding("operator", "early"), []));
+      });
+      expect((await agreed()).last).to.equal(last + 1);
       await signs();
       await permitRepair();
     },
