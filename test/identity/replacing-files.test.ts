@@ -13,6 +13,7 @@ const mayRename = {
   "node/vault/conversion.ts": "puts durable files in place",
   "node/storage/journal.ts": "moves damaged files aside",
   "agent/reloader.ts": "tests a durable draft before it installs it",
+  "agent/replica/repair.ts": "moves directories aside, and syncs their parents",
   "audit/history/export.ts": "completes a large file that it has synced",
   "audit/archive/append.ts": "completes a directory that it has synced",
   "procedures/roster/change.ts": "moves a directory aside",
