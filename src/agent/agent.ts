@@ -2,7 +2,6 @@
  * @module The agent's main loop, which keeps the server at the configuration that the local files give. It does not
  * wait for NATS, so `--block` and a roster installed by hand also work while the streams do not.
  */
-import { existsSync } from "node:fs";
 import { agentConfigOf, agentFiles, isUnlocked } from "../deployment/agent-config.js";
 import { settingsDigest, type AgentState } from "../deployment/agent-state.js";
 import { serverConfOf } from "../deployment/server-conf.js";
@@ -117,9 +116,7 @@ async function configure(context: AgentContext, reloader: Reloader): Promise<boo
   const { files, warnings, log } = context;
   const { config, cluster } = files;
   const roster = `${cluster.roster?.version} ${cluster.roster?.hash}`;
-  // Each change restarts an isolated server, which would end the peers' suspensions here, and so repeat.
-  const suspended = existsSync(files.path("isolated")) ? [] : (context.suspended?.all ?? []);
-  const refused = [...config.blocked, ...suspended];
+  const refused = [...config.blocked, ...(context.suspended?.all ?? [])];
   const conf = await serverConfOf(files.dir, agentConfigOf(config, { blocked: refused }), cluster);
   const blocked = config.blocked.filter((name) =>
     cluster.members.some((one) => one.name === name && !one.retired),

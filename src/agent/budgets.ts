@@ -1,4 +1,5 @@
 /** @module Applies `budget-plan.ts` to every member. Suspensions are kept only in memory, so a restart of the agent ends them. */
+import { existsSync } from "node:fs";
 import { isConnected } from "../streams/connection.js";
 import { goodStanding, judge, maxConnections } from "./budget-plan.js";
 import type { Excess, Readings, Standing } from "./budget-plan.js";
@@ -31,7 +32,9 @@ export class Budgets {
 
   async pass(): Promise<void> {
     const { files, warnings, livePeers } = this.#context;
-    const { enforceBudgets = true } = files.config;
+    // Each change restarts an isolated server, which would end the peers' suspensions here, and so repeat.
+    const isIsolated = existsSync(files.path("isolated"));
+    const enforceBudgets = files.config.enforceBudgets !== false && !isIsolated;
     const readings = await this.#read().catch(() => undefined);
     // Otherwise a member would continue on each server in turn.
     const elsewhere = livePeers?.().flatMap((peer) => peer.suspended) ?? [];
