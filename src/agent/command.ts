@@ -9,11 +9,13 @@ import { actingFor } from "../process/service-user.js";
 const help = `usage: thsm-agent [--config FILE] [--supervise]
 
 Maintains the NATS server on this machine: its server.conf, its certificates, the
-streams and the nodes' consumers. Run it as the server's user. Signing does not
-depend on it. thsm join installs it, and thsm agent set changes its settings.
+streams and the nodes' consumers. Run it as the server's user. Signing needs it
+only if the server's store is damaged. thsm join installs it, and thsm agent set
+changes its settings.
 
   --config FILE  agent.toml (default: /etc/nats/agent.toml)
-  --supervise    also run nats-server, and exit when it does; for containers
+  --supervise    also run nats-server, and exit when it does, unless it is
+                 isolated for a repair; for containers
   --version      show the version and commit
 
 $THSM_NATS_SERVER names the nats-server program. The agent logs JSON lines to stderr.

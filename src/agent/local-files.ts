@@ -37,6 +37,10 @@ export class LocalFiles {
     return join(this.dir, agentFiles[file]);
   }
 
+  tlsPath(file: string): string {
+    return join(this.dir, "tls", file);
+  }
+
   get certificates(): { certFile: string; caFile: string }[] {
     const slots = this.config.tls ? serverSlots(this.config.hosts.length > 1) : [];
     return slots.map(({ file, caFile }) => ({

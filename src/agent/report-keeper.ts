@@ -1,5 +1,4 @@
 /** @module Keeps each machine's newest report for members that ask, also after the machine or this agent has stopped. */
-import { join } from "node:path";
 import type { NatsConnection } from "nats";
 import { unlessRefused } from "../errors.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
@@ -98,9 +97,9 @@ export class ReportKeeper {
    * because running machines soon report again.
    */
   async pass(isLast: boolean = false): Promise<void> {
-    const { config, dir } = this.#files;
+    const { config } = this.#files;
     const [path, isFirst] = [this.#files.path("reports"), this.#authorities === undefined];
-    this.#authorities = config.tls ? await readCertificates(join(dir, "tls", "ca.crt")) : [];
+    this.#authorities = config.tls ? await readCertificates(this.#files.tlsPath("ca.crt")) : [];
     const lines = isFirst ? ((await readIfPresent(path))?.toString("utf8").split("\n") ?? []) : [];
     for (const line of lines) {
       const at = line.indexOf(" ");

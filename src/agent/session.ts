@@ -1,5 +1,4 @@
 /** @module The agent's work on NATS: heartbeats, rosters, renewals, streams, their leader and trimming. It connects only to its own server. */
-import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
@@ -75,11 +74,14 @@ export async function runSession(context: AgentContext, signal: AbortSignal): Pr
   const { files, log } = context;
   const { config, cluster } = files;
   const { user: name, receiptUser } = agentNames(config);
-  const tls = (file: string): string => join(files.dir, "tls", file);
   const common = {
     servers: [`${config.tls ? "tls" : "nats"}://${hostAndPort(config.host, config.port)}`],
     tls: config.tls
-      ? { caFile: tls("ca.crt"), certFile: tls("agent.crt"), keyFile: tls("server.key") }
+      ? {
+          caFile: files.tlsPath("ca.crt"),
+          certFile: files.tlsPath("agent.crt"),
+          keyFile: files.tlsPath("server.key"),
+        }
       : undefined,
     log,
     signal,

@@ -80,8 +80,9 @@ ${exitCodes}`,
       "after",
       `
 A setting applies to this server only, so run the same command on every NATS
-server, as root or as the server's user. No restart is needed. The command
-changes the agent.toml given by --config (default: ${defaultConfig}).
+server, as root or as the server's user. Only a damaged server restarts.
+The command changes the agent.toml given by --config (default:
+${defaultConfig}).
 
 Warning: while a server is unlocked, the provisioner can erase the audit log.
 

@@ -88,7 +88,6 @@ const remedies = {
 };
 
 const withRoster: Partial<Record<RemedyName, string>> = {
-  repairReplica: "thsm agent set --repair    # on that server",
   restartServer: "systemctl restart thsm-nats",
   startServer: "systemctl start thsm-nats; thsm doctor",
   reloadServer: "systemctl reload thsm-nats",

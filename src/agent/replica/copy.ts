@@ -36,7 +36,8 @@ export class CopyReader {
   }
 
   /** @throws what reading throws */
-  async read(nowMs: number = performance.now()): Promise<Copy> {
+  async read(): Promise<Copy> {
+    const nowMs = performance.now();
     const indexes = await blockIndexes(this.folder);
     if (nowMs >= this.#scrubbed.atMs + scrubMs) {
       this.#scrubbed = { turn: this.#scrubbed.turn + 1, atMs: nowMs };

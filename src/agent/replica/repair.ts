@@ -40,7 +40,8 @@ export class ReplicaRepair {
   /** Call it about once a second. @throws what reading throws */
   async answerPeer(): Promise<void> {
     const watch = this.#watch;
-    const { question } = this.#options.peers().find((peer) => peer.question) ?? {};
+    const { files, peers } = this.#options;
+    const { question } = peers().find((peer) => peer.question) ?? {};
     if (
       question === undefined ||
       !isIntact(watch.report) ||
@@ -48,7 +49,7 @@ export class ReplicaRepair {
     ) {
       this.#answer = undefined;
     } else if (question !== this.#answer?.question) {
-      const tls = { certFile: this.#tls("server.crt"), keyFile: this.#tls("server.key") };
+      const tls = { certFile: files.tlsPath("server.crt"), keyFile: files.tlsPath("server.key") };
       this.#answer = { question, text: await answer(watch.reader.folder, question, tls) };
     }
   }
@@ -94,7 +95,7 @@ export class ReplicaRepair {
     const servers = files.cluster.servers.filter(
       (one) => endpointOf(one).host !== files.config.host,
     );
-    const authorities = await readCertificates(this.#tls("ca.crt"));
+    const authorities = await readCertificates(files.tlsPath("ca.crt"));
     return obstacleTo(this.#question, peers().filter(isIntact), { servers }, authorities);
   }
 
@@ -119,9 +120,5 @@ export class ReplicaRepair {
     log.warn({ event: "replica-set-aside", path }, "the server will copy THSM_KEY from the others");
     await this.#watch.forget();
     return undefined;
-  }
-
-  #tls(file: string): string {
-    return join(this.#options.files.dir, "tls", file);
   }
 }

@@ -97,10 +97,11 @@ export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun
     const receipts = await Receipts.withSnapshot({ cluster, name: auditor }, reader);
     await receipts.update();
     const parts = { auditor, key, cluster, connection, reader, receipts };
-    const recent = await Archive.open({ ...parts, directory, newest: watchedSegments });
-    const idle =
-      options.isForced === true ? undefined : await idleRun({ ...parts, archive: recent });
-    if (idle !== undefined) return idle;
+    if (options.isForced !== true) {
+      const recent = await Archive.open({ ...parts, directory, newest: watchedSegments });
+      const idle = await idleRun({ ...parts, archive: recent });
+      if (idle !== undefined) return idle;
+    }
     const archive = await Archive.open({ ...parts, directory });
     return await run({ ...parts, archive, confirmJournals: config.confirmJournals }, options);
   } finally {

@@ -1,4 +1,4 @@
-/** @module What `thsm status` reports on key generation while nodes are down. Pure. */
+/** @module What `thsm status` reports on key generation while nodes are down or disrupt it. */
 import type { BackupWish } from "../../client/api.js";
 import {
   defaultMinimum,

@@ -41,6 +41,7 @@ export async function pruneJournal(options: PruningOptions): Promise<void> {
     if (proofs.length === 0 || Date.now() - (await stat(file.path)).mtimeMs < days * dayMs) break;
     old.push({ ...file, last: (files[i + 1]?.first ?? Infinity) - 1 });
   }
+  if (old.length === 0) return;
   // Only files that all receipts cover are read, so an absent auditor costs nothing.
   const also = old.flatMap((file) => {
     const ends = proofs.flatMap(({ runs }) => runAround(file, runs)?.last ?? []);
