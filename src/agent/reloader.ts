@@ -66,7 +66,9 @@ export class Reloader {
       const isStarting = !isNew && !isUp && now - this.#absentAt < repeatMs;
       // A reload would delete the list of streams when it disables JetStream, and later remove the members' JetStream API.
       const restart = isNew || isUp ? "SIGTERM" : 0;
-      const signal = isolates(text) || (isNew && this.#wasIsolated) ? restart : "SIGHUP";
+      // An earlier run of the agent may have replaced the file.
+      const isIsolated = (isNew && this.#wasIsolated) || (isUp && !connection.info?.jetstream);
+      const signal = isolates(text) || isIsolated ? restart : "SIGHUP";
       await signalServer(pidFile, isStarting ? 0 : signal);
       if (!isStarting) this.#pending.signalledAt = now;
     }

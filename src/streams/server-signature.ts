@@ -27,6 +27,8 @@ export function serverOf(
     const own = new X509Certificate(certificate);
     const isSigned =
       own.subject === `CN=${name}` &&
+      // Nothing else shuts out a replaced server.
+      Date.parse(own.validTo) >= Date.now() &&
       authorities.some(({ publicKey }) => own.verify(publicKey)) &&
       verify("sha256", signed, own.publicKey, proof);
     // A member's certificate names no host.

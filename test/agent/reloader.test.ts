@@ -4,6 +4,7 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import type { NatsConnection } from "nats";
 import { Reloader } from "../../src/agent/reloader.js";
 import type { ServerConf } from "../../src/deployment/server-conf.js";
 import { silentLogger } from "../../src/log.js";
@@ -36,6 +37,37 @@ describe("an agent whose server was down", () => {
         await rm(dir, { recursive: true });
       }
       expect(await ended).to.deep.equal([null, signal]);
+    });
+  }
+});
+
+describe("an agent that finds the right server.conf, which the server has not loaded", () => {
+  for (const [what, jetstream, signal] of [
+    ["reloads a server with JetStream", true, "SIGHUP"],
+    ["restarts a server that is still isolated", undefined, "SIGTERM"],
+  ] as const) {
+    it(what, async () => {
+      const dir = await mkdtemp(join(tmpdir(), "thsm-reload-"));
+      const [file, pidFile] = [join(dir, "server.conf"), join(dir, "pid")];
+      const conf = { text: "", agent: { probe: "probe", pidFile } } as ServerConf;
+      const withoutEcho = {
+        info: { jetstream },
+        isClosed: () => false,
+        subscribe: () => ({ unsubscribe: () => undefined }),
+        publish: () => undefined,
+        flush: () => Promise.resolve(),
+      } as unknown as NatsConnection;
+      const server = spawn("bash", ["-c", "echo; read"], { argv0: "nats-server" });
+      const ended = once(server, "exit");
+      try {
+        await once(server.stdout, "data");
+        await Promise.all([writeFile(file, ""), writeFile(pidFile, String(server.pid))]);
+        await new Reloader(file, silentLogger).apply(conf, withoutEcho);
+        expect(await ended).to.deep.equal([null, signal]);
+      } finally {
+        server.kill("SIGKILL");
+        await rm(dir, { recursive: true });
+      }
     });
   }
 });

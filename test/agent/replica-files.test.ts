@@ -1,7 +1,8 @@
 /** @module The agent's reader and its evidence, on files that real servers have written. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, readFile, writeFile } from "node:fs/promises";
+import files, { mkdir, readFile, writeFile } from "node:fs/promises";
+import { syncBuiltinESMExports } from "node:module";
 import { dirname } from "node:path";
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
@@ -15,10 +16,13 @@ import { AgentCluster } from "../support/agents.js";
 import { eventually } from "../support/eventually.js";
 import { natsServers, versionOf } from "../support/nats-servers.js";
 import { reservePort } from "../support/ports.js";
+import { replacements } from "../support/replace.js";
 
 describe("the files of THSM_KEY", function () {
   this.timeout(120_000);
   const site = new AgentCluster({ servers: 3 });
+  const replace = replacements();
+  afterEach(syncBuiltinESMExports);
   let block: Buffer;
   let count = 0;
 
@@ -114,6 +118,23 @@ describe("the files of THSM_KEY", function () {
     expect((await new CopyReader(folder).read()).fault).to.equal("it lacks the entries 7 to 14");
   });
 
+  for (const [call, errno, isDamage] of [
+    ["readFile", -74, true],
+    ["stat", -117, true],
+    ["readdir", -5, true],
+    ["readFile", -24, false],
+  ] as const) {
+    it(`are ${isDamage ? "damaged" : "unchecked"} if ${call} fails with ${errno}`, async () => {
+      const reader = new CopyReader(await folderWith(block));
+      const error = Object.assign(new Error(), { errno, code: `Unknown system error ${errno}` });
+      replace.value(files, call, () => Promise.reject(error));
+      syncBuiltinESMExports();
+      const outcome = await reader.read().catch((thrown: unknown) => thrown);
+      if (!isDamage) expect(outcome).to.equal(error);
+      else expect(outcome).to.include({ isReadable: false }).and.property("fault").includes(errno);
+    });
+  }
+
   describe("may be set aside", () => {
     const asking = async (bytes: Buffer) =>
       await ask(await folderWith(bytes), await read(bytes), 40);
@@ -144,6 +165,15 @@ describe("the files of THSM_KEY", function () {
         Promise.resolve({ server: "s2", answer: "junk" }),
       ])
         expect(await obstacle(asked, first, second)).to.include("have yet to confirm");
+    });
+
+    it("not on the answers of servers whose certificates have expired", async () => {
+      const asked = await asking(changedAt(200));
+      const answers = [from("s1", asked), from("s2", asked)];
+      expect(await obstacle(asked, ...answers)).to.equal(undefined);
+      const laterMs = Date.now() + 826 * 86_400_000;
+      replace.value(Date, "now", () => laterMs);
+      expect(await obstacle(asked, ...answers)).to.include("have yet to confirm");
     });
 
     it("only if the peers hold the entries behind the damage, and agree on the rest", async () => {

@@ -12,11 +12,14 @@ describe("the verdict on a copy of THSM_KEY", () => {
     copy: { last: parseInt(summary), summary, fault },
     peers,
     led: { last: 0, isCurrent, areOthersUp: true },
+    isOnlyServer: false,
   });
   const gap = (...peers: Peer[]) => seen("9 b", peers, "a gap");
   const alone = { last: 9, isCurrent: true, areOthersUp: false };
   const sound: Verdict = {};
-  const lasting = (one: Observation, before = sound) => judge(judge(before, one, 1), one, 60_000);
+  let nowMs = 0;
+  const lasting = (one: Observation, before = sound) =>
+    [1, 2, 3].reduce((verdict) => judge(verdict, one, (nowMs += 60_000)), before);
   const outcome = ({ damage, isolated }: Verdict) =>
     isolated ? "isolated" : damage ? "reported" : "sound";
 
@@ -30,6 +33,14 @@ describe("the verdict on a copy of THSM_KEY", () => {
     ["a gap while another server is down", { ...gap(intact), led: alone }, "reported"],
     ["a copy that is outvoted", seen("9 b", [intact, intact]), "isolated"],
     ["a copy with which one peer agrees", seen("9 a", [intact, { copy: "9 b" }]), "sound"],
+    [
+      "two equal copies that only the leader exceeds",
+      {
+        ...seen("9 a", [intact, { copy: "12 c" }]),
+        led: { ...alone, last: 12, areOthersUp: true },
+      },
+      "reported",
+    ],
     ["a gap", gap(intact), "isolated"],
     ["a gap in two copies", gap(intact, damaged), "reported"],
     ["a gap beside agents of 0.4.0", gap(ofRelease, ofRelease), "reported"],
@@ -45,6 +56,29 @@ describe("the verdict on a copy of THSM_KEY", () => {
       copying = judge(copying, seen(`${last} c`, [intact, intact]), last * 60_000);
       expect([writing, copying].map(outcome)).to.deep.equal(["sound", "sound"]);
     }
+  });
+
+  it("isolates neither of two servers that find their damage at the same moment", () => {
+    // A peer with an unconfirmed fault reports nothing.
+    const unaware = gap(intact, ofRelease);
+    const confirmed = judge(judge(sound, unaware, 1), unaware, 60_000);
+    expect(outcome(confirmed)).to.equal("reported");
+    expect(outcome(judge(confirmed, gap(intact, damaged), 70_000))).to.equal("reported");
+  });
+
+  it("keeps the damage that a comparison has shown until another copy agrees", () => {
+    const outvoted = lasting(seen("9 b", [intact, intact]));
+    const next = (one: Observation) => outcome(lasting(one, outvoted));
+    const needed = lasting({ ...seen("9 b", [intact]), led: undefined }, outvoted);
+    expect(outcome(needed)).to.equal("reported");
+    const later = (one: Observation) => outcome(lasting(one, needed));
+    expect(next(seen("9 b", [intact]))).to.equal("isolated");
+    expect(later(seen("10 d", [{ copy: "10 c" }]))).to.equal("reported");
+    expect(later(seen("9 b", []))).to.equal("reported");
+    expect(later(seen("9 a", [intact]))).to.equal("sound");
+    expect(later(seen("9 a", [{ ...intact, ...damaged }]))).to.equal("sound");
+    expect(later(seen("9 a", [ofRelease, ofRelease]))).to.equal("sound");
+    expect(later({ ...seen("9 a", []), isOnlyServer: true })).to.equal("sound");
   });
 
   it("ends an isolation only when the copy is replaced, or the others have no leader", () => {

@@ -1,11 +1,15 @@
 /** @module Summarises this server's copy of THSM_KEY. After the first pass, it reads the changed files, and one more per minute. */
 import { stat } from "node:fs/promises";
+import { constants } from "node:os";
 import { codeOf } from "../../errors.js";
 import { blockIndexes, blockPath, readBlock } from "./blocks.js";
 
 const scrubMs = 60_000;
+const { EACCES, EBADMSG, EIO, EISDIR, ENOTDIR } = constants.errno;
+/** ext4 and XFS report corruption with EBADMSG and EUCLEAN, for which Node.js has no `code`. */
+const EUCLEAN = 117;
 /** Other errors say nothing about the file. */
-const diskErrors: readonly unknown[] = ["EIO", "EBADMSG", "EISDIR", "EACCES"];
+const diskErrors: readonly number[] = [EACCES, EBADMSG, EIO, EISDIR, ENOTDIR, EUCLEAN];
 
 /** The first and last of consecutive sequence numbers. */
 export type Run = [first: number, last: number];
@@ -37,16 +41,7 @@ export class CopyReader {
 
   /** @throws what reading throws */
   async read(): Promise<Copy> {
-    const nowMs = performance.now();
-    const indexes = await blockIndexes(this.folder);
-    if (nowMs >= this.#scrubbed.atMs + scrubMs) {
-      this.#scrubbed = { turn: this.#scrubbed.turn + 1, atMs: nowMs };
-      this.#parts.delete(indexes[this.#scrubbed.turn % indexes.length] ?? 0);
-    }
-    const parts = new Map<number, Part>();
-    for (const index of indexes) parts.set(index, await this.#part(index));
-    this.#parts = parts;
-    const all = [...parts.values()];
+    const all = await this.#allParts().catch((error: unknown) => [unreadable("msgs", error)]);
     const runs = joined(all.flatMap((part) => part.runs));
     const last = runs.at(-1)?.[1] ?? 0;
     const sum = all.reduce((total, part) => total + part.sum, 0n);
@@ -61,6 +56,19 @@ export class CopyReader {
       hasGap: gap !== undefined,
       isReadable: all.every((part) => part.isReadable),
     };
+  }
+
+  async #allParts(): Promise<Part[]> {
+    const nowMs = performance.now();
+    const indexes = await blockIndexes(this.folder);
+    if (nowMs >= this.#scrubbed.atMs + scrubMs) {
+      this.#scrubbed = { turn: this.#scrubbed.turn + 1, atMs: nowMs };
+      this.#parts.delete(indexes[this.#scrubbed.turn % indexes.length] ?? 0);
+    }
+    const parts = new Map<number, Part>();
+    for (const index of indexes) parts.set(index, await this.#part(index));
+    this.#parts = parts;
+    return [...parts.values()];
   }
 
   async #part(index: number): Promise<Part> {
@@ -84,17 +92,16 @@ export class CopyReader {
         runs: joined(entries.map(({ seq }) => [seq, seq])),
       };
     } catch (error) {
-      if (!diskErrors.includes(codeOf(error))) throw error;
-      return {
-        stamp,
-        sum: 0n,
-        end: 0,
-        fault: `${index}.blk cannot be read (${codeOf(error)})`,
-        runs: [],
-        isReadable: false,
-      };
+      return { ...unreadable(`${index}.blk`, error), stamp };
     }
   }
+}
+
+/** @throws `error`, unless it is a disk's */
+function unreadable(name: string, error: unknown): Part {
+  if (!diskErrors.includes(-Number(Object(error).errno))) throw error;
+  const fault = `${name} cannot be read (${codeOf(error)})`;
+  return { stamp: "", sum: 0n, end: 0, fault, runs: [], isReadable: false };
 }
 
 function joined(runs: readonly Run[]): Run[] {

@@ -12,19 +12,21 @@ import { mkdir, rename, rm } from "../../process/files.js";
 import type { AgentBeat } from "../../streams/agent-beats.js";
 import { readCertificates } from "../../streams/certificates.js";
 import { endpointOf } from "../../streams/greetings.js";
+import { hourMs } from "../../util/durations.js";
 import type { Copy } from "./copy.js";
 import { answer, ask, obstacleTo, type Question } from "./evidence.js";
 import { commonEnd, isIntact } from "./verdict.js";
 import type { ReplicaOptions, ReplicaWatch } from "./watch.js";
 
-const questionMs = 30_000;
+/** The peers' time to read their copies. It doubles with each question that gets no sufficient answer. */
+const questionMs = { first: 30_000, most: hourMs };
 const notIsolated = "the server has yet to restart without JetStream";
 const command = "thsm agent set --repair";
 
 export class ReplicaRepair {
   readonly #options: ReplicaOptions;
   readonly #watch: ReplicaWatch;
-  #question: (Question & { readonly untilMs: number }) | undefined;
+  #question: (Question & { readonly sinceMs: number; readonly lifeMs: number }) | undefined;
   #answer: { readonly question: string; readonly text: string | undefined } | undefined;
 
   constructor(options: ReplicaOptions, watch: ReplicaWatch) {
@@ -86,11 +88,13 @@ export class ReplicaRepair {
   async #lackOfEvidence(copy: Copy): Promise<string | undefined> {
     const { files, peers } = this.#options;
     if (!copy.isReadable) return "an unreadable file may have entries that the others lack";
-    if (this.#question === undefined || performance.now() > this.#question.untilMs) {
+    const { sinceMs = 0, lifeMs = 0 } = this.#question ?? {};
+    if (this.#question === undefined || performance.now() > sinceMs + lifeMs) {
       const end = commonEnd(peers());
       const question = await ask(this.#watch.reader.folder, copy, end);
-      // The peers get a millisecond to read each entry.
-      this.#question = { ...question, untilMs: performance.now() + questionMs + end };
+      // An entry usually takes less than a millisecond.
+      const longerMs = Math.max(questionMs.first + end, Math.min(questionMs.most, 2 * lifeMs));
+      this.#question = { ...question, sinceMs: performance.now(), lifeMs: longerMs };
     }
     const servers = files.cluster.servers.filter(
       (one) => endpointOf(one).host !== files.config.host,

@@ -4,6 +4,8 @@ import type { Copy } from "./copy.js";
 
 /** A record that the server is writing looks corrupt for a moment. */
 const confirmMs = 2000;
+/** Four heartbeats, so that two damaged servers hear of each other before either leaves. */
+const announceMs = 2000;
 /** Far longer than an election, or than a pause in a catch-up. */
 const stallMs = 30_000;
 
@@ -22,10 +24,13 @@ export interface Observation {
   /** The agents that are heard. Those of release 0.4.0 report no copy. */
   readonly peers: readonly Peer[];
   readonly led: Leadership | undefined;
+  readonly isOnlyServer: boolean;
 }
 
 export interface Verdict {
   readonly damage?: string | undefined;
+  /** Since when the heartbeats have reported damage. */
+  readonly announcedMs?: number | undefined;
   /** The summary of the copy for which the server is isolated. */
   readonly isolated?: string | undefined;
   /** A condition that counts only if it lasts. */
@@ -55,12 +60,26 @@ export function judge(before: Verdict, seen: Observation, nowMs: number): Verdic
     return isNeeded ? { damage: before.damage } : { ...before, pending };
   }
   const found = suspicionOf(seen);
-  if (found === undefined) return {};
+  const isShared = peers.some((peer) => peer.copy === copy.summary);
+  // The outage of a peer must not clear damage that only a comparison can show.
+  if (found === undefined) return isShared || !canCompare(seen) ? {} : { damage: before.damage };
   const pending = pendingOf(found.text);
   if (nowMs < pending.sinceMs + found.waitMs) return { damage: before.damage, pending };
-  const isSpare =
-    led?.areOthersUp === true && peers.some(isIntact) && !peers.some(({ damage }) => damage);
-  return { damage: found.text, isolated: isSpare ? copy.summary : undefined, pending };
+  const { announcedMs = nowMs } = before;
+  const mayLeave =
+    nowMs >= announcedMs + announceMs &&
+    led?.areOthersUp === true &&
+    peers.some(isIntact) &&
+    !peers.some(({ damage }) => damage) &&
+    // If two copies are equal, the leader's may be the wrong one.
+    (copy.fault !== undefined || !isShared);
+  const isolated = mayLeave ? copy.summary : undefined;
+  return { damage: found.text, announcedMs, isolated, pending };
+}
+
+/** Whether a peer reports its copy, or may do so when it returns. */
+function canCompare({ peers, isOnlyServer }: Observation): boolean {
+  return !isOnlyServer && (peers.length < 2 || peers.some(({ copy, damage }) => copy ?? damage));
 }
 
 function suspicionOf({

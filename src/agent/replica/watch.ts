@@ -91,7 +91,8 @@ export class ReplicaWatch {
     const led = await ((before.pending ?? before.damage)
       ? this.#ofAllStreams()
       : this.leadership());
-    this.#verdict = judge(before, { copy, led, peers: peers() }, performance.now());
+    const seen = { copy, led, peers: peers(), isOnlyServer: files.config.hosts.length === 1 };
+    this.#verdict = judge(before, seen, performance.now());
     const { damage: reason, isolated } = this.#verdict;
     if (reason !== undefined && reason !== before.damage)
       log.error({ event: "replica-damaged", reason }, "this server's copy of THSM_KEY is damaged");
@@ -103,8 +104,12 @@ export class ReplicaWatch {
   /** Call it about once a second. A follower that catches up deletes what its leader lacks, so a gap waits for no verdict. */
   async handOver(): Promise<void> {
     const { files, connection, peers } = this.#options;
-    if (!this.copy?.hasGap && this.#verdict?.damage === undefined) return;
-    const { leader, replicas = [] } = (await this.info())?.cluster ?? {};
+    const isUnfit = this.copy?.hasGap === true || this.#verdict?.damage !== undefined;
+    if (!isUnfit && this.copy !== undefined) return;
+    const { cluster, state } = (await this.info()) ?? {};
+    // Reading a large copy takes minutes, and the leader's own count shows most gaps at once.
+    if (!isUnfit && state?.messages === state?.last_seq) return;
+    const { leader, replicas = [] } = cluster ?? {};
     const next = replicas.find(
       (one) => keepsUp(one) && !peers().some(({ server, damage }) => server === one.name && damage),
     );

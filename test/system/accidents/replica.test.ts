@@ -168,6 +168,13 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
     });
   }
 
+  step("lets a node start while the repaired server leads", async () => {
+    await site.stop("n1");
+    site.logs.delete("n1");
+    site.startNodes(["n1"]);
+    await site.until("n1", () => site.logs.get("n1")?.includes('"serving"'));
+  });
+
   needs(slow).using(step)(
     "loses no key event that a truncated leader has acknowledged",
     async () => {
