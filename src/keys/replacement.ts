@@ -89,16 +89,21 @@ export function isApprovedReplacement(
   );
 }
 
-/** A party without a share proves only its identity, and two shares can determine a key. */
+/**
+ * A party without a share proves only its identity, as does a successor, and two shares can determine a key. Successors
+ * alone do not count, because the administrators have approved each by its code.
+ */
 function hasSeveralNewcomers(cluster: Cluster, { dealing }: KeyRecord): boolean {
   const isServing = (node: string): boolean => cluster.find("node", node)?.retired === false;
-  return neverHolders(dealing).filter(isServing).length > 1;
+  const absent = neverHolders(dealing).filter(isServing).length;
+  const successors = dealing.parties.filter((node) => !isServing(node)).length;
+  return absent > 0 && absent + successors > 1;
 }
 
 /** Why a daemon leaves this key to a person. Undefined if it reshares the key by itself. */
 export function whyNotAutomatic(cluster: Cluster, record: KeyRecord): string | undefined {
   if (!usesResharing(cluster, record)) return "it needs a dealer";
   if (guardInForce(record) !== undefined) return "its approvers must approve the move";
-  if (hasSeveralNewcomers(cluster, record)) return "several of its nodes have never had a share";
+  if (hasSeveralNewcomers(cluster, record)) return "several nodes would get their first share";
   return isAtRiskInResharing(record) ? "it is an imported RSA key without a backup" : undefined;
 }

@@ -4,6 +4,7 @@ import { unlessRefused } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { proposalFor, proposalHash } from "../../src/identity/roster-change.js";
 import type { KeyRecord, RedealRequest } from "../../src/keys/key-record.js";
+import { neverHolders } from "../../src/keys/dealing.js";
 import { KeyTracker, type TrackerState } from "../../src/keys/key-tracker.js";
 import { planRecovery } from "../../src/keys/recovery.js";
 import {
@@ -305,6 +306,30 @@ describe("the approval of a replacement", () => {
     history.change({ retire: ["n5"] });
     expect(successionOf(cluster, record)).to.equal(undefined);
   });
+
+  for (const [what, holders, isCovered] of [
+    ["the replaced node", [1, 3, 4, 5], true],
+    ["another node", [1, 2, 3, 4], false],
+    ["the replaced node and another", [1, 3, 4], false],
+  ] as const) {
+    it(`${isCovered ? "covers" : "does not cover"} a key that ${what} missed`, () => {
+      const history = new History().generate();
+      const { cluster, record: whole } = history;
+      const record = { ...whole, dealing: { ...whole.dealing, holders, everHolders: holders } };
+      history.change(adding("node", "n6", { replaces: "n2" }));
+      const request = {
+        type: "reshare-proposed",
+        proposal: record.hash,
+        threshold: 3,
+        parties: nodes.with(1, "n6"),
+        absent: neverHolders(record.dealing).filter((node) => node !== "n2"),
+      };
+      const approved = new Set([cluster.roster!.hash]);
+      expect(
+        isApprovedReplacement(cluster, record, request as unknown as RedealRequest, approved),
+      ).to.equal(isCovered);
+    });
+  }
 
   it("covers the share of a key that was generated without the successor, for a day", () => {
     const history = new History().generate();

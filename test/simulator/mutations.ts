@@ -59,6 +59,18 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "isEarly === true",
     "false",
   ),
+  "a quorum does without a node that keeps failing": one(
+    "quorum: a node keeps failing after it has joined",
+    "client/changes/disputes.js",
+    "this.#excused.has(node)",
+    "false",
+  ),
+  "one complaint makes no node absent": one(
+    "quorum: a node keeps accusing one other",
+    "client/changes/disputes.js",
+    "involved.size > quorum",
+    "involved.size >= quorum",
+  ),
   "a replacement gives a quorum's key no newcomers": one(
     "quorum: no shares through a replacement",
     "keys/replacement.js",

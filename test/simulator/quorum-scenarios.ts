@@ -1,5 +1,5 @@
 /** @module Runs in which only a quorum of the nodes can generate a key. The product chooses the nodes of each attempt. */
-import { defaultMinimum, replacesSpareShare } from "../../src/client/keygen/minimum.js";
+import { defaultMinimum, mayUseQuorum } from "../../src/client/keygen/minimum.js";
 import { NodeChooser } from "../../src/client/keygen/node-choice.js";
 import { holderNames } from "../../src/keys/dealing.js";
 import { jointsOf, redealsOf } from "../../src/keys/key-record.js";
@@ -28,7 +28,7 @@ async function generateWithThoseUp(
 ): Promise<void> {
   const [all, { threshold }] = [world.nodeNames, world.setup];
   const backup = hasBackup ? { ...custodians, directory: "" } : undefined;
-  const fewest = replacesSpareShare(world.cluster.keys, threshold, backup) ? threshold : undefined;
+  const fewest = mayUseQuorum(world.cluster.keys, threshold, { backup }) ? threshold : undefined;
   const isGone = (node: string): boolean => !world.node(node).isResponsive;
   const chooser = new NodeChooser(
     all,
@@ -107,6 +107,21 @@ export const quorumScenarios: Readonly<Record<string, Plan>> = {
     refuseAt(world, "joint-ready");
     await generateWithThoseUp(world);
     requireHolders(world, "n1,n2", "recovery");
+  }),
+  "quorum: a node keeps failing after it has joined": ofThree(async (world) => {
+    refuseAt(world, "joint-dealt");
+    await generateWithThoseUp(world);
+    requireHolders(world, "n1,n2", "recovery");
+  }),
+  "quorum: a node keeps accusing all others": ofThree(async (world) => {
+    refuseAt(world, "joint-dealt", ["n1", "n2"]);
+    await generateWithThoseUp(world);
+    requireHolders(world, "n1,n2", "recovery");
+  }),
+  "quorum: a node keeps accusing one other": ofThree(async (world) => {
+    refuseAt(world, "joint-dealt", ["n1"]);
+    await generateWithThoseUp(world);
+    requireHolders(world, "", "no loss");
   }),
   "quorum: a false complaint": ofThree(async (world) => {
     refuseAt(world, "joint-dealt", ["n1"]);

@@ -9,6 +9,8 @@ export class Disputes {
   /** Each has at least one faulty node. The likelier one comes first. */
   #sets: (readonly string[])[] = [];
   readonly #unable = new Set<string>();
+  /** Nodes that have failed with no other node involved, and then got another attempt. */
+  readonly #excused = new Set<string>();
 
   /** For a failure that no other node can have caused. */
   addUnable(nodes: readonly string[]): void {
@@ -16,20 +18,30 @@ export class Disputes {
     for (const node of nodes) this.#unable.add(node);
   }
 
-  isUnable(node: string): boolean {
-    return this.#unable.has(node);
+  /** A node in dispute with `quorum` others is at fault, or a whole quorum is. */
+  isUnable(node: string, quorum: number): boolean {
+    const involved = new Set(
+      this.#sets.filter((set) => set.length === 2 && set.includes(node)).flat(),
+    );
+    return this.#unable.has(node) || involved.size > quorum;
   }
 
   /** Drops the disputes that involve these nodes. Returns whether there were any. */
   excuse(nodes: readonly string[]): boolean {
     const { length } = this.#sets;
+    for (const [node = "", other] of this.#sets)
+      if (other === undefined && nodes.includes(node)) this.#excused.add(node);
     this.#sets = this.#sets.filter((set) => !set.some((node) => nodes.includes(node)));
     for (const node of nodes) this.#unable.delete(node);
     return this.#sets.length < length;
   }
 
+  /** For a failure that may be due to load or a restart, unless it recurs. */
   addFaulty(nodes: readonly string[]): void {
-    for (const node of nodes) this.addOneOf([node]);
+    for (const node of nodes) {
+      this.addOneOf([node]);
+      if (this.#excused.has(node)) this.#unable.add(node);
+    }
   }
 
   addOneOf(nodes: readonly string[]): void {

@@ -24,7 +24,7 @@ import {
 } from "./key-proposal.js";
 import { dealAndActivate, type KeygenContext } from "./deal-new-key.js";
 import { JointGeneration, whyDealer } from "./generate-jointly.js";
-import { replacesSpareShare, sharingOfNew } from "./minimum.js";
+import { mayUseQuorum, sharingOfNew } from "./minimum.js";
 import { requireResult } from "./result.js";
 import type { PreparedDealers } from "../dealer/prepared-dealers.js";
 
@@ -176,14 +176,14 @@ export class KeyMaker {
   #changeContext(bus: Bus, { options, isGenerated }: KeyJob): Omit<KeygenContext, "dealer"> {
     const { cluster, config, openSession } = this.#context;
     const terms = this.terms(options);
-    const mayUseQuorum =
-      isGenerated &&
-      config.minimumAccepted === undefined &&
-      !requirementsOf(options).includes("guard") &&
-      replacesSpareShare(cluster.keys, terms.threshold, options.backup);
+    const key = {
+      minimumAccepted: config.minimumAccepted,
+      backup: options.backup,
+      isAttended: !isGenerated || requirementsOf(options).includes("guard"),
+    };
     return {
       ...terms,
-      fewest: mayUseQuorum ? terms.threshold : undefined,
+      fewest: mayUseQuorum(cluster.keys, terms.threshold, key) ? terms.threshold : undefined,
       bus,
       cluster,
       openSession: () => openSession(bus, options.token),

@@ -30,16 +30,24 @@ export function defaultMinimum(parties: number, threshold: number): number {
   return Math.max(parties - 1, Math.min(parties, threshold + 1));
 }
 
+export interface NewKey extends Pick<SharingSettings, "minimumAccepted"> {
+  readonly backup: BackupWish | undefined;
+  /** People lock, import or restore a key, and can wait for the nodes. */
+  readonly isAttended?: boolean;
+}
+
 /**
- * Whether a key with this backup may do with k shares, once the other nodes have had their time. A name server that cannot
- * generate a key stops signing. The backup takes the place of the spare share, so it must be for the cluster's custodians.
+ * Whether a key may do with k shares, once the other nodes have had their time. A name server that cannot generate a key
+ * stops signing. The backup takes the place of the spare share, so it must be for the cluster's custodians.
  */
-export function replacesSpareShare(
+export function mayUseQuorum(
   keys: KeySettings | undefined,
   threshold: number,
-  backup: BackupWish | undefined,
+  { backup, minimumAccepted, isAttended = false }: NewKey,
 ): boolean {
   return (
+    !isAttended &&
+    minimumAccepted === undefined &&
     backup !== undefined &&
     backup.custodians.length === keys?.custodians.length &&
     generationFault(keys, threshold, custodianSetOf(backup)) === undefined

@@ -87,6 +87,6 @@ export class NodeChooser {
   }
 
   #isOut(node: string): boolean {
-    return this.#presence.isOutOfService(node) || this.disputes.isUnable(node);
+    return this.#presence.isOutOfService(node) || this.disputes.isUnable(node, this.#fewest);
   }
 }

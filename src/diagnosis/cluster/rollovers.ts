@@ -2,14 +2,14 @@
 import type { BackupWish } from "../../client/api.js";
 import {
   defaultMinimum,
-  replacesSpareShare,
+  mayUseQuorum,
   sharingOfNew,
   type SharingSettings,
 } from "../../client/keygen/minimum.js";
 import type { MarginView } from "../../client/keys/margins.js";
 import { presentBackup } from "../../keys/backups.js";
-import { neverHolders } from "../../keys/dealing.js";
-import type { KeyRecord } from "../../keys/key-record.js";
+import { neverHolders, type DealingRecord } from "../../keys/dealing.js";
+import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { needsGuard } from "../../keys/guard-record.js";
 import { schemeOf } from "../../scheme/schemes.js";
 import { dayMs } from "../../util/durations.js";
@@ -24,14 +24,33 @@ export interface Generator extends SharingSettings {
 
 /** Keys that got fewer shares than a generation usually demands. */
 export function findingsOfFewShares(records: readonly KeyRecord[]): StatusFinding[] {
-  return findingsByKeys("key-lacks-shares", records.filter(isLasting), ({ dealing, proposal }) => {
-    const { everHolders, parties, threshold } = dealing;
-    if (everHolders.length >= defaultMinimum(parties.length, threshold)) return undefined;
-    // The first backup of an Ed25519 key has no spare envelope.
-    const flags = proposal.algorithm === "ed25519" ? ", with --custodians for a new backup" : "";
-    const risk = flags === "" ? "" : ", and one compromised holder can destroy it";
+  return findingsByKeys("key-lacks-shares", records.filter(isLasting), (record) => {
+    const { dealing } = record;
+    const isWeak = hasWeakBackup(record);
+    if (!hasFewShares(dealing)) {
+      return isWeak
+        ? `: the backup has no spare envelope, so one compromised node may have spoiled it. Run thsm key redeal KEY, with --custodians and --backup for a new backup (${page})`
+        : undefined;
+    }
+    const flags = isWeak ? ", with --custodians and --backup for a new backup" : "";
+    const risk = isWeak ? ", and one compromised holder can destroy it" : "";
     return `: ${neverHolders(dealing).join(", ")} got no share, so the key tolerates fewer failures${risk}. When all nodes are up, run thsm key redeal KEY${flags}. Until then, publish no DS record for it (${page})`;
   });
+}
+
+function hasFewShares({ everHolders, parties, threshold }: DealingRecord): boolean {
+  return everHolders.length < defaultMinimum(parties.length, threshold);
+}
+
+/** The backup of an Ed25519 key that k nodes have generated needs the envelope of each. A redeal alone does not replace it. */
+function hasWeakBackup(record: KeyRecord): boolean {
+  const dealing = dealingWith(record, presentBackup(record)?.dealing);
+  return (
+    record.proposal.algorithm === "ed25519" &&
+    dealing?.protocol === "joint" &&
+    hasFewShares(dealing) &&
+    dealing.everHolders.length <= dealing.threshold
+  );
 }
 
 /**
@@ -58,10 +77,7 @@ export function findingsOfRollovers(
   return findingsByKeys("rollover-blocked", lasting, ({ proposal, dealing }) => {
     const generator = generatorOf(proposal.token);
     const { threshold, minimum } = sharingOfNew(cluster, generator, schemeOf(proposal));
-    const mayUseQuorum =
-      generator.minimumAccepted === undefined &&
-      replacesSpareShare(keys, threshold, generator.backup);
-    const needed = mayUseQuorum ? threshold : minimum;
+    const needed = mayUseQuorum(keys, threshold, generator) ? threshold : minimum;
     if (working < dealing.threshold) return undefined;
     if (working >= needed) return failing.get(proposal.token);
     return `: a rollover will stop the zone, because a new key needs ${needed} nodes, and ${working} work. Start the others, or see ${page}`;

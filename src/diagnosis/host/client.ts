@@ -75,7 +75,8 @@ export async function checkClient(
   let backup: CustodianSet | undefined;
   const hasCustodians = (config.custodians ?? login?.cluster.keys?.custodians ?? []).length > 0;
   if (backupDirectory !== undefined && hasCustodians) {
-    const setting = "backupDirectory, without which no key can be generated";
+    const setting =
+      "backupDirectory, without which no key can be generated, so a rollover stops its zone";
     await checkDirectory(run, owner, {
       path: backupDirectory,
       setting,

@@ -1,4 +1,5 @@
 /** @module Key generation while only a quorum of the nodes runs. `life/zone.test.ts` has the name servers' rollovers. */
+import { generateKeyPairSync } from "node:crypto";
 import { appendFile, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -66,21 +67,28 @@ describe("three of five nodes, in a cluster with custodians", function () {
       expect(await keysWith("rollover-blocked", viewer)).to.deep.equal([]);
   });
 
-  step("generate no key that is locked, has no backup, or needs more by a setting", async () => {
-    const text = await readFile(config, "utf8");
-    const [bare, strict] = [join(config, "../bare.toml"), join(config, "../strict.toml")];
-    await writeFile(bare, text.replace(/^automaticBackups.*\n/m, ""));
-    await writeFile(strict, `${text}minimumAccepted = 4\n`);
-    const outcomes = await Promise.all([
-      generate(bare, "p256"),
-      generate(strict, "p256"),
-      generate(config, "p256", "--locked"),
-    ]);
-    for (const outcome of outcomes)
-      expect(outcome.text).to.include("n2, n4 did not accept a share");
-    for (const viewer of [bare, strict])
-      expect(await keysWith("rollover-blocked", viewer)).to.include.members(await incomplete());
-  });
+  step(
+    "generate no key that is locked or imported, has no backup, or needs more by a setting",
+    async () => {
+      const text = await readFile(config, "utf8");
+      const [bare, strict] = [join(config, "../bare.toml"), join(config, "../strict.toml")];
+      await writeFile(bare, text.replace(/^automaticBackups.*\n/m, ""));
+      await writeFile(strict, `${text}minimumAccepted = 4\n`);
+      const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+      const pem = scratch.path("imported.pem");
+      await writeFile(pem, privateKey.export({ type: "pkcs8", format: "pem" }), { mode: 0o600 });
+      const outcomes = await Promise.all([
+        cluster.thsm("key", "import", "--label", "imported", pem),
+        generate(bare, "p256"),
+        generate(strict, "p256"),
+        generate(config, "p256", "--locked"),
+      ]);
+      for (const outcome of outcomes)
+        expect(outcome.text).to.include("n2, n4 did not accept a share");
+      for (const viewer of [bare, strict])
+        expect(await keysWith("rollover-blocked", viewer)).to.include.members(await incomplete());
+    },
+  );
 
   step("give the others their shares in an approved redeal, and not before", async () => {
     await Promise.all(absent.map((node) => startServing(cluster, node)));
@@ -114,6 +122,25 @@ describe("three of five nodes, in a cluster with custodians", function () {
     await restart;
     expect(key.lacking).to.deep.equal(absent);
     expect((await attempts()).length).to.be.above(before + 1);
+  });
+
+  needs(slow).using(step)("are told to replace an Ed25519 key's first backup", async () => {
+    await Promise.all(absent.map((node) => startServing(cluster, node)));
+    const [keyId = ""] = await keysWith("key-lacks-shares");
+    const custodians = ["anna", "bert"].map((name) => scratch.path(`${name}.custodian.toml`));
+    for (const [flags, warned] of [
+      [[], [keyId]],
+      [["--custodians", ...custodians, "--backup", join(config, "../backup")], []],
+    ] as const) {
+      const reason = `redeal with ${flags.length} flags`;
+      const [{ code, text }] = await Promise.all([
+        cluster.thsm("key", "redeal", keyId, "--reason", reason, ...flags),
+        ...present.map((node) => sayAt(configOf(cluster, node), reason)),
+      ]);
+      expect(code, text).to.equal(0);
+      expect(await keysWith("key-lacks-shares")).to.deep.equal(warned);
+    }
+    for (const node of absent) await cluster.kill(node);
   });
 
   needs(slow).using(step)("leave out no working node because of a false complaint", async () => {
