@@ -127,7 +127,9 @@ async function liveSource(
   const reader = new StreamReader(connection);
   const receipts =
     typeof archive === "string"
-      ? await Receipts.withSnapshot({ cluster: owner.cluster, name: owner.auditor }, reader)
+      ? await Receipts.withSnapshot({ cluster: owner.cluster, name: owner.auditor }, reader, {
+          archive,
+        })
       : undefined;
   await receipts?.update();
   const live = liveHistory(connection, true);

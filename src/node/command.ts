@@ -187,15 +187,15 @@ async function check(
   }
   const directory = join(dataDir, "journal");
   const messages = isFullCheck ? await verifyJournal(directory, key, cluster) : undefined;
-  const deleted = isFullCheck ? ((await listSegments(directory))[0]?.first ?? 1) - 1 : 0;
+  const older = isFullCheck ? ((await listSegments(directory))[0]?.first ?? 1) - 1 : 0;
   if (isJson)
     return printJson({
       verified,
       unverified,
-      journalEnd: messages === undefined ? undefined : messages + deleted,
+      journalEnd: messages === undefined ? undefined : messages + older,
     });
   let journal = messages === undefined ? "" : `, ${messages} journal messages verified`;
-  if (deleted > 0) journal += `, ${deleted} older ones deleted`;
+  if (older > 0) journal += `, ${older} older ones deleted or set aside`;
   const why = isLocked
     ? "sealed, which thsm node seal --check tests"
     : "not in use or without a record";

@@ -1,4 +1,6 @@
 /** @module Reads and checks the receipts of archiving auditors, for agents, nodes, auditors and `thsm status`. */
+import { realpath } from "node:fs/promises";
+import { dirname } from "node:path";
 import { hash as digestOf } from "node:crypto";
 import { checkpointIn, signedBy } from "../checkpoint/checkpoint-note.js";
 import { parseNote } from "../checkpoint/note.js";
@@ -105,6 +107,14 @@ export interface StoredReceipt {
   readonly message: StoredMessage;
 }
 
+/** `path` need not exist. */
+async function isInside(directory: string, path: string): Promise<boolean> {
+  const real = await realpath(path).catch(() => undefined);
+  if (real === undefined)
+    return path !== dirname(path) && (await isInside(directory, dirname(path)));
+  return `${real}/`.startsWith(`${await realpath(directory).catch(() => directory)}/`);
+}
+
 /** Each auditor's latest receipts on THSM_KEY. Any member can store an old one again, so segment numbers order them. */
 export class Receipts {
   readonly #cluster: Cluster;
@@ -124,11 +134,13 @@ export class Receipts {
   static async withSnapshot(
     { cluster, name }: { readonly cluster: Cluster; readonly name: string },
     reader: StreamReader,
-    stateDirectory?: string,
+    { stateDirectory, archive }: { stateDirectory?: string | undefined; archive?: string } = {},
   ): Promise<Receipts> {
     const receipts = new Receipts(cluster, reader);
     const path = await snapshotPath(`receipts.${name}`, cluster, stateDirectory);
-    if (path !== undefined) receipts.#file = new SnapshotFile(path, cluster, "receipts");
+    // Receipts show that an archive is complete, so nothing in it may choose them. It is the packaged auditor's home.
+    if (path !== undefined && (archive === undefined || !(await isInside(archive, path))))
+      receipts.#file = new SnapshotFile(path, cluster, "receipts");
     return receipts;
   }
 

@@ -111,6 +111,13 @@ describe("deleting journal files", () => {
     ]);
   });
 
+  it("sets aside a file with a future date, and deletes the later ones", async () => {
+    const future = new Date(Date.now() + 1800 * dayMs);
+    await utimes((await listSegments(directory))[1]!.path, future, future);
+    await prune(await archive(all));
+    expect(await layout()).to.deep.equal([[3], [9, 11]]);
+  });
+
   it("gives each gap a folder", async () => {
     await prune(await archive(without(6).slice(1)));
     expect(await layout()).to.deep.equal([[1], [5], [9, 11]]);

@@ -44,7 +44,7 @@ describe("receipts that are read with a snapshot", () => {
     }
   }
 
-  async function newest(): Promise<number[]> {
+  async function newest(archive?: string): Promise<number[]> {
     const at = (seq: number): unknown => {
       requests += 1;
       return Promise.resolve(stream[seq - 1] && { seq, message: stream[seq - 1] });
@@ -55,7 +55,10 @@ describe("receipts that are read with a snapshot", () => {
       nextEntry: (_stream: string, _subject: string, seq: number) => at(seq),
     } as unknown as StreamReader;
     requests = 0;
-    const receipts = await Receipts.withSnapshot({ cluster, name: "aud" }, reader, dir);
+    const receipts = await Receipts.withSnapshot({ cluster, name: "aud" }, reader, {
+      stateDirectory: dir,
+      ...(archive && { archive }),
+    });
     return (await receipts.update()).newest.map(({ segment }) => segment);
   }
 
@@ -65,6 +68,14 @@ describe("receipts that are read with a snapshot", () => {
     store(21, 200);
     expect([await newest(), await newest()].flat()).to.deep.equal([200, 200, 200, 200]);
     expect(requests).to.equal(young);
+  });
+
+  it("take no snapshot from the archive that they must vouch for", async () => {
+    await newest();
+    await newest(`${dir}-archive`);
+    expect(requests).to.be.below(40);
+    await newest(join(dir, "."));
+    expect(requests).to.be.at.least(40);
   });
 
   it("follow a store that was rolled back, or refilled in another order", async () => {

@@ -93,8 +93,9 @@ export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun
     if (imports.length > 0) await forgetLastAudit(directory);
     for (const exported of imports) await importExport(directory, exported);
     const reader = new StreamReader(connection);
-    // Receipts show that the archive is complete, so their snapshot must lie outside it.
-    const receipts = await Receipts.withSnapshot({ cluster, name: auditor }, reader);
+    const receipts = await Receipts.withSnapshot({ cluster, name: auditor }, reader, {
+      archive: directory,
+    });
     await receipts.update();
     const parts = { auditor, key, cluster, connection, reader, receipts };
     if (options.isForced !== true) {

@@ -96,7 +96,7 @@ export async function observe(
   const reader = new StreamReader(connection);
   const isEveryServerUp = greeted.every(({ absence }) => absence === undefined);
   const { heard, settled } = listen(viewer, isQuick && role !== "auditor");
-  const receipts = await Receipts.withSnapshot(viewer, reader, stateDirectory);
+  const receipts = await Receipts.withSnapshot(viewer, reader, { stateDirectory });
   // NATS lets an auditor subscribe even to what a server.conf of release 0.3.0 does not pass to its account.
   const hearsAgents = async (): Promise<boolean> =>
     role === "operator" ||

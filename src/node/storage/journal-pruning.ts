@@ -36,10 +36,11 @@ export async function pruneJournal(options: PruningOptions): Promise<void> {
     const runs = chainRunsOf({ chains }).filter((one) => one.node === node);
     return { auditor, runs, timeMs: Date.parse(time) };
   });
-  const old: (Segment & { readonly last: number })[] = [];
+  const old: (Segment & { readonly last: number; readonly mtimeMs: number })[] = [];
   for (const [i, file] of files.slice(0, -2).entries()) {
-    if (proofs.length === 0 || Date.now() - (await stat(file.path)).mtimeMs < days * dayMs) break;
-    old.push({ ...file, last: (files[i + 1]?.first ?? Infinity) - 1 });
+    const { mtimeMs } = await stat(file.path);
+    if (proofs.length === 0 || (Date.now() - mtimeMs < days * dayMs && !isFuture(mtimeMs))) break;
+    old.push({ ...file, last: (files[i + 1]?.first ?? Infinity) - 1, mtimeMs });
   }
   if (old.length === 0) return;
   // Only files that all receipts cover are read, so an absent auditor costs nothing.
@@ -49,7 +50,7 @@ export async function pruneJournal(options: PruningOptions): Promise<void> {
   });
   const read = await allOf(journal, { from: () => Infinity, also: [...new Set(also)] });
   const entries = new Map(read.map((entry) => [entry.n, entry]));
-  const kept: (Segment & { readonly auditor: string })[] = [];
+  const kept: (Segment & { readonly auditor: string | undefined })[] = [];
   for (const file of old) {
     const { path, last } = file;
     const lacking =
@@ -59,12 +60,13 @@ export async function pruneJournal(options: PruningOptions): Promise<void> {
         // Reading ends at damage, so nothing links an earlier file to the run's end.
         return !entries.has(last) || entries.get(end)?.message.hash !== hash;
       });
-    if (lacking !== undefined) {
-      kept.push({ ...file, auditor: lacking.auditor });
+    const endMs = Date.parse(entries.get(last)?.time ?? "");
+    if (lacking !== undefined || isFuture(file.mtimeMs) || isFuture(endMs)) {
+      kept.push({ ...file, auditor: lacking?.auditor });
       continue;
     }
     // This node's clock may be ahead, so the auditors' clocks must agree.
-    const dueMs = Date.parse(entries.get(last)?.time ?? "") + days * dayMs;
+    const dueMs = endMs + days * dayMs;
     if (last > published || !proofs.every(({ timeMs }) => timeMs >= dueMs)) break;
     if (kept[0] !== undefined) {
       const folder = join(directory, `${unconfirmedPrefix}${Date.now()}-${kept[0].first}`);
@@ -78,12 +80,17 @@ export async function pruneJournal(options: PruningOptions): Promise<void> {
     await syncDirectory(directory);
     log.info({ event: "journal-file-deleted", path }, "deleted an archived journal file");
   }
-  for (const { path, auditor } of kept.slice(0, 1)) {
+  for (const { path, auditor } of kept.filter((one) => one.auditor !== undefined).slice(0, 1)) {
     log.warn(
       { event: "journal-file-kept", path, auditor },
       "no receipt of this auditor confirms an old journal file: see docs/operate/storage.md, “Delete old journal files”",
     );
   }
+}
+
+/** A file that was written under a wrong clock has no known age, and must not hold back the later ones. */
+function isFuture(timeMs: number): boolean {
+  return timeMs > Date.now() + dayMs;
 }
 
 function runAround(

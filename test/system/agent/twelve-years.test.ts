@@ -41,9 +41,10 @@ needs(installed("go")).describe(
   "a cluster whose workstation only renews certificates",
   function () {
     this.timeout(1_500_000);
-    const site = new AgentCluster({ isArchiving: true });
+    const site = new AgentCluster({ isArchiving: true, servers: 3 });
     const [replace, step] = [replacements(), procedure()];
     const nodes = ["n1", "n2", "n3"];
+    const agents = site.servers.map((server) => `agent-${server}`);
     const algorithms = ["ed25519", "p256"];
     const firstCertificates = new Map<string, string>();
     let clock: Clock;
@@ -62,9 +63,9 @@ needs(installed("go")).describe(
     const logged = (name: string, event: RegExp) =>
       site.until(`${event.source} of ${name}`, () => event.test(site.logs.get(name) ?? ""));
 
-    /** Stops everything, and starts the server and its agent in that year. */
+    /** Stops everything, and starts the servers and their agents in that year. */
     async function enter(year: number): Promise<void> {
-      for (const name of [...nodes, "agent-s1", "s1"]) await site.stop(name, "SIGTERM");
+      for (const name of [...nodes, ...agents, ...site.servers]) await site.stop(name, "SIGTERM");
       site.logs.clear();
       clock.advanceTo(Math.floor(Date.now() / 1000) + year * yearSeconds);
       replace.value(process, "env", {
@@ -72,15 +73,21 @@ needs(installed("go")).describe(
         ...clock.env,
         THSM_TEST_AHEAD: `${year * yearSeconds}`,
       });
-      site.startServer("s1");
-      await logged("s1", /Server is ready/);
-      site.startAgent("s1");
+      for (const server of site.servers) site.startServer(server);
+      await site.until("a leader, which needs the routes", () =>
+        site.servers.some((one) =>
+          /new stream leader for .*THSM_KEY/.test(site.logs.get(one) ?? ""),
+        ),
+      );
+      for (const server of site.servers) site.startAgent(server);
     }
 
     async function renewIn(year: number): Promise<void> {
       await enter(year);
       await thsm("cluster", "renew", "--due", "--dir", site.dir);
-      await logged("agent-s1", /certificate-renewed.*agent\.crt/);
+      for (const agent of agents)
+        for (const file of ["server", "agent", "route"])
+          await logged(agent, new RegExp(`certificate-renewed.*${file}\\.crt`));
     }
 
     async function generate(year: number): Promise<void> {
@@ -122,6 +129,7 @@ needs(installed("go")).describe(
       }
       expect(await status())
         .to.include("SIGNING WORKS")
+        .and.include("NATS servers: 3 of 3 work")
         .and.not.match(/WARNING.*(certificate|CA |clock)/);
     }
 
