@@ -106,6 +106,16 @@ export function presentBackup(record: KeyRecord): BackupRecord | undefined {
   return record.backups.findLast((one) => isFinished(record, one));
 }
 
+/** The backup of an Ed25519 key that only k nodes have generated needs the envelope of each. A redeal alone does not replace it. */
+export function hasWeakBackup(record: KeyRecord): boolean {
+  const hash = presentBackup(record)?.dealing;
+  // An outline has no hashes, and does not stand for such a key.
+  const dealing = hash ? dealingWith(record, hash) : undefined;
+  if (record.proposal.algorithm !== "ed25519" || dealing?.protocol !== "joint") return false;
+  const { everHolders, threshold, parties } = dealing;
+  return everHolders.length <= threshold && threshold < parties.length;
+}
+
 /**
  * Chooses the record from which a backup file is restored. `records` are those that list the file's hash,
  * newest first. There can be several: a key restored under a new id lists its source, so does a failed attempt

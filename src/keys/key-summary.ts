@@ -1,6 +1,6 @@
 /** @module What a member knows of every key without unpacking its record. Pure. */
 import { Proposal } from "../streams/wire/key-event.js";
-import { presentBackup } from "./backups.js";
+import { hasWeakBackup, presentBackup } from "./backups.js";
 import { isBlank, isConfirmable, newDealing, wasActivated, type DealingRecord } from "./dealing.js";
 import { needsGuard } from "./guard-record.js";
 import { newRecord } from "./key-life.js";
@@ -74,6 +74,7 @@ function hasNoExtras(record: KeyRecord): boolean {
   if (state !== "active") return true;
   return (
     !record.isUndestroyable &&
+    !hasWeakBackup(record) &&
     destructions.length + retentions.length === 0 &&
     // The size of a reshared RSA key's shares limits further resharings.
     (proposal.algorithm !== "rsa" || proposal.public === undefined) &&

@@ -76,7 +76,10 @@ describe("the verdict on a copy of THSM_KEY", () => {
     expect(later(seen("10 d", [{ copy: "10 c" }]))).to.equal("reported");
     expect(later(seen("9 b", []))).to.equal("reported");
     expect(later(seen("9 a", [intact]))).to.equal("sound");
-    expect(later(seen("9 a", [{ ...intact, ...damaged }]))).to.equal("sound");
+    const equal = { ...intact, ...damaged };
+    expect(later(seen("9 a", [equal]))).to.equal("reported");
+    expect(later(seen("9 a", [equal, equal]))).to.equal("sound");
+    expect(next(seen("10 d", [{ copy: "10 c" }]))).to.equal("reported");
     expect(later(seen("9 a", [ofRelease, ofRelease]))).to.equal("sound");
     expect(later({ ...seen("9 a", []), isOnlyServer: true })).to.equal("sound");
   });
@@ -85,7 +88,8 @@ describe("the verdict on a copy of THSM_KEY", () => {
     const next = (one: Observation) => outcome(lasting(one, lasting(gap(intact))));
     expect(next(gap())).to.equal("isolated");
     expect(next(seen("9 b", []))).to.equal("isolated");
-    expect(next(seen("0 0", [intact, intact], undefined, false))).to.equal("sound");
+    expect(next(seen("0 0", [intact, intact], undefined, false))).to.equal("reported");
+    expect(next(seen("9 a", [intact, intact]))).to.equal("sound");
     expect(next({ ...gap(intact), led: undefined })).to.equal("reported");
   });
 });

@@ -68,8 +68,8 @@ export const mutations: Readonly<Record<string, Mutation>> = {
   "one complaint makes no node absent": one(
     "quorum: a node keeps accusing one other",
     "client/changes/disputes.js",
-    "involved.size > quorum",
-    "involved.size >= quorum",
+    "opponents.size >= this.#quorum",
+    "opponents.size >= 1",
   ),
   "a replacement gives a quorum's key no newcomers": one(
     "quorum: no shares through a replacement",

@@ -118,6 +118,11 @@ export const quorumScenarios: Readonly<Record<string, Plan>> = {
     await generateWithThoseUp(world);
     requireHolders(world, "n1,n2", "recovery");
   }),
+  "quorum: a node accuses each other in turn": ofThree(async (world) => {
+    refuseAt(world, "joint-dealt", ["n1"]);
+    await generateWithThoseUp(world, true, () => refuseAt(world, "joint-dealt", ["n2"]));
+    requireHolders(world, "n1,n2", "recovery");
+  }),
   "quorum: a node keeps accusing one other": ofThree(async (world) => {
     refuseAt(world, "joint-dealt", ["n1"]);
     await generateWithThoseUp(world);

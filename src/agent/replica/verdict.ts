@@ -52,7 +52,8 @@ export function judge(before: Verdict, seen: Observation, nowMs: number): Verdic
   const pendingOf = (text: string): NonNullable<Verdict["pending"]> =>
     before.pending?.text === text ? before.pending : { text, sinceMs: nowMs };
   if (before.isolated !== undefined) {
-    if (copy.fault === undefined && copy.summary !== before.isolated) return {};
+    if (copy.fault === undefined && copy.summary !== before.isolated)
+      return { damage: before.damage };
     if (led !== undefined) return { ...before, pending: undefined };
     // After a second failure, signing needs this server's vote.
     const pending = pendingOf("no leader");
@@ -60,7 +61,8 @@ export function judge(before: Verdict, seen: Observation, nowMs: number): Verdic
     return isNeeded ? { damage: before.damage } : { ...before, pending };
   }
   const found = suspicionOf(seen);
-  const isShared = peers.some((peer) => peer.copy === copy.summary);
+  const equal = peers.filter((peer) => peer.copy === copy.summary);
+  const isShared = equal.length >= 2 || equal.some(isIntact);
   // The outage of a peer must not clear damage that only a comparison can show.
   if (found === undefined) return isShared || !canCompare(seen) ? {} : { damage: before.damage };
   const pending = pendingOf(found.text);

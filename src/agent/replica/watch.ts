@@ -110,9 +110,11 @@ export class ReplicaWatch {
     // Reading a large copy takes minutes, and the leader's own count shows most gaps at once.
     if (!isUnfit && state?.messages === state?.last_seq) return;
     const { leader, replicas = [] } = cluster ?? {};
-    const next = replicas.find(
+    const fit = replicas.filter(
       (one) => keepsUp(one) && !peers().some(({ server, damage }) => server === one.name && damage),
     );
+    // Two servers with gaps must not keep choosing each other.
+    const next = fit[Math.floor(Math.random() * fit.length)];
     if (leader !== files.config.name || next === undefined) return;
     const choice = JSON.stringify({ placement: { preferred: next.name } });
     const canChoose = canChooseLeader(connection.info?.version ?? "");

@@ -11,6 +11,14 @@ export class Disputes {
   readonly #unable = new Set<string>();
   /** Nodes that have failed with no other node involved, and then got another attempt. */
   readonly #excused = new Set<string>();
+  /** An excuse does not clear these, because an attempt records only its first complaint. */
+  readonly #opponents = new Map<string, Set<string>>();
+  readonly #quorum: number;
+
+  /** A node in dispute with `quorum` others is at fault, or a whole quorum is. */
+  constructor(quorum: number = Infinity) {
+    this.#quorum = quorum;
+  }
 
   /** For a failure that no other node can have caused. */
   addUnable(nodes: readonly string[]): void {
@@ -18,12 +26,8 @@ export class Disputes {
     for (const node of nodes) this.#unable.add(node);
   }
 
-  /** A node in dispute with `quorum` others is at fault, or a whole quorum is. */
-  isUnable(node: string, quorum: number): boolean {
-    const involved = new Set(
-      this.#sets.filter((set) => set.length === 2 && set.includes(node)).flat(),
-    );
-    return this.#unable.has(node) || involved.size > quorum;
+  isUnable(node: string): boolean {
+    return this.#unable.has(node);
   }
 
   /** Drops the disputes that involve these nodes. Returns whether there were any. */
@@ -62,7 +66,18 @@ export class Disputes {
 
   addComplaint(node: string, blames: readonly string[]): void {
     if (blames.length === 0) this.addFaulty([node]);
-    for (const accused of blames) this.addOneOf([accused, node]);
+    for (const accused of blames) {
+      this.addOneOf([accused, node]);
+      if (accused === node) continue;
+      this.#addOpponent(accused, node);
+      this.#addOpponent(node, accused);
+    }
+  }
+
+  #addOpponent(node: string, opponent: string): void {
+    const opponents = (this.#opponents.get(node) ?? new Set<string>()).add(opponent);
+    this.#opponents.set(node, opponents);
+    if (opponents.size >= this.#quorum) this.addUnable([node]);
   }
 
   /**

@@ -15,7 +15,7 @@ export interface Choice {
 
 /** One per call. */
 export class NodeChooser {
-  readonly disputes: Disputes = new Disputes();
+  readonly disputes: Disputes;
   readonly #all: readonly string[];
   readonly #minimum: number;
   readonly #fewest: number;
@@ -33,6 +33,7 @@ export class NodeChooser {
     }: { readonly minimum: number; readonly fewest?: number | undefined },
     presence: Presence,
   ) {
+    this.disputes = new Disputes(fewest);
     this.#all = all;
     this.#minimum = minimum;
     this.#fewest = fewest;
@@ -87,6 +88,6 @@ export class NodeChooser {
   }
 
   #isOut(node: string): boolean {
-    return this.#presence.isOutOfService(node) || this.disputes.isUnable(node, this.#fewest);
+    return this.#presence.isOutOfService(node) || this.disputes.isUnable(node);
   }
 }

@@ -7,9 +7,9 @@ import {
   type SharingSettings,
 } from "../../client/keygen/minimum.js";
 import type { MarginView } from "../../client/keys/margins.js";
-import { presentBackup } from "../../keys/backups.js";
-import { neverHolders, type DealingRecord } from "../../keys/dealing.js";
-import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
+import { hasWeakBackup, presentBackup } from "../../keys/backups.js";
+import { neverHolders } from "../../keys/dealing.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { needsGuard } from "../../keys/guard-record.js";
 import { schemeOf } from "../../scheme/schemes.js";
 import { dayMs } from "../../util/durations.js";
@@ -26,8 +26,9 @@ export interface Generator extends SharingSettings {
 export function findingsOfFewShares(records: readonly KeyRecord[]): StatusFinding[] {
   return findingsByKeys("key-lacks-shares", records.filter(isLasting), (record) => {
     const { dealing } = record;
+    const { everHolders, parties, threshold } = dealing;
     const isWeak = hasWeakBackup(record);
-    if (!hasFewShares(dealing)) {
+    if (everHolders.length >= defaultMinimum(parties.length, threshold)) {
       return isWeak
         ? `: the backup has no spare envelope, so one compromised node may have spoiled it. Run thsm key redeal KEY, with --custodians and --backup for a new backup (${page})`
         : undefined;
@@ -36,21 +37,6 @@ export function findingsOfFewShares(records: readonly KeyRecord[]): StatusFindin
     const risk = isWeak ? ", and one compromised holder can destroy it" : "";
     return `: ${neverHolders(dealing).join(", ")} got no share, so the key tolerates fewer failures${risk}. When all nodes are up, run thsm key redeal KEY${flags}. Until then, publish no DS record for it (${page})`;
   });
-}
-
-function hasFewShares({ everHolders, parties, threshold }: DealingRecord): boolean {
-  return everHolders.length < defaultMinimum(parties.length, threshold);
-}
-
-/** The backup of an Ed25519 key that k nodes have generated needs the envelope of each. A redeal alone does not replace it. */
-function hasWeakBackup(record: KeyRecord): boolean {
-  const dealing = dealingWith(record, presentBackup(record)?.dealing);
-  return (
-    record.proposal.algorithm === "ed25519" &&
-    dealing?.protocol === "joint" &&
-    hasFewShares(dealing) &&
-    dealing.everHolders.length <= dealing.threshold
-  );
 }
 
 /**

@@ -13,6 +13,7 @@ import { needs, slow } from "../../support/needs.js";
 import { configOf, sayAt, startServing } from "../../support/new-nodes.js";
 import { procedure } from "../../support/steps.js";
 import { storedBodies } from "../../support/stored-bodies.js";
+import { until } from "../../support/until.js";
 
 describe("three of five nodes, in a cluster with custodians", function () {
   this.timeout(300_000);
@@ -138,6 +139,12 @@ describe("three of five nodes, in a cluster with custodians", function () {
         ...present.map((node) => sayAt(configOf(cluster, node), reason)),
       ]);
       expect(code, text).to.equal(0);
+      // From then on, status reads the whole record only if the key's summary demands it.
+      await until("the erasure of the old shares", async () => {
+        const erasures = await storedBodies(cluster, "THSM_KEY", "joint-erased");
+        const count = erasures.filter((one) => Reflect.get(one, "key") === keyId).length;
+        return count >= (flags.length === 0 ? 3 : 8);
+      });
       expect(await keysWith("key-lacks-shares")).to.deep.equal(warned);
     }
     for (const node of absent) await cluster.kill(node);
