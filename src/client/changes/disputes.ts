@@ -15,7 +15,7 @@ export class Disputes {
   readonly #opponents = new Map<string, Set<string>>();
   readonly #quorum: number;
 
-  /** A node in dispute with `quorum` others is at fault, or a whole quorum is. */
+  /** A node in dispute with `quorum` others is at fault, unless each of them is, if only for a moment. */
   constructor(quorum: number = Infinity) {
     this.#quorum = quorum;
   }

@@ -129,14 +129,18 @@ describe("three of five nodes, in a cluster with custodians", function () {
     await Promise.all(absent.map((node) => startServing(cluster, node)));
     const [keyId = ""] = await keysWith("key-lacks-shares");
     const custodians = ["anna", "bert"].map((name) => scratch.path(`${name}.custodian.toml`));
-    for (const [flags, warned] of [
-      [[], [keyId]],
-      [["--custodians", ...custodians, "--backup", join(config, "../backup")], []],
+    for (const [flags, approvers, warned] of [
+      [[], present, [keyId]],
+      [
+        ["--custodians", ...custodians, "--backup", join(config, "../backup")],
+        [...present, ...absent],
+        [],
+      ],
     ] as const) {
       const reason = `redeal with ${flags.length} flags`;
       const [{ code, text }] = await Promise.all([
         cluster.thsm("key", "redeal", keyId, "--reason", reason, ...flags),
-        ...present.map((node) => sayAt(configOf(cluster, node), reason)),
+        ...approvers.map((node) => sayAt(configOf(cluster, node), reason)),
       ]);
       expect(code, text).to.equal(0);
       // From then on, status reads the whole record only if the key's summary demands it.
