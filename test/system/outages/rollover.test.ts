@@ -163,7 +163,8 @@ describe("three of five nodes, in a cluster with custodians", function () {
         /no key was created: .*n4: received an invalid sub-share/,
       );
       const attempts = await storedBodies(cluster, "THSM_KEY", "joint-proposed");
-      const sets = attempts.map((one) => Reflect.get(one, "dealers") as number[]);
+      const sets = attempts.flatMap((one) => (one["redeal"] ? [] : [one["dealers"] as number[]]));
+      expect(sets).to.deep.include([1, 3, 4, 5]);
       expect(sets.filter((one) => one.includes(4) && one.length < 4)).to.deep.equal([]);
       expect(await keysWith("rollover-blocked")).to.not.deep.equal([]);
     } finally {
