@@ -4,6 +4,7 @@
  */
 import { availableParallelism, cpus } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
+import { tierOf } from "./tiers.js";
 import { Worker, type FileResult } from "./worker.js";
 
 export interface Schedule {
@@ -17,7 +18,8 @@ export interface Schedule {
 /** A file with a cluster can take a gigabyte of memory. */
 const steadyLanes = Math.min(availableParallelism(), 6);
 const extraLanes = 2;
-const sampleMs = 1000;
+/** Most quick files take less time than the longer sample. */
+const sampleMs = { quick: 200, other: 1000 };
 const leastIdleCores = 0.25;
 
 export async function runFiles(files: readonly string[], schedule: Schedule): Promise<void> {
@@ -32,7 +34,7 @@ export async function runFiles(files: readonly string[], schedule: Schedule): Pr
     for (;;) {
       // A later lane needs more samples in a row, so that two do not start in the same lull.
       for (let samples = 0; samples < 2 * (lane - steadyLanes) + 1 && hasWork();)
-        samples = (await isIdle()) ? samples + 1 : 0;
+        samples = (await isIdle(queue[0]!)) ? samples + 1 : 0;
       if (!hasWork()) break;
       worker ??= new Worker(env, files.length === 1);
       const result = await worker.run({ file: queue.shift()!, name });
@@ -50,11 +52,12 @@ export async function runFiles(files: readonly string[], schedule: Schedule): Pr
   await Promise.all(Array.from({ length: steadyLanes + extraLanes }, (_, lane) => runLane(lane)));
 }
 
-async function isIdle(): Promise<boolean> {
+async function isIdle(next: string): Promise<boolean> {
+  const ms = tierOf(next) === "quick" ? sampleMs.quick : sampleMs.other;
   const idleMs = (): number => cpus().reduce((sum, { times }) => sum + times.idle, 0);
   const before = idleMs();
-  await sleep(sampleMs);
-  return idleMs() - before >= leastIdleCores * sampleMs;
+  await sleep(ms);
+  return idleMs() - before >= leastIdleCores * ms;
 }
 
 /** Unlike that of `thsm`, this one survives a second signal, because npm forwards the Ctrl-C that the terminal has sent. */
