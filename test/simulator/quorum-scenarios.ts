@@ -106,6 +106,7 @@ export const quorumScenarios: Readonly<Record<string, Plan>> = {
   "quorum: a node refuses to join": ofThree(async (world) => {
     refuseAt(world, "joint-ready");
     await generateWithThoseUp(world);
+    if (world.keyIds.length > 2) world.violate("recovery", "n3 got another attempt");
     requireHolders(world, "n1,n2", "recovery");
   }),
   "quorum: a node keeps failing after it has joined": ofThree(async (world) => {

@@ -70,7 +70,7 @@ describe("receipts that are read with a snapshot", () => {
     expect(requests).to.equal(young);
   });
 
-  it("take no snapshot from the archive that they must vouch for", async () => {
+  it("take no snapshot from the archive that they must check", async () => {
     await newest();
     await newest(`${dir}-archive`);
     expect(requests).to.be.below(40);
