@@ -10,10 +10,12 @@ import type { MarginView } from "../../client/keys/margins.js";
 import { hasWeakBackup, presentBackup } from "../../keys/backups.js";
 import { neverHolders } from "../../keys/dealing.js";
 import type { KeyRecord } from "../../keys/key-record.js";
+import type { KeySummary } from "../../keys/key-summary.js";
 import { needsGuard } from "../../keys/guard-record.js";
 import { schemeOf } from "../../scheme/schemes.js";
 import { dayMs } from "../../util/durations.js";
 import { findingsByKeys, type StatusFinding } from "../findings.js";
+import type { KeyOverview } from "./key-overview.js";
 
 const page = "docs/keys/keys.md, “Generate a key while nodes are down”";
 
@@ -44,7 +46,7 @@ export function findingsOfFewShares(records: readonly KeyRecord[]): StatusFindin
  * assumes that a successor gets a backup if the token's newest key has one.
  */
 export function findingsOfRollovers(
-  records: readonly KeyRecord[],
+  { records, summaries }: Pick<KeyOverview, "records" | "summaries">,
   { cluster, client, isWorking }: Pick<MarginView, "cluster" | "client" | "isWorking">,
   own: Generator | undefined,
 ): StatusFinding[] {
@@ -53,7 +55,7 @@ export function findingsOfRollovers(
   // People roll a guarded key, and can wait for the nodes.
   const lasting = records.filter((one) => isLasting(one) && !needsGuard(one));
   const newest = new Map(lasting.map((one) => [one.proposal.token, one]));
-  const failing = repeatedFailures(records);
+  const failing = repeatedFailures(summaries);
   const generatorOf = (token: string): Generator => {
     if (own !== undefined && client !== undefined && cluster.mayUse(client, token)) return own;
     const record = newest.get(token);
@@ -71,11 +73,12 @@ export function findingsOfRollovers(
 }
 
 /** A warning for each token whose last two generations have failed today, as when a running node disrupts them. */
-function repeatedFailures(records: readonly KeyRecord[]): Map<string, string> {
+function repeatedFailures(summaries: readonly KeySummary[]): Map<string, string> {
   const counts = new Map<string, number>();
-  for (const { state, proposal } of records) {
-    if (state === "proposed" || Date.parse(proposal.time) < Date.now() - dayMs) continue;
-    counts.set(proposal.token, state === "abandoned" ? (counts.get(proposal.token) ?? 0) + 1 : 0);
+  for (const { state, token, dealtAt } of summaries) {
+    if (state === "proposed") continue;
+    const isFailure = state === "abandoned" && Date.parse(dealtAt) >= Date.now() - dayMs;
+    counts.set(token, isFailure ? (counts.get(token) ?? 0) + 1 : 0);
   }
   const text = `: a rollover will stop the zone, because the token's last attempts to generate a key have failed. The client's log has the reason (${page})`;
   return new Map([...counts].flatMap(([token, count]) => (count < 2 ? [] : [[token, text]])));

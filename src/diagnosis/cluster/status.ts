@@ -257,7 +257,7 @@ function judge(
       clockLimitMs,
     ),
     ...(advised?.findings ?? []),
-    ...findingsOfRollovers(lives?.records ?? [], { ...view, isWorking: isSound }, generator),
+    ...(lives ? findingsOfRollovers(lives, { ...view, isWorking: isSound }, generator) : []),
     ...findingsOfGuards(cluster, lives?.records ?? []),
     ...(lives?.approvals.findings ?? []),
     ...(lives?.custody.warnings ?? []).map(
