@@ -208,6 +208,8 @@ export interface KeyInfo {
   readonly exposures: readonly KeyExposure[];
   /** A redeal of the key is a resharing, which does not reconstruct it. An ECDSA key can be refreshed only if this is set. */
   readonly usesResharing?: boolean;
+  /** The nodes prove their shares to each other when they sign. Without this, their identity keys can reveal an ECDSA key. */
+  readonly requiresRoundTags?: boolean;
   /** Applications cannot destroy the key, and only node administrators can erase its shares. */
   readonly isUndestroyable?: boolean;
   /** The guard in force. The key signs only what its approvers have approved. */
@@ -553,6 +555,11 @@ export interface RefreshOptions extends CallOptions {
    * supports refresh.
    */
   readonly without?: readonly string[];
+  /**
+   * First turns round tags on for every ECDSA key that any client generates, imports, refreshes, redeals or restores from
+   * now on. This cannot be undone. It fails with `ERR_UNSUPPORTED_MECHANISM` unless all nodes run and support the tags.
+   */
+  readonly requireTags?: boolean;
   readonly onProgress?: (progress: RefreshProgress) => void;
 }
 

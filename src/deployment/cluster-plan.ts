@@ -38,6 +38,7 @@ export interface TokenPlan {
 export interface KeysPlan {
   readonly custodians?: readonly Custodian[];
   readonly custodianThreshold?: number;
+  readonly roundTags?: true;
 }
 
 export interface ClusterPlan {

@@ -69,6 +69,7 @@ export const warningCodes = [
   "unit-fault",
   "machine-fault",
   "backup-missing",
+  "key-lacks-tags",
   "key-lacks-shares",
   "rollover-blocked",
 ] as const;

@@ -76,6 +76,7 @@ const remedies = {
   reviewRedeal:
     "thsm key show {KEY}    # if nobody ordered this redeal, veto it on a node with thsm node reject, and treat the client as compromised",
   refresh: "thsm key refresh {KEY}    # on a name server",
+  requireTags: "thsm key refresh --require-tags    # on a client of the key's token",
   verifyBackups: "thsm backup verify /var/lib/thsm-pkcs11d/backup    # on that client",
   guardHelp: "thsm ceremony guard --help    # on the ceremony host",
   approveGuard: "thsm node approve    # on each node; get the id from an approver",
@@ -176,6 +177,7 @@ export const remediesOfWarnings: Partial<
   "backup-missing": ["BACKUP_DAMAGED", "verifyBackups"],
   "redeal-unfinished": ["STATUS", "reviewRedeal"],
   "refresh-unfinished": ["STATUS", "refresh"],
+  "key-lacks-tags": ["STATUS", "requireTags"],
   "resharing-limit": ["STATUS", "redealByDealer"],
   "key-locked": ["STATUS", "guardHelp"],
   "guard-pending": ["STATUS", "approveGuard"],

@@ -3,7 +3,7 @@ import { HsmError } from "../errors.js";
 import { majorityOf } from "../util/threshold.js";
 import { Setting } from "../validation/setting.js";
 import { validated } from "../validation/validate.js";
-import { IsArray, IsInt, IsOptional, Matches, Max, Min } from "../validation/validators.js";
+import { Equals, IsArray, IsInt, IsOptional, Matches, Max, Min } from "../validation/validators.js";
 import { custodianKey, maxCustodians, type Custodian } from "./custodian.js";
 import { memberName } from "./names.js";
 
@@ -23,6 +23,14 @@ export class KeysSection {
   @Min(2)
   @Max(maxCustodians)
   readonly custodianThreshold: number = 2;
+
+  @Setting(
+    "every new ECDSA dealing requires round tags; new clusters have this",
+    "only after `thsm key refresh --require-tags`",
+  )
+  @IsOptional()
+  @Equals(true)
+  readonly roundTags?: true;
 }
 
 class CustodianEntry {
@@ -34,18 +42,19 @@ export interface KeySettings {
   readonly threshold: number;
   readonly custodians: readonly Custodian[];
   readonly custodianThreshold: number;
+  readonly roundTags?: true;
 }
 
 /** @throws HsmError `ERR_INVALID_CONFIG` */
 export function keySettingsOf(section: object, nodes: number): KeySettings {
   const code = "ERR_INVALID_CONFIG";
   const file = validated(KeysSection, section, code);
-  const { threshold = 2, custodianThreshold } = file;
+  const { threshold = 2, custodianThreshold, roundTags } = file;
   if (threshold < 2 || threshold > nodes) {
     throw new HsmError(code, `threshold must be between 2 and ${nodes}, the number of nodes`);
   }
   const custodians = (file.custodians ?? []).map((one) => validated(CustodianEntry, one, code));
-  return { threshold, custodians, custodianThreshold };
+  return { threshold, custodians, custodianThreshold, ...(roundTags && { roundTags }) };
 }
 
 /** A threshold is always a majority, and nodes may have been added since it was set. */

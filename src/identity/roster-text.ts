@@ -81,6 +81,7 @@ export function describeSettings({
       "settings",
       `${delay}; the nodes generate keys, with a threshold of at least ${keys.threshold ?? "a majority"}`,
     ),
+    ...(keys.roundTags ? [row("ECDSA", "new keys require round tags")] : []),
     ...(custodians.length === 0
       ? []
       : [

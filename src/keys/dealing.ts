@@ -112,6 +112,11 @@ export function needsResharing({ requires }: DealingRecord): boolean {
   return requires.includes("resharing");
 }
 
+/** A share's file is bound to its record's hash, which covers the request and so the base. No history can change this for a share. */
+export function requiresRoundTags({ requires }: DealingRecord): boolean {
+  return requires.includes("round-tags");
+}
+
 /** Nodes confirm every dealing except a first one that a client dealt. */
 export function isConfirmable({ protocol }: DealingRecord): boolean {
   return protocol !== "generation";
@@ -125,7 +130,11 @@ export function protocolOf(dealing: DealingRecord, step: PartyStep): ChangeKind 
 export function newDealing(proposal: Dealing, hash: string, base?: DealingRecord): DealingRecord {
   const { epoch, threshold, parties, requires = [] } = proposal;
   const field: string | undefined = Reflect.get(proposal, unknownField);
-  const own = field === undefined ? requires : [...requires, `field ${field}`];
+  const own = [
+    ...requires,
+    ...(proposal.roundTags ? ["round-tags"] : []),
+    ...(field === undefined ? [] : [`field ${field}`]),
+  ];
   return {
     hash,
     kind: proposal.type === "joint-recorded" ? proposal.purpose : kindOf(proposal),

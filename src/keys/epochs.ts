@@ -25,7 +25,7 @@ const highestSkippedEpoch = 1_000_000;
 /** The fields that each dealing chooses. All others belong to the key, or to the terms of the change. */
 const ownFields: ReadonlySet<string> = new Set(
   [
-    ["type", "redeal", "refresh", "joint", "epoch", "client", "time", "expires"],
+    ["type", "redeal", "refresh", "joint", "epoch", "client", "time", "expires", "roundTags"],
     ["verificationBase", "verificationKeys", "verificationRoot", "public"],
   ].flat(),
 );

@@ -78,6 +78,7 @@ export interface TrackerState {
   readonly announcements: AnnouncementsState;
   readonly position: number;
   readonly rosters: RosterState;
+  readonly areTagsOn: boolean;
   /** The member's newest roster, if it has refused a cluster event since. With a later roster, that event might count. */
   readonly tiedTo: string | undefined;
 }
@@ -96,6 +97,7 @@ export class KeyTracker {
   readonly #provisional = new Map<string, Provisional>();
   #position = 0;
   #tiedTo: string | undefined;
+  #areTagsOn = false;
 
   constructor(cluster: Cluster, options: KeyTrackerOptions = {}) {
     this.#options = options;
@@ -116,6 +118,7 @@ export class KeyTracker {
       announcements,
       position: this.#position,
       rosters: this.rosters.snapshot(),
+      areTagsOn: this.#areTagsOn,
       tiedTo: this.#tiedTo === this.#cluster.roster?.hash ? this.#tiedTo : undefined,
     };
   }
@@ -125,11 +128,17 @@ export class KeyTracker {
     const { records, judged, forgotten, announcements, position, rosters, tiedTo } = state;
     if (tiedTo !== undefined && tiedTo !== this.#cluster.roster?.hash) return false;
     this.#tiedTo = tiedTo;
+    this.#areTagsOn = state.areTagsOn;
     this.rosters.restore(rosters);
     this.#records.restore(records);
     [this.#judged, this.#forgotten, this.#position] = [judged, forgotten, position];
     this.#members.restore(announcements);
     return true;
+  }
+
+  /** Whether new dealings of ECDSA keys require round tags. */
+  get areTagsOn(): boolean {
+    return this.#areTagsOn || this.#cluster.keys?.roundTags === true;
   }
 
   get(keyId: string): KeyRecord | undefined {
@@ -193,7 +202,9 @@ export class KeyTracker {
     if (!isClusterEvent(message)) return false;
     try {
       const event = openClusterEvent(this.#cluster, message, this.#options.verify);
-      if (event !== undefined) this.rosters.take(event);
+      // The sender may be retired by now, and that must not turn the tags off.
+      if (event?.type === "tags-required") this.#areTagsOn = true;
+      else if (event !== undefined) this.rosters.take(event);
     } catch (error) {
       this.#tiedTo = this.#cluster.roster?.hash;
       throw error;

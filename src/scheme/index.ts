@@ -46,6 +46,7 @@ export type {
   Scheme,
   SchemeName,
   Signer,
+  SignerOptions,
   SigningInput,
   ThresholdKey,
 } from "./scheme.js";

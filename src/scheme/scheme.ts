@@ -124,7 +124,7 @@ export interface PartyKey extends Omit<PublicRecord, "numbers"> {
    * Creates a party's signer. `secret` is its key share, which the caller must still erase.
    * @throws HsmError `ERR_INVALID_KEY_SHARE` if it is not a share of this key
    */
-  signer(secret: Uint8Array): Signer | Promise<Signer>;
+  signer(secret: Uint8Array, options?: SignerOptions): Signer | Promise<Signer>;
   /** Whether `secret` is that party's share of this very key. @throws as `signer` */
   isShareOf(party: number, secret: Uint8Array): boolean | Promise<boolean>;
 }
@@ -155,6 +155,15 @@ export interface ThresholdKey extends PartyKey {
   ): Promise<(Uint8Array | undefined)[]>;
   /** Finds shares that combine, and assigns blame for the others. Undefined if more shares are needed. */
   judge(message: Uint8Array, shares: readonly PartyShare[]): Judgement | undefined;
+}
+
+/** How the signers of a dealing work. All of them need the same options. */
+export interface SignerOptions {
+  /**
+   * ECDSA round messages prove that their sender holds its share. Each party must then pass the same inputs to one call
+   * of `open`, and to one of `sign`. Without this, whoever can forge round messages can obtain the key.
+   */
+  readonly roundTags: boolean;
 }
 
 /** Runs in a worker thread, which holds the secret. */

@@ -4,7 +4,7 @@ import type { EcdsaGroup } from "../../src/scheme/ecdsa/group.js";
 import { multiplesOfBase } from "../../src/scheme/ecdsa/points.js";
 import { EcdsaKey } from "../../src/scheme/ecdsa/prss.js";
 import { prss } from "../support/ecdsa.js";
-import type { RoundOpening, Signer } from "../../src/scheme/scheme.js";
+import type { RoundOpening, Signer, SignerOptions } from "../../src/scheme/scheme.js";
 import { p256 } from "../../src/scheme/ecdsa/curves.js";
 
 export type Lie = (signer: Signer) => Pick<Signer, "open"> | Pick<Signer, "sign">;
@@ -17,8 +17,8 @@ class LyingKey extends EcdsaKey {
     this.#lie = lie;
   }
 
-  override signer(secret: Uint8Array): Signer {
-    const signer = super.signer(secret);
+  override signer(secret: Uint8Array, options?: SignerOptions): Signer {
+    const signer = super.signer(secret, options);
     return {
       open: (...given) => signer.open?.(...given) ?? [],
       sign: (...given) => signer.sign(...given),

@@ -2,7 +2,7 @@
  * @module A node with bad memory: `--import` it. After two answers with an elliptic key a bit of its share turns, where its
  * thread keeps it.
  */
-import { addScheme, type Signer } from "../../src/scheme/index.js";
+import { addScheme, type Signer, type SignerOptions } from "../../src/scheme/index.js";
 import { frost, FrostKey } from "../../src/scheme/frost/frost.js";
 import { FrostSigner } from "../../src/scheme/frost/signer.js";
 import { EcdsaSigner } from "../../src/scheme/ecdsa/signer.js";
@@ -29,9 +29,9 @@ function turning(signer: Signer, secret: Uint8Array, at: number): Signer {
 }
 
 class TurningP256 extends EcdsaKey {
-  override signer(secret: Uint8Array): Signer {
+  override signer(secret: Uint8Array, options?: SignerOptions): Signer {
     const own = Uint8Array.from(secret);
-    return turning(new EcdsaSigner(this.group, exposedShare(this.group, own)), own, head);
+    return turning(new EcdsaSigner(this.group, exposedShare(this.group, own), options), own, head);
   }
 }
 

@@ -126,7 +126,9 @@ describe("the native elliptic arithmetic", function () {
             expect(expectSame(both(), (one) => one.answer(derivation, damaged))).to.equal(
               undefined,
             );
-            expectSame(both(), (one) => one.keyCommitments(subsetKeys, excluded.length));
+            expectSame(both(), (one) =>
+              one.macs(subsetKeys, excluded.length, Buffer.from("any text")),
+            );
           }
         }
       }

@@ -51,6 +51,23 @@ describe("the rules of joint dealings", () => {
     expect(rig.joint.complaint?.blames).to.deep.equal([node]);
   }
 
+  it("gives no next share to the stolen disk of a retired node", async () => {
+    let isRetired = false;
+    await rig.close();
+    rig = await JointRig.start((section) => {
+      const own = memoryCluster(section).cluster;
+      Object.assign(own.find("node", "n3")!, { retired: isRetired });
+      return own;
+    });
+    await rig.propose("ed25519", 2);
+    await rig.complete(everyone);
+    isRetired = true;
+    await rig.restart("n1", {});
+    await rig.attempt([2, 3]);
+    expect(rig.joint.end).to.contain("n3 is retired");
+    expect(rig.senders("joint-dealt")).to.deep.equal([]);
+  });
+
   describe("in a generation", () => {
     beforeEach(() => rig.propose("ed25519", 2));
 

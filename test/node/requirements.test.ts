@@ -33,6 +33,8 @@ describe("a dealing that a node does not fully understand", () => {
   const cases = {
     "an unknown requirement": requiring,
     "an unknown field": { ...elliptic, approvers: ["ann"] },
+    "round tags for a key that has none": { ...elliptic, roundTags: true },
+    "an unknown value of roundTags": { ...elliptic, algorithm: "p256", roundTags: 2 },
     "a list of requirements in version 1": { ...elliptic, requires: ["any-length"] },
   };
   for (const [name, fields] of Object.entries(cases)) {

@@ -125,6 +125,19 @@ describe("a round", function () {
     ]);
   });
 
+  test("ignores a retired node, unless it is still handing over its keys", async () => {
+    const n3 = cluster.find("node", "n3")!;
+    replace.value(n3, "retired", true);
+    replace.value(n3, "loginUntil", new Date(Date.now() + 3_600_000).toISOString());
+    await all(anyRequest());
+    replace.value(n3, "loginUntil", new Date(Date.now() - 1).toISOString());
+    const request = anyRequest();
+    const [heard] = await Promise.all(
+      names.map((node) => bus.exchange(node, request, undefined, 2)),
+    );
+    expect(heard?.map(({ body }) => body.node)).to.deep.equal(["n1", "n2"]);
+  });
+
   test("goes on when messages come twice, late, or before the request", async () => {
     const held: Sent[] = [];
     bus.way = (sent) => {

@@ -11,7 +11,7 @@ describe("a signing thread", () => {
     if (first === undefined) throw new Error("no share");
     const bytes = serializeKeyShare(first, group);
     const share = holdSecret(bytes);
-    const material: KeyMaterial = { record: new ShoupKey(group).record, share };
+    const material: KeyMaterial = { record: new ShoupKey(group).record, share, roundTags: false };
     const signers = new Signers();
     const attempt = { request: "", parties: [1] };
     const task = { type: "sign", encodedMessages: [], first: 0, attempt, rounds: [] } as const;

@@ -30,7 +30,8 @@ function atZero(parties: readonly number[], values: readonly bigint[], at = 0): 
 const anyName = new Uint8Array(15);
 
 describe("a P-256 nonce", () => {
-  const five = new P256Parties(3, 5);
+  // Tags would hide the checks behind them, which must hold against a party that has its share.
+  const five = new P256Parties(3, 5, undefined, false);
   const { group } = five.dealt;
   const scalarOf = (party: number): bigint =>
     bytesToNumber(five.dealt.shares[party - 1]?.subarray(6, 38) ?? new Uint8Array());
@@ -116,7 +117,7 @@ describe("a P-256 nonce", () => {
     // Only what was asked a second time, in the same place of the same request, was answered a second time.
     expect([asked.length, rs.size]).to.deep.equal([17, 11]);
     // Nor does another dealing of whoever has the same secrets share one.
-    const other = new P256Parties(3, 5);
+    const other = new P256Parties(3, 5, undefined, false);
     const [[answer] = []] = other.answers([one], { request, parties: quorum });
     expect(rs.has(answer?.r)).to.equal(false);
   });
@@ -126,7 +127,7 @@ describe("a P-256 nonce", () => {
     const random = (length: number): Uint8Array =>
       createHash("shake256", { outputLength: length }).update(`vector ${drawn++}`).digest();
     const dealt = dealEcdsaKey(p256, { threshold: 3, parties: 5, random });
-    const parties = new P256Parties(3, 5, dealt);
+    const parties = new P256Parties(3, 5, dealt, false);
     const attempt = { request: "5".repeat(64), parties: [1, 3, 4] };
     const messages = [messageOf("one"), messageOf("two")];
     const words = parties.words(messages, attempt);
@@ -167,12 +168,17 @@ describe("a P-256 nonce", () => {
   it("is never used by a party whose secrets are damaged: it stops", () => {
     const messages = [messageOf("text")];
     const attempt = { request: newRequest(), parties: [1, 2, 3, 4, 5] };
-    const words = five.words(messages, attempt);
     // In the middle of x_1, and in a subset key.
     for (const at of [20, 6 + 32 + 40]) {
-      for (const isEarly of [true, false]) {
+      for (const [isEarly, roundTags] of [
+        [true, true],
+        [true, false],
+        [false, true],
+        [false, false],
+      ] as const) {
+        const words = new P256Parties(3, 5, five.dealt, roundTags).words(messages, attempt);
         const bytes = Uint8Array.from(five.dealt.shares[0] ?? []);
-        const signer = new EcdsaSigner(group, exposedShare(group, bytes));
+        const signer = new EcdsaSigner(group, exposedShare(group, bytes), { roundTags });
         const flip = (): void => {
           bytes[at] = (bytes[at] ?? 0) ^ 4;
         };
@@ -195,7 +201,7 @@ describe("a P-256 nonce", () => {
     const [messages, attempt] = [[messageOf("text")], { request: newRequest(), parties: quorum }];
     const words = five.words(messages, attempt);
     const share = exposedShare(group, five.dealt.shares[0] ?? new Uint8Array());
-    const signer = new EcdsaSigner(group, share);
+    const signer = new EcdsaSigner(group, share, { roundTags: false });
     share.excluded[0]?.fill(3);
     expect(signWith(signer, messages, attempt, words)).to.deep.equal(
       five.sign(1, messages, attempt, words),
@@ -215,7 +221,7 @@ describe("a P-256 nonce", () => {
         return quorum.map((party) => words.get(party)?.[0] ?? new Uint8Array());
       },
     };
-    const { signers } = new P256Parties(3, 5, five.dealt);
+    const { signers } = new P256Parties(3, 5, five.dealt, false);
     expectCode(() => signers[0]?.sign([message], attempt, [round], 0), "ERR_INVALID_KEY_SHARE");
   });
 

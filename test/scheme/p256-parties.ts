@@ -28,11 +28,12 @@ export class P256Parties {
     threshold: number,
     parties: number,
     dealt: DealtEcdsaKey = dealEcdsaKey(p256, { threshold, parties }),
+    roundTags: boolean = true,
   ) {
     this.dealt = dealt;
     this.shares = dealt.shares.map((bytes) => parseEcdsaShare(bytes, dealt.group));
     this.signers = dealt.shares.map(
-      (bytes) => new EcdsaSigner(dealt.group, parseEcdsaShare(bytes, dealt.group)),
+      (bytes) => new EcdsaSigner(dealt.group, parseEcdsaShare(bytes, dealt.group), { roundTags }),
     );
   }
 

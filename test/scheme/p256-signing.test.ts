@@ -21,8 +21,9 @@ const chance = new Chance("p256 signing");
 const allOf = (parties: number): number[] => Array.from({ length: parties }, (_, i) => i + 1);
 
 describe("threshold ECDSA", () => {
-  const five = new P256Parties(3, 5);
-  const seven = new P256Parties(5, 7);
+  // Without tags, a changed word stands for one from a corrupted party. round-tags.test.ts has them.
+  const five = new P256Parties(3, 5, undefined, false);
+  const seven = new P256Parties(5, 7, undefined, false);
 
   it("signs by any three of five, and any five of seven", () => {
     for (const [parties, all] of [
@@ -96,7 +97,7 @@ describe("threshold ECDSA", () => {
     }
     expectCode(() => five.sign(2, messages, attempt, hear([1])), "ERR_ROUND_FAILED");
     // After a restart.
-    const again = new P256Parties(3, 5, five.dealt);
+    const again = new P256Parties(3, 5, five.dealt, false);
     expect(again.words(messages, attempt)).to.deep.equal(words);
     expect(again.sign(2, messages, attempt, words)).to.deep.equal(expected);
     again.signer(2).erase();
@@ -148,7 +149,7 @@ describe("as many liars as may be, in either round", () => {
     [3, 5],
     [5, 7],
     [5, 8],
-  ].map(([threshold = 0, parties = 0]) => new P256Parties(threshold, parties));
+  ].map(([threshold = 0, parties = 0]) => new P256Parties(threshold, parties, undefined, false));
   const [wrong = new Uint8Array()] = multiplesOfBase(p256, [5n]);
   const falseWord = (word: Uint8Array): Uint8Array => Buffer.concat([word.subarray(0, 32), wrong]);
   const sometimes = (bytes: Uint8Array, lie: (bytes: Uint8Array) => Uint8Array): Uint8Array =>

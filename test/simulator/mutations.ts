@@ -35,6 +35,18 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "bytes));\n        await file.sync()",
     "bytes))",
   ),
+  "round tags on the node's disk": one(
+    "tags: a restore in an earlier history",
+    "node/keys/dealings.js",
+    "hadTags &&",
+    "false &&",
+  ),
+  "inherited requirements": one(
+    "tags: a client omits them",
+    "keys/dealing.js",
+    "...(base?.requires ?? []), ",
+    "",
+  ),
   "a backup in place of the spare share": one(
     "quorum: no backup",
     "client/keygen/minimum.js",

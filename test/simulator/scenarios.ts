@@ -35,6 +35,7 @@ import type { World } from "./world.js";
 import { rollbackScenarios } from "./rollback-scenarios.js";
 import { quorumScenarios } from "./quorum-scenarios.js";
 import { consoleScenarios } from "./console-scenarios.js";
+import { tagScenarios } from "./tag-scenarios.js";
 
 /** alice publishes a decision, and does not wait for the nodes. */
 async function decide(world: World, decision: (last: string) => Decision): Promise<void> {
@@ -427,4 +428,5 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   ...rollbackScenarios,
   ...consoleScenarios,
   ...quorumScenarios,
+  ...tagScenarios,
 };

@@ -18,7 +18,7 @@ static bool hmac(uint8_t *out, const uint8_t *key, bytes text)
   return HMAC(EVP_sha256(), key, KEY, text.at, text.length, out, NULL) != NULL;
 }
 
-/* Subset keys and a label → the commitment to each key. */
+/* Subset keys and a text → its HMAC under each key, for commitments and round tags. */
 int prss_key_commitments(const struct curve *curve, bytes out, const bytes in[MAX_ARGUMENTS])
 {
   (void)curve;

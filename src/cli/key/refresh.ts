@@ -3,11 +3,16 @@
  *
  * @module
  */
-import type { Command } from "commander";
+import { Option, type Command } from "commander";
 import { login, print, untilInterrupted, type GlobalOptions } from "../context.js";
 import { parseList, integerBetween } from "../parse.js";
 import { describeRefreshStep, describeRefresh } from "../../reports/key/changes.js";
-import { dueForRefresh, lastingKeys, refreshableAmong } from "../../procedures/key/select.js";
+import {
+  dueForRefresh,
+  lacksRoundTags,
+  lastingKeys,
+  refreshableAmong,
+} from "../../procedures/key/select.js";
 import { labelsOf } from "../../procedures/key/names.js";
 import { chooseKey } from "../../procedures/choose-key.js";
 import { withClient, configFile } from "../../procedures/member-config.js";
@@ -18,10 +23,15 @@ import {
   printResults,
   requireKeysOrAll,
 } from "./many-keys.js";
+import type { KeyCatalog } from "../../client/index.js";
+import { printMessage } from "../../process/terminal.js";
+import { groupKeys, keysText } from "../../util/key-groups.js";
+import { oneLine } from "../../util/one-line.js";
 
 interface RefreshFlags {
   readonly all?: boolean;
   readonly olderThan?: number;
+  readonly requireTags?: boolean;
   readonly resume?: number;
   readonly token?: string;
   readonly without: readonly string[];
@@ -39,6 +49,12 @@ export function addKeyRefresh(key: Command, program: Command): void {
       "--older-than <days>",
       "select only keys whose shares are older than this",
       integerBetween(1, 99_999),
+    )
+    .addOption(
+      new Option(
+        "--require-tags",
+        "turn round tags on permanently, and refresh the ECDSA keys that lack them",
+      ).conflicts(["olderThan", "resume"]),
     )
     .addOption(resumeOption())
     .option("--token <name>", "select only keys of this token")
@@ -59,35 +75,60 @@ To refresh automatically, set refreshDays in pkcs11d.toml.
 To change a key's nodes or threshold, use 'thsm key redeal'. An ECDSA key can be
 refreshed only if cluster.toml has the section [keys]; otherwise redeal it.
 
+Run --require-tags once after you have upgraded all machines from 0.4.0. Until
+then, the identity keys of two nodes can reveal an ECDSA key. Afterwards, the
+nodes cannot return to 0.4.0. See docs/install/upgrade.md.
+
 Examples:
   thsm key refresh ksk
   thsm key refresh --all --older-than 7
+  thsm key refresh --require-tags
 
-Exit codes: 0 success, 1 usage error, 2 at least one key was not refreshed.`,
+Exit codes: 0 success, 1 usage error, 2 at least one key was not refreshed,
+3 other ECDSA keys still lack round tags.`,
     )
     .action(async (wanted: string[], flags: RefreshFlags) => {
-      requireKeysOrAll(wanted, flags);
+      const { requireTags = false, all = requireTags && wanted.length === 0 } = flags;
+      requireKeysOrAll(wanted, { all });
       const options = program.opts<GlobalOptions>();
-      const { all, token, without, olderThan, resume } = flags;
+      const { token, without, olderThan, resume } = flags;
       await withClient(options, async (client) => {
         await login(options, client);
-        const keys =
-          all === true
-            ? refreshableAmong(await lastingKeys(client, token))
-            : await Promise.all(wanted.map((one) => chooseKey(client, token, one)));
-        const due = dueForRefresh(keys, olderThan, resume);
-        if (due.length === 0) return print(options, [], "no key is due for a refresh");
+        const keys = all
+          ? await lastingKeys(client, token)
+          : await Promise.all(wanted.map((one) => chooseKey(client, token, one)));
+        const due = requireTags
+          ? keys.filter(lacksRoundTags)
+          : dueForRefresh(all ? refreshableAmong(keys) : keys, olderThan, resume);
+        if (due.length === 0 && !requireTags)
+          return print(options, [], "no key is due for a refresh");
         const nameOf = await labelsOf(client, configFile(options));
-        announceResume(due.length, resume);
+        if (!requireTags) announceResume(due.length, resume);
         const progress = new KeyProgress(due.length);
         const results = await client.refreshKeys({
           keyIds: due.map(({ keyId }) => keyId),
           without,
+          requireTags,
           signal: untilInterrupted(),
           onProgress: (one) =>
             progress.show(one.step, [describeRefreshStep(one, nameOf(one.keyId))]),
         });
         printResults(options, results, (one) => describeRefresh(one, nameOf(one.keyId)));
+        if (requireTags) reportTags(await client.keyCatalog());
       });
     });
+}
+
+/** A client can refresh only the keys of its own tokens. */
+function reportTags(catalog: KeyCatalog): void {
+  const left = [...catalog.summaries()].filter(({ keyId, state }) => {
+    const key = state === "active" ? catalog.get(keyId) : undefined;
+    return key !== undefined && lacksRoundTags(key);
+  });
+  printMessage(`${left.length === 0 ? "all" : "new"} ECDSA keys require round tags`);
+  for (const [token, keys] of groupKeys(left, (key) => key.token)) {
+    const remedy = `run this command on a client of token ${token}`;
+    printMessage(oneLine(`still without round tags: ${keysText(keys)}; ${remedy}`));
+    process.exitCode ??= 3;
+  }
 }

@@ -23,6 +23,7 @@ import {
 import type { Session } from "../session.js";
 import { backUp, removeBackup, type BackupOrder } from "./backup.js";
 import { waitFor } from "./waiting.js";
+import { roundTagsField } from "../keys/round-tags.js";
 
 export interface ChangeContext {
   readonly bus: Bus;
@@ -212,6 +213,7 @@ export class ChangeDriver<Kind extends ChangeKind> {
       const { ...next } = Object.assign({}, record.proposal, uninherited, fields);
       const body = {
         ...next,
+        ...roundTagsField(bus, next.algorithm),
         type: wireName(this.#kind, "deal"),
         // A dealing names its request in a field that is called after the kind.
         [this.#kind]: this.hash,

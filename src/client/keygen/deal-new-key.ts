@@ -10,6 +10,7 @@ import type { Dealer } from "../dealer/dealer.js";
 import { publishKeyEvent, type Decision } from "../keys/decisions.js";
 import { decideAll, initialDecisions } from "../keys/key-updates.js";
 import { proposalOf, type NewKeyOptions, type ProposalTerms } from "./key-proposal.js";
+import { roundTagsField } from "../keys/round-tags.js";
 
 export interface KeygenContext extends ChangeContext, ProposalTerms {
   readonly dealer: Pick<Dealer, "deal" | "seal" | "backUp">;
@@ -34,11 +35,10 @@ export async function dealAndActivate(
   reportPrimes(0);
   const dealt = await dealer.deal(total, threshold, signal, reportPrimes);
   report({ step: "propose" });
-  const { hash } = await publishKeyEvent(
-    bus,
-    keyId,
-    proposalOf(recordedTerms(context), keyId, options, dealt, parties),
-  );
+  const { hash } = await publishKeyEvent(bus, keyId, {
+    ...proposalOf(recordedTerms(context), keyId, options, dealt, parties),
+    ...roundTagsField(bus, dealt.algorithm),
+  });
   const failure = await new ChangeDriver(context, "generation", keyId, hash, signal).run(() => ({
     ...sharesFromDealer(bus, dealer, { enrollmentMs, backup: options.backup }, signal),
     wanted: context.minimum,

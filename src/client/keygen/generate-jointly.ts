@@ -16,6 +16,7 @@ import { jointSchemeOf } from "../../scheme/party-schemes.js";
 import { decisionsOf } from "./deal-new-key.js";
 import { proposalOf, schemeFor, type NewKeyOptions, type ProposalTerms } from "./key-proposal.js";
 import { NodeChooser } from "./node-choice.js";
+import { roundTagsField } from "../keys/round-tags.js";
 
 /** Why a dealer must generate this key. Undefined if the nodes do. Whether the nodes answer plays no part. */
 export function whyDealer(
@@ -122,6 +123,7 @@ export class JointGeneration {
     const options = { ...this.#options, requires: ["dealerless", "resharing"] };
     const { hash } = await publishKeyEvent(bus, keyId, {
       ...proposalOf({ ...this.#context, minimum }, keyId, options, blank, parties),
+      ...roundTagsField(bus, algorithm),
       ...validFor(attemptMs(enrollmentMs)),
     });
     await bus.keys.catchUp();

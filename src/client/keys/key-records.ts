@@ -14,7 +14,13 @@ import {
   publicNumbersOf,
 } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
-import { isBlank, isDealing, nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
+import {
+  isBlank,
+  isDealing,
+  nodesWithShare,
+  requiresRoundTags,
+  type DealingRecord,
+} from "../../keys/dealing.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
 import { dealingWith, recordIn, type KeyRecord } from "../../keys/key-record.js";
 import type { KeySummary } from "../../keys/key-summary.js";
@@ -165,6 +171,10 @@ export class KeyRecords {
 
   get rosters(): RosterTracker {
     return this.#lives.rosters;
+  }
+
+  get areTagsOn(): boolean {
+    return this.#lives.areTagsOn;
   }
 
   /** Increases with every event. */
@@ -350,6 +360,7 @@ export class KeyRecords {
       ...(isImportedProposal(proposal) ? { isImported: true } : {}),
       exposures: exposuresOf(record),
       ...(usesResharing(this.#cluster, record) ? { usesResharing: true } : {}),
+      ...(requiresRoundTags(dealing) ? { requiresRoundTags: true } : {}),
       ...backupOf(record),
       ...guardOf(record),
       ...metadataOf(record),

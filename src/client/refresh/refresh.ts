@@ -27,6 +27,7 @@ import { namesOf, withoutRepeats } from "../changes/progress.js";
 import { awaitReceipts } from "../changes/receipts.js";
 import { awaitHeartbeats } from "../changes/waiting.js";
 import { publishKeyEvent, validFor } from "../keys/decisions.js";
+import { turnTagsOn } from "../keys/round-tags.js";
 import { Complaints } from "./complaints.js";
 import { nextNumbers, whyNotRefreshable, WrongCommitments } from "./plan.js";
 
@@ -55,6 +56,7 @@ export async function refreshKeys(
     const isExempt = state === "destroyed" && keyIds.length > 1;
     if (state !== "active" && !isExempt) activeRecord(bus, keyId);
   }
+  if (options.requireTags === true) await turnTagsOn(bus, context.client, signal);
   await requireRoom(bus, keyIds.length, mayUseReserve);
   const refused = await refusal();
   if (refused !== undefined) throw refused;

@@ -153,6 +153,12 @@ export class NodeHealth {
     return !this.isAlive(node) || this.#states.get(node)?.isHalted === true;
   }
 
+  /** Whether the node is alive, and has announced the capability. */
+  has(capability: NodeCapability, node: string): boolean {
+    const state = this.#states.get(node);
+    return state !== undefined && hasRecentHeartbeat(state) && hasCapability(state, capability);
+  }
+
   /** Whether all live nodes have announced the capability. */
   haveAll(capability: NodeCapability): boolean {
     const alive = [...this.#states.values()].filter(hasRecentHeartbeat);
@@ -166,10 +172,7 @@ export class NodeHealth {
    */
   haveEnough(capability: NodeCapability, nodes: readonly string[], count: number): boolean {
     if (this.haveAll(capability)) return true;
-    const states = nodes.flatMap((node) => this.#states.get(node) ?? []);
-    const capable = states.filter(
-      (state) => hasRecentHeartbeat(state) && hasCapability(state, capability),
-    );
+    const capable = nodes.filter((node) => this.has(capability, node));
     return this.#listened >= capabilitiesKnownAfter && capable.length >= count;
   }
 

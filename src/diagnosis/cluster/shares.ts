@@ -26,6 +26,7 @@ import { findingsByKeys, type StatusFinding } from "../findings.js";
 import { findingsOfFewShares } from "./rollovers.js";
 import { replacementText } from "./rosters.js";
 import { guardInForce } from "../../keys/guard-record.js";
+import { findingsOfTags } from "./round-tags.js";
 
 export interface Shares {
   readonly margins: readonly KeyMargin[];
@@ -77,6 +78,7 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
     ...findingsOfFewShares(records),
     ...unfinishedWork(records, Date.now()),
     ...findingsOfJointKeys(records),
+    ...findingsOfTags(records),
   ].map((finding) => withMoveAdvice(finding, guarded));
   return { margins, needs: [...needs, ...unrecordedKeys(records, view)], findings };
 }

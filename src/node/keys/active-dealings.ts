@@ -15,6 +15,11 @@ export function firstDealingOf(key: string): string {
   return digestOf("sha256", `thsm/v1 first dealing\0${key}`);
 }
 
+/** Stands for the dealing with which a key began to require round tags. */
+export function taggedDealingOf(key: string): string {
+  return digestOf("sha256", `thsm/v1 tagged dealing\0${key}`);
+}
+
 export class ActiveDealings {
   /** How many lines the file has. It never shrinks. */
   lines: number = 0;

@@ -1,6 +1,7 @@
 /** @module Whether this node takes part in a refresh or a joint dealing. It checks requests against its own cluster.toml. */
 import type { Cluster } from "../../identity/cluster.js";
 import { generationFault } from "../../identity/key-settings.js";
+import { mayLogIn } from "../../identity/membership.js";
 import { expiryOf } from "../../keys/change.js";
 import { needsResharing } from "../../keys/dealing.js";
 import {
@@ -75,8 +76,16 @@ function whyNoGeneration(
   return generationFault(cluster.keys, threshold, custodians);
 }
 
-function whyNoRefresh({ node, now, store }: Admission, base: KeyEntry): string | undefined {
+function whyNoRefresh(
+  { node, cluster, now, store }: Admission,
+  base: KeyEntry,
+): string | undefined {
   const { record } = base.life;
+  // Whoever has that node's disk would get the next share.
+  const retired = cluster.nodes.find(
+    (one) => base.dealing.parties.includes(one.name) && !mayLogIn(one, now()),
+  );
+  if (retired !== undefined) return `${retired.name} is retired: run thsm key move`;
   if (refreshCount(record) >= (partySchemeOf(record.proposal)?.refresh?.most ?? Infinity)) {
     return "the key has reached its maximum number of refreshes: run thsm key redeal";
   }

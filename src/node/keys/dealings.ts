@@ -4,13 +4,14 @@
  * point. Call the methods only within the key's queue.
  */
 import { HsmError } from "../../errors.js";
-import { isConfirmable, needsResharing } from "../../keys/dealing.js";
+import { isConfirmable, needsResharing, requiresRoundTags } from "../../keys/dealing.js";
 import { confirmationContext } from "../../keys/settlement.js";
 import type { SealedShare } from "../../streams/wire/deals.js";
 import type { StoredMessage } from "../../streams/wire/envelope.js";
 import { verifyShareSender } from "../../streams/wire/share-message.js";
 import type { NewShare, Vault } from "../vault/index.js";
 import { toBase64url } from "../../util/encoding.js";
+import { taggedDealingOf } from "./active-dealings.js";
 import type { BackupEnvelopes } from "./backup-envelopes.js";
 import type { Erasures, ErasuresOptions } from "./erasures.js";
 import { KeyEventPublisher } from "./event-publisher.js";
@@ -139,13 +140,26 @@ export class Dealings {
   async #prepare(entry: KeyEntry): Promise<void> {
     if (!entry.isAuthorised) return;
     try {
-      this.#intake.requireAcceptable(entry);
+      this.#requireAcceptable(entry);
     } catch (error) {
       await this.#events.reject(entry, error);
       return;
     }
     const sealingKey = await this.#intake.prepare(entry, this.#options.vault);
     await this.#events.publish(entry, "ready", { sealingKey });
+  }
+
+  #requireAcceptable(entry: KeyEntry): void {
+    this.#intake.requireAcceptable(entry);
+    // A dealing inherits the requirement from its base, but a restore or a fall-back can start from an earlier one.
+    const { dealing, binding } = entry;
+    const hadTags = dealing.epoch > 0 && this.#options.active.has(taggedDealingOf(binding.key));
+    if (hadTags && !requiresRoundTags(dealing)) {
+      throw new HsmError(
+        "ERR_REFUSED_BY_POLICY",
+        "the key requires round tags, but the new shares would not: run thsm key refresh --require-tags, and try again",
+      );
+    }
   }
 
   /** Does nothing while sub-shares are missing. It is called again when they arrive. */
@@ -155,7 +169,7 @@ export class Dealings {
     try {
       share = await (entry.dealing.protocol === "joint" ? joints : refreshes).renew(entry);
       if (share === undefined) return false;
-      this.#intake.requireAcceptable(entry);
+      this.#requireAcceptable(entry);
       await this.#requireSecret();
       await this.#options.guardChecks.admitShare(entry);
       await this.#save(entry, share);

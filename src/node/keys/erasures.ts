@@ -5,7 +5,7 @@
 import { hash as digestOf } from "node:crypto";
 import { describeError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { DealingRecord } from "../../keys/dealing.js";
+import { requiresRoundTags, type DealingRecord } from "../../keys/dealing.js";
 import { cancelledDestructions } from "../../keys/destruction.js";
 import { publicNumbersOf } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
@@ -17,7 +17,7 @@ import type { Vault, ShareIndex, StoredShare } from "../vault/index.js";
 import type { KeptShare } from "../../approvals/requests.js";
 import { Mailbox } from "../../approvals/mailbox.js";
 import { hasExpired, sharesIn, type Verdict } from "../../approvals/verdict.js";
-import { firstDealingOf, type ActiveDealings } from "./active-dealings.js";
+import { firstDealingOf, taggedDealingOf, type ActiveDealings } from "./active-dealings.js";
 import { erasureOf, isShownActive, type Erasure, type PendingErasure } from "./erasure-rule.js";
 import type { ErasureState } from "./erasure-state.js";
 import type { GuardChecks } from "./guard-checks.js";
@@ -214,7 +214,11 @@ export class Erasures {
     const { active, state, vault } = this.#options;
     const { record, binding, dealing, party } = entry;
     const isNewlyActive = isShownActive(dealing, party) && !active.has(dealing.hash);
-    if (isNewlyActive && (await vault.holds(binding))) await active.add(dealing.hash);
+    if (isNewlyActive && (await vault.holds(binding))) {
+      if (dealing.epoch > 0 && requiresRoundTags(dealing))
+        await active.add(taggedDealingOf(binding.key));
+      await active.add(dealing.hash);
+    }
     if (record.isUndestroyable) await state.markUndestroyable(binding.key);
     const cancelled = cancelledDestructions(record);
     const last = cancelled.at(-1);

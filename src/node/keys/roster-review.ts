@@ -31,6 +31,8 @@ export function refusalOf(
   }
   if (keys === undefined)
     return cluster.keys && "the new member would start without the section [keys]";
+  if (cluster.keys?.roundTags && !keys.roundTags)
+    return "the new member would start without roundTags in [keys]";
   const {
     threshold,
     custodians,

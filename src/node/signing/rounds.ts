@@ -21,6 +21,7 @@ import { formatSubject, parseSubject, roundMessagesTo } from "../../streams/wire
 import { messageHeaders, signatureOf } from "../../streams/headers.js";
 import { FairQuota } from "../../util/fair-quota.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
+import { mayLogIn } from "../../identity/membership.js";
 
 /**
  * The timeout is divided into this many intervals. After each but the last, the node asks for missing messages.
@@ -185,7 +186,13 @@ export class Rounds {
       const { node, request } = words.body;
       const isNew = node !== this.#options.node && !this.#rounds.get(request)?.words.has(node);
       if (isNew) {
-        verifySender(cluster, words.message, words.body, "node");
+        const author = verifySender(cluster, words.message, words.body, "node");
+        // A replaced node keeps its login while its keys move, and they may need it to sign until then.
+        if (!mayLogIn(author, Date.now()))
+          throw new HsmError(
+            "ERR_UNKNOWN_SENDER",
+            `a round message is from ${node}, which is retired`,
+          );
         this.#accept(words, subject.node);
       }
       if (subject.how === "ask") this.#relayTo(subject.node, request);

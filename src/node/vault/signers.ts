@@ -11,11 +11,12 @@ import type {
   Round,
   RoundOpening,
   Signer,
+  SignerOptions,
 } from "../../scheme/index.js";
 import { openPartyKey } from "../../scheme/party-schemes.js";
 
 /** Everything a thread needs to sign with a key. */
-export interface KeyMaterial {
+export interface KeyMaterial extends SignerOptions {
   readonly record: PublicRecord;
   /** What the dealer sealed to this party. */
   readonly share: Secret;
@@ -117,10 +118,10 @@ export class Signers {
   }
 }
 
-async function makeSigner({ record, share }: KeyMaterial): Promise<Signer> {
+async function makeSigner({ record, share, roundTags }: KeyMaterial): Promise<Signer> {
   const bytes = revealSecret(share);
   try {
-    return await openPartyKey(record).signer(bytes);
+    return await openPartyKey(record).signer(bytes, { roundTags });
   } finally {
     bytes.fill(0);
   }

@@ -5,6 +5,8 @@ import type { PoolKey, SigningPool } from "./signing-pool.js";
 import type { Logger } from "../../log.js";
 import { ProtectionWarnings } from "./protection-warnings.js";
 import type { Holding } from "./share.js";
+import { isEcdsa } from "../../dns/ecdsa-curves.js";
+import { requiresRoundTags } from "../../keys/dealing.js";
 
 export class SigningKeys {
   readonly #store: KeyStore;
@@ -75,6 +77,7 @@ export class SigningKeys {
 
   async #load(entry: Holding): Promise<PoolKey> {
     const key = entry.key();
-    return this.#pool.addKey(key, await this.#store.load(entry.binding));
+    const roundTags = isEcdsa(key.algorithm) && requiresRoundTags(entry.record.dealing);
+    return this.#pool.addKey(key, await this.#store.load(entry.binding), roundTags);
   }
 }

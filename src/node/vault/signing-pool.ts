@@ -46,6 +46,8 @@ export interface PoolKey {
   readonly handle: number;
   readonly price: PartyKey["price"];
   readonly needsRound: boolean;
+  /** The tags cover all inputs of a job, so one thread computes it. */
+  readonly roundTags: boolean;
   readonly algorithm: string;
 }
 
@@ -150,9 +152,14 @@ export class SigningPool {
   }
 
   /** Takes over a serialized key share: the bytes are moved into locked memory and overwritten. */
-  addKey({ price, needsRound, record }: PartyKey, share: Uint8Array): PoolKey {
-    const key = { handle: ++this.#handles, price, needsRound, algorithm: record.algorithm };
-    this.#materials.set(key, { record, share: holdSecret(share) });
+  addKey(
+    { price, needsRound, record }: PartyKey,
+    share: Uint8Array,
+    roundTags: boolean = false,
+  ): PoolKey {
+    const { algorithm } = record;
+    const key = { handle: ++this.#handles, price, needsRound, roundTags, algorithm };
+    this.#materials.set(key, { record, share: holdSecret(share), roundTags });
     share.fill(0);
     return key;
   }
@@ -291,8 +298,9 @@ export class SigningPool {
   }
 
   /** The size of the next portion. A small request is divided among the idle threads. */
-  #portionOf({ encodedMessages, next, portion }: QueuedJob): number {
+  #portionOf({ key, encodedMessages, next, portion }: QueuedJob): number {
     const left = encodedMessages.length - next;
+    if (key.roundTags) return left;
     const idle = this.#threads.filter(({ inFlight }) => inFlight === 0).length;
     return Math.min(portion, Math.ceil(left / Math.max(1, idle)));
   }

@@ -11,12 +11,12 @@ export interface KeysFlags {
 }
 
 /**
- * Applies the flags to the `present` section. Returns nothing if `dealerless` is false.
+ * Applies the flags to the `present` section, or to that of a new cluster. Returns nothing if `dealerless` is false.
  * @throws HsmError `ERR_INVALID_ARGUMENT`, and as `readCustodian`
  */
 export async function keysIn(
   { dealerless = true, custodians: files, custodianThreshold }: KeysFlags,
-  present: KeysPlan = {},
+  present: KeysPlan = { roundTags: true },
 ): Promise<Pick<ClusterPlan, "keys">> {
   if (files === undefined && custodianThreshold === undefined) {
     return dealerless ? { keys: present } : {};
@@ -31,8 +31,10 @@ export async function keysIn(
   const custodians = (listed ?? present.custodians ?? []).map(({ name, key }) => ({ name, key }));
   const opening = custodianThreshold ?? present.custodianThreshold ?? 2;
   const fault = custodianSetFault({ custodians, opening });
+  const { roundTags } = present;
   // A bundle's code depends on this order. Reading plan.toml gives the same one, and so does sorting.
-  if (fault === undefined) return { keys: { custodianThreshold: opening, custodians } };
+  if (fault === undefined)
+    return { keys: { custodianThreshold: opening, custodians, ...(roundTags && { roundTags }) } };
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
     `${fault}: specify at least ${opening} different custodians with --custodians`,

@@ -45,6 +45,10 @@ export function refreshableAmong(keys: readonly KeyInfo[]): KeyInfo[] {
   return keys.filter((one) => !skipped.has(one));
 }
 
+export function lacksRoundTags({ algorithm, requiresRoundTags, owner }: KeyInfo): boolean {
+  return isEcdsa(algorithm) && requiresRoundTags !== true && owner === undefined;
+}
+
 function explainSkipped(reason: string, keys: readonly KeyInfo[]): void {
   if (keys.length > 0)
     printMessage(oneLine(`${reason}: ${keys.map(({ label }) => label).join(", ")}`));

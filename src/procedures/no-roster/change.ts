@@ -59,7 +59,7 @@ export async function changeCluster(
   const { plan, parts } = await readPlan(resolve(flags.dir));
   const added = await Promise.all(files.map((file) => readPart(file)));
   const { dealerless = false } = flags;
-  const keys = await keysIn({ ...flags, dealerless }, plan.keys);
+  const keys = await keysIn({ ...flags, dealerless }, plan.keys ?? {});
   const changesMembers = added.length + flags.retire.length + flags.token.length > 0;
   if (!changesMembers && !dealerless) {
     throw new HsmError(

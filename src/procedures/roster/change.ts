@@ -245,7 +245,7 @@ async function withChanges(
   );
   const parties =
     newest.parties.length + joining.length + (flags.reinstate?.length ?? 0) - leaving.length;
-  const keys = await keysIn({ ...flags, dealerless }, plan.keys);
+  const keys = await keysIn({ ...flags, dealerless }, plan.keys ?? {});
   const changed = {
     ...planForServers(held, all),
     ...keys,

@@ -182,7 +182,11 @@ function planFrom(
     tokens: [],
     tls: tlsCa !== undefined,
     ...(keys && {
-      keys: { custodianThreshold: keys.custodianThreshold, custodians: keys.custodians },
+      keys: {
+        custodianThreshold: keys.custodianThreshold,
+        custodians: keys.custodians,
+        ...(keys.roundTags && { roundTags: true }),
+      },
     }),
     ...(monitoring && { monitorPort: monitoring }),
     ...(whenFull && { whenFull }),

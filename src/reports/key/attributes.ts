@@ -76,6 +76,7 @@ export function plain(key: KeyInfo): Record<string, unknown> {
     ...(key.guard === undefined ? {} : { guard: key.guard }),
     exposures: key.exposures,
     ...(key.usesResharing === true ? { usesResharing: true } : {}),
+    ...(key.requiresRoundTags === true ? { requiresRoundTags: true } : {}),
     ...(key.backup === undefined
       ? {}
       : {

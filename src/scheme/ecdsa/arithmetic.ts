@@ -35,8 +35,8 @@ export interface SignedBatch {
 
 export interface EcdsaArithmetic extends SecretArithmetic {
   readonly isNative: boolean;
-  /** Lets parties check that they hold the same subset keys, without revealing them. */
-  keyCommitments(subsetKeys: Secret, count: number): Uint8Array;
+  /** HMAC-SHA256 of the text under each of `count` subset keys. */
+  macs(subsetKeys: Secret, count: number, text: Uint8Array): Uint8Array;
   /** R_i for each input. */
   commit(derivation: Derivation): Uint8Array;
   /** r ‖ w_i ‖ v_i for each input. Undefined if an R is not on the curve. */

@@ -10,10 +10,11 @@ import { erasedContribution, requireReceiver } from "../joint-plan.js";
 import type { EcdsaCurve } from "./curves.js";
 import { commitmentLength, excludedSets, maxCompromisedOf } from "./group.js";
 import { arithmeticOf } from "./native.js";
-import { subsetKeyLength } from "./subset-keys.js";
+import { commitmentLabel, subsetKeyLength } from "./subset-keys.js";
 
 export function ledSubsetKeys(curve: EcdsaCurve): JointSubsetKeys {
-  const commitmentTo = (key: Uint8Array): Uint8Array => arithmeticOf(curve).keyCommitments(key, 1);
+  const commitmentTo = (key: Uint8Array): Uint8Array =>
+    arithmeticOf(curve).macs(key, 1, commitmentLabel(curve));
   return {
     lead(plan, leader) {
       const random = hedgedRandom(Buffer.from(`subset keys ${leader}`));

@@ -7,7 +7,7 @@ import { splitBytes } from "../math/bytes.js";
 import type { Derivation, EcdsaArithmetic } from "./arithmetic.js";
 import type { EcdsaCurve } from "./curves.js";
 import { referenceArithmetic } from "./reference.js";
-import { commitmentLabel, inputNameLength, subsetKeyLength } from "./subset-keys.js";
+import { inputNameLength, subsetKeyLength } from "./subset-keys.js";
 
 const chosen = new Map<EcdsaCurve, EcdsaArithmetic>();
 
@@ -51,12 +51,10 @@ function sample(length: number): Uint8Array {
 function nativeArithmetic(addon: EllipticAddon, curve: EcdsaCurve): EcdsaArithmetic {
   const { algorithm, numberLength, pointLength } = curve;
   const compute = computeWith(addon, algorithm);
-  const label = Buffer.from(commitmentLabel(curve));
   return {
     ...nativeSecrets(addon, algorithm, numberLength, pointLength),
     isNative: true,
-    keyCommitments: (keys, count) =>
-      compute("keyCommitments", count * subsetKeyLength, keys, label),
+    macs: (keys, count, text) => compute("keyCommitments", count * subsetKeyLength, keys, text),
     commit(derivation) {
       const inputs = derivation.names.length / inputNameLength;
       return compute("commit", inputs * pointLength, ...argumentsOf(derivation));

@@ -5,6 +5,7 @@ import { hashLengths } from "../rsa/digest-info.js";
 import type {
   PublicRecord,
   Signer,
+  SignerOptions,
   SigningInput,
   ThresholdKey,
   PartyKey,
@@ -109,8 +110,8 @@ export class EcdsaPartyKey implements PartyKey {
     for (const message of messages) requireMessage(this.group.curve, message);
   }
 
-  signer(secret: Uint8Array): Signer {
-    return new EcdsaSigner(this.group, parseEcdsaShare(secret, this.group));
+  signer(secret: Uint8Array, options: SignerOptions = { roundTags: false }): Signer {
+    return new EcdsaSigner(this.group, parseEcdsaShare(secret, this.group), options);
   }
 
   isShareOf(party: number, secret: Uint8Array): boolean {

@@ -9,7 +9,7 @@ import type { AnswerInputs, Derivation, EcdsaArithmetic, SignedBatch } from "./a
 import type { EcdsaCurve } from "./curves.js";
 import { multiplesOfBase, multipleX, parsePoint, pointBytes, sumsOf } from "./points.js";
 import {
-  commitmentTo,
+  macOf,
   inputNameLength,
   type RandomShares,
   randomShares,
@@ -28,9 +28,9 @@ export function referenceArithmetic(curve: EcdsaCurve): EcdsaArithmetic {
     reduce: (bytes) => encode(bytesToNumber(bytes)),
     multiplyAdd: (a, b, c) => encode(bytesToNumber(a) * bytesToNumber(b) + bytesToNumber(c)),
     multiplyBase: (scalar) => multiples([withSecret(scalar, bytesToNumber)]),
-    keyCommitments: (subsetKeys) =>
+    macs: (subsetKeys, _count, text) =>
       withSecret(subsetKeys, (keys) =>
-        concatBytes(splitBytes(keys, subsetKeyLength).map((key) => commitmentTo(curve, key))),
+        concatBytes(splitBytes(keys, subsetKeyLength).map((key) => macOf(key, text))),
       ),
     commit: (derivation) => multiples(derive(curve, derivation).map(({ nonce }) => nonce)),
     answer: (derivation, inputs) => answer(curve, derive(curve, derivation), inputs),

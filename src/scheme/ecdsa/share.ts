@@ -12,7 +12,7 @@ import { concatBytes } from "../math/bytes.js";
 import type { EcdsaCurve } from "./curves.js";
 import { type EcdsaGroup, excludedSets } from "./group.js";
 import { arithmeticOf } from "./native.js";
-import { type SubsetKey, subsetKeyLength } from "./subset-keys.js";
+import { commitmentLabel, type SubsetKey, subsetKeyLength } from "./subset-keys.js";
 
 export interface EcdsaSecrets {
   /** x_i */
@@ -56,7 +56,8 @@ export class EcdsaShare {
   fitsRecord(): boolean {
     const arithmetic = arithmeticOf(this.#group.curve);
     const { scalar, subsetKeys } = this.secrets;
-    const commitments = arithmetic.keyCommitments(subsetKeys, this.excluded.length);
+    const label = commitmentLabel(this.#group.curve);
+    const commitments = arithmetic.macs(subsetKeys, this.excluded.length, label);
     return (
       isLogarithm(arithmetic, scalar, this.#group.partyKeys[this.index - 1]) &&
       Buffer.compare(commitments, this.#commitments) === 0

@@ -10,12 +10,13 @@ import { hash } from "node:crypto";
 import { HsmError, RoundError } from "../../errors.js";
 import { defined, flattened } from "../../util/lists.js";
 import { concatBytes, framedHash, splitBytes } from "../math/bytes.js";
-import type { Attempt, Round, RoundOpening, Signer } from "../scheme.js";
+import type { Attempt, Round, RoundOpening, Signer, SignerOptions } from "../scheme.js";
 import type { Derivation, EcdsaArithmetic } from "./arithmetic.js";
 import { commonPoints, type PartyPoints, scaleOf } from "./common-points.js";
 import { requireMessage } from "./curves.js";
 import type { EcdsaGroup } from "./group.js";
 import { arithmeticOf } from "./native.js";
+import { RoundTags } from "./round-tags.js";
 import type { EcdsaShare } from "./share.js";
 import { inputNameLength } from "./subset-keys.js";
 
@@ -46,11 +47,12 @@ export class EcdsaSigner implements Signer {
   readonly #group: EcdsaGroup;
   readonly #share: EcdsaShare;
   readonly #arithmetic: EcdsaArithmetic;
+  readonly #hasTags: boolean;
   /** Once set, the signer refuses all further work. */
   #fault: HsmError | undefined;
 
   /** Takes over the share. @throws HsmError `ERR_INVALID_KEY_SHARE` unless it fits the record */
-  constructor(group: EcdsaGroup, share: EcdsaShare) {
+  constructor(group: EcdsaGroup, share: EcdsaShare, options: SignerOptions = { roundTags: true }) {
     if (!share.fitsRecord()) {
       share.erase();
       throw damaged("does not match the key's public record");
@@ -58,20 +60,23 @@ export class EcdsaSigner implements Signer {
     this.#arithmetic = arithmeticOf(group.curve);
     this.#group = group;
     this.#share = share;
+    this.#hasTags = options.roundTags;
   }
 
-  /** A round message is the input's name and R_i. No state is kept: `sign` derives the nonce again. */
+  /** A round message is the input's name and R_i, and the first one has the tags. No state is kept: `sign` derives the nonce again. */
   open(messages: readonly Uint8Array[], attempt: Attempt, first: number): RoundOpening[] {
     const { names, derivation } = this.#name({ messages, attempt, first });
     const { pointLength } = this.#group.curve;
     const points = splitBytes(this.#arithmetic.commit(derivation), pointLength);
-    const words = concatBytes(flattened(names.map((name, i) => [name, points[i] ?? noState])));
-    return splitBytes(words, nameLength + pointLength).map((word) => ({ word, secret: noState }));
+    const bytes = concatBytes(flattened(names.map((name, i) => [name, points[i] ?? noState])));
+    const words = splitBytes(bytes, nameLength + pointLength);
+    const sent = this.#tagsAmong(attempt.parties)?.attach(words) ?? words;
+    return sent.map((word) => ({ word, secret: noState }));
   }
 
   /**
-   * The caller must have authenticated each round message as that party's, for this request. Some may be
-   * missing.
+   * This party's own round messages must come from `open`. Those of the others may be missing. Without tags, the
+   * caller must have authenticated them.
    * @throws RoundError if too few of them agree; HsmError `ERR_INVALID_KEY_SHARE` for a fault in this party.
    * The signer then stops for good, because one faulty share reveals the key to an attacker who controls
    * another party.
@@ -94,9 +99,7 @@ export class EcdsaSigner implements Signer {
       throw this.#stop(damaged("gave different results when a computation was repeated"));
     }
     // Check last, to cover the secrets that were actually used.
-    if (!this.#share.fitsRecord()) {
-      throw this.#stop(damaged("no longer matches the key's public record"));
-    }
+    this.#requireIntact();
     const { numberLength } = this.#group.curve;
     const shares = splitBytes(answers, 3 * numberLength);
     if (shares.every((share) => share.subarray(0, numberLength).some(Boolean))) return shares;
@@ -151,10 +154,11 @@ export class EcdsaSigner implements Signer {
   ): Uint8Array {
     const { curve, maxStolen } = this.#group;
     const published: PartyPoints[] = [];
+    const tags = this.#tagsAmong(parties);
     for (const [at, party] of parties.entries()) {
-      const points = defined(
-        names.map((name, i) => pointIn(rounds[i]?.words[at], name, curve.pointLength)),
-      );
+      const heard = names.map((_, i) => rounds[i]?.words[at] ?? noState);
+      const words = tags === undefined ? heard : tags.detach(party, heard);
+      const points = defined(names.map((name, i) => pointIn(words?.[i], name, curve.pointLength)));
       if (points.length === names.length) published.push({ party, points: Buffer.concat(points) });
     }
     let nonces;
@@ -166,6 +170,8 @@ export class EcdsaSigner implements Signer {
       throw isFault ? this.#stop(error) : error;
     }
     if (nonces !== undefined) return Buffer.concat(nonces);
+    // A damaged subset key makes the others' tags look invalid.
+    this.#requireIntact();
     const others = parties.filter((party) => party !== this.#share.index);
     throw new RoundError(others, "the nodes' round messages for this request are inconsistent");
   }
@@ -182,6 +188,15 @@ export class EcdsaSigner implements Signer {
       messages: Buffer.concat(messages),
       points,
     });
+  }
+
+  #tagsAmong(parties: readonly number[]): RoundTags | undefined {
+    return this.#hasTags ? new RoundTags(this.#group.curve, this.#share, parties) : undefined;
+  }
+
+  #requireIntact(): void {
+    if (this.#share.fitsRecord()) return;
+    throw this.#stop(damaged("no longer matches the key's public record"));
   }
 
   #stop(fault: HsmError): HsmError {

@@ -33,12 +33,16 @@ const blockLength = 16;
 export const inputNameLength = 15;
 
 /** Cannot collide with a context, which is 32 bytes long. */
-export function commitmentLabel({ algorithm }: EcdsaCurve): string {
-  return `thsm/v1 ${algorithm} subset key`;
+export function commitmentLabel({ algorithm }: EcdsaCurve): Uint8Array {
+  return Buffer.from(`thsm/v1 ${algorithm} subset key`);
 }
 
 export function commitmentTo(curve: EcdsaCurve, key: Uint8Array): Uint8Array {
-  return createHmac("sha256", key).update(commitmentLabel(curve)).digest();
+  return macOf(key, commitmentLabel(curve));
+}
+
+export function macOf(key: Uint8Array, text: Uint8Array): Uint8Array {
+  return createHmac("sha256", key).update(text).digest();
 }
 
 /**
@@ -105,7 +109,7 @@ function blocksOf(names: readonly Uint8Array[], perName: number): Uint8Array {
 }
 
 function streamOf(key: Uint8Array, context: Uint8Array, blocks: Uint8Array): Uint8Array {
-  const seed = createHmac("sha256", key).update(context).digest();
+  const seed = macOf(key, context);
   const cipher = createCipheriv("aes-256-ecb", seed, null).setAutoPadding(false);
   seed.fill(0);
   return cipher.update(blocks);

@@ -24,6 +24,8 @@ export const capabilities = [
   "restored",
   /** It answers a request that has parts for several keys. Announced only with the setting `multiKeyRequests`. */
   "multi-key",
+  /** It takes ECDSA nonce points only with a tag that proves their sender's share. */
+  "round-tags",
 ] as const;
 
 export type NodeCapability = (typeof capabilities)[number];

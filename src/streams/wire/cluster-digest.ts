@@ -24,6 +24,7 @@ export function clusterDigest({ name, nodes, members, tokens, keys, roster }: Cl
           keys.threshold,
           keys.custodianThreshold,
           keys.custodians.map((one) => `${one.name} ${one.key}`).toSorted(),
+          ...(keys.roundTags ? ["roundTags"] : []),
         ]),
     // Roster 1 does not count, so that members agree while a cluster migrates.
     ...(roster?.change === undefined ? [] : [roster.hash]),

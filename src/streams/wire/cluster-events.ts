@@ -13,6 +13,7 @@ import { isKnown, requireRecoverable, typeOf, verifySender } from "./open.js";
 import * as receipts from "./receipt-event.js";
 import * as rosters from "./roster-events.js";
 import { keySubject, streamNames } from "./subjects.js";
+import * as tags from "./tags-event.js";
 import * as tls from "./tls-event.js";
 
 /** Wire name → topic, the sender's role, and format. The format names the sender in the field of that role. */
@@ -23,10 +24,11 @@ export const clusterEventTypes = {
   "roster-adopted": ["roster", "node", "RosterAdopted"],
   archived: ["receipt", "auditor", "Archived"],
   "tls-renewed": ["tls", "operator", "TlsRenewed"],
+  "tags-required": ["tags", "client", "TagsRequired"],
 } as const;
 
-type Formats = typeof rosters & typeof receipts & typeof tls;
-const formats: Formats = { ...rosters, ...receipts, ...tls };
+type Formats = typeof rosters & typeof receipts & typeof tls & typeof tags;
+const formats: Formats = { ...rosters, ...receipts, ...tls, ...tags };
 
 type Table = typeof clusterEventTypes;
 export type ClusterEventType = keyof Table;

@@ -59,6 +59,11 @@ export class Proposal {
   @ValidateIf(({ version }: Proposal) => version === requiringVersion)
   @IsList(/^[a-z-]{1,40}$/, 1, 64, 40)
   readonly requires?: string[];
+  /**
+   * This dealing and all that derive from it require "round-tags". Release 0.4.0 would refuse a refresh that adds an entry
+   * to `requires`. An unknown field lets its clients and auditors follow the key, while its nodes refuse the share.
+   */
+  @MayBeAbsent() @Equals(true) readonly roundTags?: true;
   @IsKeyId() readonly key!: string;
   @IsCount() readonly epoch!: number;
   @IsName() readonly client!: string;

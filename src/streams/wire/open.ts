@@ -22,6 +22,7 @@ import { SignRequest } from "./requests.js";
 import { ShareMessage } from "./shares.js";
 import { parseSubject, type RequestAddress } from "./subjects.js";
 import { requiringVersion, unknownField } from "./key-event.js";
+import { isEcdsa } from "../../dns/ecdsa-curves.js";
 
 const code = "ERR_INVALID_MESSAGE";
 /** Input limit of the original RSA scheme, which signs nothing longer than a modulus. */
@@ -129,9 +130,15 @@ export function readKeyEvent(
  */
 function readRecord(format: new () => KeyEvent, plain: Record<string, unknown>): KeyEvent {
   const isRequiring = plain["version"] === requiringVersion;
-  const empty = new format();
-  const isField = (name: string): boolean =>
-    Object.hasOwn(empty, name) && (isRequiring || (name !== "requires" && name !== "limits"));
+  const [empty, { algorithm }] = [new format(), plain];
+  const isField = (name: string): boolean => {
+    // Release 0.4.0 does not know this field, so no value of it may change whether the record is valid.
+    if (name === "roundTags")
+      return plain[name] === true && typeof algorithm === "string" && isEcdsa(algorithm);
+    return (
+      Object.hasOwn(empty, name) && (isRequiring || (name !== "requires" && name !== "limits"))
+    );
+  };
   const unknown = Object.keys(plain).find((name) => !isField(name));
   if (unknown === undefined) return validated(format, plain, code);
   const name = unknown.slice(0, 40).replaceAll(/\W/g, "_");

@@ -30,8 +30,8 @@ export class RoundMessageBody {
   @IsRandomId() readonly boot!: string;
   /** Hash of the request message. */
   @IsMessageHash() readonly request!: string;
-  /** One value per input, base64url. */
-  @IsList(canonical, 1, maxInputs, 256) readonly words!: string[];
+  /** One value per input, base64url. The longest is that of P-384 with tags for eight parties. */
+  @IsList(canonical, 1, maxInputs, 342) readonly words!: string[];
 }
 
 /** A round message with its author's signature. */
