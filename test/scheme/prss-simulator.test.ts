@@ -1,6 +1,7 @@
 /**
  * @module The simulator of the security argument for `prss`, compared with the real signers. From a coalition's secrets, the
- * signature and 2t+1 coins, it rebuilds every honest message. This checks the argument's algebra, and none of its assumptions.
+ * signature and 2t+1 coins, it rebuilds every honest point and answer. This checks the argument's algebra, and none of its assumptions.
+ * Tags are functions of those points and of the subset keys, which prss-vectors.test.ts checks.
  * The letters are those of docs/security/cryptography.md.
  */
 import { createCipheriv, createHmac, hash } from "node:crypto";
@@ -182,7 +183,7 @@ function realRun(
     return {
       known: { group, attempt, j, h, shares, r: r!, s: s!, coins },
       real: honest.map((i) => ({
-        roundMessage: toHex(words.get(i)![j]!),
+        roundMessage: toHex(words.get(i)![j]!.subarray(0, 32 + curve.pointLength)),
         answer: toHex(answers.get(i)!),
       })),
     };

@@ -33,6 +33,8 @@ interface RequestVector {
   readonly context: string;
   readonly sigma: number;
   readonly inputs: InputVector[];
+  /** What each party appends to its first round message. */
+  readonly tags: string[];
 }
 
 interface InputVector {
@@ -64,7 +66,7 @@ describe("the test vectors of prss", () => {
         expect(recoverEcdsaKey(dealt.group, shares)).to.equal(BigInt(`0x${vector.privateKey}`));
       });
 
-      for (const { hash, parties, context, sigma, inputs } of vector.requests) {
+      for (const { hash, parties, context, sigma, inputs, tags } of vector.requests) {
         it(`the signers ${parties.join()} give the same messages and signatures`, () => {
           const [key, attempt] = [keyOf(vector), { request: hash, parties }];
           const messages = inputs.map(({ digest }) => messageOfDigest(curve, fromHex(digest)));
@@ -72,7 +74,9 @@ describe("the test vectors of prss", () => {
           const words = key.words(messages, attempt);
           for (const [at, party] of parties.entries()) {
             const [sent, answers] = [words.get(party)!, key.sign(party, messages, attempt, words)];
-            expect(sent.map(toHex)).to.deep.equal(inputs.map((one) => one.roundMessages[at]));
+            expect(sent.map(toHex)).to.deep.equal(
+              inputs.map((one, j) => one.roundMessages[at]! + (j === 0 ? tags[at] : "")),
+            );
             expect(answers.map(toHex)).to.deep.equal(inputs.map((one) => one.answers[at]));
           }
           const combined = combineEcdsa(key.dealt.group, messages, key.answers(messages, attempt));

@@ -214,15 +214,24 @@ class Dealing:
             "signature": curve.encode(r, s).hex(),
         }
 
+    def tags(self, S, i, words):
+        """Those of party i, for each other party."""
+        text = f"thsm/v1 {self.curve.name} round tag".encode() + bytes([i]) + hashlib.sha256(words).digest()
+        common = ([K for U, K in self.K.items() if i not in U and l not in U] for l in S if l != i)
+        return b"".join(hashlib.sha256(b"".join(mac(K, text) for K in keys)).digest()[:16] for keys in common)
+
     def request(self, S, digests):
         request = fixed(f"{self.title} request {S}", 32).hex()
         context = self.context(request, S)
+        inputs = [self.sign(context, S, j, digest) for j, digest in enumerate(digests)]
+        sent = zip(*(one["roundMessages"] for one in inputs))
         return {
             "hash": request,
             "parties": S,
             "context": context.hex(),
             "sigma": sigma_of(S, self.t),
-            "inputs": [self.sign(context, S, j, digest) for j, digest in enumerate(digests)],
+            "inputs": inputs,
+            "tags": [self.tags(S, i, bytes.fromhex("".join(words))).hex() for i, words in zip(S, sent)],
         }
 
 
