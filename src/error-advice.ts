@@ -117,11 +117,11 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     advice: "Fix the nodes that the message names, then repeat the command.",
   },
   ERR_REFUSED_BY_POLICY: {
-    meaning: "The key's policy, or a node's limits, do not allow the operation.",
+    meaning: "The key's policy, a node's limits or the list of dealers do not allow the operation.",
     causes:
-      "The key does not allow this hash, encoding, client, zone, record type or validity, or a node holds too many keys of the token.",
+      "The key does not allow this hash, encoding, client, zone, record type or validity, or a node holds too many keys of the token. A client that is not listed as a dealer cannot generate RSA keys, import or restore.",
     advice:
-      "Compare the request with `thsm key show`. If the key's hashes, encodings or limits are too narrow, generate another key: see docs/keys/keys.md.",
+      "Compare the request with `thsm key show`. If the key's hashes, encodings or limits are too narrow, generate another key: see docs/keys/keys.md. For dealers, see docs/operate/members.md.",
   },
   ERR_RATE_LIMITED: {
     meaning: "The key has reached its rate limit.",

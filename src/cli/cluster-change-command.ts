@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import { applyChange, type ChangeRequest } from "../procedures/cluster/change.js";
 import { describeSteps } from "../procedures/no-roster/index.js";
 import { describeResult } from "../procedures/roster/change.js";
-import { archivingOption, givenFlags, quorumOption } from "./cluster-flags.js";
+import { archivingOption, dealersOption, givenFlags, quorumOption } from "./cluster-flags.js";
 import { print, type GlobalOptions } from "./context.js";
 import { custodiansOption, custodianThresholdOption } from "./keys-flags.js";
 import { parseList, integerBetween, parseToken } from "./parse.js";
@@ -40,6 +40,8 @@ export function addChangeCommand(program: Command, cluster: Command): void {
     )
     .addOption(quorumOption("unchanged, but at least a majority"))
     .addOption(archivingOption("unchanged"))
+    .addOption(dealersOption("unchanged").conflicts("anyDealer"))
+    .option("--any-dealer", "remove the list of dealers, so that every client may deal")
     .option(
       "--wait <minutes>",
       "how long to wait for the change; with 0, only propose it (default: 60)",
@@ -84,14 +86,16 @@ See docs/operate/members.md.
 controls. They take effect where an administrator runs 'thsm join --settings'.
 
 On a development cluster, specify --replace or --wait to rehearse the approvals.
-With --by-hand, or with only the flags that need no roster, the command writes
-the change to all members' folders at once.
+With --by-hand, or with only --dealers, --any-dealer and the flags that need no
+roster, the command writes the change to all members' folders at once.
 
 Examples:
   # Replace the dead node n2 with n6
   thsm cluster change --replace n2 --lost thsm1:n6:...
   # Add a second name server
   thsm cluster change --token dns=alice,bob thsm1:bob:...
+  # Let only the ceremony host deal, import and restore keys
+  thsm cluster change --dealers ceremony
   # Set the custodians of new keys
   thsm cluster change --custodians *.custodian.toml
 

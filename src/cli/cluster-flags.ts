@@ -56,6 +56,14 @@ export const archivingOption = (byDefault: string): Option =>
   new Option(
     "--archiving <auditors>",
     `the auditors that archive the audit log, separated by commas, or '' for none (default: ${byDefault})`,
-  ).argParser((text) =>
-    text.split(",").flatMap((part) => (part.trim() === "" ? [] : parseNames(part))),
-  );
+  ).argParser(parseNamesOrNone);
+
+export const dealersOption = (byDefault: string): Option =>
+  new Option(
+    "--dealers <clients>",
+    `the only clients that may deal, import or restore keys, separated by commas, or '' for none; every RSA key needs a dealer (default: ${byDefault})`,
+  ).argParser(parseNamesOrNone);
+
+function parseNamesOrNone(text: string): string[] {
+  return text.split(",").flatMap((part) => (part.trim() === "" ? [] : parseNames(part)));
+}

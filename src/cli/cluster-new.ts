@@ -10,6 +10,7 @@ import { stepsAfterCreation } from "../procedures/no-roster/index.js";
 import type { WhenFull } from "../streams/eviction.js";
 import {
   archivingOption,
+  dealersOption,
   quorumOption,
   listenOption,
   metricsOption,
@@ -32,6 +33,7 @@ const whenFullTexts: Readonly<Record<WhenFull, string>> = {
 
 export function addNewCommand(program: Command, cluster: Command): void {
   withClusterFlags(cluster.command("new"))
+    .addOption(dealersOption("every client"))
     .option("--out <dir>", "the cluster's directory; must be empty or not exist", "./cluster")
     .addHelpText(
       "after",

@@ -863,7 +863,7 @@ export interface HsmClient {
    * Generates a key in a separate dealer process, deals its shares to the nodes, and activates it
    * after a test signature.
    * @throws HsmError `ERR_KEY_ABANDONED` if the dealing fails; `ERR_INVALID_ARGUMENT`;
-   *   `ERR_UNSUPPORTED_MECHANISM`
+   *   `ERR_UNSUPPORTED_MECHANISM`; `ERR_REFUSED_BY_POLICY` if the key needs a dealer, and this client may not deal
    */
   generateKey(options: GenerateKeyOptions): Promise<KeyInfo>;
   /**
@@ -872,7 +872,8 @@ export interface HsmClient {
    * copies of it.
    * @throws HsmError `ERR_INVALID_ARGUMENT` if the file has no valid private key;
    *   `ERR_UNSUPPORTED_MECHANISM` if the nodes cannot sign with the key; `ERR_WRONG_PIN` if the
-   *   passphrase is wrong; `ERR_CONFLICT` if the token already has the key
+   *   passphrase is wrong; `ERR_CONFLICT` if the token already has the key;
+   *   `ERR_REFUSED_BY_POLICY` if this client may not deal
    */
   importKey(options: ImportKeyOptions): Promise<ImportedKey>;
   /**
@@ -881,7 +882,8 @@ export interface HsmClient {
    * consoles. Lowering the threshold requires the approval of all holders. A dealer process on this
    * machine waits for the approvals, reconstructs each key and deals the new shares.
    * @throws HsmError `ERR_INVALID_ARGUMENT`; `ERR_UNSUPPORTED_MECHANISM`; `ERR_CONFLICT`, naming
-   *   the nodes and clients that did not respond. Nothing has changed in these cases.
+   *   the nodes and clients that did not respond; `ERR_REFUSED_BY_POLICY` if a key needs a dealer,
+   *   and this client may not deal. Nothing has changed in these cases.
    */
   redealKeys(options: RedealOptions): Promise<readonly RedealResult[]>;
   /**
@@ -994,7 +996,7 @@ export interface HsmClient {
   /**
    * Searches for safe primes in the background while this client is not signing, so that the next
    * `generateKey` for an RSA key of this size is fast. Unused primes are discarded after ten
-   * minutes.
+   * minutes. Does nothing if this client may not deal.
    */
   prepareKey(modulusBits: number): void;
   /** Closes all sessions, cancels any dealing in progress, and disconnects from NATS. */

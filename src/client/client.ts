@@ -41,6 +41,7 @@ import type {
 import { softwareVersion } from "../package.js";
 import { expiriesOf } from "../streams/certificates.js";
 import { isConnected, diagnoseConnection } from "../streams/connection.js";
+import { requireDealer } from "../keys/dealers.js";
 import type { KeyRecord } from "../keys/key-record.js";
 import type { ObjectStored } from "../streams/wire/objects.js";
 import { openBus, type Bus } from "./bus.js";
@@ -133,6 +134,10 @@ export class Client implements HsmClient {
       closing: this.#closing.signal,
       sweep: async () => this.#overdue?.sweep(),
       openSession: (bus, token) => this.#session(bus, token, "key generation"),
+    });
+    // Prepared primes are a whole key.
+    cluster.onRoster(() => {
+      if (!cluster.mayDeal(this.name)) this.#dealers.close();
     });
     this.#opening = this.#open(followsReplacements);
     // The failure is reported to the calls that await this promise.
@@ -233,7 +238,7 @@ export class Client implements HsmClient {
 
   prepareKey(modulusBits: number): void {
     if (this.#closing.signal.aborted || !modulusSizes.includes(modulusBits)) return;
-    this.#dealers.prepare(modulusBits);
+    if (this.#cluster.mayDeal(this.name)) this.#dealers.prepare(modulusBits);
   }
 
   async generateKey(given: GenerateKeyOptions): Promise<KeyInfo> {
@@ -252,6 +257,7 @@ export class Client implements HsmClient {
     };
     return await this.#make(options, async (bus, deadlineMs) => {
       await bus.keys.catchUp();
+      requireDealer(this.#cluster, this.name, "import keys");
       const make: ImportContext["make"] = async (dealer, algorithm, policy) => {
         const keyOptions = { ...options, algorithm, policy, isImported: true, onProgress };
         // The valid options depend on the key's algorithm, which is known only after the file is read.

@@ -38,6 +38,7 @@ export function clusterFileOf(
     roster: {
       quorum: first.quorum,
       archiving: first.archiving,
+      ...(first.dealers && { dealers: first.dealers }),
       change: rosters.flatMap(({ step }) => step ?? []),
     },
   };

@@ -47,6 +47,7 @@ export interface WrittenBundle {
 export interface RosterTerms {
   readonly quorum?: number | undefined;
   readonly archiving?: readonly string[] | undefined;
+  readonly dealers?: readonly string[] | undefined;
 }
 
 /** The names that the workstation's operators have had. The roster keeps retired members, so each needs a new one. */
@@ -142,7 +143,8 @@ export async function startRoster(
     plan.tokens,
   );
   const { quorum = plan.threshold ?? majorityOf(first.parties.length), archiving = [] } = terms;
-  return { plan, parts, rosters: rostersOf(plan.name, first, { quorum, archiving }) };
+  const section = { quorum, archiving, dealers: terms.dealers };
+  return { plan, parts, rosters: rostersOf(plan.name, first, section) };
 }
 
 /** Empty for a server or the provisioner. */

@@ -127,6 +127,16 @@ export class Cluster extends Membership {
     return this.#rosters.at(-1);
   }
 
+  /** The only clients that may deal, import or restore keys, by the newest roster. Undefined if all may, and empty if none may. */
+  get dealers(): readonly string[] | undefined {
+    return this.roster?.dealers;
+  }
+
+  /** Whether the list of dealers, if any, includes the client. The client also needs the key's token. */
+  mayDeal(client: string): boolean {
+    return this.dealers?.includes(client) ?? true;
+  }
+
   /** From roster 1 to the newest. */
   get rosters(): readonly Roster[] {
     return this.#rosters;

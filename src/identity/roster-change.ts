@@ -52,7 +52,7 @@ export class RosterChange {
   @IsArray() readonly add: readonly AddedMember[] = [];
   /** Required if a node or client is added. */
   @MayBeAbsent() @IsObject() readonly settings?: StartingSettings;
-  /** A retired client leaves all tokens, and a retired auditor stops archiving. */
+  /** A retired client leaves all tokens and the dealers, and a retired auditor stops archiving. */
   @IsArray() @Matches(memberName, { each: true }) readonly retire: readonly string[] = [];
   /** Retired nodes that serve again, for example because a key still needs their shares. */
   @IsArray() @Matches(memberName, { each: true }) readonly reinstate: readonly string[] = [];
@@ -68,6 +68,13 @@ export class RosterChange {
   @IsArray()
   @Matches(memberName, { each: true })
   readonly archiving?: readonly string[];
+  /** All clients that may deal, if they change. Release 0.4.0 rejects a proposal with this field. */
+  @MayBeAbsent()
+  @IsArray()
+  @Matches(memberName, { each: true })
+  readonly dealers?: readonly string[];
+  /** Removes the list of dealers. An empty list would allow none. */
+  @MayBeAbsent() @Equals(true) readonly anyDealer?: true;
 }
 
 /** The text of a new proposal. */

@@ -7,6 +7,8 @@ import type { StartingSettings } from "./roster-change.js";
 import { maxParties } from "../util/threshold.js";
 import { identityFingerprint } from "./approvals.js";
 
+const dealerRights = "may deal, import and restore keys";
+
 /** For comparing the rosters of two machines. It does not reveal the code. */
 export function rosterFingerprint({ hash }: Pick<Roster, "hash">): string {
   return inGroups(hash.slice(40));
@@ -28,7 +30,13 @@ export function describeRoster(roster: Roster): string[] {
     ),
     row("quorum", `${quorum} of ${parties.length} nodes approve changes`),
     row("archiving", `by ${archiving.join(", ") || "no auditor"}`),
+    ...(roster.dealers ? [row("dealers", `${dealersText(roster)} ${dealerRights}`)] : []),
   ];
+}
+
+function dealersText({ dealers }: Roster): string {
+  if (dealers === undefined) return "EVERY client";
+  return dealers.length === 0 ? "no client" : `only ${dealers.join(", ")}`;
 }
 
 /** One line per difference. It compares the results, so no field of a proposal can have an effect that is not shown. */
@@ -58,6 +66,8 @@ export function describeChange(before: Roster, after: Roster): string[] {
     lines.push(
       row("ARCHIVING", `by ${has}, instead of ${had}; NATS deletes what they have archived`),
     );
+  const [dealt, deals] = [before, after].map(dealersText);
+  if (dealt !== deals) lines.push(row("DEALERS", `${deals} ${dealerRights}, instead of ${dealt}`));
   const { settings } = after.change ?? {};
   return [...lines, ...(settings === undefined ? [] : describeSettings(settings))];
 }

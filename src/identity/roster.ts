@@ -8,7 +8,14 @@ import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { majorityOf, maxParties } from "../util/threshold.js";
 import { Setting } from "../validation/setting.js";
 import { validated } from "../validation/validate.js";
-import { ArrayMaxSize, IsArray, IsInt, IsString, Matches } from "../validation/validators.js";
+import {
+  ArrayMaxSize,
+  IsArray,
+  IsInt,
+  IsOptional,
+  IsString,
+  Matches,
+} from "../validation/validators.js";
 import type { IdentityKey } from "./identity-key.js";
 import { at, memberOf, Membership, type Member, type Token } from "./membership.js";
 import { memberName } from "./names.js";
@@ -31,6 +38,12 @@ export class RosterSection {
   @Matches(memberName, { each: true })
   readonly archiving: readonly string[] = [];
 
+  @Setting("the only clients of roster 1 that may deal, import or restore keys; if absent, all may")
+  @IsOptional()
+  @IsArray()
+  @Matches(memberName, { each: true })
+  readonly dealers?: readonly string[];
+
   @Setting("the later rosters, each with `proposal` and `approvals`; written by thsm")
   @IsArray()
   readonly change: readonly object[] = [];
@@ -47,7 +60,7 @@ export class RosterStep {
 
 type RosterFields = Pick<
   Roster,
-  "members" | "tokens" | "hash" | "quorum" | "archiving" | "change" | "step"
+  "members" | "tokens" | "hash" | "quorum" | "archiving" | "dealers" | "change" | "step"
 >;
 
 export class Roster extends Membership {
@@ -56,17 +69,20 @@ export class Roster extends Membership {
   readonly quorum: number;
   /** Streams are trimmed only as far as all these auditors have archived them. */
   readonly archiving: readonly string[];
+  /** The only clients that may hold a whole key. Undefined if all may. */
+  readonly dealers: readonly string[] | undefined;
   /** Both are undefined for roster 1. */
   readonly change: RosterChange | undefined;
   readonly step: RosterStep | undefined;
 
   /** @throws HsmError `ERR_INVALID_CONFIG` */
-  constructor({ members, tokens, hash, quorum, archiving, change, step }: RosterFields) {
+  constructor({ members, tokens, hash, quorum, archiving, dealers, change, step }: RosterFields) {
     super(members, tokens);
     this.version = change?.version ?? 1;
     this.hash = hash;
     this.quorum = quorum;
     this.archiving = archiving;
+    this.dealers = dealers && [...new Set(dealers)].toSorted();
     this.change = change;
     this.step = step;
     const nodes = this.parties.length;
@@ -77,6 +93,9 @@ export class Roster extends Membership {
     }
     const other = archiving.find((name) => this.find("auditor", name)?.retired !== false);
     if (other !== undefined) throw invalid(`${other} cannot archive, because it is not an auditor`);
+    const unknown = dealers?.find((name) => this.find("client", name)?.retired !== false);
+    if (unknown !== undefined)
+      throw invalid(`${unknown} cannot be a dealer, because it is retired or not a client`);
   }
 
   /**
@@ -93,6 +112,7 @@ export class Roster extends Membership {
       hash: proposalHash(proposal),
       quorum: change.quorum ?? this.quorum,
       archiving: change.archiving ?? this.archiving.filter((name) => !change.retire.includes(name)),
+      dealers: dealersAfter(this.dealers, change),
       change,
       step: { proposal, approvals },
     });
@@ -162,7 +182,11 @@ export function rostersOf(
   { members, tokens, nodes }: Membership,
   section: object,
 ): Roster[] {
-  const { quorum, archiving, change } = validated(RosterSection, section, "ERR_INVALID_CONFIG");
+  const { quorum, archiving, dealers, change } = validated(
+    RosterSection,
+    section,
+    "ERR_INVALID_CONFIG",
+  );
   const meaning = [
     cluster,
     nodes.map(({ name }) => name),
@@ -174,6 +198,8 @@ export function rostersOf(
     tokens.map(({ name, clients }) => [name, ...new Set(clients.toSorted())].join(" ")).toSorted(),
     quorum,
     archiving.toSorted(),
+    // Without a list, the hash stays that of earlier releases.
+    ...(dealers ? [[...new Set(dealers)].toSorted()] : []),
   ];
   const hash = digestOf("sha256", `thsm/v1 first roster\0${JSON.stringify(meaning)}`);
   let newest = new Roster({
@@ -182,6 +208,7 @@ export function rostersOf(
     hash,
     quorum,
     archiving,
+    dealers: dealers ?? undefined,
     change: undefined,
     step: undefined,
   });
@@ -224,6 +251,8 @@ function changeFault(before: Roster, change: RosterChange): string | undefined {
   }
   const unknown = retire.find((name) => before.members.every((one) => one.name !== name));
   if (unknown !== undefined) return `the cluster has no member named ${unknown}`;
+  if (change.anyDealer && change.dealers) return "a change cannot both set and remove the dealers";
+  if (change.anyDealer && !before.dealers) return "every client may already deal";
   const serving = change.reinstate.find(
     (name) => before.find("node", name)?.retired !== true || [replaces, ...retire].includes(name),
   );
@@ -266,6 +295,12 @@ function tokensAfter(tokens: readonly Token[], { tokens: changed, retire }: Rost
     byName.set(name, { name, clients: clients.filter((one) => !retire.includes(one)) });
   for (const token of changed) byName.set(token.name, token);
   return [...byName.values()];
+}
+
+/** The retirement of the last dealer leaves an empty list, so that it does not allow every client to deal. */
+function dealersAfter(dealers: Roster["dealers"], change: RosterChange): Roster["dealers"] {
+  if (change.anyDealer) return undefined;
+  return change.dealers ?? dealers?.filter((name) => !change.retire.includes(name));
 }
 
 function invalid(message: string): HsmError {

@@ -1,4 +1,4 @@
-/** @module Deals a new key, which a dealer process generates, imports or restores. Any client of the token may do that. */
+/** @module Deals a new key, which a dealer process generates, imports or restores. */
 import { HsmError, reasonOf } from "../../errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { Bus } from "../bus.js";

@@ -5,6 +5,7 @@
 import { randomBytes } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
+import { requireDealer } from "../../keys/dealers.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { CallOptions, GenerateKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";
@@ -123,6 +124,7 @@ export class KeyMaker {
     const operationId = job.options.operationId ?? randomBytes(16);
     const joint = dealer === undefined ? this.#jointGeneration(bus, job) : undefined;
     const make = async (keyId: string): Promise<KeyRecord | undefined> => {
+      if (joint === undefined) this.#requireDealer(job);
       if (job.options.mayUseReserve !== true) {
         const refusal = await reserveRefusal(bus, this.signalOf(job.options, job.deadlineMs));
         if (refusal !== undefined) throw refusal;
@@ -153,6 +155,15 @@ export class KeyMaker {
     }
   }
 
+  /** Only for a new attempt, because a repeated call must still find the key that it has made. */
+  #requireDealer({ options, isGenerated }: KeyJob): void {
+    const { cluster } = this.#context;
+    const action = isGenerated
+      ? `generate this key (${whyDealer(cluster, this.terms(options), options)})`
+      : "deal keys";
+    requireDealer(cluster, this.#client, action);
+  }
+
   /** Undefined if a dealer generates the key. @throws HsmError `ERR_REFUSED_BY_POLICY` if the caller forbids that */
   #jointGeneration(bus: Bus, job: KeyJob): JointGeneration | undefined {
     const { options, deadlineMs } = job;
@@ -164,7 +175,8 @@ export class KeyMaker {
     if (options.isDealerless === true) {
       throw new HsmError("ERR_REFUSED_BY_POLICY", `this key would need a dealer: ${reason}`);
     }
-    if (context.cluster.keys !== undefined && (options.algorithm ?? "rsa") !== "rsa") {
+    const isFallback = context.cluster.keys !== undefined && (options.algorithm ?? "rsa") !== "rsa";
+    if (isFallback && context.cluster.mayDeal(this.#client)) {
       bus.log.warn(
         { event: "key-generated-by-a-dealer", reason },
         "the nodes would refuse to generate this key, so this machine deals it and briefly holds it",

@@ -2,6 +2,7 @@
 import { HsmError, reasonOf } from "../../errors.js";
 import { fingerprintsOf } from "../../identity/approvals.js";
 import { presentBackup } from "../../keys/backups.js";
+import { requireDealer } from "../../keys/dealers.js";
 import type { SealedShare } from "../../streams/wire/deals.js";
 import { listenForShares } from "../../streams/share-channel.js";
 import type { RedealOptions, RedealResult, RedealWish } from "../api.js";
@@ -32,6 +33,8 @@ export async function redealKeys(
   const planOf = (request: RedealWish): RedealPlan => {
     const terms = { lost, custodians, usesDealer };
     const plan = planRedeal(cluster, activeRecord(bus, request.keyId), request, terms);
+    if (plan.isResharing !== true)
+      requireDealer(cluster, context.client, `reconstruct key ${plan.record.label} for a redeal`);
     const violation = guardViolationOf(cluster, plan);
     if (violation === undefined) return plan;
     throw new HsmError("ERR_REFUSED_BY_POLICY", `key ${plan.record.label}: ${violation}`);

@@ -6,6 +6,7 @@ import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
 import { namedCustodianSet, isFinished, recordOfBackup } from "../../keys/backups.js";
+import { requireDealer } from "../../keys/dealers.js";
 import { wasActivated, type DealingRecord } from "../../keys/dealing.js";
 import { needsGuard } from "../../keys/guard-record.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
@@ -21,6 +22,8 @@ export async function restoreKeys(
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RedealResult[]> {
+  // A rehearsal reconstructs the key too.
+  requireDealer(context.cluster, context.client, "restore keys or rehearse a restore");
   const publicKeys = new PublicKeys(context.bus.keys);
   return await restore({ ...context, publicKeys }, options, signal).finally(publicKeys.close);
 }

@@ -4,6 +4,7 @@
  * point. Call the methods only within the key's queue.
  */
 import { HsmError } from "../../errors.js";
+import { requireDealer } from "../../keys/dealers.js";
 import { isConfirmable, needsResharing, requiresRoundTags } from "../../keys/dealing.js";
 import { confirmationContext } from "../../keys/settlement.js";
 import type { SealedShare } from "../../streams/wire/deals.js";
@@ -140,6 +141,8 @@ export class Dealings {
   async #prepare(entry: KeyEntry): Promise<void> {
     if (!entry.isAuthorised) return;
     try {
+      // Imports and restores get no exemption, because only the client states where its key comes from.
+      requireDealer(this.#options.cluster, entry.record.proposal.client, "deal keys");
       this.#requireAcceptable(entry);
     } catch (error) {
       await this.#events.reject(entry, error);
@@ -205,6 +208,8 @@ export class Dealings {
     const receiver = this.#intake.takeReceiver(sealed);
     let share: NewShare;
     try {
+      // The roster may have changed since this node announced its one-time key.
+      requireDealer(cluster, sealed.client, "deal keys");
       await this.#requireSecret();
       await this.#options.guardChecks.admitShare(entry);
       share = await receiver.open(entry, sealed);

@@ -8,6 +8,7 @@ import { describeError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { custodianFingerprint } from "../../identity/custodian.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
+import { whyUnlisted } from "../../keys/dealers.js";
 import { holderNames, type DealingRecord } from "../../keys/dealing.js";
 import { repairViolation } from "../../keys/guard-terms.js";
 import { provingNodes } from "../../keys/joint-round.js";
@@ -255,7 +256,9 @@ export class Redeals {
       return `client ${request.client} may not use token ${proposal.token}`;
     }
     if (request.type !== "reshare-proposed") {
-      const forbidden = backup === undefined ? whyNoDealer(record) : undefined;
+      const forbidden =
+        whyUnlisted(cluster, request.client, "reconstruct keys") ??
+        (backup === undefined ? whyNoDealer(record) : undefined);
       if (forbidden !== undefined) return forbidden;
     } else if (!usesResharing(cluster, record))
       return "this node's cluster.toml has no section [keys]";

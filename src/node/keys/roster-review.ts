@@ -85,8 +85,30 @@ export function warningsOn(cluster: Cluster, next: Roster, keys: readonly KeyRec
     ...(next.quorum < next.parties.length
       ? []
       : ["every node must approve the next change, so a dead node can only be replaced by hand"]),
+    ...byKeys((record) => rolloverWarning(cluster, next, record)),
+    ...byKeys(({ proposal: { token } }) =>
+      dealersOf(cluster, token).length > 0 && next.dealers && dealersOf(next, token).length === 0
+        ? `no dealer may use token ${token}, so a restore first needs another change of the roster`
+        : undefined,
+    ),
     ...oldDiskWarning(cluster, next),
   ];
+}
+
+function dealersOf(roster: Cluster | Roster, token: string): readonly string[] {
+  const { dealers = roster.members.map(({ name }) => name) } = roster;
+  return dealers.filter((name) => roster.mayUse(name, token));
+}
+
+/** A name server fails only at its next rollover, long after the approval. */
+function rolloverWarning(cluster: Cluster, next: Roster, record: KeyRecord): string | undefined {
+  const { token, algorithm } = record.proposal;
+  if (algorithm !== "rsa" && cluster.keys !== undefined) return undefined;
+  const omitted = dealersOf(cluster, token).filter(
+    (name) => next.mayUse(name, token) && next.dealers?.includes(name) === false,
+  );
+  if (omitted.length === 0) return undefined;
+  return `${omitted.join(", ")} can no longer generate such keys. ROLLOVERS FAIL unless a dealer generates the successors in advance`;
 }
 
 /** The identity keys of a quorum of retired nodes can sign a false successor of the roster to which they belonged. */

@@ -14,6 +14,7 @@ export interface ChangeRequest extends RosterFlags {
 }
 
 const ofMigration = ["--dir", "--roster", "--quorum", "--archiving"];
+const withoutRehearsal = new Set([...flagsWithoutRoster, "--dealers", "--any-dealer"]);
 
 /** `given` names the flags that the user typed. @throws HsmError as `changeRoster` */
 export async function applyChange(
@@ -42,7 +43,8 @@ export async function applyChange(
     );
   }
   const isAtOnce =
-    (other === undefined || flags.byHand === true) && isDevelopmentCluster(flags.dir);
+    (given.every((one) => withoutRehearsal.has(one)) || flags.byHand === true) &&
+    isDevelopmentCluster(flags.dir);
   const change = isAtOnce ? changeAtOnce : changeRoster;
   return await change(await Promise.all(files.map((file) => readPart(file))), flags);
 }

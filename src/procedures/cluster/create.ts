@@ -85,7 +85,7 @@ export async function createCluster(
   };
   const written = await fillDirectory(dir, async () => {
     if (!bundles) return await assembleCluster(plan, parts).then(() => ({}));
-    const terms = { quorum, archiving: archivers };
+    const terms = { quorum, archiving: archivers, dealers: flags.dealers };
     return await saveWorkstation({ ...(await startRoster(plan, parts, terms)), isNew: true });
   });
   const members = parts.map((part) => ({

@@ -18,6 +18,7 @@ import {
   type RosterTerms,
   type Workstation,
 } from "../../deployment/workstation.js";
+import { clusterStatus } from "../../diagnosis/index.js";
 import { HsmError, reasonOf, unlessRefused } from "../../errors.js";
 import type { Membership } from "../../identity/membership.js";
 import type { Roster } from "../../identity/roster.js";
@@ -36,6 +37,7 @@ import {
   proposalOf,
   type ProposalFlags,
 } from "./proposal.js";
+import { dealersNotice, requireUpgraded } from "./releases.js";
 import { planForServers, requireAllServers, serverSteps } from "./servers.js";
 import { awaitRoster, leftovers } from "./wait.js";
 
@@ -106,6 +108,7 @@ export async function changeRoster(
     ]);
   }
   await confirmEndOfArchiving(newestOf(rosters), flags);
+  await checkReleases(workstation, flags);
   const proposal = await proposalOf(workstation, added, flags);
   const earlier = rosters.filter(({ hash }) => hash !== proposalHash(proposal));
   const before = newestOf(earlier);
@@ -125,6 +128,19 @@ export async function changeRoster(
         ])
       : await propose(workstation, [before, next], flags.wait ?? 60, steps);
   return { ...result, added: shown };
+}
+
+/** This precedes the saving of the proposal, because older hosts could not join with a bundle that has it. */
+async function checkReleases({ plan, rosters }: Workstation, flags: RosterFlags): Promise<void> {
+  if (flags.dealers === undefined || rosters.some(({ dealers }) => dealers)) return;
+  // A member that reports a false version must not block its own retirement.
+  const exempt = [plan.operator ?? "", flags.replace ?? "", ...flags.retire];
+  // A change by hand needs no NATS, and `thsm join` of an older release refuses its bundle.
+  const unknown = flags.byHand
+    ? []
+    : requireUpgraded(await clusterStatus(operatorFile(plan)), exempt);
+  const advice = unknown.length === 0 ? "" : `. Check thsm --version on ${unknown.join(", ")}`;
+  printMessage(`warning: ${dealersNotice}${advice}`);
 }
 
 /** Scripts must keep working, so only a terminal is asked, and only if the flags leave the end implicit. */

@@ -29,6 +29,7 @@ export interface ProposalFlags extends RosterTerms {
   readonly reinstate?: readonly string[];
   readonly replace?: string;
   readonly lost?: boolean;
+  readonly anyDealer?: boolean;
   readonly byHand?: boolean;
   readonly rosterVersion?: number;
 }
@@ -42,10 +43,20 @@ class SavedProposal {
 const fileName = "proposal.json";
 
 export function changesRoster(added: readonly PublicPart[], flags: ProposalFlags): boolean {
-  const { token, retire, reinstate = [], replace, quorum, archiving, byHand } = flags;
+  const {
+    token,
+    retire,
+    reinstate = [],
+    replace,
+    quorum,
+    archiving,
+    dealers,
+    anyDealer,
+    byHand,
+  } = flags;
   return (
     added.length + token.length + retire.length + reinstate.length > 0 ||
-    (replace ?? quorum ?? archiving ?? byHand) !== undefined
+    (replace ?? quorum ?? archiving ?? dealers ?? anyDealer ?? byHand) !== undefined
   );
 }
 
@@ -66,6 +77,8 @@ export async function proposalOf(
     lost = false,
     quorum,
     archiving,
+    dealers,
+    anyDealer,
     byHand,
     rosterVersion,
   } = flags;
@@ -81,6 +94,8 @@ export async function proposalOf(
     ...(replace !== undefined && { replaces: replace }),
     ...(quorum !== undefined && { quorum }),
     ...(archiving !== undefined && { archiving }),
+    ...(dealers !== undefined && { dealers }),
+    ...(anyDealer === true && { anyDealer }),
     ...(byHand === true && { byHand }),
     ...(rosterVersion !== undefined && { version: rosterVersion }),
   };
