@@ -410,6 +410,8 @@ describe("a node's review of a proposal", () => {
     expect(warnings(adding("node", "n6", { replaces: "n2" }))).to.equal("");
     expect(warnings(clients())).to.match(/ksk.*no client may use/);
     expect(warnings({ retire: ["op", "op2"] })).to.include("no operator remains");
+    expect(warnings({ dealers: ["alice", "bob"] })).to.equal("");
+    expect(warnings({ dealers: ["eve"] })).to.include("no dealer may use token zones");
     const shrinking = warnings({ retire: ["n3", "n4", "n5"], quorum: 2 });
     for (const text of [
       "only 2 stay",

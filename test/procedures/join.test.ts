@@ -566,6 +566,23 @@ describe("thsm join", function () {
     });
   });
 
+  it("shows and installs the dealers of a new cluster", async () => {
+    const flags = [
+      "--out",
+      at("listed"),
+      "--name",
+      "zones",
+      "--token",
+      "dns=alice",
+      "--dealers",
+      "alice",
+    ];
+    const created = await runThsm(["cluster", "new", ...flags, ...parts.map(partLine)]);
+    expect(created.code, created.text).to.equal(0);
+    expect(await joinOn("n1", await bundleIn("listed"))).to.match(/dealers +only alice/);
+    expect((await readCluster(at("n1", "cluster.toml"))).dealers).to.deep.equal(["alice"]);
+  });
+
   it("is not misled by a proposal that was never approved, or by a damaged proposal.json", async () => {
     const [approved, rival] = [
       await identity("operator", "x"),

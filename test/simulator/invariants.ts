@@ -121,6 +121,10 @@ export class Invariants {
     if (type === "closed") facts.closed.add(id);
     if (dealing === undefined) return;
     checkJointReport(this.#world, node.name, dealing, body);
+    if (/^(redealt-)?(ready|accepted)$/.test(type))
+      this.#world.rosters?.checkDealer(node.name, proposal, `reports ${type}`);
+    if (body.reason?.includes("not listed as a dealer"))
+      this.#world.reach("unlisted dealer refused");
     if (["rejected", "joint-rejected"].includes(type)) facts.rejected.add(dealing);
     if (type.endsWith("confirmed")) facts.confirmed.add(dealing);
     if (type.endsWith("erased")) facts.reportedErased.add(dealing);
@@ -136,6 +140,7 @@ export class Invariants {
   /** An honest node has sent its share to the process that redeals. */
   onRelease(node: SimulatedNode, { proposal, sealingKey, ciphertext }: Body): void {
     const { ledger, honest } = this.#world;
+    this.#world.rosters?.checkDealer(node.name, proposal, "releases a share");
     const request = ledger.events.get(proposal);
     const dealing = ledger.dealingOfShare(Buffer.from(ciphertext, "base64url"));
     const approves = (name: string): boolean =>

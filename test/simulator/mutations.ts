@@ -53,6 +53,30 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "backup !== undefined &&",
     "true ||",
   ),
+  "dealers: no one-time key for an unlisted client": one(
+    "dealers: an unlisted client",
+    "node/keys/dealings.js",
+    "requireDealer(this.",
+    "void (this.",
+  ),
+  "dealers: no share from a former dealer": one(
+    "dealers: removal during a dealing",
+    "node/keys/dealings.js",
+    "requireDealer(cluster,",
+    "void (cluster,",
+  ),
+  "dealers: no release to an unlisted client": one(
+    "dealers: an unlisted client",
+    "node/keys/redeals.js",
+    "whyUnlisted(cluster,",
+    "void (cluster,",
+  ),
+  "dealers: an empty list allows no client": one(
+    "dealers: the last one is retired",
+    "identity/roster.js",
+    "this.dealers = dealers &&",
+    "this.dealers = !dealers?.length ? undefined :",
+  ),
   "wait for absent nodes": one(
     "quorum: a node returns during the wait",
     "client/keygen/node-choice.js",

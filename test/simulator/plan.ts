@@ -95,6 +95,13 @@ const protectionTopics: typeof topics = [
   ["refresh", "drop a restriction", "restore"],
 ];
 
+const dealerTopics: typeof topics = [
+  ["change the dealers", "generate", "restore", "redeal", "change the dealers", "restore"],
+  ["change the dealers", "forged restore", "hostile redeal request", "restart nodes", "restore"],
+  ["restore", "change the dealers", "roll back", "generate", "restore"],
+  ["change the dealers", "lose the store", "retry with the same key id", "restore"],
+];
+
 const exitTopics: typeof topics = [
   ["ceremony", "move under a guard", "veto", "submit again"],
   ["ceremony", "veto", "move under a guard", "roll back", "submit again"],
@@ -124,6 +131,8 @@ export function planOf(seed: number): Plan {
   const plan = planOfFamily(seed, dice);
   // These steps come last and concern only some seeds, so the seeds that have found defects keep their plans.
   if (seed % 20 === 15) return withTopics(plan, 2, protectionTopics, dice);
+  if (seed % 20 === 8 && plan.setup.hasRoster === true)
+    return withTopics(plan, 2, dealerTopics, dice);
   const hasExitTopics = plan.setup.hasGuards === true && [1, 6, 7].includes(seed % 10);
   return hasExitTopics ? withTopics(plan, 2, exitTopics, dice) : plan;
 }

@@ -32,6 +32,16 @@ export const rosterActions: Actions = {
       return `the operator proposes the clients [${change.tokens?.[0]?.clients.join()}], ${await carryOut(world, dice, [change])}`;
     },
   },
+  "change the dealers": {
+    weight: 0,
+    async run(world, dice) {
+      const isLifted = world.rosters!.of().dealers !== undefined && dice.oneIn(3);
+      const change: Change = isLifted
+        ? { anyDealer: true }
+        : { dealers: dice.pick([["alice"], ["bob"], []]) };
+      return `the operator proposes ${JSON.stringify(change)}, ${await carryOut(world, dice, [change])}`;
+    },
+  },
   "rival proposals": {
     weight: 2,
     run: async (world, dice) =>

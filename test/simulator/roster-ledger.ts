@@ -7,6 +7,7 @@
  * - A node reshares without an approval of the request only to apply replacements that its own administrator has approved.
  * - Fewer than k nodes reshare only as the survivors of holders that the roster has retired, and never change the key's terms.
  * - A node erases no share for a client that its newest roster excludes.
+ * - A node announces no one-time key, accepts no share and releases none for a client that its roster does not let deal.
  * - No proposal ends as rejected unless an honest administrator has rejected it.
  * - After the faults, all honest nodes have the newest roster, and a replay judges every key as a running client has.
  */
@@ -30,6 +31,8 @@ export interface RosterFacts {
   readonly nodes: readonly string[];
   /** Of the token. */
   readonly clients: readonly string[];
+  /** Undefined if every client may deal. */
+  readonly dealers?: readonly string[] | undefined;
   readonly change: Partial<RosterChange>;
   /** The nodes whose administrators have approved it, and those whose administrators have rejected it. */
   readonly approvers: Set<string>;
@@ -45,6 +48,8 @@ export class RosterLedger {
   readonly #facts = new Map<string, RosterFacts>();
   /** What each member has on its disk. The product writes a roster atomically, before it acts on it. */
   readonly #stored = new Map<string, readonly RosterStep[]>();
+  /** By the hash of a client's event: each node's roster when it was signed. */
+  readonly #signedUnder = new Map<string, Map<string, RosterFacts>>();
 
   constructor(world: World, nodes: readonly string[]) {
     this.#world = world;
@@ -88,12 +93,14 @@ export class RosterLedger {
     const nodes = before.nodes.map((node) =>
       node === change.replaces ? change.add![0]!.name : node,
     );
-    const clients = change.tokens?.[0]?.clients ?? before.clients;
+    const stays = (name: string): boolean => change.retire?.includes(name) !== true;
+    const clients = (change.tokens?.[0]?.clients ?? before.clients).filter(stays);
     const facts = {
       hash: proposalHash(proposal),
       before,
       nodes,
       clients,
+      dealers: change.anyDealer ? undefined : (change.dealers ?? before.dealers)?.filter(stays),
       change,
       approvers: new Set<string>(),
       rejecters: new Set<string>(),
@@ -179,6 +186,24 @@ export class RosterLedger {
       request.custodianKeys === undefined &&
       !("clients" in request)
     );
+  }
+
+  onSigned(hash: string, { client }: Body): void {
+    if (client === undefined || this.#signedUnder.has(hash)) return;
+    this.#signedUnder.set(hash, new Map(this.#world.nodeNames.map((one) => [one, this.of(one)])));
+  }
+
+  /** A step may be in progress when the roster changes, so each of the node's rosters since the proposal or request counts. */
+  checkDealer(node: string, hash: string, step: string): void {
+    const world = this.#world;
+    const client = world.ledger.events.get(hash)?.client ?? "";
+    const since = this.#signedUnder.get(hash)?.get(node);
+    let roster: RosterFacts | undefined = this.of(node);
+    while (roster?.dealers?.includes(client) === false)
+      roster = roster === since ? undefined : roster.before;
+    if (roster === undefined)
+      world.violate("membership", `${node} ${step} for ${client}, which may not deal`);
+    else if (roster.dealers !== undefined) world.reach("listed dealer served");
   }
 
   checkRejections(): void {

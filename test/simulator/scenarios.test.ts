@@ -5,6 +5,11 @@ import { passing } from "./passing.js";
 describe("the simulator's scenarios", () => {
   it("find no violation where a key depends on a single safety check", async () => {
     const summary = await passing(allScenarios);
-    expect(summary.reached).to.include.keys("store recovered", "hostile holders replaced");
-  }).timeout(limitMsFor(41));
+    expect(summary.reached).to.include.keys(
+      "store recovered",
+      "hostile holders replaced",
+      "unlisted dealer refused",
+      "listed dealer served",
+    );
+  }).timeout(limitMsFor(44));
 });

@@ -33,6 +33,7 @@ import {
 import { recoverStore } from "./store-recovery.js";
 import type { World } from "./world.js";
 import { rollbackScenarios } from "./rollback-scenarios.js";
+import { dealerScenarios } from "./dealer-scenarios.js";
 import { quorumScenarios } from "./quorum-scenarios.js";
 import { consoleScenarios } from "./console-scenarios.js";
 import { tagScenarios } from "./tag-scenarios.js";
@@ -428,5 +429,6 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   ...rollbackScenarios,
   ...consoleScenarios,
   ...quorumScenarios,
+  ...dealerScenarios,
   ...tagScenarios,
 };

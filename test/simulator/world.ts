@@ -199,6 +199,7 @@ export class World implements Surroundings {
       `    ${body.node ?? body.client} signs ${body.type} ${about} = ${message.hash.slice(0, 6)} ${body.reason ?? ""}`,
     );
     this.ledger.signed(message);
+    this.rosters?.onSigned(message.hash, body);
     this.eavesdropper?.(body, message.hash);
     if (isForged) return;
     if (body.type === "joint-confirmed") this.ledger.proved(body.node ?? "", body.proposal);

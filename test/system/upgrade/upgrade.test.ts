@@ -74,6 +74,11 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
       .and.not.to.include("the agent of");
   });
 
+  step("refuses a list of dealers, which the older members could not follow", async () => {
+    const { text } = await machines.change("--dealers", "client", "--wait", "0");
+    expect(text).to.include("ERR_CONFLICT").and.to.include("s2, s3, n3, n4, n5");
+  });
+
   step("generates, refreshes and signs with nodes of both releases", async () => {
     await old("key", "generate", "--label", "ed", "--algorithm", "ed25519");
     await machines.ok("key", "refresh", "ed");

@@ -1,0 +1,30 @@
+import { expect } from "chai";
+import type { MachineStatus } from "../../src/diagnosis/cluster/types.js";
+import { requireUpgraded } from "../../src/procedures/roster/releases.js";
+import { failure } from "../support/errors.js";
+
+const [old, current] = ["0.4.0-g44908671", "0.10.0"];
+
+describe("the check of releases before the first list of dealers", () => {
+  it("refuses an older release that runs, even if a newer one is installed", async () => {
+    const machines: MachineStatus[] = [
+      { name: "s1", role: "server", state: "unknown" },
+      { name: "n1", role: "node", state: "reporting", software: current },
+      { name: "alice", role: "client", state: "reporting", software: old },
+    ];
+    const nodes = [{ node: "n1", alive: true, software: old }];
+    const status = { machines, nodes, agents: [{ server: "s1", software: old }] };
+    const { message } = await failure(() => requireUpgraded(status, []), "ERR_CONFLICT");
+    expect(message).to.include("s1, n1, alice");
+    expect(requireUpgraded(status, ["s1", "n1", "alice"])).to.deep.equal([]);
+  });
+
+  it("returns the machines that have never reported, or were older when they last did", () => {
+    const machines: MachineStatus[] = [
+      { name: "alice", role: "client", state: "offline", software: current },
+      { name: "bob", role: "client", state: "offline", software: old },
+      { name: "aud", role: "auditor", state: "unknown" },
+    ];
+    expect(requireUpgraded({ machines, nodes: [] }, [])).to.deep.equal(["bob", "aud"]);
+  });
+});
