@@ -303,7 +303,10 @@ export function otherClients(
   without: readonly string[] = [],
 ): string[] {
   const { clients = [] } = cluster.tokens.find(({ name }) => name === proposal.token) ?? {};
-  return clients.filter((one) => one !== client && !without.includes(one));
+  // A ceremony host is usually off, and requests no share of a key that it has dealt for others.
+  const onlyDeals = (one: string): boolean =>
+    cluster.dealers?.includes(one) === true && proposal.clients?.includes(one) === false;
+  return clients.filter((one) => one !== client && !without.includes(one) && !onlyDeals(one));
 }
 
 /** @throws HsmError `ERR_UNKNOWN_KEY` */
