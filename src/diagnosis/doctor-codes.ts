@@ -200,6 +200,11 @@ export const doctorCodes = {
       "Knot is not running, has not loaded a signed zone, has stopped signing it, or needs a key that the token lacks.",
     advice: "Correct the other findings, and restart Knot.",
   },
+  KNOT_KEYS: {
+    meaning:
+      "Knot needs a new RSA key within 60 days, has none left, and its client may not deal one.",
+    advice: "Deal more keys on the ceremony host: see docs/keys/rsa-in-advance.md.",
+  },
   KNOT_NO_SKR: {
     meaning:
       "Knot has new ZSKs for a zone with an offline KSK, and cannot load it before its first SKR.",

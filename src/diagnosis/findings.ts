@@ -72,6 +72,7 @@ export const warningCodes = [
   "key-lacks-tags",
   "key-lacks-shares",
   "rollover-blocked",
+  "keys-run-out",
 ] as const;
 
 /** The kind of a warning. Later releases may add codes. */
@@ -112,6 +113,7 @@ export const hostCodes: readonly WarningCode[] = [
   ...stoppingCodes,
   ...doubtfulCodes,
   "knot-setup",
+  "keys-run-out",
   "unit-fault",
   "machine-fault",
   "certificate-ends",

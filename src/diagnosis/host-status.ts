@@ -11,7 +11,7 @@ import { examine } from "./host/examine.js";
 import { runJob } from "./jobs/run-job.js";
 import { ownOperator } from "../deployment/find-workstation.js";
 
-const signingCodes = new Set([...stoppingCodes, ...doubtfulCodes, "knot-setup"]);
+const signingCodes = new Set([...stoppingCodes, ...doubtfulCodes, "knot-setup", "keys-run-out"]);
 
 /** The configuration with which this host sees most of the cluster. A user other than root gets their own, if they have one. */
 export function ownViewer(): string | undefined {

@@ -13,7 +13,7 @@ import { oneLine } from "../../util/one-line.js";
 
 export function formatStatus(status: ClusterStatus, isTerminal: boolean): string {
   const { standing, nodes, blames, keys, backups, server, seenBy, role, time } = status;
-  const { agents = [], streams = [], warnings, notes, roster } = status;
+  const { agents = [], streams = [], warnings, notes, roster, dealers } = status;
   const counts = Object.entries(keys).map(([state, number]) => `${number} ${state}`);
   const titles = new Map(status.margins.map((one) => [one.label, titleOf(one)]));
   const sections = [
@@ -30,6 +30,7 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
       ...(roster === undefined
         ? []
         : [`roster ${roster.version}, fingerprint ${roster.fingerprint}`]),
+      ...(dealers === undefined ? [] : [`dealers: ${dealers.join(", ") || "none"}`]),
       `keys: ${counts.join(", ")}`,
       ...marginLines(status.margins),
       ...guardLines(status),

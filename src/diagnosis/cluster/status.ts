@@ -375,6 +375,7 @@ async function collectStatus(
       roster: { version: cluster.roster.version, fingerprint: rosterFingerprint(cluster.roster) },
       machines,
     }),
+    ...(cluster.dealers && { dealers: cluster.dealers }),
     deadlines: deadlinesIn(viewer, observed, reports, streams, lives),
     proposals: lives?.proposals ?? [],
     events: lives?.events ?? [],

@@ -103,7 +103,7 @@ export interface MachineStatus {
 }
 
 export interface Deadline {
-  /** `rrsig`, `skr`, `certificate`, `ca`, `archive` or `stream`. Later releases may add kinds. */
+  /** `rrsig`, `skr`, `keys`, `certificate`, `ca`, `archive` or `stream`. Later releases may add kinds. */
   readonly kind: string;
   /** A zone, file, server, auditor or stream. */
   readonly subject: string;
@@ -151,6 +151,8 @@ export interface ClusterStatus {
   readonly clusterDigest: string;
   /** This host's newest roster. Absent without the section `[roster]`. */
   readonly roster?: { readonly version: number; readonly fingerprint: string };
+  /** The clients that may deal keys. Absent if all may. */
+  readonly dealers?: readonly string[];
   /** Remaining shares of earlier dealings. Any k shares of one dealing reveal the key. */
   readonly olderShares: readonly OlderShares[];
   /** The custodians who can restore keys without the nodes. */

@@ -19,6 +19,9 @@ import { ownProcesses, processesOf, type Running } from "./processes.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { ownerOf } from "../../process/trust.js";
 
+/** The settings of an entry in the section `policy` of knot.conf. */
+export type KnotPolicy = ReadonlyMap<string, string>;
+
 export interface Application {
   readonly name: string;
   /** The file that configures the application's token and module. */
@@ -33,6 +36,8 @@ export interface Application {
   readonly unsigned?: readonly string[];
   /** Knot only: the zones whose policy has an offline KSK. */
   readonly offline?: readonly string[];
+  /** Knot only: the policy of each of `zones`, if it names no other keystore. */
+  readonly policies?: ReadonlyMap<string, KnotPolicy>;
   /** Knot only: a policy lists another keystore beside this one, as Knot 3.5 allows. */
   readonly hasOtherKeystore?: boolean;
   /** Knot only: other files may have further settings. */
@@ -159,6 +164,7 @@ export async function knotOf(
         ? {
             name: domain.replace(/\.?$/, "."),
             isSigned,
+            policy,
             isOffline: isOn(policy.get("offline-ksk")),
           }
         : [];
@@ -174,7 +180,12 @@ export async function knotOf(
         zones: configured.flatMap(({ name, isSigned }) => (isSigned ? name : [])),
         unsigned: configured.flatMap(({ name, isSigned }) => (isSigned ? [] : name)),
         offline: configured.flatMap(({ name, isOffline }) => (isOffline ? name : [])),
-        hasOtherKeystore: policies.some((one) => one.get("keystore")?.includes(",")),
+        policies: new Map(
+          configured
+            .filter(({ isSigned, policy }) => isSigned && !hasSeveralKeystores(policy))
+            .map(({ name, policy }) => [name, policy]),
+        ),
+        hasOtherKeystore: policies.some(hasSeveralKeystores),
         databases,
         hasIncludes: /^include:/m.test(text),
         token,
@@ -184,7 +195,11 @@ export async function knotOf(
   });
 }
 
-function isOn(value: string = ""): boolean {
+function hasSeveralKeystores(policy: KnotPolicy): boolean {
+  return policy.get("keystore")?.includes(",") === true;
+}
+
+export function isOn(value: string = ""): boolean {
   return value === "on" || value === "true";
 }
 

@@ -24,6 +24,7 @@ import {
   hasApplicationUsers,
   isDaemonExpected,
 } from "./daemon.js";
+import { checkSupply } from "./knot-supply.js";
 import { checkZones } from "./knot-zones.js";
 import { checkApplication, type LocalComponents } from "./login.js";
 import { checkLogin, readMember, type Member } from "./member.js";
@@ -280,6 +281,9 @@ async function checkApplications(
     await run.passes(`the zones of ${application.name}`, () =>
       checkZones(run, application, canLogIn),
     );
+    const login = components.client?.login;
+    if (application.policies !== undefined && login?.cluster.mayDeal(login.name) === false)
+      checkSupply(run, application.policies);
   }
   return result;
 }

@@ -43,6 +43,8 @@ interface Moment {
 
 export interface ListedZone extends Zone {
   readonly listedMs: number;
+  /** When Knot needs an RSA key that it does not have yet. */
+  readonly supplyEndMs?: number | undefined;
 }
 
 const mostMoments = 32;

@@ -7,6 +7,7 @@ import { chain, chown, comment, edit, runAs, shellQuote, restore } from "./fix-c
 import { asOwner, type Owner, canBecome } from "../../process/users.js";
 import { runProgram, type ProgramResult } from "./programs.js";
 import type { DoctorRun } from "./doctor-run.js";
+import { supplyEndOf } from "./knot-supply.js";
 import { statOf } from "../../process/trust.js";
 import { findProgram } from "../../process/find-program.js";
 import { zoneKeyName, type ZoneKey } from "../key-names.js";
@@ -17,6 +18,8 @@ import { listText } from "../../util/key-groups.js";
 /** keymgr needs a process for each zone, so a run lists only those that were listed longest ago. */
 const mostListed = 20;
 const maxZonesNamed = 10;
+/** A report omits a zone with more keys. */
+const mostZoneKeys = 32;
 /** Knot 3.2 renews a signature even later unless `rrsig-refresh` is set, which leaves no time to repair a cluster. */
 const lateFraction = 0.05;
 const firstCeremonyMs = 14 * dayMs;
@@ -223,12 +226,15 @@ function timeOf(digits: string): number {
   return Date.parse(digits.replace(/(....)(..)(..)(..)(..)(..)/, "$1-$2-$3T$4:$5:$6Z"));
 }
 
-/** The keys that `keymgr list` shows, except those whose private part is elsewhere, or that have left the zone. */
+/** The keys that `keymgr list` shows, except those whose private part is elsewhere, or that have left the zone. Future keys come last. */
 export function privateKeysOf(list: string, now: number = Date.now() / 1000): ZoneKey[] {
   const isRemoved = (line: string): boolean => Number(/ remove=([1-9]\d*)/.exec(line)?.[1]) <= now;
+  const neededAt = (line: string): number =>
+    Math.max(now, Number(/[ -](?:publish|active)=([1-9]\d*)/.exec(line)?.[1] ?? Number.MAX_VALUE));
   const lines = list
     .split("\n")
-    .filter((line) => !/public-only(=yes| |$)/.test(line) && !isRemoved(line));
+    .filter((line) => !/public-only(=yes| |$)/.test(line) && !isRemoved(line))
+    .toSorted((a, b) => neededAt(a) - neededAt(b));
   return lines.flatMap((line) => {
     const [, id] = /^([0-9a-f]+) /.exec(line) ?? [];
     // Knot 3.1 prints `ksk=yes zsk=no tag=…`.
@@ -251,6 +257,7 @@ async function listKeys(
     token,
     zones = [],
     hasOtherKeystore,
+    policies,
     databases: [database = ""] = [],
   }: Application,
   stuck: readonly string[],
@@ -275,12 +282,14 @@ async function listKeys(
     const list = await keymgr(zone, "list");
     // With another keystore in the policy, only a failure to sign shows that a key is lost.
     const isOnToken = ours.has(zone) && (hasOtherKeystore !== true || stuck.includes(zone));
+    const policy = policies?.get(zone);
     if (list !== undefined)
       known.set(zone, {
         zone,
         token: isOnToken ? token : undefined,
-        keys: privateKeysOf(list),
+        keys: privateKeysOf(list).slice(0, mostZoneKeys),
         listedMs,
+        supplyEndMs: policy && supplyEndOf(list, policy),
       });
   }
   const idle = unsigned.filter((zone) => all.has(zone) && known.get(zone)?.keys.length);

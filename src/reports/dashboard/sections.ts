@@ -20,6 +20,7 @@ const approvalCodes: ReadonlySet<WarningCode> = new Set([
 const deadlineNames = new Map([
   ["rrsig", "RRSIGs expire"],
   ["skr", "Next SKR is due"],
+  ["keys", "RSA keys run out"],
   ["certificate", "Certificate expires"],
   ["ca", "CA expires"],
   ["archive", "Next archive is due"],
