@@ -227,39 +227,52 @@ export function withNewKeyFlags(command: Command): Command {
     );
 }
 
+type Dealing<T> = (
+  client: HsmClient,
+  run: Pick<GenerateKeyOptions, "signal" | "onProgress" | "onWarning">,
+) => Promise<T>;
+
 /** Runs a dealing and displays its progress. Ctrl-C cancels it. */
 export async function showDealing<T extends { readonly key: KeyInfo }>(
   options: GlobalOptions,
-  deal: (
-    client: HsmClient,
-    run: Pick<GenerateKeyOptions, "signal" | "onProgress" | "onWarning">,
-  ) => Promise<T>,
+  deal: Dealing<T>,
 ): Promise<T> {
   return await withClient(options, async (client) => {
     await login(options, client);
-    const signal = untilInterrupted();
-    const progress = showProgress();
-    try {
-      const onProgress = (step: KeygenProgress): void => progress.update(describeKeygen(step));
-      const created = await deal(client, { signal, onProgress, onWarning: printWarning });
-      progress.end(`key ${created.key.keyId} is active${withoutShare(created.key)}`);
-      const { ignoringZone = [] } = created.key;
-      if (ignoringZone.length > 0) {
-        printMessage(
-          `${ignoringZone.join(", ")} did not confirm that they enforce the key's zone. Nodes of earlier releases sign any data` +
-            " with this key. Upgrade them; until then, thsm key show lists them as ignoringZone.",
-        );
-      }
-      if (created.key.backup !== undefined) {
-        for (const warning of await newBackupWarnings(client, [created.key.keyId]))
-          printMessage(warning);
-      }
-      return created;
-    } catch (error) {
-      progress.end("no key was created");
-      throw error;
-    }
+    return await dealWithProgress(client, deal, untilInterrupted());
   });
+}
+
+/** As `showDealing`, for a client that is logged in. Each line of progress starts with `prefix`. */
+export async function dealWithProgress<T extends { readonly key: KeyInfo }>(
+  client: HsmClient,
+  deal: Dealing<T>,
+  signal: AbortSignal,
+  prefix: string = "",
+): Promise<T> {
+  const progress = showProgress();
+  try {
+    const onProgress = (step: KeygenProgress): void =>
+      progress.update(prefix + describeKeygen(step));
+    const created = await deal(client, { signal, onProgress, onWarning: printWarning });
+    progress.end(`${prefix}key ${created.key.keyId} is active${withoutShare(created.key)}`);
+    const { ignoringZone = [] } = created.key;
+    if (ignoringZone.length > 0) {
+      printMessage(
+        `${ignoringZone.join(", ")} did not confirm that they enforce the key's zone. Nodes of earlier releases sign any data` +
+          " with this key. Upgrade them; until then, thsm key show lists them as ignoringZone.",
+      );
+    }
+    // Only a backup that the nodes have made can lack envelopes, and the check reads every key of the token.
+    if (created.key.backup !== undefined && created.key.exposures.length === 0) {
+      for (const warning of await newBackupWarnings(client, [created.key.keyId]))
+        printMessage(warning);
+    }
+    return created;
+  } catch (error) {
+    progress.end(`${prefix}no key was created`);
+    throw error;
+  }
 }
 
 export function keyOptionsOf(

@@ -6,6 +6,7 @@ import { addKeyCertificate } from "./certificate.js";
 import { addKeyBasics } from "./command.js";
 import { addKeyDestroy, addKeyKeep } from "./destroy.js";
 import { addKeyImport } from "./import.js";
+import { addKeyPregenerate } from "./pregenerate.js";
 import { addKeyMove, addKeyRedeal } from "./redeal.js";
 import { addKeyRefresh } from "./refresh.js";
 import { addRestore } from "./restore.js";
@@ -16,6 +17,7 @@ export function addKeyCommands(program: Command): void {
     .command("key")
     .description("generate, import, list, refresh, redeal, move and destroy keys");
   addKeyBasics(key, program);
+  addKeyPregenerate(key, program);
   addKeyShow(key, program);
   addKeyCertificate(key, program);
   addKeyImport(key, program);

@@ -1,0 +1,266 @@
+/** @module docs/keys/rsa-in-advance.md, followed on the name server c1 and the ceremony host c2, which is the only dealer. */
+import { spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { mkdir, readdir, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import type { HsmClient } from "../../../src/client/index.js";
+import type { ClusterStatus } from "../../../src/diagnosis/index.js";
+import type { BatchKey } from "../../../src/procedures/key/pregenerate.js";
+import { findProgram } from "../../../src/process/find-program.js";
+import { createCustodians } from "../../support/custodians.js";
+import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
+import { failure } from "../../support/errors.js";
+import { need, needs, slow } from "../../support/needs.js";
+import { addSecondClient, writeSecondConfig } from "../../support/second-client.js";
+import { procedure } from "../../support/steps.js";
+import { until } from "../../support/until.js";
+import { Guide, type Running } from "./guide.js";
+import { Machine } from "./machine.js";
+
+const { stdout: usage } = spawnSync(findProgram("keymgr") ?? "keymgr", ["--help"]);
+const forLater = need(String(usage).includes("for-later"), "Knot 3.4.8");
+const small = "--bits 1024 --zsks 2";
+
+/** The future values of a timer in the output of `keymgr list`. */
+function daysUntil(timer: string, list: string): string {
+  return [...list.matchAll(new RegExp(` ${timer}=(\\d+)`, "g"))]
+    .map(([, time]) => Math.round((Number(time) - Date.now() / 1000) / 86_400))
+    .filter((days) => days > 0)
+    .toSorted((a, b) => a - b)
+    .join();
+}
+
+describe("RSA keys that are dealt in advance", function () {
+  this.timeout(300_000);
+  let scratch: TestCluster, cluster: TestCluster, client: HsmClient;
+  let host: Machine, knotGuide: Guide, knot: Running | undefined;
+
+  const at = (...names: string[]): string => join(cluster.dir, ...names);
+  const pregenerate = (words: string): string[] =>
+    `--config ${at("client2/client.toml")} key pregenerate ${small} ${words}`.split(" ");
+  const onHost = async (command: string): Promise<string> =>
+    (await host.succeed("sh", ["-ec", command])).stdout.toString();
+  const listKeys = (): Promise<string> => onHost("keymgr example.com list");
+
+  before(async () => {
+    scratch = new TestCluster();
+    cluster = await TestCluster.start({
+      parties: 3,
+      threshold: 2,
+      custodians: await createCustodians(scratch, ["ann", "bob"]),
+      prepare: async (one) => writeSecondConfig(one, await addSecondClient(one, "dns")),
+    });
+    client = await cluster.client();
+    await client.generateKey({ token: "dns", label: "a.test:held:zsk2", modulusBits: 1024 });
+    const change = ["cluster", "change", "--dir", cluster.dir, "--wait", "0", "--dealers", "c2"];
+    const { code } = await cluster.thsmJson<{ code: string }>(...change);
+    for (const node of ["n1", "n2"]) {
+      const approve = ["node", "approve", "--config", at("nodes", node, "node.toml")];
+      await until("the proposal", async () =>
+        (await cluster.thsm(...approve)).text.includes("DEALERS"),
+      );
+      await cluster.thsmJson(...approve, "--code", code, "--confirm");
+    }
+    await until("the dealers", async () =>
+      /^dealers: c2$/m.test((await cluster.thsm("status")).text),
+    );
+    await mkdir(cluster.path("bin"));
+    const script = `#!/bin/sh\nexec '${process.execPath}' '${thsmProgram}' "$@"\n`;
+    await writeFile(cluster.path("bin/thsm"), script, { mode: 0o755 });
+  });
+  after(async () => {
+    await client?.close();
+    await Promise.all([cluster?.close(), scratch?.close()]);
+  });
+
+  it("continues a killed run, and leaves destroyed keys out of the script", async () => {
+    const words = pregenerate("a.test --batch killed");
+    const ofBatch = async () =>
+      (await client.keys("dns")).filter(({ label }) => label.includes("killed"));
+    const child = cluster.adopt(
+      spawn(process.execPath, [thsmProgram, ...words], { env: cluster.env }),
+    );
+    const ended = once(child, "exit");
+    await until("the first key", async () => (await ofBatch()).length > 0);
+    child.kill("SIGKILL");
+    await ended;
+    const repeat = () => cluster.thsmJson<{ keys: BatchKey[]; script: string }>(...words);
+    const { keys } = await repeat();
+    expect(keys[0]).to.include({ label: "a.test:killed:ksk1", state: "existing" });
+    const backups = (await readdir(at("client2/backup"))).join();
+    for (const { keyId } of keys) expect(backups).to.include(keyId);
+
+    await client.destroyKey(keys[0]!.keyId);
+    const again = await repeat();
+    expect(again.keys.map(({ state }) => state)).to.deep.equal(["deleted", "existing", "existing"]);
+    expect(again.script).to.include(keys[1]!.id).and.not.include(keys[0]!.id);
+    expect((await ofBatch()).map(({ policy }) => policy.clients)).to.deep.equal([["c1"], ["c1"]]);
+    expect((await cluster.thsm(...words, "--bits", "2048")).text).to.include("ERR_CONFLICT");
+  });
+
+  it("refreshes such a key while the ceremony host is off", async () => {
+    await cluster.thsmJson(...pregenerate("a.test --batch off --zsks 0"));
+    await cluster.thsmJson("key", "refresh", "a.test:off:ksk1");
+  });
+
+  it("prints no script for a key that the name server has held, or for wrong flags", async () => {
+    for (const [flags, reason] of Object.entries({
+      "--batch held": "client c1 has held it",
+      "--batch x --overlap 1d": "need --manual",
+      "--batch x --manual --overlap 0": "must not be 0",
+      "--batch x --token web": "shares no token web",
+    })) {
+      const { text, stdout } = await cluster.thsm(...pregenerate(`a.test ${flags}`));
+      expect(text).to.include(reason);
+      expect(stdout).to.have.length(0);
+    }
+  });
+
+  needs(slow).it("schedules no ZSK within the period of an imported SKR", async () => {
+    await setUpHost("offline", "manual: on\n    offline-ksk: on");
+    const oneZsk = { "--manual": "--manual --ksks 0 --zsks 1" };
+    await supply("Schedule the rollovers", "signed", oneZsk);
+    await onHost(`cd /var/lib/knot; mkdir ksk
+      sed '/keystore: hsm/d; s,storage: .*,&/ksk,' /etc/knot/knot.conf >ksk.conf
+      keymgr -c ksk.conf example.com generate ksk=yes
+      keymgr example.com generate-ksr +0 +120d >ksr
+      keymgr -c ksk.conf example.com sign-ksr ksr >skr
+      keymgr example.com import-skr skr`);
+    await supply("Schedule the rollovers", "unsigned", oneZsk);
+    expect(daysUntil("publish", await listKeys())).to.equal("120");
+  });
+
+  describe("with a manual policy", () => {
+    const step = procedure();
+    const fast = { "--lifetime 30d --overlap 3d": "--lifetime 1s --overlap 1s --zsks 1" };
+    before(() => setUpHost("manual", "manual: on"));
+    after(() => knot?.stop());
+
+    step("lets Knot sign and roll an RSA zone, although its client may not deal", async () => {
+      await failure(
+        () => client.generateKey({ token: "dns", label: "own" }),
+        "ERR_REFUSED_BY_POLICY",
+      );
+      await supply("Schedule the rollovers", "first", fast);
+      await startKnot();
+      const first = await validatedSigners("SOA");
+      await supply("Schedule the rollovers", "second", fast);
+      await awaitRollover(first);
+    });
+
+    step("warns until Knot has the next batch, whose script can be repeated", async () => {
+      expect(await supplyWarning()).to.match(/example\.com on .* stays in use/);
+      await supply("Schedule the rollovers", "third", { "--manual": "--manual --ksks 0" });
+      const list = await listKeys();
+      await page().follow("Import the keys");
+      expect(await listKeys()).to.equal(list);
+      expect(await supplyWarning()).to.equal(undefined);
+      const days = ["publish", "active", "retire", "remove"].map((name) => daysUntil(name, list));
+      expect(days).to.deep.equal(["30,63", "33,66", "33,66", "36,69"]);
+    });
+
+    step("rolls the KSK by hand, and deletes the old keys", async () => {
+      const list = await listKeys();
+      const [, OLD = ""] = /^(\w+) .* KSK .* active=/m.exec(list) ?? [];
+      const [, NEW = "", tag] = /^(\w+) +(\d+) KSK \S+$/m.exec(list) ?? [];
+      expect(await page({ NEW }).follow("Start a KSK rollover")).to.include(` DS ${tag} 8 2 `);
+      expect(await validatedSigners("DNSKEY")).to.have.length(2);
+      await page({ OLD }).follow("Finish a KSK rollover");
+      await page().follow("Delete old keys");
+      expect(await validatedSigners("DNSKEY")).to.deep.equal([tag]);
+      await until("the first batch is destroyed", async () =>
+        (await client.keys("dns")).every(({ label }) => !label.includes(":first:")),
+      );
+    });
+  });
+
+  needs(forLater).describe("with for-later", () => {
+    const step = procedure();
+    const roll = "knotc zone-key-rollover example.com zsk";
+    before(() => setUpHost("automatic", "manual: off"));
+    after(() => knot?.stop());
+
+    step("lets Knot take its first keys and the next ZSK", async () => {
+      await supply("Deal the keys", "one");
+      await startKnot();
+      const first = await validatedSigners("SOA");
+      await page().follow("Import the keys");
+      expect((await listKeys()).match(/for-later/g)).to.have.length(1);
+      await onHost(roll);
+      await awaitRollover(first);
+    });
+
+    step("warns, fails without a key, and recovers with the next batch", async () => {
+      const last = await validatedSigners("SOA");
+      expect(await supplyWarning()).to.include("stops signing");
+      await onHost(roll);
+      await until("the failure", () => /zone event .* failed/.test(knot!.said));
+      await supply("Deal the keys", "two");
+      await onHost("knotc -b zone-sign");
+      expect(await supplyWarning()).to.equal(undefined);
+      await onHost(roll);
+      await awaitRollover(last);
+    });
+  });
+
+  async function setUpHost(name: string, setting: string): Promise<void> {
+    const env = { ...cluster.env, PATH: `${cluster.path("bin")}:${process.env["PATH"]}` };
+    host = await Machine.start(cluster.path(name), env, (child) => cluster.adopt(child));
+    await onHost(`mkdir -p /run/knot /var/lib/knot; mount -t tmpfs tmpfs /var/lib/knot
+      cp -aT ${at("client")} /etc/thsm`);
+    knotGuide = new Guide("knot", cluster, host, {
+      "/usr/lib/x86_64-linux-gnu/pkcs11/libthsm-pkcs11.so": cluster.module,
+      "async-start: on": "user: root",
+      "algorithm: rsasha256": `algorithm: rsasha256\n    ksk-size: 1024\n    zsk-size: 1024\n    ${setting}`,
+      " 1h": " 1s",
+    });
+    await knotGuide.follow("Configure");
+    await knotGuide.follow("Create a zone");
+  }
+
+  function page(changes: Record<string, string> = {}): Guide {
+    const asDealer = { "thsm key pregenerate": `thsm ${pregenerate("").join(" ")}` };
+    return new Guide("rsa-in-advance", cluster, host, { ...asDealer, ...changes });
+  }
+
+  async function supply(section: string, batch: string, changes = {}): Promise<void> {
+    await page({ "2027": batch, ...changes }).follow(section);
+    await page().follow("Import the keys");
+  }
+
+  async function startKnot(): Promise<void> {
+    const server = (knot = await knotGuide.start("Start"));
+    await until("Knot takes commands", () => server.said.includes("control, binding"));
+  }
+
+  /** The key tags that sign this type, after two validators have accepted the zone. */
+  async function validatedSigners(type: string): Promise<string[]> {
+    expect(await knotGuide.follow("Verify the signed zone")).to.include("Zone fully signed");
+    const zone = await onHost("cat /var/lib/knot/out/example.com.zone");
+    const rrsig = new RegExp(`RRSIG\\s+${type} 8(?: \\d+){4} (\\d+)`, "g");
+    return Array.from(zone.matchAll(rrsig), ([, tag]) => tag!);
+  }
+
+  async function awaitRollover([old]: readonly string[]): Promise<void> {
+    await until("the old ZSK has left the zone", async () => {
+      const apex = await onHost("knotc zone-read example.com @");
+      return apex.match(/ DNSKEY 256 /g)?.length === 1 && !apex.includes(` ${old} example.com.`);
+    });
+    expect(await validatedSigners("SOA"))
+      .to.have.length(1)
+      .and.not.include(old);
+  }
+
+  async function supplyWarning(): Promise<string | undefined> {
+    const { stdout } = await host.run("thsm", [
+      "--json",
+      "status",
+      "--as",
+      "/etc/thsm/client.toml",
+    ]);
+    const { deadlines = [], findings } = JSON.parse(stdout.toString()) as ClusterStatus;
+    expect(deadlines.map(({ kind }) => kind)).to.include("keys");
+    return findings.find(({ code }) => code === "keys-run-out")?.text;
+  }
+});
