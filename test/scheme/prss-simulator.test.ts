@@ -22,7 +22,7 @@ import {
 import { inverse } from "../../src/scheme/math/inverse.js";
 import type { Attempt } from "../../src/scheme/scheme.js";
 import { Chance } from "../support/random.js";
-import { isSlow } from "../support/slow.js";
+import { isSlow, runsAll } from "../support/slow.js";
 import { P256Parties } from "./p256-parties.js";
 import { toHex } from "./support.js";
 
@@ -200,7 +200,10 @@ for (const curve of ecdsaCurves) {
   describe(`the simulator of prss on ${curve.name}`, function () {
     this.timeout(300_000);
 
-    for (const { t, k, n } of layouts) {
+    // P-384 has the same algebra, and slower points.
+    const isChosen = ({ k, n }: (typeof layouts)[number]): boolean =>
+      runsAll || curve.name === "P-256" || (k <= 5 && n === k + 2);
+    for (const { t, k, n } of layouts.filter(isChosen)) {
       // All 423 coalitions take minutes.
       const isComplete = isSlow || (t === 1 && curve.name === "P-256");
 
