@@ -12,7 +12,9 @@ import type {
 } from "../ceremony/statement.js";
 import type { Custodian } from "../identity/custodian.js";
 import type { PinState } from "../identity/pin-attempts.js";
+import type { Dnskey } from "../dns/dnskey.js";
 import type { KeyExposure } from "../keys/exposure.js";
+import type { KeyOrigin } from "../keys/origin.js";
 import { keyStates, type KeyState } from "../keys/key-record.js";
 import type { KeySummary } from "../keys/key-summary.js";
 import type { StatementState } from "../keys/statement-record.js";
@@ -135,7 +137,7 @@ export interface RateLimit {
   readonly perSeconds: number;
 }
 
-export type { KeyExposure };
+export type { KeyExposure, KeyOrigin };
 export type {
   Approver,
   Bundle,
@@ -855,6 +857,8 @@ export interface HsmClient {
   keys(token: string, options?: CallOptions): Promise<readonly KeyInfo[]>;
   /** Waits as `keys` does. With thousands of keys, the catalog is much cheaper than that list. */
   keyCatalog(options?: CallOptions): Promise<KeyCatalog>;
+  /** Returns where each of these keys comes from. It waits as `keys` does, and searches all tokens. */
+  keyOrigins(dnskeys: readonly Dnskey[], options?: CallOptions): Promise<readonly KeyOrigin[]>;
   /** Returns all recorded backups of a token's keys, including those of destroyed keys. */
   backups(token: string, options?: CallOptions): Promise<readonly RecordedBackup[]>;
   /** Increases whenever a key or object changes. */

@@ -2,6 +2,7 @@
 import { setMaxListeners } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { parseStatement } from "../ceremony/statement-text.js";
+import type { Dnskey } from "../dns/dnskey.js";
 import { describeError, HsmError, reasonOf } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Logger } from "../log.js";
@@ -43,6 +44,7 @@ import { expiriesOf } from "../streams/certificates.js";
 import { isConnected, diagnoseConnection } from "../streams/connection.js";
 import { requireDealer } from "../keys/dealers.js";
 import type { KeyRecord } from "../keys/key-record.js";
+import { originsOf, type KeyOrigin } from "../keys/origin.js";
 import type { ObjectStored } from "../streams/wire/objects.js";
 import { openBus, type Bus } from "./bus.js";
 import type { ReadyClientConfig } from "./config.js";
@@ -218,6 +220,13 @@ export class Client implements HsmClient {
       summaries: () => keys.summaries(),
       onChange: (listener) => keys.onChange(listener),
     };
+  }
+
+  async keyOrigins(
+    dnskeys: readonly Dnskey[],
+    options: CallOptions = {},
+  ): Promise<readonly KeyOrigin[]> {
+    return originsOf(this.#cluster, (await this.#ready(options)).keys, dnskeys);
   }
 
   async backups(token: string, options: CallOptions = {}): Promise<readonly RecordedBackup[]> {

@@ -182,6 +182,10 @@ export class FakeClient implements HsmClient {
     return this.#keys.filter(({ info }) => info.token === token).map(({ info }) => info);
   }
 
+  keyOrigins(): never {
+    throw new Error("the daemon does not ask for origins");
+  }
+
   async keyCatalog(): Promise<KeyCatalog> {
     this.#maybeFail();
     return {

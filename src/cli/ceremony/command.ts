@@ -1,16 +1,18 @@
 /** @module `thsm ceremony digests`, `plan` and `sign`: the digests of a KSR, the plan for it, and the SKR. */
 import { type Command, Option } from "commander";
 import { allKeysOf } from "../../ceremony/plan.js";
+import type { KeyInfo } from "../../client/index.js";
 import { algorithmName } from "../../dns/names.js";
 import { print, type GlobalOptions, login } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { counted } from "../../reports/format.js";
 import { readKeyFile } from "../../procedures/ceremony/files.js";
+import { reportOrigins, writeOrigins } from "../../procedures/ceremony/origins.js";
 import { grouped, keyName, day } from "../../reports/statement/format.js";
 import { statementTime } from "../../ceremony/statement-text.js";
 import { handoverOf } from "../../ceremony/timeline.js";
 import { readCluster } from "../../identity/cluster.js";
-import { collect, parseDuration } from "../parse.js";
+import { collect, parseDuration, parseList } from "../parse.js";
 import { printMessage, printWarning } from "../../process/terminal.js";
 import {
   type PlanTerms,
@@ -64,6 +66,7 @@ ${exitCodes}`,
 interface PlanFlags extends PlanTerms {
   readonly dir: string;
   readonly token?: string;
+  readonly trustDealer?: readonly string[];
 }
 
 export function addPlan(ceremony: Command, program: Command): void {
@@ -95,6 +98,11 @@ export function addPlan(ceremony: Command, program: Command): void {
         .argParser(parseDuration)
         .default(21 * day, "21d"),
     )
+    .option(
+      "--trust-dealer <client>",
+      "report that this dealer of ZSKs is not a name server (repeatable)",
+      parseList,
+    )
     .option("--token <name>", "search only this token")
     .addHelpText(
       "after",
@@ -103,6 +111,9 @@ A key set has the DNSKEY, CDS and CDNSKEY records that the zone publishes from a
 certain time on. Its signatures are valid from one hour before that time. The
 command simulates the resolvers' caches and the parent through the whole plan,
 and refuses a plan that would break the zone.
+
+It also reports where each ZSK comes from. Approvers are warned unless the nodes
+generated the key, or this host dealt it for other clients only.
 
 A role is KEY or KEY@FROM..UNTIL, where KEY is a label or id, and FROM or UNTIL
 may be empty. A time is in UTC, such as 2027-03-01 or 2027-03-01T12:00, or
@@ -125,11 +136,17 @@ ${exitCodes}`,
         flags.previous === undefined
           ? undefined
           : await readKeyFile(flags.previous, "SignedKeyResponse");
-      const { plan, signers } = await withClient(options, (client) =>
-        planWith((name) => chooseKey(client, flags.token, name), request, previous, flags),
-      );
+      const { plan, signers, origins } = await withClient(options, async (client) => {
+        const findKey = (name: string): Promise<KeyInfo> => chooseKey(client, flags.token, name);
+        const planned = await planWith(findKey, request, previous, flags);
+        return {
+          ...planned,
+          origins: await reportOrigins(client, planned.plan, flags.trustDealer),
+        };
+      });
       const { name: cluster } = await readCluster(await clusterFileOf(options));
       const statements = await writePlan(flags.dir, plan, signers);
+      await writeOrigins(flags.dir, origins);
       const { zone, format, blocks } = plan;
       const result = {
         dir: flags.dir,
@@ -137,8 +154,9 @@ ${exitCodes}`,
         format,
         bundles: blocks.map(({ time }) => statementTime(time)),
         statements,
+        origins: origins.keys,
       };
-      print(options, result, describePlan(flags.dir, cluster, plan, signers));
+      print(options, result, describePlan(flags.dir, cluster, plan, signers, origins));
       const handover = handoverOf(plan, previous);
       if (handover !== undefined)
         printMessage(

@@ -23,6 +23,7 @@ import {
   type StatementFile,
   writeSignatures,
 } from "./directory.js";
+import { readOrigins } from "./origins.js";
 import { signWithSsh } from "./ssh-keygen.js";
 
 export type Decision = "approve" | "veto";
@@ -59,10 +60,11 @@ export async function openReview(
   await withFileName(keyFile, () => access(keyFile));
   await withFileName(dir, () => access(dir, constants.W_OK));
   const earlier = await recall();
+  const origins = await readOrigins(dir, printWarning);
   // A statement that was approved before is no evidence for itself.
   const known = statements.map((one) => ({
     ...one,
-    knowledge: { earlier: earlier.filter((text) => text !== one.text) },
+    knowledge: { earlier: earlier.filter((text) => text !== one.text), origins },
   }));
   return { decision, keyFile, dir, statements: known };
 }

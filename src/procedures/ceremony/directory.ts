@@ -226,7 +226,7 @@ async function filesIn(dir: string, isWanted: (name: string) => boolean): Promis
 }
 
 /** An archive can contain a named pipe, which would block forever. */
-async function readRegularFile(file: string): Promise<string> {
+export async function readRegularFile(file: string): Promise<string> {
   if (!(await stat(file)).isFile()) throw notRegular(file);
   return normalizedText(await readSmallFile(file, maxFileBytes));
 }

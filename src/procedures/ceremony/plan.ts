@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import { formatKeyFile, type KeyFile } from "../../ceremony/key-file.js";
+import type { OriginReport } from "../../ceremony/origin-report.js";
 import {
   allKeysOf,
   contentFor,
@@ -130,16 +131,20 @@ export function describePlan(
   cluster: string,
   plan: KeyFile,
   signers: readonly Signer[],
+  origins: OriginReport,
 ): string {
   const summaries = signers.map(({ key: { keyId }, dnskey }) =>
-    summaryOf({
-      action: "sign",
-      cluster,
-      keyId,
-      guard: "",
-      nonce: "",
-      ...contentFor(plan, dnskey),
-    }),
+    summaryOf(
+      {
+        action: "sign",
+        cluster,
+        keyId,
+        guard: "",
+        nonce: "",
+        ...contentFor(plan, dnskey),
+      },
+      { origins },
+    ),
   );
   const needs = signers.map(({ key: { label, guard } }) =>
     guard === undefined

@@ -1,7 +1,8 @@
 /**
  * @module What a statement means, for the person who decides on it. The host that wrote the statement may be compromised, so
- * the summary uses only the signed text and what the reader's own machine knows.
+ * the summary uses only the signed text and what the reader's own machine knows. It marks the ZSKs' origins as that host's claim.
  */
+import type { OriginReport } from "../../ceremony/origin-report.js";
 import { parseStatement, statementId } from "../../ceremony/statement-text.js";
 import {
   isSameKey,
@@ -16,6 +17,7 @@ import { inGroups } from "../../identity/custodian.js";
 import { alignColumns } from "../../util/columns.js";
 import { counted } from "../format.js";
 import { grouped, keyName, lengthOf, minuteOf, paragraph, sshFingerprint } from "./format.js";
+import { originLines, originWarnings, sourceLines } from "./origins.js";
 import {
   approvedBundles,
   bundlesWith,
@@ -29,6 +31,8 @@ import {
 export interface Knowledge {
   /** Valid statement texts from the reader's own disk: those that an approver has approved, or a node's guard. */
   readonly earlier?: readonly string[];
+  /** Without it, every ZSK gets a warning. */
+  readonly origins?: OriginReport | undefined;
   /** Unix seconds. */
   readonly now?: number;
 }
@@ -44,7 +48,14 @@ export function summaryOf(statement: Statement, knowledge: Knowledge = {}): stri
 
 export function warningsOf(statement: Statement, knowledge: Knowledge = {}): Warning[] {
   return statement.action === "sign"
-    ? signWarnings(statement, ofZone(statement, knowledge), knowledge.now ?? Date.now() / 1000)
+    ? [
+        ...originWarnings(statement, knowledge.origins),
+        ...signWarnings(
+          statement,
+          ofZone(statement, knowledge),
+          knowledge.now ?? Date.now() / 1000,
+        ),
+      ]
     : replacementWarnings(statement, knowledge);
 }
 
@@ -118,6 +129,7 @@ function signLines(
       `${mark} ${keyName(one)}, ${algorithmName(one.algorithm)}${one.tag === key.tag ? ", the signing key" : ""}${memory}`,
       `      ${own.length === 0 ? "not published" : `valid ${periodOf(own)}`}`,
       `      ${grouped(one.digest)}`,
+      ...originLines(one, knowledge.origins),
     ];
   });
   return [
@@ -128,6 +140,7 @@ function signLines(
     "",
     `${count(257, "KSK")} and ${count(256, "ZSK")}. The holder of ANY of them can sign records of the zone:`,
     ...keyLines,
+    ...sourceLines(knowledge.origins),
     "",
     ...scheduleLines(bundles, keys),
   ];

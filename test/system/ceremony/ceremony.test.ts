@@ -28,7 +28,8 @@ describe(`key ceremonies with ${programs.join(" and ")}`, function () {
       "rsasha256",
       { ksk1: "rsa", "120d": "250d", "90d": "400d", P90D: "P400D" },
       async (zone) => {
-        const { signed } = await zone.holdCeremony(1, firstPlan, ["bob", "carol"]);
+        const { screens, signed } = await zone.holdCeremony(1, firstPlan, ["bob", "carol"]);
+        expect(screens[0]).to.include("origin: dealt by client").and.include("has been WHOLE");
         // The key set of day 180 expires on day 201.
         expect(signed).to.include("18 of 26 key sets").and.include("the SKR is partial");
         expect(await bundlesOf(zone, 1)).to.have.length(18);

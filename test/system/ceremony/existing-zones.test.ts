@@ -311,7 +311,7 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
       plan: [page, "Plan with the other provider's KSK"],
       expected: ["other-ksk.ds"],
     });
-    expect(screen).to.include("WARNING");
+    expect(screen).to.include("is a second KSK").and.include("is UNKNOWN to the cluster");
     const theirDs = await watched.dsIn("other-ksk.ds");
     expect(watched.ds).to.have.members([await watched.dsIn("fresh.ds"), theirDs]);
     await watched.wait(wait);

@@ -25,6 +25,11 @@ const hour = 3600;
 const quarterLength = 93 * day;
 const addKsk: Section = ["guards", "Add the new KSK"];
 const removeKsk: Section = ["guards", "Remove the old KSK"];
+/** These name servers deal their RSA keys, and BIND keeps its Ed25519 keys in files. */
+const unexpectedWarnings: Readonly<Record<string, RegExp>> = {
+  rsasha256: /WARNING(?!: ZSK \d+ has been WHOLE)/,
+  ed25519: /WARNING(?!: ZSK \d+ is UNKNOWN)/,
+};
 const quarters = [
   { plan: firstPlan, people: ["alice", "bob"] },
   { plan: nextPlan, people: ["alice", "carol"] },
@@ -54,7 +59,7 @@ describe(`a year of key ceremonies with ${programs.join(" and ")}`, function () 
         await repair.arrive(zone);
       };
       await withEachProgram(site, algorithm, {}, (zone) =>
-        liveThroughYear(zone, [oldDs, newDs], incident).finally(() => {
+        liveThroughYear(zone, [oldDs, newDs], incident, algorithm).finally(() => {
           for (const step of [outage, repair]) step.cancel();
         }),
       );
@@ -118,6 +123,7 @@ describe(`a year of key ceremonies with ${programs.join(" and ")}`, function () 
     zone: Zone,
     [oldDs, newDs]: [string, string],
     incident: (zone: Zone) => Promise<void>,
+    algorithm: string,
   ): Promise<void> {
     const { clock } = zone;
     const resolver = await startResolver(cluster, clock, zone.port);
@@ -132,7 +138,7 @@ describe(`a year of key ceremonies with ${programs.join(" and ")}`, function () 
         i === 1 ? incident : undefined,
       );
       if (plan === addKsk) expect(screens[0]).to.include("is a second KSK");
-      else expect(screens[0]).to.not.include("WARNING");
+      else expect(screens[0]).to.not.match(unexpectedWarnings[algorithm] ?? /WARNING/);
       const bundles = await bundlesOf(zone, i + 1);
       if (i === 3) {
         await caughtUp(zone, bundles);
