@@ -194,7 +194,7 @@ describe("the margin of a key", () => {
       const proposal = Object.assign({}, one.proposal, ecdsa);
       return Object.assign({}, one, {
         proposal,
-        dealing: { ...one.dealing, proposal, threshold: 3 },
+        dealing: { ...one.dealing, proposal, threshold: 3, requires: ["round-tags"] },
       });
     });
     const withRoster = (view: MarginView): MarginView => ({

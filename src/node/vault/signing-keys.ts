@@ -5,7 +5,7 @@ import type { PoolKey, SigningPool } from "./signing-pool.js";
 import type { Logger } from "../../log.js";
 import { ProtectionWarnings } from "./protection-warnings.js";
 import type { Holding } from "./share.js";
-import { isEcdsa } from "../../dns/ecdsa-curves.js";
+import { ecdsaCurveOf } from "../../scheme/ecdsa/curves.js";
 import { requiresRoundTags } from "../../keys/dealing.js";
 
 export class SigningKeys {
@@ -77,7 +77,8 @@ export class SigningKeys {
 
   async #load(entry: Holding): Promise<PoolKey> {
     const key = entry.key();
-    const roundTags = isEcdsa(key.algorithm) && requiresRoundTags(entry.record.dealing);
+    const roundTags =
+      ecdsaCurveOf(key.algorithm) !== undefined && requiresRoundTags(entry.record.dealing);
     return this.#pool.addKey(key, await this.#store.load(entry.binding), roundTags);
   }
 }

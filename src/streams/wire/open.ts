@@ -22,7 +22,6 @@ import { SignRequest } from "./requests.js";
 import { ShareMessage } from "./shares.js";
 import { parseSubject, type RequestAddress } from "./subjects.js";
 import { requiringVersion, unknownField } from "./key-event.js";
-import { isEcdsa } from "../../dns/ecdsa-curves.js";
 
 const code = "ERR_INVALID_MESSAGE";
 /** Input limit of the original RSA scheme, which signs nothing longer than a modulus. */
@@ -134,7 +133,7 @@ function readRecord(format: new () => KeyEvent, plain: Record<string, unknown>):
   const isField = (name: string): boolean => {
     // Release 0.4.0 does not know this field, so no value of it may change whether the record is valid.
     if (name === "roundTags")
-      return plain[name] === true && typeof algorithm === "string" && isEcdsa(algorithm);
+      return plain[name] === true && (algorithm === "p256" || algorithm === "p384");
     return (
       Object.hasOwn(empty, name) && (isRequiring || (name !== "requires" && name !== "limits"))
     );
