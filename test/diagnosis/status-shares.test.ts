@@ -21,6 +21,7 @@ import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { cluster, clusterWith, say, withoutEve } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
 import { clusterFaultsOf } from "../../src/streams/faults.js";
+import { findingsOfTags } from "../../src/diagnosis/cluster/round-tags.js";
 
 const keyId = String(examples["proposed"]?.body["key"]);
 const proposed = say("alice", {
@@ -206,6 +207,17 @@ describe("the margin of a key", () => {
           return typeof value === "function" ? value.bind(target) : value;
         },
       }),
+    });
+
+    it("lacks round tags until its earlier shares without them are erased", () => {
+      const record = records[0]!;
+      const textWith = (state: "retired" | "proposed", erased: number[]) => {
+        const earlier = { ...record.dealing, state, requires: [], erased: new Set(erased) };
+        return findingsOfTags([{ ...record, others: [earlier] }])[0]?.text;
+      };
+      expect(textWith("retired", [1, 3])).to.include("remain on n2,");
+      expect(textWith("proposed", [1, 3])).to.include("remain on n2,");
+      expect(textWith("retired", [1, 2, 3])).to.equal(undefined);
     });
 
     it("has a spare share only with a roster", () => {

@@ -125,7 +125,9 @@ function reportTags(catalog: KeyCatalog): void {
     const key = state === "active" ? catalog.get(keyId) : undefined;
     return key !== undefined && lacksRoundTags(key);
   });
-  printMessage(`${left.length === 0 ? "all" : "new"} ECDSA keys require round tags`);
+  printMessage(
+    "round tags are on. You are done when thsm status no longer warns with key-lacks-tags",
+  );
   for (const [token, keys] of groupKeys(left, (key) => key.token)) {
     const remedy = `run this command on a client of token ${token}`;
     printMessage(oneLine(`still without round tags: ${keysText(keys)}; ${remedy}`));
