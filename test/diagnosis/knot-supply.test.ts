@@ -38,6 +38,12 @@ describe("the supply of RSA keys", () => {
       { manual: "on", "zsk-lifetime": "30d", "ksk-lifetime": "1d" },
       130,
     ],
+    [
+      "ends when the last ZSK of a manual schedule retires",
+      [ksk, `${zsk} retire=${day(7)}`],
+      { manual: "on" },
+      7,
+    ],
     ["ignores a schedule under an automatic policy", [zsk, scheduled], {}, 20],
     ["has no end for a manual policy without a lifetime", [ksk, zsk], { manual: "on" }],
     ["has no end without rollovers", [ksk, zsk], { "zsk-lifetime": "0" }],

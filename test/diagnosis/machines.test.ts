@@ -60,7 +60,7 @@ function keys(state: string, changedAt: string): KeyOverview {
     deleted: new Map([[keyId, changedAt]]),
     backups: new Map([[keyId, { client: "ns", activeAt: changedAt }]]),
   };
-  return { summaries: [key], records: [key], times } as unknown as KeyOverview;
+  return { summaries: [key], records: [{ ...key, proposal: {} }], times } as unknown as KeyOverview;
 }
 
 function opened(seconds: number): OpenedReport {
@@ -228,6 +228,15 @@ describe("a machine's report", () => {
       .to.include("example.com KSK 12345")
       .and.include("was destroyed");
     expect(found(keys("destroyed", ago(5)))).to.equal("");
+  });
+
+  it("shows a zone's key that signs only for other clients", () => {
+    const found = (clients: string[]) => {
+      const overview = { ...keys("active", ago(60)), records: [{ keyId, proposal: { clients } }] };
+      return findingsOfZones(reports({ zones }), overview as unknown as KeyOverview);
+    };
+    expect(found(["ns", "other"])).to.deep.equal([]);
+    expect(found(["other"])[0]?.text).to.include("--client");
   });
 
   it("shows a missing backup, but not that of a key that is newer than the report", () => {

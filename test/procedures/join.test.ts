@@ -566,6 +566,13 @@ describe("thsm join", function () {
     });
   });
 
+  it("sets no dealers in a cluster without [keys], where every key needs one", async () => {
+    const flags = `--bundles --no-dealerless --name zones --token dns=alice`.split(" ");
+    await runThsm(["cluster", "create", "--out", at("plain"), ...flags, ...parts.map(partLine)]);
+    const change = ["cluster", "change", "--dir", at("plain"), "--by-hand", "--dealers", "alice"];
+    expect((await runThsm(change)).text).to.include("--dealerless before --dealers");
+  });
+
   it("shows and installs the dealers of a new cluster", async () => {
     const flags = [
       "--out",

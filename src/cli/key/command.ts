@@ -75,7 +75,7 @@ The command prints the new key's id. Each node independently enforces the
 restrictions that you specify. Only the list of clients can be changed later
 ('thsm key redeal --client'). SHA-1, opaque data and raw RSA are disabled by
 default. Each node applies --rate separately, so a k-of-n cluster can make up to
-n/k times that many signatures.
+n/k times that many signatures, or (n-c)/(k-c) with c compromised nodes.
 
 --zone also fixes the DNSSEC algorithm. For RSA, that is RSASHA256, or RSASHA512
 with --hash sha512. The nodes must see the signed data, which Knot passes only

@@ -2,10 +2,11 @@
 import { Option, type Command } from "commander";
 import type { HsmClient } from "../../client/index.js";
 import { HsmError } from "../../errors.js";
+import { readCluster } from "../../identity/cluster.js";
 import { chooseToken } from "../../procedures/choose-key.js";
 import { knotScript, type Schedule } from "../../procedures/key/knot-script.js";
 import { dealBatch, type Batch } from "../../procedures/key/pregenerate.js";
-import { withClient } from "../../procedures/member-config.js";
+import { clusterFileOf, withClient } from "../../procedures/member-config.js";
 import { printMessage } from "../../process/terminal.js";
 import { login, print, untilInterrupted, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
@@ -99,6 +100,12 @@ async function pregenerate(options: GlobalOptions, zones: string[], flags: Flags
   const [schedule, backup] = [scheduleOf(flags), await backupIn(flags)];
   const keys = await withClient(options, async (client) => {
     const batch = batchOf(client, zones, flags);
+    const { dealers = [] } = await readCluster(await clusterFileOf(options));
+    const dealer = dealers.find((one) => batch.clients.includes(one));
+    if (dealer !== undefined && flags.client === undefined && dealers.includes(client.name)) {
+      const text = `${dealer} is a dealer too, so it should probably not sign: name each name server with --client`;
+      throw new HsmError("ERR_INVALID_ARGUMENT", text);
+    }
     await login(options, client);
     const signal = untilInterrupted();
     return await dealBatch(client, batch, async (request, position) => {

@@ -303,9 +303,10 @@ export function otherClients(
   without: readonly string[] = [],
 ): string[] {
   const { clients = [] } = cluster.tokens.find(({ name }) => name === proposal.token) ?? {};
-  // A ceremony host is usually off, and requests no share of a key that it has dealt for others.
+  // A ceremony host is usually off, and must not block a name server's repair of its keys. It catches up at its next start.
   const onlyDeals = (one: string): boolean =>
-    cluster.dealers?.includes(one) === true && proposal.clients?.includes(one) === false;
+    cluster.dealers?.includes(one) === true &&
+    (!cluster.mayDeal(client) || proposal.clients?.includes(one) === false);
   return clients.filter((one) => one !== client && !without.includes(one) && !onlyDeals(one));
 }
 

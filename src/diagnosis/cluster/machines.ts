@@ -232,8 +232,9 @@ export function findingsOfPulses(
 /** The keys that a name server's zones need and its token lacks. */
 export function findingsOfZones(
   reports: Reports,
-  { summaries, times }: KeyOverview,
+  { summaries, records, times }: KeyOverview,
 ): StatusFinding[] {
+  const signers = new Map(records.map(({ keyId, proposal }) => [keyId, proposal.clients]));
   const byId = new Map<string, typeof summaries>();
   for (const key of summaries) {
     const name = `${key.token} ${key.id.slice(0, idDigits)}`;
@@ -250,12 +251,19 @@ export function findingsOfZones(
       );
     const findings = needed.flatMap(({ zone, token, key }): StatusFinding[] => {
       const same = byId.get(`${token} ${key.id}`) ?? [];
-      if (same.some(({ state, letGo }) => state === "active" && !letGo.includes(machine)))
-        return [];
+      const present = same.filter(
+        ({ state, letGo }) => state === "active" && !letGo.includes(machine),
+      );
+      if (present.some(({ keyId }) => signers.get(keyId)?.includes(machine) !== false)) return [];
+      const start = `Knot on ${machine} needs the key ${zoneKeyName(zone, key)} (${key.id}), which`;
+      if (present[0] !== undefined) {
+        const { keyId } = present[0];
+        const text = `${start} signs only for other clients: run thsm key redeal ${keyId} with --client for every name server`;
+        return [{ code: "knot-fault", machine, text, keys: [keyId] }];
+      }
       const deleted = same.findLast(({ state }) => state === "active" || state === "destroyed");
       // Knot itself deletes a key at the end of a rollover.
       if (deleted !== undefined && (times.deleted.get(deleted.keyId) ?? "") >= zonesTime) return [];
-      const start = `Knot on ${machine} needs the key ${zoneKeyName(zone, key)} (${key.id}), which`;
       const text =
         deleted === undefined
           ? `${start} is not on the token ${token}. Knot cannot sign the zone while that key is active. If the token had it, see the other warnings first: NATS may have lost THSM_KEY. To change the keystore, see docs/guides/move.md`
@@ -277,7 +285,7 @@ export function findingsOfZones(
       {
         ...first,
         keys: [],
-        text: `Knot on ${machine} needs ${findings.length - mostZones} more keys that its token lacks`,
+        text: `Knot on ${machine} needs ${findings.length - mostZones} more keys that it cannot use`,
       },
     ];
   });

@@ -30,6 +30,10 @@ export function supplyEndOf(list: string, policy: KnotPolicy): number | undefine
     const fitting = ` ${algorithm}/${policy.get(`${kind}-size`) ?? 2048} for-later`;
     const spare = keys.filter((line) => line.includes(fitting)).length;
     const starts = keys.flatMap((line) => startOf(line, kind === "ksk", isManual) ?? []);
+    // A manual schedule retires its last key if that key's successors were deleted.
+    const retirements = keys.flatMap((line) => timerOf(line, "retire") ?? []);
+    if (isManual && starts.length > 0 && retirements.length >= starts.length)
+      return Math.max(...retirements);
     return lifetime > 0 && starts.length > 0 ? Math.max(...starts) + (spare + 1) * lifetime : [];
   });
   return ends.length === 0 ? undefined : 1000 * Math.min(...ends);
@@ -37,12 +41,15 @@ export function supplyEndOf(list: string, policy: KnotPolicy): number | undefine
 
 /** The time from which Knot counts a key's lifetime, or a little earlier during its rollover. */
 function startOf(line: string, isKsk: boolean, isManual: boolean): number | undefined {
-  const timer = (name: string): number | undefined =>
-    Number(new RegExp(` ${name}=(\\d+)`).exec(line)?.[1]) || undefined;
+  const timer = (name: string): number | undefined => timerOf(line, name);
   const start = timer("active") ?? timer("publish") ?? timer("pre-active");
   // An automatic policy does not follow a schedule.
   if (start === undefined || (!isManual && 1000 * start > Date.now())) return undefined;
   return isKsk ? (timer("created") ?? start) : start;
+}
+
+function timerOf(line: string, name: string): number | undefined {
+  return Number(new RegExp(` ${name}=(\\d+)`).exec(line)?.[1]) || undefined;
 }
 
 /** For a name server that may not deal. `policies` are by zone. */
@@ -62,7 +69,7 @@ export function checkSupply(
     ends.filter(({ timeMs }) => timeMs - nowMs < noticeMs),
     ({ zone }) =>
       isOn(policies.get(zone)?.get("manual"))
-        ? "The last ZSK then stays in use"
+        ? "If keymgr lists a retire time for the last ZSK, Knot then stops signing. Otherwise that key stays in use"
         : "Knot then stops signing, because this client may not deal",
   );
   for (const [effect, zones] of due) {

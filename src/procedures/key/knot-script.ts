@@ -15,7 +15,8 @@ export interface Schedule {
 const roleFlags = { KSK: "ksk=yes zsk=no", ZSK: "ksk=no zsk=yes", CSK: "ksk=yes zsk=yes" };
 
 /** `import-pkcs11` gets no algorithm, so that it takes the one of the zone's policy. */
-const common = `# Run this on the name server as Knot's user. You can repeat it.
+const common = `# Run this on the name server as Knot's user. You can repeat it
+# until Knot deletes one of these keys. After that, print it again.
 # KNOT_CONF selects another configuration file.
 set -eu
 km() { keymgr \${KNOT_CONF:+-c "$KNOT_CONF"} -- "$zone" "$@"; }
@@ -31,6 +32,15 @@ const scheduled = String.raw`# Prints the activation time and id of each ZSK tha
 zsks() {
   echo "$keys" | sed -n '/ public-only/d; / retire=/d; / remove=/d
     s/^\([0-9a-f]*\) .* ZSK .* active=\([0-9]*\).*/\2 \1/p' | sort -n
+}
+# If its successors were deleted, the last ZSK must not retire before a new one signs.
+begin() {
+  keys=$(km list)
+  [ -z "$(zsks)" ] || return 0
+  echo "$keys" | sed -n '/ public-only/d; s/^\([0-9a-f]*\) .* ZSK .* retire=\([0-9]*\).*/\2 \1/p' |
+    sort -n | tail -n 1 | while read -r end id; do
+    [ "$end" -le "$(date +%s)" ] || km set "$id" retire=0 remove=0
+  done
 }
 timers() {
   now=$(date +%s) last=$(zsks | sed -n '$s/ .*//p')
@@ -71,6 +81,7 @@ export function knotScript(keys: readonly BatchKey[], schedule: Schedule | undef
       : "timers() { echo for-later=yes; }",
     ...zones.flatMap(([zone, own]) =>
       [`\nzone=${shellQuote(zone)}`].concat(
+        schedule ? "begin" : [],
         own.map(({ id, role }) => `add ${shellQuote(id)} ${roleFlags[role]}`),
         schedule ? "finish" : [],
       ),

@@ -108,6 +108,11 @@ export async function changeRoster(
     ]);
   }
   await confirmEndOfArchiving(newestOf(rosters), flags);
+  if (flags.dealers !== undefined && workstation.plan.keys === undefined) {
+    refuse(
+      "without the section [keys], an unlisted name server could generate no key at all: run thsm cluster change --dealerless before --dealers",
+    );
+  }
   await checkReleases(workstation, flags);
   const proposal = await proposalOf(workstation, added, flags);
   const earlier = rosters.filter(({ hash }) => hash !== proposalHash(proposal));

@@ -3,6 +3,7 @@ import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdir, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
 import type { HsmClient } from "../../../src/client/index.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
@@ -99,9 +100,9 @@ describe("RSA keys that are dealt in advance", function () {
     expect((await cluster.thsm(...words, "--bits", "2048")).text).to.include("ERR_CONFLICT");
   });
 
-  it("refreshes such a key while the ceremony host is off", async () => {
+  it("refreshes such a key, and an older one, while the ceremony host is off", async () => {
     await cluster.thsmJson(...pregenerate("a.test --batch off --zsks 0"));
-    await cluster.thsmJson("key", "refresh", "a.test:off:ksk1");
+    await cluster.thsmJson("key", "refresh", "a.test:off:ksk1", "a.test:held:zsk2");
   });
 
   it("prints no script for a key that the name server has held, or for wrong flags", async () => {
@@ -160,6 +161,17 @@ describe("RSA keys that are dealt in advance", function () {
       expect(days).to.deep.equal(["30,63", "33,66", "33,66", "36,69"]);
     });
 
+    step("repairs the schedule after the unused keys were deleted", async () => {
+      for (const line of (await listKeys()).split("\n"))
+        if (daysUntil("publish", line) !== "")
+          await onHost(`keymgr example.com delete ${line.split(" ")[0]}`);
+      await supply("Schedule the rollovers", "fourth", {
+        "--lifetime 30d": "--lifetime 90d --ksks 0 --zsks 1",
+      });
+      const list = await listKeys();
+      expect(["active", "retire"].map((name) => daysUntil(name, list))).to.deep.equal(["93", "93"]);
+    });
+
     step("rolls the KSK by hand, and deletes the old keys", async () => {
       const list = await listKeys();
       const [, OLD = ""] = /^(\w+) .* KSK .* active=/m.exec(list) ?? [];
@@ -167,6 +179,8 @@ describe("RSA keys that are dealt in advance", function () {
       expect(await page({ NEW }).follow("Start a KSK rollover")).to.include(` DS ${tag} 8 2 `);
       expect(await validatedSigners("DNSKEY")).to.have.length(2);
       await page({ OLD }).follow("Finish a KSK rollover");
+      // keymgr deletes a key only after the second of its removal.
+      await delay(1000);
       await page().follow("Delete old keys");
       expect(await validatedSigners("DNSKEY")).to.deep.equal([tag]);
       await until("the first batch is destroyed", async () =>
