@@ -152,6 +152,11 @@ export class AgentCluster {
     await this.until("the consumers", () =>
       manager.consumers.info("THSM_REQ", "node-n3").catch(() => undefined),
     );
+    // That agent gives up its right to create streams, and a request during the reload may find no responder.
+    await this.until("the reload after the streams", () => {
+      const log = this.logs.get("agent-s1") ?? "";
+      return log.lastIndexOf('"server-configured"') > log.lastIndexOf('"stream-created"');
+    });
   }
 
   startServer(server: string): ChildProcess {

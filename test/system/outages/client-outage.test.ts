@@ -101,8 +101,17 @@ describe("a client in an outage of NATS", () => {
     await eventually("NATS", () => client.connected || undefined);
     await expectSigned(20_000);
     await session.close();
-    const numbers = new Set(nodes.flatMap(({ asked }) => asked.map(({ seq }) => seq)));
-    expect(await lastEvent()).to.include({ type: "session-closed", requests: numbers.size });
+    const closed = (await lastEvent()) as { requests: number };
+    // After the restart, the client may have asked further nodes, which are still reconnecting.
+    const numbers = await eventually(
+      "every request",
+      () => {
+        const seen = new Set(nodes.flatMap(({ asked }) => asked.map(({ seq }) => seq)));
+        return seen.size >= closed.requests ? seen : undefined;
+      },
+      60_000,
+    );
+    expect(closed).to.include({ type: "session-closed", requests: numbers.size });
     expect(Math.max(...numbers)).to.equal(numbers.size);
   }).timeout(100_000);
 });
