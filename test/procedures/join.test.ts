@@ -309,7 +309,10 @@ describe("thsm join", function () {
       altered(await bundleAfter([], [n4], proposal), { settings: { destroyDelayDays: 0 } }),
     );
     expect(reviewed.code).to.equal(codeOfHash(proposalHash(proposal)));
-    expect([reviewed.settings.destroyDelayDays, reviewed.local.keys]).to.deep.equal([7, {}]);
+    expect([reviewed.settings.destroyDelayDays, reviewed.local.keys]).to.deep.equal([
+      7,
+      { roundTags: true },
+    ]);
   });
 
   it("does not show a proposal's code if a change by hand follows it", async () => {

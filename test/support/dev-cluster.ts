@@ -4,7 +4,7 @@
  */
 import type { ChildProcess } from "node:child_process";
 import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
-import { readdir, readFile } from "node:fs/promises";
+import { readdir, readFile, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -38,6 +38,8 @@ export interface ClusterOptions {
   readonly threshold?: number;
   /** False leaves `[keys]` out, for tests of the dealer and of the refresh of release 0.2.0. */
   readonly dealerless?: boolean;
+  /** False leaves `roundTags` out of `[keys]`, as in a cluster that release 0.4.0 has created. */
+  readonly roundTags?: boolean;
   /** The public files of the custodians in `[keys]`. */
   readonly custodians?: readonly string[];
   /** For a longer history than the usual sizes hold. */
@@ -118,7 +120,10 @@ export class TestCluster {
       token: "dns",
       keys: { dealerless, ...(custodians && { custodians }) },
       onStep,
-      onCreated: async () => void (await prepare?.(this)),
+      onCreated: async () => {
+        if (this.#options.roundTags === false) await removeRoundTags(this.dir);
+        await prepare?.(this);
+      },
       daemon,
       roster,
       agent,
@@ -271,6 +276,14 @@ export class TestCluster {
     const isOurs = environment.split("\0").includes(`${mark}=${this.root}`);
     if (!isOurs && !command.includes(this.root)) return undefined;
     return command === "" ? undefined : `${pid} ${command.replaceAll("\0", " ")}`;
+  }
+}
+
+async function removeRoundTags(dir: string): Promise<void> {
+  for (const name of await readdir(dir, { recursive: true })) {
+    if (!name.endsWith(".toml")) continue;
+    const text = await readFile(join(dir, name), "utf8");
+    await writeFile(join(dir, name), text.replace("roundTags = true\n", ""));
   }
 }
 

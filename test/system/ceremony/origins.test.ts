@@ -44,6 +44,7 @@ describe("the origins of a ceremony's ZSKs", function () {
   before(async () => {
     cluster = await TestCluster.start({
       parties: 3,
+      roundTags: false,
       threshold: 2,
       daemon: false,
       prepare: async (one) => writeSecondConfig(one, await addSecondClient(one, "dns")),

@@ -1,7 +1,6 @@
 /** @module Round tags on real nodes: in a new cluster, and in one that turns them on. upgrade.test.ts has the keys of 0.4.0. */
 import { generateKeyPairSync } from "node:crypto";
-import { readdir, readFile, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
@@ -69,13 +68,7 @@ describe("round tags in a cluster that began without them", function () {
       parties: 3,
       threshold: 2,
       daemon: false,
-      async prepare({ dir }) {
-        for (const name of await readdir(dir, { recursive: true })) {
-          if (!name.endsWith(".toml")) continue;
-          const text = await readFile(join(dir, name), "utf8");
-          await writeFile(join(dir, name), text.replace("roundTags = true\n", ""));
-        }
-      },
+      roundTags: false,
     });
     client = await cluster.client();
     keys = [await generate("p256"), await generate("p384"), await importKey()];

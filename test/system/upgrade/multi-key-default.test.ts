@@ -40,7 +40,12 @@ needs(releasedBuild(previous.commit)).describe("concurrent calls for different k
 
   before(async () => {
     // Every signature needs n3.
-    cluster = await TestCluster.start({ parties: 3, threshold: 3, daemon: false });
+    cluster = await TestCluster.start({
+      parties: 3,
+      threshold: 3,
+      daemon: false,
+      roundTags: false,
+    });
     client = await cluster.client();
     for (const label of "abcdef")
       keys.push(await client.generateKey({ token: "dns", label, algorithm: "ed25519" }));
