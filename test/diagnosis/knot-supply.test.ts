@@ -44,6 +44,21 @@ describe("the supply of RSA keys", () => {
       { manual: "on" },
       7,
     ],
+    [
+      "ends at a gap in a manual schedule",
+      [`${zsk} retire=${day(7)}`, scheduled],
+      { manual: "on" },
+      7,
+    ],
+    [
+      "ignores a handover, and a gap that is over",
+      [
+        `ee 5 ZSK RSASHA256/2048 active=${day(-40)} retire=${day(-30)}`,
+        `${zsk} retire=${day(100)}`,
+        scheduled,
+      ],
+      { manual: "on" },
+    ],
     ["ignores a schedule under an automatic policy", [zsk, scheduled], {}, 20],
     ["has no end for a manual policy without a lifetime", [ksk, zsk], { manual: "on" }],
     ["has no end without rollovers", [ksk, zsk], { "zsk-lifetime": "0" }],

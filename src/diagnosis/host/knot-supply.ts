@@ -30,13 +30,23 @@ export function supplyEndOf(list: string, policy: KnotPolicy): number | undefine
     const fitting = ` ${algorithm}/${policy.get(`${kind}-size`) ?? 2048} for-later`;
     const spare = keys.filter((line) => line.includes(fitting)).length;
     const starts = keys.flatMap((line) => startOf(line, kind === "ksk", isManual) ?? []);
-    // A manual schedule retires its last key if that key's successors were deleted.
-    const retirements = keys.flatMap((line) => timerOf(line, "retire") ?? []);
-    if (isManual && starts.length > 0 && retirements.length >= starts.length)
-      return Math.max(...retirements);
+    const gaps = isManual ? gapsIn(keys) : [];
+    if (gaps.length > 0) return gaps;
     return lifetime > 0 && starts.length > 0 ? Math.max(...starts) + (spare + 1) * lifetime : [];
   });
   return ends.length === 0 ? undefined : 1000 * Math.min(...ends);
+}
+
+/** When a key retires without a successor, as after the deletion of scheduled keys. Gaps that have ended do not count. */
+function gapsIn(keys: readonly string[]): number[] {
+  const signsAt = (time: number): boolean =>
+    keys.some(
+      (line) =>
+        (timerOf(line, "active") ?? Infinity) <= time &&
+        time < (timerOf(line, "retire") ?? Infinity),
+    );
+  const ends = keys.flatMap((line) => timerOf(line, "retire") ?? []);
+  return ends.filter((end) => !signsAt(Math.max(end, Date.now() / 1000)));
 }
 
 /** The time from which Knot counts a key's lifetime, or a little earlier during its rollover. */
@@ -69,14 +79,14 @@ export function checkSupply(
     ends.filter(({ timeMs }) => timeMs - nowMs < noticeMs),
     ({ zone }) =>
       isOn(policies.get(zone)?.get("manual"))
-        ? "If keymgr lists a retire time for the last ZSK, Knot then stops signing. Otherwise that key stays in use"
-        : "Knot then stops signing, because this client may not deal",
+        ? "If keymgr lists a retire time for the ZSK on that day, Knot then stops signing. Otherwise that key stays in use"
+        : "Knot then stops signing, because this client may not deal, unless you set the policy's key lifetimes to 0",
   );
   for (const [effect, zones] of due) {
     const names = zones.map(
       ({ zone, timeMs }) => `${zoneKeyName(zone)} on ${new Date(timeMs).toJSON().slice(0, 10)}`,
     );
-    const text = `Knot has no RSA key for the rollover of ${listText(names, mostNamed)}. ${effect}. Deal more keys with thsm key pregenerate, or set the policy's key lifetimes to 0 (docs/keys/rsa-in-advance.md)`;
+    const text = `Knot has no RSA key for the rollover of ${listText(names, mostNamed)}. ${effect}. Deal more keys with thsm key pregenerate (docs/keys/rsa-in-advance.md)`;
     const fix = chain("thsm key pregenerate --help", comment("on the ceremony host"));
     run.reportAs("keys-run-out", "KNOT_KEYS", text, fix);
   }

@@ -33,13 +33,21 @@ zsks() {
   echo "$keys" | sed -n '/ public-only/d; / retire=/d; / remove=/d
     s/^\([0-9a-f]*\) .* ZSK .* active=\([0-9]*\).*/\2 \1/p' | sort -n
 }
+signed_until() {
+  km show-offline 2>/dev/null | awk 'BEGIN { t = 0 } /^;; Offline records/ { t = $5 } END { print t }'
+}
 # If its successors were deleted, the last ZSK must not retire before a new one signs.
 begin() {
   keys=$(km list)
   [ -z "$(zsks)" ] || return 0
-  echo "$keys" | sed -n '/ public-only/d; s/^\([0-9a-f]*\) .* ZSK .* retire=\([0-9]*\).*/\2 \1/p' |
+  echo "$keys" | sed -n '/ public-only/d; s/^\([0-9a-f]*\) .* ZSK .* remove=\([0-9]*\).*/\2 \1/p' |
     sort -n | tail -n 1 | while read -r end id; do
-    [ "$end" -le "$(date +%s)" ] || km set "$id" retire=0 remove=0
+    [ "$end" -le "$(date +%s)" ] && continue
+    if [ "$(signed_until)" -gt 0 ]; then
+      echo "ZSK $id of $zone retires without a successor: see 'With an offline KSK' in docs/keys/rsa-in-advance.md" >&2
+      exit 1
+    fi
+    km set "$id" retire=0 remove=0
   done
 }
 timers() {
@@ -51,7 +59,7 @@ timers() {
   else
     start=$((last + lifetime > now ? last + lifetime : now))
     # The key sets that an offline KSK has already signed lack this key.
-    signed=$(km show-offline 2>/dev/null | awk '/^;; Offline records/ { t = $5 } END { print t }')
+    signed=$(signed_until)
     start=$((signed > start ? signed : start))
     echo "publish=$start active=$((start + overlap))"
   fi

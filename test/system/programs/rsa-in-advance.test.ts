@@ -130,6 +130,12 @@ describe("RSA keys that are dealt in advance", function () {
       keymgr example.com import-skr skr`);
     await supply("Schedule the rollovers", "unsigned", oneZsk);
     expect(daysUntil("publish", await listKeys())).to.equal("120");
+    // Without that key, the script must not prolong its predecessor, which a signed key set may lack.
+    const next = (await listKeys()).split("\n").find((line) => daysUntil("publish", line) !== "");
+    await onHost(`keymgr example.com delete ${next!.split(" ")[0]}`);
+    const refusal = await supply("Schedule the rollovers", "later", oneZsk).catch(String);
+    expect(refusal).to.include("retires without a successor");
+    expect(daysUntil("retire", await listKeys())).to.equal("123");
   });
 
   describe("with a manual policy", () => {
