@@ -161,7 +161,7 @@ export interface ThresholdKey extends PartyKey {
 export interface SignerOptions {
   /**
    * ECDSA round messages prove that their sender holds its share. Each party must then pass the same inputs to one call
-   * of `open`, and to one of `sign`. Without this, whoever can forge round messages can obtain the key.
+   * of `open`, and to one of `sign`. Without this, an attacker who can forge round messages can obtain the key.
    */
   readonly roundTags: boolean;
 }

@@ -81,7 +81,7 @@ function whyNoRefresh(
   base: KeyEntry,
 ): string | undefined {
   const { record } = base.life;
-  // Whoever has that node's disk would get the next share.
+  // Anyone with that node's disk would get the next share.
   const retired = cluster.nodes.find(
     (one) => base.dealing.parties.includes(one.name) && !mayLogIn(one, now()),
   );

@@ -1,6 +1,6 @@
 /**
  * @module Tags prove that a party's round messages come from a holder of its share. Each depends on all subset keys that
- * its sender and its receiver both hold, and t other parties lack one of those. Without tags, whoever can impersonate
+ * its sender and its receiver both hold, and t other parties lack one of those. Without tags, an attacker who can impersonate
  * enough parties makes a signer answer with a false r, which reveals the key (docs/security/ecdsa-argument.md).
  */
 import { hash, timingSafeEqual } from "node:crypto";
