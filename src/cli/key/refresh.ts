@@ -23,7 +23,7 @@ import {
   printResults,
   requireKeysOrAll,
 } from "./many-keys.js";
-import type { KeyCatalog } from "../../client/index.js";
+import type { KeyCatalog, KeyInfo } from "../../client/index.js";
 import { printMessage } from "../../process/terminal.js";
 import { groupKeys, keysText } from "../../util/key-groups.js";
 import { oneLine } from "../../util/one-line.js";
@@ -114,15 +114,16 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not refreshed,
             progress.show(one.step, [describeRefreshStep(one, nameOf(one.keyId))]),
         });
         printResults(options, results, (one) => describeRefresh(one, nameOf(one.keyId)));
-        if (requireTags) reportTags(await client.keyCatalog());
+        if (requireTags) reportTags(await client.keyCatalog(), due);
       });
     });
 }
 
-/** A client can refresh only the keys of its own tokens. */
-function reportTags(catalog: KeyCatalog): void {
+/** A client can refresh only the keys of its own tokens. The keys that it has `tried` have their own results. */
+function reportTags(catalog: KeyCatalog, tried: readonly KeyInfo[]): void {
+  const reported = new Set(tried.map(({ keyId }) => keyId));
   const left = [...catalog.summaries()].filter(({ keyId, state }) => {
-    const key = state === "active" ? catalog.get(keyId) : undefined;
+    const key = state === "active" && !reported.has(keyId) ? catalog.get(keyId) : undefined;
     return key !== undefined && lacksRoundTags(key);
   });
   printMessage(
