@@ -1,13 +1,14 @@
-/** @module Reads the JSON files that people carry by mail and on removable media: key files, backups, requests and answers. */
+/** @module Reads the JSON files that people carry by mail and on removable media: key files, backups and their state files, requests and answers. */
 import { HsmError } from "../errors.js";
 import { normalizedText, readSmallFile } from "../util/small-file.js";
 
-type Kind = "key file" | "backup" | "answer" | "request";
+type Kind = "key file" | "backup" | "key state" | "answer" | "request";
 
 /** With 32 nodes and 16 custodians, a key takes under 300 kB in a backup or a request, and 3 kB in an answer. A request must fit into a string. */
 export const maxBytes: Readonly<Record<Kind, number>> = {
   "key file": 1 << 20,
   backup: 1 << 20,
+  "key state": 1 << 20,
   answer: 160 << 20,
   request: 480 << 20,
 };

@@ -1,0 +1,109 @@
+/**
+ * @module The file KEYID.state beside a key's backups. A backup never changes, so after a loss of THSM_KEY only this file
+ * shows which backup is the current one, whether the key was destroyed, and how it was protected. It is neither secret nor signed.
+ */
+import { join } from "node:path";
+import { writeFileDurably } from "../identity/secret-file.js";
+import { isFinished } from "../keys/backups.js";
+import { requiresRoundTags, wasActivated } from "../keys/dealing.js";
+import { partyKeyOf } from "../keys/group-key.js";
+import { needsGuard } from "../keys/guard-record.js";
+import type { KeyRecord } from "../keys/key-record.js";
+import {
+  canonical,
+  IsKeyId,
+  IsList,
+  IsName,
+  IsNameList,
+  IsParty,
+  IsText,
+  IsTime,
+  MayBeAbsent,
+} from "../streams/wire/fields.js";
+import { unlessRefused } from "../errors.js";
+import { parseJson, validated } from "../validation/validate.js";
+import { Equals, IsBoolean, IsIn, Matches, MaxLength } from "../validation/validators.js";
+import { publicKeyText } from "./backup.js";
+import { readSavedFile } from "./saved-file.js";
+
+const mostBackups = 1000;
+
+export class KeyState {
+  @Equals(1) readonly version: number = 1;
+  @Equals("thsm-key-state") readonly type: string = "thsm-key-state";
+  @IsKeyId() readonly key!: string;
+  /** As in the backup's header. */
+  @Matches(canonical) @MaxLength(1024) readonly publicKey!: string;
+  @IsIn(["active", "destroyed"]) readonly state!: "active" | "destroyed";
+  /** When its scheduled deletion is due. */
+  @MayBeAbsent() @IsTime() readonly ends?: string;
+  /** The hashes of the backups of its completed dealings, newest last. */
+  @IsList(/^[0-9a-f]{64}$/, 1, mostBackups, 64) readonly backups!: string[];
+  @IsName() readonly token!: string;
+  @IsText(255) readonly label!: string;
+  @Matches(/^([0-9a-f]{2}){1,255}$/) readonly id!: string;
+  @MayBeAbsent() @IsNameList() readonly clients?: string[];
+  @IsParty() readonly threshold!: number;
+  @IsBoolean() readonly undestroyable!: boolean;
+  /** It is guarded or locked. */
+  @IsBoolean() readonly locked!: boolean;
+  @IsBoolean() readonly roundTags!: boolean;
+  /** When the file was written. It decides between the files of two directories. */
+  @IsTime() readonly time!: string;
+}
+
+/** Undefined for a key that was never active, has no backup, or is of an unknown scheme. */
+export function stateOf(record: KeyRecord): KeyState | undefined {
+  const { keyId, state, ends, label, id, proposal, dealing } = record;
+  const backups = record.backups.filter((one) => isFinished(record, one)).map(({ hash }) => hash);
+  if (backups.length === 0 || !wasActivated(dealing.state)) return undefined;
+  const publicKey = unlessRefused(() => publicKeyText(partyKeyOf(proposal)));
+  if (publicKey === undefined) return undefined;
+  return {
+    version: 1,
+    type: "thsm-key-state",
+    key: keyId,
+    publicKey,
+    state: state === "active" ? state : "destroyed",
+    ...(ends !== undefined && { ends }),
+    backups: backups.slice(-mostBackups),
+    token: proposal.token,
+    label,
+    id,
+    ...(proposal.clients && { clients: proposal.clients }),
+    threshold: dealing.threshold,
+    undestroyable: record.isUndestroyable,
+    locked: needsGuard(record),
+    roundTags: requiresRoundTags(dealing),
+    time: new Date().toISOString(),
+  };
+}
+
+export function stateFileOf(directory: string, keyId: string): string {
+  return join(directory, `${keyId}.state`);
+}
+
+const fields = new Set(Object.keys(new KeyState()));
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_MESSAGE`, and what `node:fs` throws */
+export async function readKeyState(path: string): Promise<KeyState> {
+  // Later releases may add fields.
+  const given = Object.entries(parseJson(await readSavedFile(path, "key state")) ?? {});
+  const known = Object.fromEntries(given.filter(([name]) => fields.has(name)));
+  return validated(KeyState, known, "ERR_INVALID_ARGUMENT");
+}
+
+/** Brings the key's file in an existing directory up to date. Returns whether it wrote. @throws what `node:fs` throws */
+export async function saveKeyState(directory: string, record: KeyRecord): Promise<boolean> {
+  const state = stateOf(record);
+  if (state === undefined) return false;
+  const path = stateFileOf(directory, record.keyId);
+  const saved = await readKeyState(path).catch(() => undefined);
+  if (saved !== undefined && textOf({ ...saved, time: state.time }) === textOf(state)) return false;
+  await writeFileDurably(path, textOf(state), 0o644);
+  return true;
+}
+
+function textOf(state: KeyState): string {
+  return `${JSON.stringify(state, [...fields], 1)}\n`;
+}
