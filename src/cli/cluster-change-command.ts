@@ -42,6 +42,8 @@ export function addChangeCommand(program: Command, cluster: Command): void {
     .addOption(archivingOption("unchanged"))
     .addOption(dealersOption("unchanged").conflicts("anyDealer"))
     .option("--any-dealer", "remove the list of dealers, so that every client may deal")
+    .option("--backup-copies", "let the archiving auditors keep a copy of every backup file")
+    .option("--no-backup-copies", "stop copying backup files to the auditors")
     .option(
       "--wait <minutes>",
       "how long to wait for the change; with 0, only propose it (default: 60)",
@@ -86,8 +88,8 @@ See docs/operate/members.md.
 controls. They take effect where an administrator runs 'thsm join --settings'.
 
 On a development cluster, specify --replace or --wait to rehearse the approvals.
-With --by-hand, or with only --dealers, --any-dealer and the flags that need no
-roster, the command writes the change to all members' folders at once.
+With --by-hand, or with only the flags for dealers and backups and those that
+need no roster, the command writes the change to all members' folders at once.
 
 Examples:
   # Replace the dead node n2 with n6

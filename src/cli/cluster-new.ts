@@ -34,6 +34,7 @@ const whenFullTexts: Readonly<Record<WhenFull, string>> = {
 export function addNewCommand(program: Command, cluster: Command): void {
   withClusterFlags(cluster.command("new"))
     .addOption(dealersOption("every client"))
+    .option("--no-backup-copies", "do not copy the keys' backup files to the archiving auditors")
     .option("--out <dir>", "the cluster's directory; must be empty or not exist", "./cluster")
     .addHelpText(
       "after",

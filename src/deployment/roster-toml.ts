@@ -39,6 +39,7 @@ export function clusterFileOf(
       quorum: first.quorum,
       archiving: first.archiving,
       ...(first.dealers && { dealers: first.dealers }),
+      ...(first.backupCopies && { backupCopies: true }),
       change: rosters.flatMap(({ step }) => step ?? []),
     },
   };

@@ -48,6 +48,7 @@ export interface RosterTerms {
   readonly quorum?: number | undefined;
   readonly archiving?: readonly string[] | undefined;
   readonly dealers?: readonly string[] | undefined;
+  readonly backupCopies?: boolean | undefined;
 }
 
 /** The names that the workstation's operators have had. The roster keeps retired members, so each needs a new one. */
@@ -127,6 +128,11 @@ function freeName(taken: readonly { readonly name: string }[]): string {
   return name;
 }
 
+/** What a new cluster has in roster 1 by default. A cluster without `[keys]` is for members of earlier releases, which would reject it. */
+export function newClusterTerms({ keys }: ClusterPlan, backupCopies: boolean = true): RosterTerms {
+  return keys === undefined ? {} : { backupCopies };
+}
+
 /** Makes the plan's members, and a new operator for the workstation, roster 1. */
 export async function startRoster(
   given: ClusterPlan,
@@ -143,7 +149,12 @@ export async function startRoster(
     plan.tokens,
   );
   const { quorum = plan.threshold ?? majorityOf(first.parties.length), archiving = [] } = terms;
-  const section = { quorum, archiving, dealers: terms.dealers };
+  const section = {
+    quorum,
+    archiving,
+    dealers: terms.dealers,
+    ...(terms.backupCopies === true && { backupCopies: true }),
+  };
   return { plan, parts, rosters: rostersOf(plan.name, first, section) };
 }
 

@@ -137,6 +137,11 @@ export class Cluster extends Membership {
     return this.dealers?.includes(client) ?? true;
   }
 
+  /** The auditors that keep a copy of every backup file, by the newest roster. */
+  get backupKeepers(): readonly string[] {
+    return this.roster?.backupKeepers ?? [];
+  }
+
   /** From roster 1 to the newest. */
   get rosters(): readonly Roster[] {
     return this.#rosters;

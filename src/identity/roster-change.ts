@@ -6,6 +6,7 @@ import { parseJson, validated } from "../validation/validate.js";
 import {
   Equals,
   IsArray,
+  IsBoolean,
   IsIn,
   IsInt,
   IsNumber,
@@ -75,6 +76,8 @@ export class RosterChange {
   readonly dealers?: readonly string[];
   /** Removes the list of dealers. An empty list would allow none. */
   @MayBeAbsent() @Equals(true) readonly anyDealer?: true;
+  /** Whether the archiving auditors keep the backup files, if that changes. Release 0.4.0 rejects this field too. */
+  @MayBeAbsent() @IsBoolean() readonly backupCopies?: boolean;
 }
 
 /** The text of a new proposal. */

@@ -31,7 +31,13 @@ export function describeRoster(roster: Roster): string[] {
     row("quorum", `${quorum} of ${parties.length} nodes approve changes`),
     row("archiving", `by ${archiving.join(", ") || "no auditor"}`),
     ...(roster.dealers ? [row("dealers", `${dealersText(roster)} ${dealerRights}`)] : []),
+    ...(roster.backupCopies ? [row("backups", `are copied to ${keepersText(roster)}`)] : []),
   ];
+}
+
+function keepersText({ backupCopies, archiving }: Roster): string {
+  if (!backupCopies) return "no auditor";
+  return `every archiving auditor (${archiving.toSorted().join(", ") || "none at present"})`;
 }
 
 function dealersText({ dealers }: Roster): string {
@@ -68,6 +74,14 @@ export function describeChange(before: Roster, after: Roster): string[] {
     );
   const [dealt, deals] = [before, after].map(dealersText);
   if (dealt !== deals) lines.push(row("DEALERS", `${deals} ${dealerRights}, instead of ${dealt}`));
+  const [kept, keeps] = [before, after].map(keepersText);
+  if (kept !== keeps) {
+    const effect =
+      after.backupKeepers.length > 0
+        ? "With a copy, enough custodians can obtain the key"
+        : "A new backup then exists only on the client that made it";
+    lines.push(row("BACKUPS", `of all keys are copied to ${keeps}, instead of ${kept}. ${effect}`));
+  }
   const { settings } = after.change ?? {};
   return [...lines, ...(settings === undefined ? [] : describeSettings(settings))];
 }

@@ -10,6 +10,7 @@ import { Setting } from "../validation/setting.js";
 import { validated } from "../validation/validate.js";
 import {
   ArrayMaxSize,
+  Equals,
   IsArray,
   IsInt,
   IsOptional,
@@ -44,6 +45,11 @@ export class RosterSection {
   @Matches(memberName, { each: true })
   readonly dealers?: readonly string[];
 
+  @Setting("the archiving auditors of roster 1 keep a copy of every backup file", "no copies")
+  @IsOptional()
+  @Equals(true)
+  readonly backupCopies?: true;
+
   @Setting("the later rosters, each with `proposal` and `approvals`; written by thsm")
   @IsArray()
   readonly change: readonly object[] = [];
@@ -60,7 +66,15 @@ export class RosterStep {
 
 type RosterFields = Pick<
   Roster,
-  "members" | "tokens" | "hash" | "quorum" | "archiving" | "dealers" | "change" | "step"
+  | "members"
+  | "tokens"
+  | "hash"
+  | "quorum"
+  | "archiving"
+  | "dealers"
+  | "backupCopies"
+  | "change"
+  | "step"
 >;
 
 export class Roster extends Membership {
@@ -71,18 +85,22 @@ export class Roster extends Membership {
   readonly archiving: readonly string[];
   /** The only clients that may hold a whole key. Undefined if all may. */
   readonly dealers: readonly string[] | undefined;
+  /** Whether the archiving auditors keep a copy of every backup file. */
+  readonly backupCopies: boolean;
   /** Both are undefined for roster 1. */
   readonly change: RosterChange | undefined;
   readonly step: RosterStep | undefined;
 
   /** @throws HsmError `ERR_INVALID_CONFIG` */
-  constructor({ members, tokens, hash, quorum, archiving, dealers, change, step }: RosterFields) {
+  constructor(fields: RosterFields) {
+    const { members, tokens, hash, quorum, archiving, dealers, change, step } = fields;
     super(members, tokens);
     this.version = change?.version ?? 1;
     this.hash = hash;
     this.quorum = quorum;
     this.archiving = archiving;
     this.dealers = dealers && [...new Set(dealers)].toSorted();
+    this.backupCopies = fields.backupCopies;
     this.change = change;
     this.step = step;
     const nodes = this.parties.length;
@@ -96,6 +114,11 @@ export class Roster extends Membership {
     const unknown = dealers?.find((name) => this.find("client", name)?.retired !== false);
     if (unknown !== undefined)
       throw invalid(`${unknown} cannot be a dealer, because it is retired or not a client`);
+  }
+
+  /** The auditors that keep a copy of every backup file. */
+  get backupKeepers(): readonly string[] {
+    return this.backupCopies ? this.archiving : [];
   }
 
   /**
@@ -113,6 +136,7 @@ export class Roster extends Membership {
       quorum: change.quorum ?? this.quorum,
       archiving: change.archiving ?? this.archiving.filter((name) => !change.retire.includes(name)),
       dealers: dealersAfter(this.dealers, change),
+      backupCopies: change.backupCopies ?? this.backupCopies,
       change,
       step: { proposal, approvals },
     });
@@ -182,7 +206,7 @@ export function rostersOf(
   { members, tokens, nodes }: Membership,
   section: object,
 ): Roster[] {
-  const { quorum, archiving, dealers, change } = validated(
+  const { quorum, archiving, dealers, backupCopies, change } = validated(
     RosterSection,
     section,
     "ERR_INVALID_CONFIG",
@@ -198,8 +222,9 @@ export function rostersOf(
     tokens.map(({ name, clients }) => [name, ...new Set(clients.toSorted())].join(" ")).toSorted(),
     quorum,
     archiving.toSorted(),
-    // Without a list, the hash stays that of earlier releases.
+    // Without the following fields, the hash stays that of earlier releases.
     ...(dealers ? [[...new Set(dealers)].toSorted()] : []),
+    ...(backupCopies ? ["backupCopies"] : []),
   ];
   const hash = digestOf("sha256", `thsm/v1 first roster\0${JSON.stringify(meaning)}`);
   let newest = new Roster({
@@ -209,6 +234,7 @@ export function rostersOf(
     quorum,
     archiving,
     dealers: dealers ?? undefined,
+    backupCopies: backupCopies === true,
     change: undefined,
     step: undefined,
   });
@@ -253,6 +279,8 @@ function changeFault(before: Roster, change: RosterChange): string | undefined {
   if (unknown !== undefined) return `the cluster has no member named ${unknown}`;
   if (change.anyDealer && change.dealers) return "a change cannot both set and remove the dealers";
   if (change.anyDealer && !before.dealers) return "every client may already deal";
+  if (change.backupCopies === false && !before.backupCopies)
+    return "the auditors already keep no copies of backups";
   const serving = change.reinstate.find(
     (name) => before.find("node", name)?.retired !== true || [replaces, ...retire].includes(name),
   );

@@ -38,7 +38,7 @@ export interface ClusterOptions {
   readonly threshold?: number;
   /** False leaves `[keys]` out, for tests of the dealer and of the refresh of release 0.2.0. */
   readonly dealerless?: boolean;
-  /** False leaves `roundTags` out of `[keys]`, as in a cluster that release 0.4.0 has created. */
+  /** False leaves `roundTags` out of `[keys]`, and newer fields out of the roster, as in a cluster that release 0.4.0 has created. */
   readonly roundTags?: boolean;
   /** The public files of the custodians in `[keys]`. */
   readonly custodians?: readonly string[];
@@ -126,6 +126,7 @@ export class TestCluster {
       },
       daemon,
       roster,
+      olderRoster: this.#options.roundTags === false,
       agent,
       port: await reservePort(),
       ...sizes,

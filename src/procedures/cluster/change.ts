@@ -14,7 +14,13 @@ export interface ChangeRequest extends RosterFlags {
 }
 
 const ofMigration = ["--dir", "--roster", "--quorum", "--archiving"];
-const withoutRehearsal = new Set([...flagsWithoutRoster, "--dealers", "--any-dealer"]);
+const withoutRehearsal = new Set([
+  ...flagsWithoutRoster,
+  "--dealers",
+  "--any-dealer",
+  "--backup-copies",
+  "--no-backup-copies",
+]);
 
 /** `given` names the flags that the user typed. @throws HsmError as `changeRoster` */
 export async function applyChange(

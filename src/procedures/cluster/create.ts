@@ -11,6 +11,7 @@ import { sizeForZones } from "../../deployment/key-storage.js";
 import { fillDirectory } from "../../deployment/new-directory.js";
 import { fingerprintOf, readPart } from "../../deployment/public-part.js";
 import {
+  newClusterTerms,
   saveWorkstation,
   startRoster,
   type RosterTerms,
@@ -85,7 +86,12 @@ export async function createCluster(
   };
   const written = await fillDirectory(dir, async () => {
     if (!bundles) return await assembleCluster(plan, parts).then(() => ({}));
-    const terms = { quorum, archiving: archivers, dealers: flags.dealers };
+    const terms = {
+      ...newClusterTerms(plan, flags.backupCopies),
+      quorum,
+      archiving: archivers,
+      dealers: flags.dealers,
+    };
     return await saveWorkstation({ ...(await startRoster(plan, parts, terms)), isNew: true });
   });
   const members = parts.map((part) => ({

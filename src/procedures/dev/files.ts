@@ -10,6 +10,7 @@ import { writeClusterToml } from "../../deployment/roster-toml.js";
 import { createAllMembers } from "../../deployment/whole-cluster.js";
 import {
   isPartOf,
+  newClusterTerms,
   saveWorkstation,
   startingSettings,
   startRoster,
@@ -40,6 +41,8 @@ export interface NewCluster {
   readonly port?: number;
   /** Whether the cluster has a roster, an agent and an archive. Default: true. */
   readonly roster?: boolean;
+  /** Leaves out of roster 1 what release 0.4.0 cannot read. */
+  readonly olderRoster?: boolean;
 }
 
 export async function createFiles(dir: string, options: NewCluster): Promise<void> {
@@ -70,7 +73,8 @@ export async function createFiles(dir: string, options: NewCluster): Promise<voi
     if (options.roster === false) await assembleCluster(plan, parts);
     else {
       const archiving = ofRole(parts, "auditor").map(({ name }) => name);
-      const workstation = await startRoster(plan, parts, { archiving });
+      const terms = options.olderRoster === true ? {} : newClusterTerms(plan);
+      const workstation = await startRoster(plan, parts, { ...terms, archiving });
       await saveWorkstation(workstation);
       await installEverywhere(workstation);
     }

@@ -37,7 +37,7 @@ import {
   proposalOf,
   type ProposalFlags,
 } from "./proposal.js";
-import { dealersNotice, requireUpgraded } from "./releases.js";
+import { excludesOlderReleases, releasesNotice, requireUpgraded } from "./releases.js";
 import { planForServers, requireAllServers, serverSteps } from "./servers.js";
 import { awaitRoster, leftovers } from "./wait.js";
 
@@ -137,7 +137,8 @@ export async function changeRoster(
 
 /** This precedes the saving of the proposal, because older hosts could not join with a bundle that has it. */
 async function checkReleases({ plan, rosters }: Workstation, flags: RosterFlags): Promise<void> {
-  if (flags.dealers === undefined || rosters.some(({ dealers }) => dealers)) return;
+  const hasNewerField = flags.dealers !== undefined || flags.backupCopies === true;
+  if (!hasNewerField || excludesOlderReleases(rosters)) return;
   // A member that reports a false version must not block its own retirement.
   const exempt = [plan.operator ?? "", flags.replace ?? "", ...flags.retire];
   // A change by hand needs no NATS, and `thsm join` of an older release refuses its bundle.
@@ -145,7 +146,7 @@ async function checkReleases({ plan, rosters }: Workstation, flags: RosterFlags)
     ? []
     : requireUpgraded(await clusterStatus(operatorFile(plan)), exempt);
   const advice = unknown.length === 0 ? "" : `. Check thsm --version on ${unknown.join(", ")}`;
-  printMessage(`warning: ${dealersNotice}${advice}`);
+  printMessage(`warning: ${releasesNotice}${advice}`);
 }
 
 /** Scripts must keep working, so only a terminal is asked, and only if the flags leave the end implicit. */

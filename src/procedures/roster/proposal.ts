@@ -52,11 +52,12 @@ export function changesRoster(added: readonly PublicPart[], flags: ProposalFlags
     archiving,
     dealers,
     anyDealer,
+    backupCopies,
     byHand,
   } = flags;
   return (
     added.length + token.length + retire.length + reinstate.length > 0 ||
-    (replace ?? quorum ?? archiving ?? dealers ?? anyDealer ?? byHand) !== undefined
+    (replace ?? quorum ?? archiving ?? dealers ?? anyDealer ?? backupCopies ?? byHand) !== undefined
   );
 }
 
@@ -79,6 +80,7 @@ export async function proposalOf(
     archiving,
     dealers,
     anyDealer,
+    backupCopies,
     byHand,
     rosterVersion,
   } = flags;
@@ -96,6 +98,7 @@ export async function proposalOf(
     ...(archiving !== undefined && { archiving }),
     ...(dealers !== undefined && { dealers }),
     ...(anyDealer === true && { anyDealer }),
+    ...(backupCopies !== undefined && { backupCopies }),
     ...(byHand === true && { byHand }),
     ...(rosterVersion !== undefined && { version: rosterVersion }),
   };

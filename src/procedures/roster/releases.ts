@@ -1,14 +1,20 @@
 /**
- * @module Holds back the first list of dealers while release 0.4.0 runs. That release cannot read such a roster, so it
+ * @module Holds back the first roster with a newer field while release 0.4.0 runs. That release cannot read it, so it
  * would also miss all later ones, and keep trusting the members that they retire.
  */
 import type { ClusterStatus } from "../../diagnosis/index.js";
 import { HsmError } from "../../errors.js";
+import type { Roster } from "../../identity/roster.js";
 
 const olderRelease = /^0\.[1-4]\./;
 
-export const dealersNotice =
-  "releases up to 0.4.0 cannot follow a roster with dealers, or any later roster. Every machine must be upgraded, and cannot return";
+export const releasesNotice =
+  "releases up to 0.4.0 cannot follow this roster, or any later one. Every machine must be upgraded, and cannot return";
+
+/** Whether the cluster has already left release 0.4.0 behind. */
+export function excludesOlderReleases(rosters: readonly Roster[]): boolean {
+  return rosters.some(({ dealers, backupCopies }) => dealers !== undefined || backupCopies);
+}
 
 /**
  * Returns the machines that are not known to be upgraded. They do not block the change, because some never report.
@@ -32,6 +38,6 @@ export function requireUpgraded(
   if (older.length === 0) return unknown;
   throw new HsmError(
     "ERR_CONFLICT",
-    `releases up to 0.4.0 cannot follow a roster with dealers: first upgrade and restart ${older.join(", ")}`,
+    `releases up to 0.4.0 cannot follow such a roster: first upgrade and restart ${older.join(", ")}`,
   );
 }
