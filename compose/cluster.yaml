@@ -70,7 +70,12 @@ services:
     # The home directory is the archive, which must not hold the snapshot of the receipts.
     environment: { XDG_CACHE_HOME: /tmp }
     networks: [bus]
-    volumes: ["${THSM_DEPLOYMENT:-./deployment}/auditor:/etc/thsm", "archive:/var/lib/thsm"]
+    volumes:
+      [
+        "${THSM_DEPLOYMENT:-./deployment}/auditor:/etc/thsm",
+        "archive:/var/lib/thsm",
+        "backups:/var/lib/thsm-backup",
+      ]
 
   # Creates the streams if there are no agents, and exits.
   provision:
@@ -161,4 +166,5 @@ volumes:
   pkcs11d-data:
   knot-data:
   archive:
+  backups:
   socket:

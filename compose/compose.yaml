@@ -55,6 +55,7 @@ services:
     volumes:
       - ${THSM_DEPLOYMENT:-./deployment}/auditor:/etc/thsm
       - archive:/var/lib/thsm
+      - backups:/var/lib/thsm-backup
 
   # Creates the streams if there is no agent, and exits.
   provision:
@@ -144,4 +145,5 @@ volumes:
   pkcs11d-data:
   knot-data:
   archive:
+  backups:
   socket:

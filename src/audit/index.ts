@@ -7,6 +7,7 @@
  * requests with the signed Merkle roots. checks/findings.ts lists the finding codes. questions/ builds
  * explanations, lists and statistics.
  */
+export type { BackupsKept } from "./backups/keep.js";
 export {
   connectScratch,
   openHistory,

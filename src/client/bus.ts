@@ -17,8 +17,9 @@ import { StoredCheck } from "./blame/stored-check.js";
 import type { Backlog } from "./signing/backlog.js";
 import { CallMeasures } from "./signing/calls.js";
 import { Collector } from "./signing/collector.js";
-import type { ReadyClientConfig } from "./config.js";
+import { servedBackupsOf, type ReadyClientConfig } from "./config.js";
 import type { IdentityLock } from "./identity-lock.js";
+import { BackupServer } from "./keys/backup-server.js";
 import { KeyRecords } from "./keys/key-records.js";
 import { NodeHealth } from "./signing/node-health.js";
 import { OrphanedFiles } from "./outbox/orphaned-files.js";
@@ -40,6 +41,8 @@ export interface Bus {
   readonly backlogs: WeakMap<ThresholdKey, Backlog>;
   readonly book: BlameBook;
   readonly storedCheck: StoredCheck;
+  /** The auditors that keep copies get the files in this directory. */
+  readonly backupDirectory: string;
   readonly identity: IdentityLock;
   readonly log: Logger;
   close(): Promise<void>;
@@ -114,6 +117,8 @@ export async function openBus(
     health.countAnswer(answer.body.node, answer.body.kind);
     if (health.isInTime(answer.body.node)) book.answered(answer.body.node);
   };
+  const backupDirectory = servedBackupsOf(config);
+  const backups = new BackupServer({ cluster, connection, backupDirectory, log }, client);
   return {
     cluster,
     connection,
@@ -128,9 +133,11 @@ export async function openBus(
     backlogs: new WeakMap(),
     book,
     storedCheck,
+    backupDirectory,
     identity,
     log,
     async close() {
+      backups.close();
       await storedCheck.settle(isConnected(connection) ? settleMs : 0);
       const publications = Promise.all([book.idle(), orphanedFiles.idle(), renewal]);
       await Promise.race([publications, delay(settleMs, undefined, { ref: false })]);

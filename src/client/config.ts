@@ -150,6 +150,11 @@ export interface ReadyClientConfig extends ClientConfig {
   readonly outboxDirectory: string;
 }
 
+/** Where auditors find this client's backups, even if it makes none by default. */
+export function servedBackupsOf({ backupDirectory, outboxDirectory }: ReadyClientConfig): string {
+  return backupDirectory ?? join(outboxDirectory, "backup");
+}
+
 /**
  * Reads and validates client.toml.
  * @throws HsmError `ERR_INVALID_CONFIG`, naming the file and the problem

@@ -3,6 +3,7 @@
  * never replies to a message, so no member can borrow its permissions through a reply subject.
  */
 import { agentBeatSubject } from "../streams/agent-beats.js";
+import { copySubject, wantSubject } from "../streams/backup-relay.js";
 import { handOverSubject } from "../streams/receipts.js";
 import { rotatedStreams } from "../streams/eviction.js";
 import {
@@ -27,6 +28,8 @@ export interface AgentInput {
   /** The nodes that need consumers, and those that no longer do. */
   readonly nodes: readonly string[];
   readonly formerNodes: readonly string[];
+  /** The auditors that keep copies of the backups. */
+  readonly backupKeepers?: readonly string[];
   readonly createsStreams: boolean;
   /** While the cluster grows, the server admits only its agent. The agent of the original server copies the streams. */
   readonly growth?: "waits" | "copies" | undefined;
@@ -138,13 +141,21 @@ export function withAgent(
   if (role !== "provisioner") published.push(report, ask);
   const watched = [agentBeatSubject("*"), relay];
   // An auditor may subscribe to everything in its account.
-  const subscribed = {
+  const subscribed: string[] = {
     provisioner: [],
     node: [allBeats, ...watched],
     client: watched,
     operator: watched,
     auditor: [],
   }[role];
+  const { backupKeepers = [] } = agent;
+  if (role === "client" && backupKeepers.length > 0) {
+    published.push(...backupKeepers.map((keeper) => copySubject(keeper, name)));
+    subscribed.push(wantSubject("*"));
+  } else if (role === "auditor" && backupKeepers.includes(name)) {
+    published.push(wantSubject(name));
+    subscribed.push(copySubject(name, "*"));
+  }
   return {
     publish: { ...publish, allow: [...publish.allow, ...published] },
     subscribe: { ...subscribe, allow: [...subscribe.allow, ...subscribed] },

@@ -23,6 +23,7 @@ import {
   type SubjectList,
 } from "./nats-permissions.js";
 import { keptStreams } from "../streams/wire/subjects.js";
+import { copySubject, wantSubject } from "../streams/backup-relay.js";
 import { agentBeatSubject } from "../streams/agent-beats.js";
 
 /** A member's name and its public login key. */
@@ -233,6 +234,7 @@ function renderHsmAccount(cluster: NatsConfigInput, maxBytes: number): string[] 
       ),
     ),
     "    ]",
+    ...(copiesBackups(agent) ? imports("AUDITORS", [wantSubject("*")], []) : []),
     "    exports: [",
     `      { stream: "thsm.v1.stored.>", accounts: [AUDIT, AUDITORS] }`,
     ...readableSubjects(agent).map(
@@ -259,8 +261,13 @@ function readableSubjects(agent: NatsConfigInput["agent"]): string[] {
     ...keptStreams.map((stream) => `thsm.v1.${stream.slice("THSM_".length).toLowerCase()}.>`),
     "thsm.v1.beat.*",
     ...(agent === undefined ? [] : [agentBeatSubject("*")]),
+    ...(copiesBackups(agent) ? [copySubject("*", "*")] : []),
     "$JS.EVENT.ADVISORY.>",
   ];
+}
+
+function copiesBackups(agent: NatsConfigInput["agent"]): boolean {
+  return (agent?.backupKeepers?.length ?? 0) > 0;
 }
 
 const archiveCalls = [
@@ -317,6 +324,10 @@ function renderReaders({ auditors, archivers, agent }: NatsConfigInput): string[
     "  # Read-only access to the streams.",
     "  AUDITORS {",
     ...imports("THSM", ["thsm.v1.stored.>", ...readableSubjects(agent)], readingCalls),
+    // No stream stores this subject, and its subscribers never reply.
+    ...(copiesBackups(agent)
+      ? [`    exports: [{ stream: "${wantSubject("*")}", accounts: [THSM] }]`]
+      : []),
     "    users: [",
     ...auditors.flatMap((user) =>
       renderUser(

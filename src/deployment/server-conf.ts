@@ -59,6 +59,7 @@ export async function serverConfOf(
     pidFile: join(config.storeDir, "nats-server.pid"),
     nodes: nodes(true),
     formerNodes: nodes(false),
+    backupKeepers: cluster.backupKeepers,
     createsStreams: existsSync(join(dir, agentFiles.createStreams)),
     growth,
     isUnlocked: isUnlocked(config, nowMs),

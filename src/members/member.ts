@@ -1,4 +1,5 @@
 /** @module Connects to NATS as any member, from its configuration file. Observers and operators use it. */
+import { resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
@@ -49,6 +50,14 @@ export class MemberConfig extends LoginSettings {
   readonly archive?: string;
 
   @Setting(
+    "directory in which an archiving auditor keeps copies of the key backups; must be outside the archive",
+    "beside the archive; /var/lib/thsm-backup with the packages",
+  )
+  @IsOptional()
+  @IsPath()
+  readonly backupDirectory?: string;
+
+  @Setting(
     "an auditor's receipts list the nodes' archived messages, for their `journalDays`; first upgrade all members and agents",
     "false",
   )
@@ -58,6 +67,16 @@ export class MemberConfig extends LoginSettings {
 
   @AcceptedKeyLoss()
   readonly acceptKeyLoss?: string[];
+}
+
+/** An auditor's `backupDirectory`. The default is the archive's path, with `backup` in place of a final `archive`, or else with `-backup` added. */
+export function keptBackupsOf(
+  config: Pick<MemberConfig, "archive" | "backupDirectory">,
+  archive: string,
+): string {
+  const path = resolve(config.archive ?? archive);
+  const stem = /[/-]archive$/.test(path) ? path.slice(0, -"archive".length) : `${path}-`;
+  return config.backupDirectory ?? `${stem}backup`;
 }
 
 const connectMs = 10_000;

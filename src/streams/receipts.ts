@@ -108,7 +108,7 @@ export interface StoredReceipt {
 }
 
 /** `path` need not exist. */
-async function isInside(directory: string, path: string): Promise<boolean> {
+export async function isInside(directory: string, path: string): Promise<boolean> {
   const real = await realpath(path).catch(() => undefined);
   if (real === undefined)
     return path !== dirname(path) && (await isInside(directory, dirname(path)));

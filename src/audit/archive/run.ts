@@ -8,12 +8,13 @@ import { HsmError, reasonOf } from "../../errors.js";
 import { lockDirectory, type Release } from "../../identity/process-lock.js";
 import { syncDirectory } from "../../identity/secret-file.js";
 import { silentLogger } from "../../log.js";
-import { connectMember } from "../../members/member.js";
+import { connectMember, keptBackupsOf } from "../../members/member.js";
 import { StreamReader } from "../../streams/read.js";
 import { fractionOf, rangeOf, Receipts } from "../../streams/receipts.js";
 import { rotatedStreams } from "../../streams/eviction.js";
 import { dayMs, hourMs } from "../../util/durations.js";
 import { openAuditorKey, readAuditor } from "../auditor.js";
+import { keepBackups, type BackupsKept } from "../backups/keep.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
 import { mkdir } from "../../process/files.js";
 import { appendSegment, hasDiverged, importExport, type Archiver } from "./append.js";
@@ -47,7 +48,7 @@ export interface ArchiveRunOptions {
   readonly threads?: number;
   /** How long the agents have to store the receipt. Default 30 s. */
   readonly handOverMs?: number;
-  /** How often to check for a due segment during the audit. Default 60 s. */
+  /** How often to check for a due segment and for new backups during the audit. Default 60 s. */
   readonly checkMs?: number;
   /** How long to wait for another run, which the timer may have started. Default 10 s. */
   readonly lockMs?: number;
@@ -63,15 +64,16 @@ export interface ArchiveRun {
   readonly audit?: ArchiveAudit;
   /** Of the latest audit, which may be that of an earlier run. */
   readonly findings: number;
+  /** Absent unless the roster has this auditor keep copies of the backups. */
+  readonly backups?: BackupsKept;
 }
 
 /** @throws HsmError `ERR_CONFLICT` while another run has the archive, `ERR_INVALID_CONFIG`, `ERR_BROKER_UNREACHABLE` */
 export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun> {
-  const { configFile, imports = [], lockMs = 10_000 } = options;
+  const { configFile, imports = [], checkMs = 60_000 } = options;
   const { config, cluster } = await readAuditor(configFile);
   const auditor = config.name;
   const connection = await connectMember({ config, cluster }, silentLogger);
-  let release: Release | undefined;
   try {
     if (cluster.roster?.archiving.includes(auditor) !== true) {
       if (options.isForced !== true && imports.length === 0)
@@ -89,7 +91,37 @@ export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun
       );
     }
     const key = await openAuditorKey(configFile, { config, cluster });
-    release = await lock(directory, performance.now() + lockMs);
+    const member = { auditor, key, cluster, connection };
+    const archiving = archiveDue(
+      { ...member, confirmJournals: config.confirmJournals },
+      directory,
+      options,
+    );
+    if (!cluster.backupKeepers.includes(auditor)) return await archiving;
+    const keeper = { ...member, archive: directory, directory: keptBackupsOf(config, directory) };
+    // The two run side by side, so that neither a failure nor a long audit holds up the other.
+    const ended = new AbortController();
+    void archiving.catch(() => undefined).finally(() => ended.abort());
+    let backups = await keepBackups(keeper);
+    while (await delay(checkMs, true, ended).catch(() => false)) {
+      const next = await keepBackups(keeper);
+      backups = { ...next, copied: backups.copied + next.copied };
+    }
+    return { ...(await archiving), backups };
+  } finally {
+    await connection.close();
+  }
+}
+
+async function archiveDue(
+  member: Pick<Archiver, "auditor" | "key" | "cluster" | "connection" | "confirmJournals">,
+  directory: string,
+  options: ArchiveRunOptions,
+): Promise<ArchiveRun> {
+  const { auditor, cluster, connection } = member;
+  const { imports = [], lockMs = 10_000 } = options;
+  const release = await lock(directory, performance.now() + lockMs);
+  try {
     if (imports.length > 0) await forgetLastAudit(directory);
     for (const exported of imports) await importExport(directory, exported);
     const reader = new StreamReader(connection);
@@ -97,17 +129,16 @@ export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun
       archive: directory,
     });
     await receipts.update();
-    const parts = { auditor, key, cluster, connection, reader, receipts };
+    const parts = { ...member, reader, receipts };
     if (options.isForced !== true) {
       const recent = await Archive.open({ ...parts, directory, newest: watchedSegments });
       const idle = await idleRun({ ...parts, archive: recent });
       if (idle !== undefined) return idle;
     }
     const archive = await Archive.open({ ...parts, directory });
-    return await run({ ...parts, archive, confirmJournals: config.confirmJournals }, options);
+    return await run({ ...parts, archive }, options);
   } finally {
-    await connection.close();
-    await release?.();
+    await release();
   }
 }
 

@@ -4,13 +4,19 @@
  * @module
  */
 import type { Command } from "commander";
-import { formatFinding, formatSummary, type ArchiveRun } from "../../audit/index.js";
+import {
+  formatFinding,
+  formatSummary,
+  type ArchiveRun,
+  type BackupsKept,
+} from "../../audit/index.js";
 import { print, type GlobalOptions } from "../context.js";
 import { integerBetween } from "../parse.js";
 import { showProgress, type Progress } from "../progress.js";
 import {
   type ArchiveOptions,
   archiveOnce,
+  hasFailed,
   repeatArchiving,
 } from "../../procedures/auditing/archive.js";
 import { jobsOf, withArithmetic, type ArithmeticFlags } from "./source.js";
@@ -47,6 +53,9 @@ a signed receipt to the agents of the NATS servers. The agents trim only entries
 that every archiving auditor has. Once a day, the command also audits the new
 segments, and once a week the whole archive. Findings do not stop archiving.
 
+If the roster turns backup copies on, each run also asks the clients for the key
+backups that this auditor lacks, and stores them in its backupDirectory.
+
 The command does nothing unless the roster marks this auditor as archiving. If
 it is interrupted, run it again. See docs/operate/storage.md.
 
@@ -57,7 +66,7 @@ Examples:
 Exit codes:
   0  the archive is up to date, and its latest audit was clean
   1  usage error
-  2  archiving failed, or no agent stored the receipt
+  2  archiving or copying failed, or no agent stored the receipt
   3  the latest audit of the archive had findings`,
     )
     .action(async (flags: ArchiveFlags) => {
@@ -67,13 +76,13 @@ Exit codes:
       if (flags.every === undefined) {
         const run = await once(flags);
         print(options, { version: 1, ...run }, describeRun(run));
-        process.exitCode = run.receipt === "unanswered" ? 2 : run.findings > 0 ? 3 : 0;
+        process.exitCode = hasFailed(run) ? 2 : run.findings > 0 ? 3 : 0;
         return;
       }
       // A run may end at any instant. The first process of a container has no default handlers.
       for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(0));
       for await (const run of repeatArchiving(flags, flags.every, once)) {
-        if (options.quiet !== true || run.findings > 0 || run.receipt === "unanswered")
+        if (options.quiet !== true || run.findings > 0 || hasFailed(run))
           print({ ...options, quiet: false }, { version: 1, ...run }, describeRun(run));
       }
     });
@@ -103,6 +112,7 @@ function describeRun({
   receipt = "unanswered",
   audit,
   findings,
+  backups,
 }: ArchiveRun): string {
   if (outcome === "not-archiving")
     return "nothing to do: no roster marks this auditor as archiving";
@@ -115,5 +125,13 @@ function describeRun({
     lines.push(...audit.findings.map(formatFinding), formatSummary(audit.summary).trimEnd());
   else if (findings > 0)
     lines.push(`the latest audit had ${findings} findings: add --now to audit again`);
-  return lines.join("\n");
+  return [...lines, ...(backups ? describeBackups(backups) : [])].join("\n");
+}
+
+function describeBackups({ directory, copied, lacking = 0, error }: BackupsKept): string[] {
+  return [
+    ...(copied > 0 ? [`backups copied to ${directory}: ${copied}`] : []),
+    ...(lacking > 0 ? [`current backups that no client has sent: ${lacking}`] : []),
+    ...(error === undefined ? [] : [`CANNOT KEEP THE BACKUPS in ${directory}: ${error}`]),
+  ];
 }

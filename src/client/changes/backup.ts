@@ -3,9 +3,9 @@
  * the dealing activated. So every active dealing has its file, and every file is recorded.
  */
 import { access, constants, readFile } from "node:fs/promises";
-import { join, resolve } from "node:path";
+import { basename, join, resolve } from "node:path";
 import { backupHash } from "../../custodians/backup.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { describeError, HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { custodianSetFault, custodianSetFields } from "../../keys/backups.js";
 import type { CustodianSet, KeyRecord } from "../../keys/key-record.js";
@@ -51,7 +51,7 @@ function backedUp(hash: string, custodianSet: CustodianSet): Decision {
 }
 
 /**
- * Records and writes the backup of a proposed dealing, and returns its path.
+ * Records and writes the backup of a proposed dealing, and returns the paths of its files.
  * @throws HsmError `ERR_CONFLICT`; `ERR_INVALID_ARGUMENT` if the file cannot be written; errors of `createFile`
  */
 export async function backUp(
@@ -60,7 +60,7 @@ export async function backUp(
   record: KeyRecord,
   { createFile, ...options }: BackupOrder,
   signal: AbortSignal,
-): Promise<string> {
+): Promise<string[]> {
   const custodianSet = custodianSetOf(options);
   const { keyId, dealing } = record;
   const bytes = await createFile(record, custodianSet);
@@ -78,16 +78,35 @@ export async function backUp(
   const path = join(resolve(options.directory), `${keyId}-${dealing.epoch}.backup`);
   try {
     await writeFileDurably(path, bytes, 0o644);
-    if (backupHash(await readFile(path)) === hash) return path;
-    throw new Error("the file differs from what was written");
+    if (backupHash(await readFile(path)) !== hash)
+      throw new Error("the file differs from what was written");
   } catch (cause) {
-    await removeBackup(path);
+    await removeBackup([path]);
     const text = `cannot write the backup ${path}: ${reasonOf(cause)}`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
+  }
+  return [path, ...(await copyForKeepers(bus, path, bytes))];
+}
+
+/** Auditors get only the files in the client's own directory. After a failure, status warns that they lack this one. */
+async function copyForKeepers(bus: Bus, original: string, bytes: Uint8Array): Promise<string[]> {
+  if (bus.cluster.backupKeepers.length === 0) return [];
+  const path = resolve(bus.backupDirectory, basename(original));
+  if (path === original) return [];
+  try {
+    await mkdir(bus.backupDirectory, { recursive: true });
+    await writeFileDurably(path, bytes, 0o644);
+    return [path];
+  } catch (error) {
+    bus.log.warn(
+      { event: "cannot-copy-a-backup", path, error: describeError(error) },
+      "cannot put a copy of the backup where the auditors get it",
+    );
+    return [];
   }
 }
 
 /** Removes the backup of a dealing that was never activated. */
-export async function removeBackup(path: string | undefined): Promise<void> {
-  if (path !== undefined) await removePublicFile(path);
+export async function removeBackup(paths: readonly string[]): Promise<void> {
+  for (const path of paths) await removePublicFile(path);
 }

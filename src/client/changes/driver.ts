@@ -96,8 +96,8 @@ export class ChangeDriver<Kind extends ChangeKind> {
   readonly #signal: AbortSignal;
   /** Hash of the dealing, once it is published. */
   #dealing: string;
-  /** The backup file to remove if the dealing is abandoned. */
-  #backupFile: string | undefined;
+  /** The backup files to remove if the dealing is abandoned. */
+  #backupFiles: readonly string[] = [];
 
   /** The request has been published. */
   constructor(
@@ -150,7 +150,7 @@ export class ChangeDriver<Kind extends ChangeKind> {
       // The activation may have been stored without an acknowledgement.
       if (this.#isActive()) return undefined;
       // If the outcome is unknown, keep the backup: a superfluous file does no harm.
-      if (this.#dealt()?.dealing.state === "abandoned") await removeBackup(this.#backupFile);
+      if (this.#dealt()?.dealing.state === "abandoned") await removeBackup(this.#backupFiles);
       return { reason, cause };
     }
   }
@@ -187,7 +187,7 @@ export class ChangeDriver<Kind extends ChangeKind> {
     await publishDecision(bus, client, { keyId: this.keyId, hash: dealing.hash }, activation);
     await bus.keys.catchUp();
     // A key that is in use keeps every backup whose activation has been stored.
-    if (dealing.kind !== "generation") this.#backupFile = undefined;
+    if (dealing.kind !== "generation") this.#backupFiles = [];
     await this.until(() => this.#isActive(), AbortSignal.timeout(source.acceptMs));
     if (!this.#isActive()) {
       this.#requireProposed();
@@ -199,7 +199,7 @@ export class ChangeDriver<Kind extends ChangeKind> {
   async #backUp(record: KeyRecord, { backup }: ShareSource): Promise<void> {
     const { bus, client } = this.#context;
     if (backup === undefined) return;
-    this.#backupFile = await backUp(bus, client, record, backup, this.#signal);
+    this.#backupFiles = await backUp(bus, client, record, backup, this.#signal);
   }
 
   async #publishDealing({ fields, lifetimeMs }: Required<ShareSource>["dealing"]): Promise<void> {

@@ -39,8 +39,13 @@ export async function archiveOnce(
   return run;
 }
 
+/** Whether a run that has ended must be repeated. */
+export function hasFailed({ receipt, backups }: ArchiveRun): boolean {
+  return receipt === "unanswered" || backups?.error !== undefined;
+}
+
 /**
- * Calls `once` every `seconds`, without end. Yields the first run, and each that has archived or whose receipt was lost.
+ * Calls `once` every `seconds`, without end. Yields the first run, and each that has archived, copied or failed.
  * @throws HsmError `ERR_INVALID_CONFIG` or `ERR_INVALID_ARGUMENT`, until a run has succeeded
  */
 export async function* repeatArchiving(
@@ -49,16 +54,17 @@ export async function* repeatArchiving(
   once: (options: ArchiveOptions) => Promise<ArchiveRun>,
 ): AsyncGenerator<ArchiveRun> {
   for (let options = first; ;) {
-    let hasFailed = true;
+    let isFailure = true;
     try {
       const run = await once(options);
-      hasFailed = run.receipt === "unanswered";
-      if (hasFailed || options === first || run.outcome === "archived") yield run;
+      isFailure = hasFailed(run);
+      const hasWorked = run.outcome === "archived" || (run.backups?.copied ?? 0) > 0;
+      if (isFailure || options === first || hasWorked) yield run;
       options = { ...first, now: false, import: [] };
     } catch (error) {
       if (options === first && /^ERR_INVALID_(CONFIG|ARGUMENT)$/.test(codeOf(error))) throw error;
       printMessage(`archiving failed, and will be repeated: ${describeError(error)}`);
     }
-    await delay(1000 * (hasFailed ? Math.min(seconds, retrySeconds) : seconds));
+    await delay(1000 * (isFailure ? Math.min(seconds, retrySeconds) : seconds));
   }
 }

@@ -1,0 +1,140 @@
+/** @module An archiving auditor's copies of the backups, from a cluster's opt-in onwards. */
+import {
+  appendFile,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  stat,
+  symlink,
+  writeFile,
+} from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import type { ArchiveRun } from "../../../src/audit/index.js";
+import type { KeyInfo } from "../../../src/client/index.js";
+import { readKeyState, stateFileOf } from "../../../src/custodians/key-state.js";
+import { createCustodians } from "../../support/custodians.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { eventually } from "../../support/eventually.js";
+import { procedure } from "../../support/steps.js";
+
+const backupsIn = async (directory: string): Promise<string[]> =>
+  (await readdir(directory)).filter((name) => name.endsWith(".backup")).toSorted();
+
+describe("copies of the backups", function () {
+  this.timeout(180_000);
+  const step = procedure();
+  let scratch: TestCluster, cluster: TestCluster, custodians: string[], old: KeyInfo;
+  let own: string, kept: string;
+
+  const at = (...names: string[]): string => join(cluster.dir, ...names);
+  const nameOf = ({ keyId, epoch }: KeyInfo): string => `${keyId}-${epoch}.backup`;
+  const generate = (label: string, ...flags: string[]): Promise<KeyInfo> =>
+    cluster.thsmJson("key", "generate", "--label", label, "--algorithm", "ed25519", ...flags);
+
+  async function archive(code: number = 0, ...flags: string[]): Promise<ArchiveRun> {
+    const words = ["--json", "audit", "archive", "--auditor", at("auditor", "auditor.toml")];
+    const outcome = await cluster.thsm(...words, ...flags);
+    expect(outcome.code, outcome.text).to.equal(code);
+    return JSON.parse(outcome.stdout.toString()) as ArchiveRun;
+  }
+
+  before(async () => {
+    scratch = new TestCluster();
+    custodians = await createCustodians(scratch, ["anna", "bert"]);
+    cluster = await TestCluster.start({ parties: 2, threshold: 2, custodians, roundTags: false });
+    await cluster.processes.stop("archive");
+    [own, kept] = [at("client", "backup"), at("auditor", "backup")];
+  });
+  after(async () => {
+    await cluster.close();
+    await scratch.close();
+  });
+
+  step("are not made until the cluster opts in", async () => {
+    old = await generate("old");
+    expect((await archive()).backups).to.equal(undefined);
+    expect(await readFile(at("nats", "server.conf"), "utf8")).to.not.include("thsm-backup");
+  });
+
+  step("include the existing backups, from a locked daemon that was not restarted", async () => {
+    const change = ["cluster", "change", "--dir", cluster.dir, "--wait", "0", "--backup-copies"];
+    const { code } = await cluster.thsmJson<{ code: string }>(...change);
+    for (const node of ["n1", "n2"]) {
+      const approve = ["node", "approve", "--config", at("nodes", node, "node.toml")];
+      const isApproved = async () =>
+        (await cluster.thsm(...approve, "--code", code, "--confirm")).code === 0;
+      await eventually("the proposal", isApproved);
+    }
+    // The agent and the daemon each follow the roster in their own time.
+    const run = ["audit", "archive", "--auditor", at("auditor", "auditor.toml")];
+    const isCopied = async () => (await cluster.thsm(...run)).text.includes("backups copied to");
+    await eventually("the copy", isCopied, 90_000);
+    expect(await readFile(join(kept, nameOf(old)))).to.deep.equal(
+      await readFile(join(own, nameOf(old))),
+    );
+    expect((await stat(kept)).mode & 0o777).to.equal(0o700);
+    expect(await readKeyState(stateFileOf(kept, old.keyId))).to.include({ state: "active" });
+    expect((await archive()).backups).to.deep.equal({ directory: kept, copied: 0, lacking: 0 });
+  });
+
+  step("include a backup that a command wrote elsewhere, although another is lost", async () => {
+    await rm(join(own, nameOf(await generate("lost"))));
+    const flags = ["--custodians", ...custodians, "--backup", cluster.path("stick")];
+    const key = await generate("elsewhere", ...flags);
+    expect((await archive()).backups).to.include({ copied: 1, lacking: 1 });
+    expect(await readFile(join(kept, nameOf(key)))).to.deep.equal(
+      await readFile(cluster.path("stick", nameOf(key))),
+    );
+  });
+
+  step("replace a damaged copy without overwriting it", async () => {
+    await appendFile(join(kept, nameOf(old)), "damage");
+    expect((await archive()).backups).to.include({ copied: 1 });
+    expect(await readFile(join(kept, nameOf(old)), "utf8")).to.match(/damage$/);
+    expect(await readFile(join(kept, `${old.keyId}-${old.epoch}.2.backup`))).to.deep.equal(
+      await readFile(join(own, nameOf(old))),
+    );
+  });
+
+  step("come only from regular files, and count under any name", async () => {
+    const name = nameOf(await generate("linked"));
+    await rename(join(own, name), cluster.path(name));
+    await symlink(cluster.path(name), join(own, name));
+    const before = await backupsIn(kept);
+    expect((await archive()).backups).to.include({ copied: 0, lacking: 2 });
+    expect(await backupsIn(kept)).to.deep.equal(before);
+    await rename(cluster.path(name), join(kept, "by hand.backup"));
+    expect((await archive()).backups).to.include({ copied: 0, lacking: 1 });
+  });
+
+  step("outlast their key, whose state file follows it", async () => {
+    const before = await backupsIn(kept);
+    await cluster.thsmJson("key", "destroy", old.keyId);
+    await archive();
+    expect(await readKeyState(stateFileOf(kept, old.keyId))).to.include({ state: "destroyed" });
+    expect(await backupsIn(kept)).to.deep.equal(before);
+  });
+
+  step("are made although archiving fails", async () => {
+    const key = await generate("unarchived");
+    await writeFile(cluster.path("no-directory"), "");
+    const flags = [
+      "--auditor",
+      at("auditor", "auditor.toml"),
+      "--archive",
+      cluster.path("no-directory"),
+    ];
+    expect((await cluster.thsm("audit", "archive", ...flags)).text).to.include("cannot write");
+    expect(await backupsIn(kept)).to.include(nameOf(key));
+  });
+
+  step("stay out of the archive, and their failure does not stop archiving", async () => {
+    await appendFile(at("auditor", "auditor.toml"), 'backupDirectory = "archive/copies"\n');
+    const { outcome, receipt, backups } = await archive(2, "--now");
+    expect([outcome, receipt === "unanswered"]).to.deep.equal(["archived", false]);
+    expect(backups?.error).to.include("inside the archive");
+    expect(await readdir(at("auditor", "archive"))).to.not.include("copies");
+  });
+});
