@@ -2,6 +2,7 @@
  * @module Writes each member's configuration. Paths in a file are relative to it, unless they name a location on the
  * member's machine.
  */
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { stringify } from "smol-toml";
 import { HsmError } from "../errors.js";
@@ -33,7 +34,15 @@ export function requireDistinctNames(parts: readonly PublicPart[]): void {
   }
 }
 
-export async function writeConfigs(plan: ClusterPlan, parts: readonly PublicPart[]): Promise<void> {
+/**
+ * Writes only missing files, because an existing one may have stricter settings. Returns their paths.
+ * `more` has further settings, by the name of the file.
+ */
+export async function writeConfigs(
+  plan: ClusterPlan,
+  parts: readonly PublicPart[],
+  more: Readonly<Record<string, object>> = {},
+): Promise<string[]> {
   const { pinSource, pinAttemptsFile, threshold } = plan;
   const login = {
     version: 1,
@@ -61,11 +70,16 @@ export async function writeConfigs(plan: ClusterPlan, parts: readonly PublicPart
     provisioner: () => ({ "provisioner.toml": login }),
     server: () => ({}),
   };
+  const written: string[] = [];
   for (const part of parts) {
     for (const [file, config] of Object.entries(configs[part.role](part.name))) {
-      await writeFileDurably(join(await folder(plan, part), file), stringify(config), settingsMode);
+      const path = join(await folder(plan, part), file);
+      if (existsSync(path)) continue;
+      await writeFileDurably(path, stringify({ ...config, ...more[file] }), settingsMode);
+      written.push(path);
     }
   }
+  return written;
 }
 
 /** pkcs11.conf: where the PKCS#11 module finds the daemon. */

@@ -228,7 +228,7 @@ export async function saveWorkstation(
       await writeFileDurably(join(at, caFile), ca, 0o644);
       await writeFileDurably(join(at, file), cert, 0o644);
     }
-    if (!existsSync(join(at, `${part.role}.toml`))) await writeConfigs(plan, [part]);
+    await writeConfigs(plan, [part]);
     await writeNatsContexts({ ...plan, memberDir: () => at }, parts, [part]);
     await writeClusterToml(
       at,

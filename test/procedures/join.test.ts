@@ -18,7 +18,7 @@ import { review, type Review, type ReviewOptions } from "../../src/procedures/jo
 import { changeRoster, migrate, synced, writeBundle } from "../../src/procedures/roster/change.js";
 import { proposalOf } from "../../src/procedures/roster/proposal.js";
 import { rebuildWorkstation, refreshBundle } from "../../src/procedures/roster/rebuild.js";
-import { parseBundle, type Bundle } from "../../src/deployment/bundle.js";
+import { bundleCode, parseBundle, type Bundle } from "../../src/deployment/bundle.js";
 import { createMember } from "../../src/deployment/member-files.js";
 import {
   partLine,
@@ -361,6 +361,99 @@ describe("thsm join", function () {
     expect(await own()).to.deep.equal([0, undefined]);
     await rm(at("admin", "ca"), { recursive: true });
     expect(await joinOn("n1", await bundleAfter([]))).to.include("NEW CA");
+  });
+
+  describe("on a host that has lost a file", () => {
+    const again = async (host: string): Promise<string> => {
+      const bundle = at(host, "cluster.bundle");
+      const flags = ["--dir", at(host), "--no-services", "--code", bundleCode(first)];
+      const { code, text: printed } = await runThsm(["join", bundle, ...flags]);
+      expect(code, printed).to.equal(0);
+      return printed;
+    };
+    const edit = async (file: string, from: RegExp, to: string): Promise<void> =>
+      await writeFile(at(file), (await text(file)).replace(from, to));
+    const delayOn = async (host: string): Promise<number> =>
+      (await readNodeConfig(at(host, "node.toml"))).destroyDelayDays;
+
+    it("writes that file as on a new host, names it, and changes no other", async () => {
+      const configs = {
+        n1: ["node.toml", "cluster.toml"],
+        alice: ["client.toml", "pkcs11d.toml", "pkcs11.conf", "cluster.toml"],
+        aud: ["auditor.toml"],
+      };
+      for (const [host, names] of Object.entries(configs)) {
+        await joinOn(host, first);
+        const paths = names.map((name) => `${host}/${name}`);
+        const defaults = await Promise.all(paths.map(text));
+        for (const lost of paths) {
+          const own = defaults.map((one, i) => (paths[i] === lost ? one : `${one}# local\n`));
+          for (const [i, path] of paths.entries()) await writeFile(at(path), own[i]!);
+          await rm(at(lost));
+          const named = (await again(host)).match(
+            /(?<=wrote a new )\S+(?=, .*settings.*are gone)/g,
+          );
+          expect(named, lost).to.deep.equal([at(lost)]);
+          expect(await Promise.all(paths.map(text)), lost).to.deep.equal(own);
+        }
+        expect(await again(host)).not.to.include("wrote a new");
+      }
+      expect(await text("alice/client.toml")).to.include("automaticBackups = true");
+      expect(await text("alice/pkcs11d.toml")).to.include("stayUnlocked = true");
+      expect(await text("n1/node.toml")).to.include("requireConstantTime = true");
+    });
+
+    it("takes a shorter deletion delay only from a bundle that says so, and is confirmed", async () => {
+      await joinOn("n1", first);
+      const weaker = altered(first, { settings: { destroyDelayDays: 0 } });
+      await rm(at("n1", "node.toml"));
+      expect(await joinOn("n1", weaker)).to.equal("");
+      expect(await delayOn("n1")).to.equal(7);
+      await rm(at("n1", "node.toml"));
+      expect(await joinOn("n1", weaker, { settings: true })).to.match(/LOWERS.*delay.* 7 to 0/);
+      expect(await delayOn("n1")).to.equal(0);
+    });
+
+    it("keeps the stricter settings of the other files if cluster.toml is lost", async () => {
+      for (const host of ["n1", "alice"]) await joinOn(host, first);
+      await edit("n1/node.toml", /(?<=destroyDelayDays = )7/, "30");
+      await edit("alice/pkcs11d.toml", /(?<=stayUnlocked = )true/, "false");
+      await edit("alice/client.toml", /^/, "threshold = 3\n");
+      for (const host of ["n1", "alice"]) {
+        await rm(at(host, "cluster.toml"));
+        expect(await joinOn(host, first)).not.to.match(/LOWERS|ENDS/);
+      }
+      expect(await delayOn("n1")).to.equal(30);
+      expect(await text("alice/pkcs11d.toml")).to.include("stayUnlocked = false");
+      expect(await text("alice/client.toml")).to.include("threshold = 3");
+      await rm(at("n1", "cluster.toml"));
+      const dealt = altered(first, { settings: { destroyDelayDays: 7 } });
+      expect(await joinOn("n1", dealt)).to.match(/ENDS +key generation by the nodes/);
+    });
+
+    it("keeps a server syncing, and says what ends with agent.toml", async () => {
+      const unsynced = altered(first, {
+        nats: Object.assign({}, first.file.nats, { syncAlways: false }),
+      });
+      await joinOn("s1", first);
+      await rm(at("s1", "agent.toml"));
+      expect(await joinOn("s1", unsynced)).to.match(/LOST .*agent\.toml.* block/);
+      expect((await readAgentConfig(at("s1", "agent.toml"))).syncAlways).to.equal(true);
+    });
+  });
+
+  it("names each protection that --settings lowers, and other settings in a change by hand", async () => {
+    for (const host of ["n1", "alice"]) await joinOn(host, first);
+    await writeFile(
+      at("alice", "client.toml"),
+      `threshold = 3\n${await text("alice/client.toml")}`,
+    );
+    expect(await joinOn("alice", first, { settings: true })).to.match(/LOWERS.*threshold.* 3 to 2/);
+    expect(await joinOn("alice", first, { settings: true })).not.to.match(/LOWERS|ENDS/);
+    const settings = { destroyDelayDays: 1, keys: {} };
+    const byHand = altered(await bundleAfter([{ byHand: true }]), { settings });
+    expect(await joinOn("n1", byHand)).to.match(/SETTINGS +DIFFER.*delay of 1 days/s);
+    expect(await joinOn("n1", byHand, { settings: true })).to.match(/LOWERS.*\nENDS.*round tags/);
   });
 
   it("shows a new host every earlier roster, and what its code does not cover", async () => {

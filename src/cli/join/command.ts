@@ -79,6 +79,9 @@ the local settings, never returns to an earlier roster, and asks before it
 accepts anything that the nodes have not approved. It restarts the service if a
 change needs that, so run it on one machine at a time.
 
+The command writes a missing configuration file again, with the defaults of a
+new host, and names it. You must then restore your own settings in that file.
+
 Examples:
   thsm join cluster.bundle
   thsm join -    # then paste the bundle

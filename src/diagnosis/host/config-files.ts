@@ -8,10 +8,11 @@ import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { codeOf, HsmError, reasonOf } from "../../errors.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
-import { copy } from "./fix-commands.js";
+import { copy, shellQuote } from "./fix-commands.js";
 import { asOwner, currentUser } from "../../process/users.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { anybody, asAuthor, authorsOf } from "../../process/trust.js";
+import { bundleName } from "../../deployment/bundle.js";
 import { renewalTimers } from "../../deployment/layouts.js";
 
 /**
@@ -118,8 +119,13 @@ async function filesIn(run: DoctorRun, path: string, depth: number): Promise<str
   }
   const hasKeys = entries.some(({ name }) => name === "login.nk");
   if (hasKeys && !(await classifyFiles(run, files)).some((one) => one.kind === "member")) {
-    const text = `${path} has a member's keys, but not its node.toml, client.toml, operator.toml or auditor.toml: run thsm join with its bundle or, without a roster, copy the member's directory from the admin workstation`;
-    run.report("FILE_MISSING", text, copy(currentUser(), "cluster/NAME/.", path));
+    const text = `${path} has a member's keys, but not its node.toml, client.toml, operator.toml or auditor.toml: run thsm join with its bundle or, without a roster, copy the missing file from the admin workstation. Then restore your own settings. The workstation's copies lack automaticBackups and requireConstantTime`;
+    const bundle = join(path, bundleName);
+    // The remaining files may have stricter settings than the workstation's copies.
+    const fix = existsSync(bundle)
+      ? `thsm join ${shellQuote(bundle)}`
+      : copy(currentUser(), "cluster/NAME/.", path, true);
+    run.report("FILE_MISSING", text, fix);
   }
   return files;
 }

@@ -176,11 +176,11 @@ const origins: Readonly<Record<string, string>> = {
 };
 
 /** `source` must already be quoted. */
-export function copy(user: Owner, source: string, path: string): Fix {
+export function copy(user: Owner, source: string, path: string, keepsFiles: boolean = false): Fix {
   const isDirectoryCopy = source.endsWith("/.");
   const command = (file: string, isExposed: boolean): string => {
     const flags = isExposed && !isDirectoryCopy ? "-aT --remove-destination" : "-a";
-    return `cp ${flags} ${/^'?\./.test(file) ? '"$OLDPWD"/' : ""}${source} ${file}`;
+    return `cp ${flags}${keepsFiles ? "n" : ""} ${/^'?\./.test(file) ? '"$OLDPWD"/' : ""}${source} ${file}`;
   };
   // A whole directory is copied into `path`, where cp would follow links.
   const authors = isDirectoryCopy ? controllersOf(user, join(path, "any")) : [];

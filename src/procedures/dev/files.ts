@@ -21,7 +21,6 @@ import type { StreamLimits } from "../../streams/settings.js";
 import { assembleCluster } from "../no-roster/index.js";
 import { newestOf } from "../roster/proposal.js";
 import { keysIn, type KeysFlags } from "../cluster/keys-plan.js";
-import { appendFile } from "../../process/files.js";
 import { freePort } from "./free-port.js";
 import { folderOf, folders, socketName } from "./layout.js";
 
@@ -110,14 +109,11 @@ export async function installEverywhere({
     newest.members.some((member) => isPartOf(one, member)),
   )) {
     const at = await folder(plan, part);
-    const config = join(at, `${part.role}.toml`);
-    if (!existsSync(config)) {
-      await writeNatsContexts(plan, parts, [part]);
-      await writeConfigs(plan, [part]);
-      if (part.role === "auditor") await appendFile(config, 'archive = "archive"\n');
-      if (part.role === "client" && plan.keys?.custodians !== undefined)
-        await appendFile(config, "automaticBackups = true\n");
-    }
+    if (!existsSync(join(at, `${part.role}.toml`))) await writeNatsContexts(plan, parts, [part]);
+    await writeConfigs(plan, [part], {
+      "auditor.toml": { archive: "archive" },
+      "client.toml": plan.keys?.custodians === undefined ? {} : { automaticBackups: true },
+    });
     const tokens = newest.tokensOf(part.name).map(({ name }) => name);
     if (tokens.length > 0)
       await writeFileDurably(

@@ -1,6 +1,6 @@
 /** @module Writes a host's files. cluster.toml marks a member as installed, so it comes after the others, and each write is atomic. */
 import { existsSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { agentFiles, readAgentConfig } from "../../deployment/agent-config.js";
 import { installAgent } from "../../deployment/agent-files.js";
@@ -44,7 +44,13 @@ export async function install(
   for (const [path, pem] of review.certificates.files) await writeFileDurably(path, pem, 0o644);
   const rosters = await admitted(host, review, options.wait);
   const newest = newestOf(rosters);
-  if (role !== "server") await writeSettings(host, bundle, review, newest, options);
+  // The copy is written last, so it shows that an installation was complete.
+  const copy = join(dir, bundleName);
+  const wasInstalled = existsSync(copy);
+  const lost = (role === "server" ? ["cluster.toml", agentFiles.config] : ["cluster.toml"])
+    .map((file) => join(dir, file))
+    .filter((path) => !existsSync(path));
+  if (role !== "server") lost.push(...(await writeSettings(host, bundle, review, newest, options)));
   // A restart of the original server would only delay its copy of the streams.
   const isCopying = role === "server" && bundle.file.nats.isGrowing === true;
   if (
@@ -57,8 +63,9 @@ export async function install(
   // The doctor reports a service that is older than its cluster.toml.
   if (review.needsRestart || role === "server") await writeClusterToml(dir, review.local, rosters);
   if (role === "server") await installServer(host, bundle, options);
+  if (wasInstalled || (!review.isFresh && role !== "server"))
+    for (const path of lost) printWarning(await rewrittenText(path));
   // thsm cluster rebuild relies on this copy, so a bundle that nobody has confirmed must not replace it.
-  const copy = join(dir, bundleName);
   if (review.lines.length > 0 || !existsSync(copy))
     await writeFileDurably(copy, formatBundle(bundle.file), 0o644);
   return newest;
@@ -98,45 +105,75 @@ async function admitted(
   }
 }
 
+/** These are not in the bundle or the roster, where release 0.3.0 would reject them. */
+const safeDefaults = {
+  "node.toml": { requireConstantTime: true },
+  "client.toml": { automaticBackups: true },
+  "pkcs11d.toml": { stayUnlocked: true },
+};
+
+/** For each file, the settings whose loss matters most. */
+const localSettings: Readonly<Record<string, readonly string[]>> = {
+  "node.toml": ["dataDir", "destroyDelayDays"],
+  "client.toml": ["threshold", "custodians", "backupDirectory", "pinAttemptsMax", "pinSource"],
+  "pkcs11d.toml": ["peers", "keepDestroyedDays", "refreshDays", "stayUnlocked"],
+  "auditor.toml": ["archive", "confirmJournals"],
+  "agent.toml": ["blocked", "retention", "whenFull", "syncAlways", "storage"],
+};
+
+async function rewrittenText(path: string): Promise<string> {
+  const start = `wrote a new ${path}, because the file was missing. Any local settings of the lost file are gone`;
+  const file = basename(path);
+  if (file === "pkcs11.conf")
+    return `${start}. Check the order of its tokens, which determines their slots`;
+  if (file === "cluster.toml")
+    return `${start}. If [keys] or the NATS addresses have changed since this host first joined, run thsm join --settings with a current bundle`;
+  const values = parseToml(await readText(path));
+  const shown = (localSettings[file] ?? []).map((name) =>
+    name in values ? `${name} = ${JSON.stringify(values[name])}` : `${name} (not set)`,
+  );
+  return shown.length === 0 ? start : `${start}. Check these in particular: ${shown.join(", ")}`;
+}
+
+/** Returns the paths of the files that were missing. */
 async function writeSettings(
   host: Host,
   { file }: Bundle,
   { local, settings, isFresh }: Review,
   roster: Roster,
   options: InstallOptions,
-): Promise<void> {
-  const { dir, role, name } = host;
+): Promise<string[]> {
+  const { dir, role } = host;
   const { state = layouts[role].state } = options;
   const config = join(dir, `${role}.toml`);
   const threshold = local.keys === undefined ? settings.threshold : undefined;
-  const isMissing = !existsSync(config);
-  if (isMissing) {
-    const plan: ClusterPlan = {
-      ...productionPaths,
-      dir,
-      folderOf: () => ".",
-      memberDir: () => dir,
-      name: local.name,
-      servers: local.servers,
-      port: file.nats.port,
-      tokens: roster.tokens,
-      tls: local.tlsCa !== undefined,
-      dataDir: state,
-      pinAttemptsFile: join(state, "pin.attempts"),
-      destroyDelayDays: settings.destroyDelayDays,
-      ...(threshold && { threshold }),
-      ...(file.metrics && { metrics: file.metrics }),
-    };
-    await writeNatsContexts(plan, [], [{ ...host, version: 1 }]);
-    await writeConfigs(plan, [{ ...host, version: 1 }]);
-  } else if (isFresh || options.settings === true) {
-    if (role === "node") await setValue(config, "destroyDelayDays", settings.destroyDelayDays);
-    if (role === "client") await setValue(config, "threshold", threshold);
+  const plan: ClusterPlan = {
+    ...productionPaths,
+    dir,
+    folderOf: () => ".",
+    memberDir: () => dir,
+    name: local.name,
+    servers: local.servers,
+    port: file.nats.port,
+    tokens: roster.tokens,
+    tls: local.tlsCa !== undefined,
+    dataDir: state,
+    pinAttemptsFile: join(state, "pin.attempts"),
+    destroyDelayDays: settings.destroyDelayDays,
+    ...(threshold && { threshold }),
+    ...(file.metrics && { metrics: file.metrics }),
+  };
+  const parts = [{ ...host, version: 1 } as const];
+  if (!existsSync(config)) await writeNatsContexts(plan, [], parts);
+  const written = await writeConfigs(plan, parts, safeDefaults);
+  if (!written.includes(config) && (isFresh || options.settings === true)) {
+    const [name, value] =
+      role === "node" ? ["destroyDelayDays", settings.destroyDelayDays] : ["threshold", threshold];
+    const own = Number(parseToml(await readText(config))[name] ?? 0);
+    // The loss of cluster.toml is no reason to lower a setting of another file.
+    const isKept = options.settings !== true && own >= (value ?? 0);
+    if ((role === "node" || role === "client") && !isKept) await setValue(config, name, value);
   }
-  if (role === "client" && isFresh) await setValue(join(dir, "pkcs11d.toml"), "stayUnlocked", true);
-  // These two are not in the bundle or the roster, where release 0.3.0 would reject them.
-  if (role === "client" && isFresh) await setValue(config, "automaticBackups", true);
-  if (role === "node" && isFresh) await setValue(config, "requireConstantTime", true);
   if (role === "node" && !("requireConstantTime" in parseToml(await readText(config)))) {
     printMessage(
       `note: new nodes refuse ECDSA without constant-time arithmetic. For the same here, set requireConstantTime = true in ${config}`,
@@ -144,11 +181,9 @@ async function writeSettings(
   }
   if (role === "auditor" && !("archive" in parseToml(await readText(config))))
     await setValue(config, "archive", state);
-  if (role === "client")
-    await addTokens(
-      dir,
-      roster.tokensOf(name).map((one) => one.name),
-    );
+  if (role !== "client") return written;
+  const tokens = roster.tokensOf(host.name).map(({ name }) => name);
+  return [...written, ...(await addTokens(dir, tokens))];
 }
 
 /** Edits one line, so that the administrator's comments stay. */
@@ -166,15 +201,17 @@ async function setValue(
   await writeFileDurably(path, text, 0o644);
 }
 
-/** Only appends, because the order of the tokens determines their PKCS#11 slots. */
-async function addTokens(dir: string, tokens: readonly string[]): Promise<void> {
+/** Only appends, because the order of the tokens determines their PKCS#11 slots. Returns the path if the file is new. */
+async function addTokens(dir: string, tokens: readonly string[]): Promise<string[]> {
   const path = join(dir, "pkcs11.conf");
-  const text =
-    (await readIfPresent(path))?.toString("utf8") ?? moduleConfig(productionPaths.socket);
+  const held = (await readIfPresent(path))?.toString("utf8");
+  const text = held ?? moduleConfig(productionPaths.socket);
   const lines = tokens
     .filter((token) => !new RegExp(`^[\\s#]*token\\s*=\\s*${token}\\s*$`, "m").test(text))
     .map((token) => `token = ${token}\n`);
-  if (lines.length > 0) await writeFileDurably(path, `${text.trimEnd()}\n${lines.join("")}`, 0o644);
+  if (lines.length === 0) return [];
+  await writeFileDurably(path, `${text.trimEnd()}\n${lines.join("")}`, 0o644);
+  return held === undefined ? [path] : [];
 }
 
 async function installServer(
@@ -197,7 +234,8 @@ async function installServer(
       listen: held !== undefined && listen === held.host ? "host" : listen,
       port,
       monitorPort,
-      syncAlways: syncAlways || startsSyncing,
+      // If agent.toml is lost, only server.conf shows that the server has synced.
+      syncAlways: syncAlways || startsSyncing || (!held && /^\s*sync_interval: always/m.test(conf)),
       storage,
       keyStorage,
       whenFull,
@@ -212,7 +250,8 @@ async function installServer(
     });
   } catch (error) {
     // A refused bundle must not determine this server's cluster.
-    if (!existsSync(config)) await rm(join(dir, agentFiles.cluster));
+    if (!existsSync(config) && !existsSync(join(dir, bundleName)))
+      await rm(join(dir, agentFiles.cluster));
     throw error;
   }
 }

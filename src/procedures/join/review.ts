@@ -2,13 +2,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { agentFiles, readAgentConfig } from "../../deployment/agent-config.js";
-import {
-  bundleCode,
-  bundleName,
-  parseBundle,
-  serversIn,
-  type Bundle,
-} from "../../deployment/bundle.js";
+import { bundleCode, bundleName, serversIn, type Bundle } from "../../deployment/bundle.js";
 import {
   addressLines,
   authorityLines,
@@ -18,7 +12,7 @@ import {
 } from "../../deployment/bundle-text.js";
 import { fingerprintOf } from "../../deployment/public-part.js";
 import type { LocalSettings } from "../../deployment/roster-toml.js";
-import { HsmError, unlessRefused } from "../../errors.js";
+import { HsmError } from "../../errors.js";
 import { ClusterFile, readCluster, type Cluster, type Member } from "../../identity/cluster.js";
 import type { Membership } from "../../identity/membership.js";
 import type { Roster } from "../../identity/roster.js";
@@ -29,11 +23,12 @@ import {
   describeSettings,
   row,
 } from "../../identity/roster-text.js";
-import { parseToml, readConfig, readText } from "../../identity/settings-file.js";
+import { readConfig } from "../../identity/settings-file.js";
 import { newestOf } from "../roster/proposal.js";
 import { majorityOf } from "../../util/threshold.js";
 import { requireSafeGrowth } from "./growth.js";
 import { asHost, certificatesFor, swapped, type CertificateUpdate, type Host } from "./host.js";
+import { heldBundle, loweredLines, ownSettings } from "./own-settings.js";
 
 export interface Review {
   /** What the administrator must confirm. Empty if all is verified. */
@@ -91,7 +86,8 @@ export async function review(
     throw conflict(
       "this server has another CA, so the bundle belongs to another cluster. To migrate, use thsm cluster change --roster",
     );
-  if (!existsSync(path)) return reviewFresh(host, bundle, start);
+  if (!existsSync(path))
+    return await withLosses(host, reviewFresh(host, bundle, start), takesSettings);
   const [held, file] = [await readCluster(path), await readConfig(ClusterFile, path)];
   const merged =
     held.roster === undefined
@@ -99,6 +95,8 @@ export async function review(
       : continued(held.rosters, rosters, discardRosters);
   if (host.role !== "server") requireOwnMember(host, newestOf(merged.rosters));
   else await requireSafeGrowth(host, bundle);
+  const own = await ownSettings(host, file.keys, settings, merged.rosters);
+  const nodes = held.parties.length;
   const ownLines = [
     ...(host.role === "server" ? await serverChanges(host, bundle) : []),
     ...(certificates.changesHosts
@@ -112,25 +110,24 @@ export async function review(
           ...authorityLines("NEW CA", bundle),
           ...serverLines(bundle),
           ...(await newServerLines(host, bundle)),
-          ...(takesSettings
-            ? []
-            : otherSettingsLines(
-                await ownSettings(host, file, settings),
-                settings,
-                held.parties.length,
-              )),
         ]
+      : []),
+    // The host keeps a confirmed bundle, and writes a lost file from it.
+    ...(!takesSettings &&
+    (certificates.changesAuthority || (held.roster && merged.lines.length > 0))
+      ? otherSettingsLines(own, settings, nodes)
       : []),
     ...ownLines,
     ...(takesSettings
       ? [
           row("SETTINGS", "this host has these settings:"),
           row("NATS", held.servers.join(", ")),
-          ...describeSettings(await ownSettings(host, file, settings)),
+          ...describeSettings(own),
           row("SETTINGS", "the following lines replace them:"),
           ...serverLines(bundle),
           ...addressLines(bundle),
           ...describeSettings(settings),
+          ...loweredLines(own, settings, nodes),
         ]
       : []),
   ];
@@ -148,6 +145,7 @@ export async function review(
     ownLines,
     rosters: merged.rosters,
     local: kept,
+    settings: takesSettings ? settings : own,
     isFresh: false,
     needsRestart: lines.length > 0 || hasNewRoster,
   };
@@ -167,6 +165,23 @@ export async function newcomerAmong(
     if (found?.admission !== undefined) return { host, review: found };
   }
   return undefined;
+}
+
+/** A host that has lost cluster.toml starts again, but its other files show what it had. */
+async function withLosses(host: Host, fresh: Review, takesSettings: boolean): Promise<Review> {
+  const held = await heldBundle(host);
+  if (held === undefined) return fresh;
+  const { settings, rosters } = fresh;
+  const own = await ownSettings(host, held.file.settings.keys, settings, rosters);
+  const isKept = !takesSettings && existsSync(join(host.dir, `${host.role}.toml`));
+  const { keys } = settings;
+  const kept = {
+    destroyDelayDays: own.destroyDelayDays,
+    ...(keys && { keys }),
+    ...(own.threshold !== undefined && { threshold: own.threshold }),
+  };
+  const lowered = loweredLines(own, isKept ? kept : settings, newestOf(rosters).parties.length);
+  return { ...fresh, lines: [...fresh.lines, ...lowered] };
 }
 
 function reviewFresh(host: Host, bundle: Bundle, start: Review): Review {
@@ -220,9 +235,8 @@ function requireCertificate({ dir, role, name }: Host, { file, cluster }: Bundle
 }
 
 /** No roster covers the servers, and a rebuilt workstation has them from a single host, which may be compromised. */
-async function newServerLines({ dir }: Host, { file }: Bundle): Promise<string[]> {
-  const text = await readText(join(dir, bundleName)).catch(() => "");
-  const held = unlessRefused(() => parseBundle(text, bundleName));
+async function newServerLines(host: Host, { file }: Bundle): Promise<string[]> {
+  const held = await heldBundle(host);
   const known = held && serversIn(held.file).map(fingerprintOf);
   return serversIn(file)
     .filter((part) => known?.includes(fingerprintOf(part)) !== true)
@@ -347,7 +361,7 @@ async function serverChanges({ dir }: Host, { file }: Bundle): Promise<string[]>
     provisioner: file.nats.provisioner,
     tls: file.authorities.length > 0,
   };
-  return (["hosts", "port", "provisioner", "tls"] as const)
+  const changes = (["hosts", "port", "provisioner", "tls"] as const)
     .filter((name) => String(held?.[name]) !== String(offered[name]))
     .map((name) =>
       row(
@@ -355,21 +369,9 @@ async function serverChanges({ dir }: Host, { file }: Bundle): Promise<string[]>
         `${name} = ${String(offered[name])}${held ? `, instead of ${String(held[name])}` : ""}`,
       ),
     );
-}
-
-/** Only a node has a deletion delay of its own. */
-async function ownSettings(
-  { dir, role }: Host,
-  { keys }: ClusterFile,
-  offered: StartingSettings,
-): Promise<StartingSettings> {
-  const { destroyDelayDays = 0, threshold } =
-    role === "server" ? {} : parseToml(await readText(join(dir, `${role}.toml`)));
-  return {
-    destroyDelayDays: role === "node" ? Number(destroyDelayDays) : offered.destroyDelayDays,
-    ...(keys && { keys }),
-    ...(typeof threshold === "number" && { threshold }),
-  };
+  if (held !== undefined || !existsSync(join(dir, bundleName))) return changes;
+  const loss = `${path} is missing, so this ends every block and other setting of thsm agent set. Full streams will ${file.nats.whenFull ?? "refuse"} entries`;
+  return [...changes, row("LOST", loss)];
 }
 
 /** A rebuilt workstation has its settings from one host, and gives them to every later member. */

@@ -494,7 +494,7 @@ describe("thsm doctor", function () {
       ],
       [empty("key.pem"), /^CERTIFICATE_WRONG \S+key\.pem does not contain/],
       [empty("node.toml"), /^SETTING_WRONG \S+node\.toml: .* is missing/],
-      [(dir) => rm(join(dir, "node.toml")), /^FILE_MISSING .* not its node\.toml/],
+      [(dir) => rm(join(dir, "node.toml")), /^FILE_MISSING .* not its node\.toml.* → .*cp -an /],
       [(dir) => rm(join(dir, "ca.pem")), /^FILE_MISSING .* → cp -a cluster\/n1\/ca\.pem /],
       [
         (dir) => replaceIn(join(dir, "cluster.toml"), 'name = "n1"', 'name = "n7"'),
