@@ -159,7 +159,7 @@ async function seal(
     lines.push(`Move ${recoveryOut} off this machine now, because a reboot deletes it.`);
   if (off !== true)
     lines.push(
-      "Earlier copies of this disk still reveal its shares. After the last node, run on a client: thsm key refresh --all",
+      "Earlier copies of this disk still reveal its shares. After the last node, run on a client of every token: thsm key refresh --all",
     );
   if (runs !== false)
     return print(options, { node, sealedBy, isStarted: runs === true }, lines.join("\n"));

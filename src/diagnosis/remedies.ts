@@ -40,6 +40,7 @@ const remedies = {
   renew: `${renew}${install}`,
   replaceCa: "less /usr/share/doc/threshold-hsm/docs/operate/credentials.md    # “Replace the CA”",
   addClient: `${change} --token {TOKEN}    # on the admin workstation${install}`,
+  allowClient: `${change} --token {TOKEN}    # on the admin workstation; if the key allows only retired clients, run thsm key redeal KEY --client NAME on a client of the token`,
   replaceNode:
     "thsm cluster change --dir ./cluster --retire {NODE} NEW.public.toml    # on the admin workstation, and only if the original data is lost; then follow docs/operate/members.md, “Replace a node”",
   findStore: `${onServers}, to find the store that must be mounted or put back`,
@@ -71,7 +72,7 @@ const remedies = {
   keepZoneKey: "thsm key keep {KEY} && systemctl restart knot    # on {HOST}",
   listDestroyed: "thsm key list --destroyed    # on {HOST}",
   redealHelp: "thsm key redeal --help    # on a name server",
-  redealAll: "thsm key redeal --all    # on a name server",
+  redealAll: "thsm key redeal --all    # on a client of every token",
   redealByDealer: "thsm key redeal {KEY} --dealer    # on a name server",
   reviewRedeal:
     "thsm key show {KEY}    # if nobody ordered this redeal, veto it on a node with thsm node reject, and treat the client as compromised",
@@ -160,7 +161,7 @@ export const remediesOfWarnings: Partial<
   "request-lifetime": ["SETTING_WRONG", "editNode"],
   "cluster-file-differs": ["SETTING_WRONG", "copyClusterFile"],
   "client-without-token": ["TOKEN_WRONG", "addClient"],
-  "key-without-client": ["TOKEN_WRONG", "addClient"],
+  "key-without-client": ["TOKEN_WRONG", "allowClient"],
   "share-unusable": ["KEY_SHARES", "onItsHost"],
   "share-unrecorded": ["KEY_SHARES", "auditFirst"],
   "older-shares": ["KEY_SHARES", "showKey"],

@@ -8,6 +8,7 @@ import { findingsOf } from "../../src/diagnosis/cluster/warnings.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { findingsOfJointKeys } from "../../src/diagnosis/cluster/joint-keys.js";
+import { idsNeedingRestore } from "../../src/procedures/key/select.js";
 import { resharedBytes, resharingsLeft, resharingStep } from "../../src/scheme/rsa/reshared.js";
 import { toBase64url } from "../../src/util/encoding.js";
 import { numbersOf, testKey } from "../support/keys.js";
@@ -87,6 +88,33 @@ describe("thsm status, by the nodes' reports on their shares", () => {
     expect(warnings).to.match(/n2 lacks its share .* thsm cluster recover/);
     const cutShort = Array.from({ length: maxListedKeys }, () => other);
     expect(look(recordsAfter(), ["n1", "n2"], { missing: cutShort })[0]).to.equal("NO SIGNING");
+  });
+
+  it("selects no keys for a restore from a list of missing shares that is cut short", () => {
+    const select = (missing: string[], lost: string[], token = "zones"): string[] => {
+      const view = viewOf(["n1", "n2"], { missing, causes: missing.map(() => "missing") });
+      const { margins } = sharesOf(recordsAfter(), view);
+      const backedUp = margins.map((one) => Object.assign({}, one, { hasBackup: true }));
+      return idsNeedingRestore(backedUp, lost, [token]);
+    };
+    const cutShort = Array.from({ length: maxListedKeys }, () => other);
+    expect(select([other], [])).to.deep.equal([]);
+    expect(() => select(cutShort, [])).to.throw(/cannot tell.*backup restore --all/);
+    expect(select(cutShort.with(0, keyId), []), "listed").to.deep.equal([keyId]);
+    expect(select(cutShort, ["n1", "n2"]), "declared lost").to.deep.equal([keyId]);
+    expect(select(cutShort, [], "other"), "left to another client").to.deep.equal([keyId]);
+  });
+
+  it("advises a redeal for a key that allows only a retired client", () => {
+    const advice = (clients: string[], of: MarginView["cluster"]): string | undefined => {
+      const records = recordsAfter().map((one) =>
+        Object.assign({}, one, { proposal: Object.assign({}, one.proposal, { clients }) }),
+      );
+      const { findings } = sharesOf(records, { ...viewOf([]), cluster: of });
+      return findings.find(({ code }) => code === "key-without-client")?.text;
+    };
+    expect(advice(["eve"], withoutEve)).to.include("thsm key redeal KEY --client alice");
+    expect(advice(["eve"], cluster)).to.match(/Add eve.* thsm cluster change --token/);
   });
 
   it("counts a key whose record is lost, but not one node's leftover share", () => {

@@ -9,6 +9,7 @@ import { oneLine } from "../../util/one-line.js";
 import { printMessage } from "../../process/terminal.js";
 import { badStates, verifyBackups, backupFiles } from "../../procedures/key/backups.js";
 import { print, type GlobalOptions } from "../context.js";
+import { reportLeftOut, verifyTask } from "./left-out.js";
 import { addRestore } from "./restore.js";
 import { lastingKeys } from "../../procedures/key/select.js";
 import { backupsOf } from "../../procedures/choose-key.js";
@@ -62,6 +63,7 @@ damaged, forged or unknown, or should be deleted.`,
         print(options, verdicts, lines.join("\n"));
         for (const { warning } of verdicts) if (warning !== undefined) printMessage(warning);
         if (verdicts.some(({ state }) => badStates.has(state))) process.exitCode = 3;
+        await reportLeftOut(options, client, verifyTask(token));
       });
     });
 }

@@ -7,11 +7,13 @@ import type { Command } from "commander";
 import type {
   ApprovalFingerprint,
   HsmClient,
+  KeyInfo,
   RedealOptions,
   RedealProgress,
   RedealResult,
   RedealWish,
 } from "../../client/index.js";
+import { HsmError } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { printMessage } from "../../process/terminal.js";
 import { oneLine } from "../../util/one-line.js";
@@ -33,6 +35,7 @@ import {
   printResults,
   requireKeysOrAll,
 } from "./many-keys.js";
+import { commandOf, reportLeftOut, type ClusterTask } from "./left-out.js";
 import { login, untilInterrupted, type GlobalOptions } from "../context.js";
 import { integerBetween, parseList, parseNames } from "../parse.js";
 import { labelsOf } from "../../procedures/key/names.js";
@@ -109,6 +112,9 @@ export function addKeyRedeal(key: Command, program: Command): void {
 
 All administrators must also approve --client and --custodians.
 
+A client can redeal only the keys of its own tokens. With --all, the command
+ends by naming the other keys, and the clients on which to redeal them.
+
 Examples:
   # Redeal all keys to all current nodes
   thsm key redeal --all
@@ -135,7 +141,7 @@ ${redealExitCodes}`,
         announceResume(due.length, flags.resume);
         return due.map(({ keyId }) => Object.assign({ keyId }, terms));
       };
-      await redeal(program, flags, requestsOf, backup);
+      await redeal(program, flags, requestsOf, flags.all ? redealTask(flags) : undefined, backup);
     });
 }
 
@@ -155,8 +161,8 @@ First replace the node with 'thsm cluster change --replace'. The daemons then
 move most keys by themselves, and 'thsm status' names those that need this
 command. A node whose login has ended counts as lost. Otherwise the old node
 must be running, so that it can erase its shares.
-Only the keys of this client's tokens are redealt. See docs/operate/members.md,
-“Replace a node”.
+Only the keys of this client's tokens are redealt. The command names the others
+that the old node holds. See docs/operate/members.md, “Replace a node”.
 
 Example:
   thsm key move n2 n6
@@ -166,11 +172,48 @@ ${redealExitCodes}`,
     .action(async (old: string, next: string, flags: RedealFlags & { lost?: boolean }) => {
       const reason = flags.reason ?? `${next} in place of ${old}`;
       const lost = flags.lost === true ? [old] : [];
-      await redeal(program, { ...flags, reason, lost }, async (client) => {
+      const requestsOf = async (client: HsmClient): Promise<RedealWish[]> => {
         const requests = replacementsOf(await lastingKeys(client, flags.token), old, next);
         return requests.map((one) => Object.assign(one, thresholdIn(flags)));
+      };
+      await redeal(program, { ...flags, reason, lost }, requestsOf, {
+        token: flags.token,
+        concerns: ({ parties }) => parties.includes(old),
+        command: (token) =>
+          commandOf(`key move ${old} ${next} --token ${token}`, lost.length > 0 && "--lost"),
       });
     });
+}
+
+/** The advice never weakens another token's keys: it omits --dealer, and a threshold that is lower than theirs. */
+function redealTask(flags: KeyRedealFlags): ClusterTask | undefined {
+  const { nodes, threshold, lost, repair, custodians, custodianThreshold: opening } = flags;
+  // Each token has its own clients, so --client alone concerns no other.
+  const hasOtherChange = (nodes ?? threshold ?? custodians ?? lost[0] ?? repair[0]) !== undefined;
+  if (flags.client.length > 0 && !hasOtherChange) return undefined;
+  return {
+    token: flags.token,
+    concerns: () => true,
+    command: (token, keys) =>
+      commandOf(
+        `key redeal --all --token ${token}`,
+        nodes !== undefined && `--nodes ${nodes.join()}`,
+        threshold !== undefined &&
+          keys.every((key) => key.threshold <= threshold) &&
+          `--threshold ${threshold}`,
+        forHolders("--lost", lost, keys),
+        forHolders("--repair", repair, keys),
+        custodians !== undefined && "--custodians FILE... --backup DIR",
+        opening !== undefined && `--custodian-threshold ${opening}`,
+      ),
+  };
+}
+
+/** The command refuses these flags for a node that has no share of the keys. */
+function forHolders(flag: string, nodes: readonly string[], keys: readonly KeyInfo[]): string[] {
+  return nodes
+    .filter((node) => keys.some(({ parties }) => parties.includes(node)))
+    .map((node) => `${flag} ${node}`);
 }
 
 function withTokenFlags(command: Command): Command {
@@ -204,14 +247,19 @@ async function redeal(
   program: Command,
   flags: Pick<KeyRedealFlags, "reason" | "without" | "wait" | "lost" | "dealer" | "dir">,
   requestsOf: (client: HsmClient) => Promise<RedealWish[]>,
+  task: ClusterTask | undefined,
   backup: Pick<RedealOptions, "backup"> = {},
 ): Promise<void> {
   const { reason = "another choice of nodes", without, lost, dealer: usesDealer = false } = flags;
   const terms = { reason, without, lost, usesDealer, timeoutMs: flags.wait * 60_000, ...backup };
-  await showRedeal(program, async (client, run, onPlanned) => {
-    const options = { wishes: await requestsOf(client), ...terms, ...run };
-    return await redealKeys(client, options, flags.dir, onPlanned);
-  });
+  await showRedeal(
+    program,
+    async (client, run, onPlanned) => {
+      const options = { wishes: await requestsOf(client), ...terms, ...run };
+      return await redealKeys(client, options, flags.dir, onPlanned);
+    },
+    task,
+  );
 }
 
 /** Runs a redeal or restore, and displays its progress and results. Ctrl-C cancels it. */
@@ -222,6 +270,7 @@ export async function showRedeal(
     run: Pick<RedealOptions, "signal" | "onProgress" | "onFingerprint">,
     onPlanned: OnPlanned,
   ) => Promise<readonly RedealResult[]>,
+  task?: ClusterTask,
 ): Promise<void> {
   const options = program.opts<GlobalOptions>();
   await withClient(options, async (client) => {
@@ -238,6 +287,11 @@ export async function showRedeal(
     const results = await deal(client, run, (keys, ids) => {
       progress.keys = keys;
       reshared = ids;
+    }).catch(async (error: unknown) => {
+      // This client has nothing to do, but another one may have.
+      if (task !== undefined && error instanceof HsmError && error.code === "ERR_UNKNOWN_KEY")
+        await reportLeftOut({}, client, task);
+      throw error;
     });
     // A restore may have created new keys.
     nameOf = await labelsOf(client, configFile(options));
@@ -250,6 +304,7 @@ export async function showRedeal(
         ),
       );
     }
+    if (task !== undefined) await reportLeftOut(options, client, task);
   });
 }
 

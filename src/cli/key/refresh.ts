@@ -23,10 +23,9 @@ import {
   printResults,
   requireKeysOrAll,
 } from "./many-keys.js";
-import type { KeyCatalog, KeyInfo } from "../../client/index.js";
+import type { KeyInfo } from "../../client/index.js";
 import { printMessage } from "../../process/terminal.js";
-import { groupKeys, keysText } from "../../util/key-groups.js";
-import { oneLine } from "../../util/one-line.js";
+import { commandOf, reportLeftOut, type ClusterTask } from "./left-out.js";
 
 interface RefreshFlags {
   readonly all?: boolean;
@@ -72,6 +71,9 @@ to k-1 shares, or (k-1)/2 of an ECDSA key, must start over. An attacker who
 obtains more shares of one epoch has the key permanently, so refresh regularly.
 To refresh automatically, set refreshDays in pkcs11d.toml.
 
+A client can refresh only the keys of its own tokens. With --all, the command
+ends by naming the other keys, and the clients on which to refresh them.
+
 To change a key's nodes or threshold, use 'thsm key redeal'. An ECDSA key can be
 refreshed only if cluster.toml has the section [keys]; otherwise redeal it.
 
@@ -100,8 +102,14 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not refreshed,
         const due = requireTags
           ? keys.filter(lacksRoundTags)
           : dueForRefresh(all ? refreshableAmong(keys) : keys, olderThan, resume);
-        if (due.length === 0 && !requireTags)
-          return print(options, [], "no key is due for a refresh");
+        const finish = async (): Promise<void> => {
+          if (all || requireTags) await reportLeftOut(options, client, taskOf(flags, due));
+        };
+        if (due.length === 0 && !requireTags) {
+          const scope = all ? ` in ${token ? `token ${token}` : "this client's tokens"}` : "";
+          print(options, [], `no key is due for a refresh${scope}`);
+          return await finish();
+        }
         const nameOf = await labelsOf(client, configFile(options));
         if (!requireTags) announceResume(due.length, resume);
         const progress = new KeyProgress(due.length);
@@ -114,24 +122,32 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not refreshed,
             progress.show(one.step, [describeRefreshStep(one, nameOf(one.keyId))]),
         });
         printResults(options, results, (one) => describeRefresh(one, nameOf(one.keyId)));
-        if (requireTags) reportTags(await client.keyCatalog(), due);
+        if (requireTags)
+          printMessage(
+            "round tags are on. You are done when thsm status no longer warns with key-lacks-tags",
+          );
+        await finish();
       });
     });
 }
 
-/** A client can refresh only the keys of its own tokens. The keys that it has `tried` have their own results. */
-function reportTags(catalog: KeyCatalog, tried: readonly KeyInfo[]): void {
-  const reported = new Set(tried.map(({ keyId }) => keyId));
-  const left = [...catalog.summaries()].filter(({ keyId, state }) => {
-    const key = state === "active" && !reported.has(keyId) ? catalog.get(keyId) : undefined;
-    return key !== undefined && lacksRoundTags(key);
-  });
-  printMessage(
-    "round tags are on. You are done when thsm status no longer warns with key-lacks-tags",
-  );
-  for (const [token, keys] of groupKeys(left, (key) => key.token)) {
-    const remedy = `run this command on a client of token ${token}`;
-    printMessage(oneLine(`still without round tags: ${keysText(keys)}; ${remedy}`));
-    process.exitCode ??= 3;
+/** The keys that the command has `tried` have their own results. */
+function taskOf(
+  { requireTags, token, olderThan }: RefreshFlags,
+  tried: readonly KeyInfo[],
+): ClusterTask {
+  if (requireTags === true) {
+    return {
+      covered: new Set(tried.map(({ keyId }) => keyId)),
+      concerns: lacksRoundTags,
+      command: () => "thsm key refresh --require-tags",
+      exitCode: 3,
+    };
   }
+  const age = olderThan !== undefined && `--older-than ${olderThan}`;
+  return {
+    token,
+    concerns: (key) => olderThan === undefined || dueForRefresh([key], olderThan).length > 0,
+    command: (other) => commandOf(`key refresh --all --token ${other}`, age),
+  };
 }

@@ -14,6 +14,7 @@ import { backupsToRestore } from "../../procedures/key/backups.js";
 import type { OnPlanned } from "../../procedures/key/redeal.js";
 import { idsToRestore } from "../../procedures/key/select.js";
 import { configFile } from "../../procedures/member-config.js";
+import { restoreTask } from "./left-out.js";
 import { showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
 import { describeRequest } from "../../reports/restore-request.js";
 
@@ -127,13 +128,16 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
         isSelective && !asNew
           ? { keyIds: await idsToRestore(configFile(program.opts<GlobalOptions>()), lost) }
           : {};
-      await showRedeal(program, (client, run, onPlanned) =>
-        client.restoreKeys({
-          ...restoreOptionsOf(flags, onPlanned),
-          ...selection,
-          ...files,
-          ...run,
-        }),
+      await showRedeal(
+        program,
+        (client, run, onPlanned) =>
+          client.restoreKeys({
+            ...restoreOptionsOf(flags, onPlanned),
+            ...selection,
+            ...files,
+            ...run,
+          }),
+        restoreTask(flags, selection),
       );
     });
 }

@@ -150,12 +150,24 @@ export function weakestOf(margins: readonly KeyMargin[]): KeyMargin[] {
   return margins.toSorted((a, b) => a.spare - b.spare).slice(0, maxWeakestKeys);
 }
 
-/** Whether the key needs a restore if the shares of the `lost` nodes are gone too. */
-export function needsRestoreWithout(margin: KeyMargin, lost: readonly string[]): boolean {
-  const idle = margin.lacking.flatMap(({ node, cause }) => (isLoss(cause) ? [] : node));
-  return (
-    [...margin.usable, ...idle].filter((node) => lost.includes(node)).length > margin.spareShares
+/**
+ * Whether the key needs a restore if the shares of the `lost` nodes are gone too.
+ * Undefined if that depends on a node whose list of missing shares is cut short.
+ */
+export function needsRestoreWithout(
+  { usable, lacking, sharesNeeded, spareShares }: KeyMargin,
+  lost: readonly string[],
+): boolean | undefined {
+  const remaining = (nodes: readonly string[]): number =>
+    nodes.filter((node) => !lost.includes(node)).length;
+  const intact = [...usable, ...lacking.flatMap(({ node, cause }) => (isLoss(cause) ? [] : node))];
+  if (remaining(intact) >= sharesNeeded) return false;
+  // `spareShares` also counts the uncertain shares, which `lacking` lists as missing.
+  const uncertain = Math.min(
+    spareShares + sharesNeeded - intact.length,
+    remaining(lacking.flatMap(({ node, cause }) => (cause === "missing" ? node : []))),
   );
+  return remaining(intact) + uncertain < sharesNeeded ? true : undefined;
 }
 
 /** The faults that a node reports of itself, without those of NATS. */

@@ -46,6 +46,7 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
   const replacements = new Map(
     records.map((one) => [one.keyId, replacementText(view.cluster, one)]),
   );
+  const allowed = new Map(records.map(({ keyId, proposal }) => [keyId, proposal.clients]));
   const destroyed = lastDestroyedKeys(records, view);
   const sessionKeys = new Set(records.flatMap(({ keyId, owner }) => (owner ? keyId : [])));
   const atRisk = margins.filter(
@@ -65,9 +66,9 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
     ),
     ...findingsByKeys("key-needs-restore", margins, lossText),
     ...findingsByKeys("key-without-quorum", margins, quorumText),
-    ...findingsByKeys("key-without-client", margins, ({ token, lacking }) =>
+    ...findingsByKeys("key-without-client", margins, ({ keyId, token, lacking }) =>
       lacking.some(({ cause }) => cause === "no-client")
-        ? `: no client may sign. Add a client that the key's policy allows to token ${token} with thsm cluster change --token`
+        ? `: no client may sign. ${clientRemedy(view.cluster, token, allowed.get(keyId))}`
         : undefined,
     ),
     ...findingsOfNodes(records, margins, view),
@@ -98,6 +99,19 @@ function lastDestroyedKeys(
     const { token } = record.proposal;
     return tokens.includes(token) && !inUse.has(token) && canBeRevived(record);
   });
+}
+
+/** `allowed`: the clients to which the key is restricted. The name of a retired client cannot be used again. */
+function clientRemedy(cluster: Cluster, token: string, allowed?: readonly string[]): string {
+  const add = `to token ${token} with thsm cluster change --token`;
+  if (allowed === undefined) return `Add a client ${add}`;
+  const serving = allowed.filter((name) => cluster.find("client", name)?.retired === false);
+  if (serving.length > 0) return `Add ${serving.join(" or ")}, which the key allows, ${add}`;
+  const [client] = cluster.tokens.find(({ name }) => name === token)?.clients ?? [];
+  const redeal = `thsm key redeal KEY --client ${client ?? "NAME"}`;
+  return client === undefined
+    ? `The key allows only retired clients. Add a new client ${add}, and run there: ${redeal}`
+    : `The key allows only retired clients. To allow another one, run on ${client}: ${redeal}`;
 }
 
 function lackingText(lacking: KeyMargin["lacking"]): string {

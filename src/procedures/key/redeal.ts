@@ -34,7 +34,8 @@ export async function redealKeys(
   onPlanned: OnPlanned,
 ): Promise<RedealResult[]> {
   const { wishes: requests, lost = [], usesDealer = false } = options;
-  if (requests.length === 0) throw new HsmError("ERR_UNKNOWN_KEY", "there are no keys to redeal");
+  if (requests.length === 0)
+    throw new HsmError("ERR_UNKNOWN_KEY", "there are no keys to redeal on this client");
   const keys = new Map((await activeKeys(client)).map((key) => [key.keyId, key]));
   const chosen = requests.flatMap(({ keyId }) => keys.get(keyId) ?? []);
   requireEffect(lost, chosen);

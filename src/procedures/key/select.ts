@@ -1,11 +1,19 @@
 /** @module Selects the keys that a command works on. Without a `token`, all of the client's tokens are searched. */
 import { clusterStatus } from "../../diagnosis/index.js";
-import type { DestroyedKey, HsmClient, KeyInfo } from "../../client/index.js";
+import {
+  readClientConfig,
+  type DestroyedKey,
+  type HsmClient,
+  type KeyInfo,
+} from "../../client/index.js";
 import { HsmError } from "../../errors.js";
 import { printMessage } from "../../process/terminal.js";
 import { dayMs } from "../../util/durations.js";
 import { isEcdsa } from "../../dns/ecdsa-curves.js";
-import { needsRestoreWithout } from "../../client/keys/margins.js";
+import { needsRestoreWithout, type KeyMargin } from "../../client/keys/margins.js";
+import { readCluster } from "../../identity/cluster.js";
+import { maxListedKeys } from "../../streams/wire/beats.js";
+import { keysText } from "../../util/key-groups.js";
 import { oneLine } from "../../util/one-line.js";
 
 export async function inTokens<T>(
@@ -64,10 +72,35 @@ export function dueForRefresh(
   return keys.filter(({ dealtAt }) => Date.parse(dealtAt) <= latestMs);
 }
 
-/** Judges the keys as `thsm status` does, so that the two agree on which keys need a restore. */
+/** Judges the keys as `thsm status` does, so that the two agree on which keys need a restore. @throws as `idsNeedingRestore` */
 export async function idsToRestore(configFile: string, lost: readonly string[]): Promise<string[]> {
-  const { margins } = await clusterStatus(configFile);
-  return margins.filter((one) => needsRestoreWithout(one, lost)).map(({ keyId }) => keyId);
+  const { name, cluster } = await readClientConfig(configFile);
+  const tokens = (await readCluster(cluster)).tokensOf(name).map((one) => one.name);
+  return idsNeedingRestore((await clusterStatus(configFile)).margins, lost, tokens);
+}
+
+/**
+ * Includes the keys of other tokens that may need a restore.
+ * @throws HsmError `ERR_CONFLICT` if the nodes' reports leave that open for a key of `tokens` that has a backup
+ */
+export function idsNeedingRestore(
+  margins: readonly KeyMargin[],
+  lost: readonly string[],
+  tokens: readonly string[],
+): string[] {
+  const open = margins.filter(
+    (one) =>
+      one.hasBackup && tokens.includes(one.token) && needsRestoreWithout(one, lost) === undefined,
+  );
+  if (open.length > 0) {
+    throw new HsmError(
+      "ERR_CONFLICT",
+      `cannot tell whether to restore ${keysText(open)}, because a node lacks more shares than the ${maxListedKeys} that it can report. Run thsm doctor on the nodes. If the shares are gone, run thsm backup restore --all, which restores every key in the files that you specify`,
+    );
+  }
+  return margins
+    .filter((one) => needsRestoreWithout(one, lost) !== false)
+    .map(({ keyId }) => keyId);
 }
 
 /** A key whose generation is unfinished is in no token's list. It passes, because only its id can select it. */

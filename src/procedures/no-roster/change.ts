@@ -177,7 +177,7 @@ const nodesFirstSteps: readonly string[] = [
 const restoreSteps: readonly string[] = [
   "Run thsm status, which names the keys that have too few shares",
   "Restore each of them from its backup with thsm backup restore (docs/keys/backup.md)",
-  "If thsm status still reports shares on retired nodes, run on a name server, as the daemon's user: thsm key redeal --all",
+  "If thsm status still reports shares on retired nodes, run on a client of every token, as the daemon's user: thsm key redeal --all",
 ];
 
 /** The steps that give the new nodes shares of the existing keys. */
@@ -187,7 +187,7 @@ function redealSteps(added: readonly string[], retired: readonly string[]): stri
   const isReplaced = added.length === 1 && retired.length === 1;
   const command = isReplaced ? `thsm key move ${old} ${node}` : "thsm key redeal --all";
   return [
-    `To redeal the existing keys, run on a name server, as the daemon's user: ${command}`,
+    `To redeal the existing keys, run on a client of every token, as the daemon's user: ${command}`,
     "On the nodes that this command lists, until enough have approved, run: thsm node approve",
   ];
 }

@@ -226,7 +226,7 @@ function stepsAfter(before: Roster, next: Roster): string[] {
   return [
     ...(addsNode && !isAutomatic
       ? [
-          "To give the new nodes their shares, run on a name server of each token: thsm key redeal --all",
+          "To give the new nodes their shares, run on a client of every token: thsm key redeal --all",
         ]
       : []),
     ...gained.map(

@@ -81,7 +81,7 @@ export function describeRedeal(
 export function describeReceipts(receipts: OpenReceipts): string {
   const { pending, unconfirmed, lost = [], canLostReconstruct } = receipts;
   if (lost.length === 0)
-    return pending.length === 0 ? "no older share is left" : describePending(receipts);
+    return pending.length === 0 ? "no older share is left of this key" : describePending(receipts);
   const others =
     pending.length === 0
       ? "the remaining nodes have erased their older shares"

@@ -1,5 +1,6 @@
 /** @module A name server gains and loses a token as in docs/operate/members.md, and nobody edits a file. */
 import { existsSync } from "node:fs";
+import { mkdir } from "node:fs/promises";
 import { expect } from "chai";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
@@ -32,6 +33,7 @@ describe("a new token on a running name server", function () {
     tool("--token-label", token, "--login", "--pin", machines.root.pin, ...words);
   const slots = async (): Promise<string[]> =>
     (await tool("--list-slots")).match(/(?<=^Slot \d.*Threshold HSM )\S+/gm) ?? [];
+  const backups = (): string => machines.at("dns-backups");
   const sign = (): Promise<string> =>
     onToken("web", "--sign", "-m", "ECDSA-SHA256", "-i", machines.bundle, "-o", machines.at("sig"));
 
@@ -58,6 +60,23 @@ describe("a new token on a running name server", function () {
     await onToken("web", "--keypairgen", "--key-type", "EC:prime256v1", "--label", "site");
     await sign();
     expect(await onToken("dns", "--list-objects")).not.to.include("site");
+  });
+
+  step("is named by a task that --token narrows to another one", async () => {
+    for (const name of ["anna", "ben"]) {
+      const paper = ["--passphrase-out", machines.at(`${name}.paper`)];
+      await machines.ok("custodian", "create", "--name", name, "--out", machines.at(), ...paper);
+    }
+    const custodians = ["anna", "ben"].map((name) => machines.at(`${name}.custodian.toml`));
+    for (const token of ["dns", "web"]) {
+      await mkdir(machines.at(`${token}-backups`));
+      const backup = ["--backup", machines.at(`${token}-backups`), "--custodians", ...custodians];
+      await machines.ok("key", "generate", "--token", token, "--label", `${token}-ksk`, ...backup);
+    }
+    const { text } = await machines.thsm("backup", "verify", "--token", "dns", backups());
+    expect(text).to.match(
+      /^left out: key web-ksk .* client client: thsm backup verify --token web/m,
+    );
   });
 
   step(
@@ -87,6 +106,34 @@ describe("a new token on a running name server", function () {
       expect(await slots()).to.deep.equal(["dns", "web"]);
     },
   );
+
+  step("is named, with its client and the command, by each task for all keys", async () => {
+    const leftOut = async (code: number, ...words: string[]): Promise<string | undefined> => {
+      const result = await machines.thsm(...words);
+      expect(result.code, result.text).to.equal(code);
+      return /^left out: (.*)$/m.exec(result.text)?.[1]?.replaceAll(/ \(\w+\)|\. .* on/g, "");
+    };
+    const both = "keys site, web-ksk of token web client bob: thsm key";
+    expect(await leftOut(0, "key", "refresh", "--all")).to.equal(
+      `${both} refresh --all --token web`,
+    );
+    expect(await leftOut(0, "key", "refresh", "--all", "--older-than", "1")).to.equal(undefined);
+    expect(await leftOut(0, "key", "refresh", "zsk")).to.equal(undefined);
+    expect(await leftOut(0, "--quiet", "backup", "verify", backups())).to.equal(undefined);
+    const restore = ["backup", "restore", "--exchange", machines.at(), backups()];
+    expect(await leftOut(2, ...restore)).to.equal(undefined);
+
+    // A client that has nothing to do must name the others too.
+    for (const key of ["zsk", "dns-ksk"]) await machines.ok("key", "destroy", key);
+    expect(await leftOut(2, ...restore, "--lost", "n1", "--lost", "n2")).to.equal(
+      "key web-ksk of token web client bob: thsm backup restore --exchange DIR --lost n1 --lost n2 BACKUPS",
+    );
+    const flags = ["--nodes", "n1,n2", "--lost", "n3"];
+    expect(await leftOut(2, "key", "redeal", "--all", ...flags)).to.equal(
+      `${both} redeal --all --token web ${flags.join(" ")}`,
+    );
+    expect(await leftOut(2, "key", "move", "n3", "n4")).to.equal(`${both} move n3 n4 --token web`);
+  });
 
   step("finds the token's key again when it returns to the token", async () => {
     await change("--token", "web=client,bob");

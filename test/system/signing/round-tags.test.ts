@@ -94,7 +94,7 @@ describe("round tags in a cluster that began without them", function () {
   step("are turned on for new keys by a command that names the keys that it left out", async () => {
     const { code, text } = await cluster.thsm("key", "refresh", "--require-tags", "p384");
     expect(code, text).to.equal(3);
-    expect(text).to.match(/still without round tags: keys p256 .*, old .*, ksk .*token dns/);
+    expect(text).to.match(/left out: keys p256 .*, old .*, ksk .*token dns.*--require-tags/);
     keys.push(await generate("p256", "next"));
     expect(keys.at(-1)).to.include({ requiresRoundTags: true });
   });
