@@ -800,6 +800,8 @@ export interface HsmClient {
   readonly name: string;
   /** The tokens that this client may use, in the order of cluster.toml. */
   readonly tokens: readonly string[];
+  /** The auditors that fetch a copy of each backup from this client while it is connected. */
+  readonly backupKeepers: readonly string[];
   /** Whether the client is currently connected to NATS. */
   readonly connected: boolean;
   /** Returns metrics about this client's calls and the health of the nodes. */

@@ -150,6 +150,10 @@ export class Client implements HsmClient {
     return this.#cluster.tokensOf(this.name).map(({ name }) => name);
   }
 
+  get backupKeepers(): readonly string[] {
+    return this.#cluster.backupKeepers;
+  }
+
   get connected(): boolean {
     return this.#bus !== undefined && isConnected(this.#bus.connection);
   }

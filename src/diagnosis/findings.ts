@@ -69,6 +69,7 @@ export const warningCodes = [
   "unit-fault",
   "machine-fault",
   "backup-missing",
+  "backup-not-copied",
   "key-lacks-tags",
   "key-lacks-shares",
   "rollover-blocked",

@@ -16,4 +16,4 @@ export type { GuardedKeyStatus } from "./cluster/guards.js";
 export type { KeyGuard } from "./cluster/backups.js";
 export type { NodeReserve, Reserve, ServerReserve, Standing } from "./cluster/health.js";
 
-export { isLoss, signersOf } from "../client/keys/margins.js";
+export { isBackedUp, isLoss, signersOf } from "../client/keys/margins.js";

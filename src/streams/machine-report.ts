@@ -28,6 +28,17 @@ export const mostBackups = 20_000;
 /** The digits of a key's id in `backups`, and of its CKA_ID in `zones`. */
 export const backupDigits = 8;
 export const idDigits = 12;
+/** An auditor keeps superseded files too, and has no zones to report. */
+export const mostCopies: Readonly<Record<"client" | "auditor", number>> = {
+  client: mostBackups,
+  auditor: 50_000,
+};
+export const copyDigits = 8;
+
+/** Stands for a backup in `copies`: the first 48 bits of its hash, in base64url. */
+export function copyMark(backup: string): string {
+  return Buffer.from(backup.slice(0, 12), "hex").toString("base64url");
+}
 
 export const zoneForm: RegExp =
   /^[\w./-]{1,254} (-|[\w-]{1,64})( [0-9a-f]{2,12}:(KSK|ZSK|CSK):\d{1,5}){0,32}$/;
@@ -58,6 +69,13 @@ export class MachineReport {
   @Matches(/^[0-9a-f]*$/)
   @IsText(mostBackups * backupDigits)
   readonly backups?: string;
+  /** Clients and auditors: the `copyMark` of each backup file that was read, without separators. Absent if unknown. */
+  @MayBeAbsent()
+  @Matches(/^[\w-]*$/)
+  @IsText(mostCopies.auditor * copyDigits)
+  readonly copies?: string;
+  /** `copies` has only the newest files, or only those that were read in time. */
+  @MayBeAbsent() @IsBoolean() readonly hasMoreCopies?: boolean;
   /** Servers only: the TLS certificate whose key has signed the report. */
   @MayBeAbsent() @IsText(8192) readonly certificate?: string;
 }

@@ -3,7 +3,6 @@ import { expect } from "chai";
 import { renderDashboard } from "../../src/reports/dashboard/page.js";
 import type { KeyOverview } from "../../src/diagnosis/cluster/key-overview.js";
 import {
-  findingsOfBackups,
   findingsOfMachines,
   findingsOfZones,
   isPendingStep,
@@ -58,7 +57,6 @@ function keys(state: string, changedAt: string): KeyOverview {
   const key = { keyId, id, token: "dns", state, letGo: [] };
   const times = {
     deleted: new Map([[keyId, changedAt]]),
-    backups: new Map([[keyId, { client: "ns", activeAt: changedAt }]]),
   };
   return { summaries: [key], records: [{ ...key, proposal: {} }], times } as unknown as KeyOverview;
 }
@@ -237,16 +235,6 @@ describe("a machine's report", () => {
     };
     expect(found(["ns", "other"])).to.deep.equal([]);
     expect(found(["other"])[0]?.text).to.include("--client");
-  });
-
-  it("shows a missing backup, but not that of a key that is newer than the report", () => {
-    expect(findingsOfBackups(reports({ backups: "" }), keys("active", ago(60)))).to.have.lengthOf(
-      1,
-    );
-    expect(
-      findingsOfBackups(reports({ backups: keyId.slice(0, 8) }), keys("active", ago(60))),
-    ).to.deep.equal([]);
-    expect(findingsOfBackups(reports({ backups: "" }), keys("active", ago(25)))).to.deep.equal([]);
   });
 });
 

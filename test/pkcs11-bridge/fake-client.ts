@@ -74,6 +74,7 @@ const digestInfoPrefixes: Readonly<Record<Hash, string>> = {
 const maxWrongPins = 3;
 
 export class FakeClient implements HsmClient {
+  readonly backupKeepers: readonly string[] = [];
   readonly name = "fake";
   readonly tokens: readonly string[];
   /** Of the same tokens. */

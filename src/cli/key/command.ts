@@ -31,6 +31,7 @@ import { keyLines, keyTable, withoutShare } from "../../reports/key/list.js";
 import { showProgress } from "../progress.js";
 import { listDestroyed } from "./destroy.js";
 import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
+import { noteUncopiedBackup } from "../../procedures/key/copy-notice.js";
 import { newBackupWarnings } from "../../procedures/key/backups.js";
 import { parseList, integerBetween, parseDuration, parseZone } from "../parse.js";
 import { namerOf } from "../../procedures/key/names.js";
@@ -263,6 +264,7 @@ export async function dealWithProgress<T extends { readonly key: KeyInfo }>(
           " with this key. Upgrade them; until then, thsm key show lists them as ignoringZone.",
       );
     }
+    if (created.key.backup !== undefined) noteUncopiedBackup(client);
     // Only a backup that the nodes have made can lack envelopes, and the check reads every key of the token.
     if (created.key.backup !== undefined && created.key.exposures.length === 0) {
       for (const warning of await newBackupWarnings(client, [created.key.keyId]))

@@ -38,6 +38,7 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
         (one) =>
           `backup: any ${one.opening} of ${one.custodians.join(", ")} can restore ${one.keys.length === 1 ? "key" : "keys"} ${listText(one.keys.map((label) => titles.get(label) ?? label))}, even after a refresh`,
       ),
+      ...copyLines(status.margins),
     ],
     isTerminal ? streamTable(streams) : streams.map(streamLine),
     [...notes.map((text) => `note: ${text}`), ...warnings.map((text) => `WARNING ${text}`)],
@@ -74,6 +75,18 @@ function marginLines(margins: readonly KeyMargin[]): string[] {
     },
   );
   return groups.map(([text, keys]) => `margin of ${keysText(keys)}: ${text}`);
+}
+
+/** One line for all keys whose backups are on the same machines. */
+function copyLines(margins: readonly KeyMargin[]): string[] {
+  const groups = groupKeys(margins, ({ backupCopies: copies = [] }) => {
+    if (copies.length === 0) return undefined;
+    const dates = copies.flatMap(({ machine, lastRead }) =>
+      lastRead === undefined ? [] : `; last read on ${machine} at ${lastRead}`,
+    );
+    return `${copies.length} ${copies.length === 1 ? "copy" : "copies"}, on ${copies.map(({ machine }) => machine).join(", ")}${dates.join("")}`;
+  });
+  return groups.map(([text, keys]) => `backup of ${keysText(keys)}: ${text}`);
 }
 
 function guardLines({ guardedKeys = [], approvals = [] }: ClusterStatus): string[] {

@@ -67,9 +67,18 @@ export interface KeyMargin {
   readonly spareShares: number;
   /** Too few shares are left for a redeal, even if every node that is not retired comes back. */
   readonly needsRestore: boolean;
+  /** THSM_KEY records a backup. `backupCopies` tells whether the file still exists. */
   readonly hasBackup: boolean;
   /** When its present backup was made. Only `thsm status` knows that. */
   readonly backupTime?: string;
+  /** The machines that have read its present backup. Empty if none has it, and absent if that is unknown. */
+  readonly backupCopies?: readonly BackupCopy[];
+}
+
+export interface BackupCopy {
+  readonly machine: string;
+  /** The time of the machine's last report, if it has stopped reporting. */
+  readonly lastRead?: string;
 }
 
 export interface MarginView {
@@ -81,6 +90,8 @@ export interface MarginView {
   readonly client?: string | undefined;
   /** The asking member's `acceptKeyLoss`. */
   readonly acceptKeyLoss?: readonly string[] | undefined;
+  /** Each key's `backupCopies`. */
+  readonly copies?: ReadonlyMap<string, readonly BackupCopy[]> | undefined;
 }
 
 const losses: ReadonlySet<LackCause> = new Set(["retired", "missing", "damaged", "in-memory"]);
@@ -126,6 +137,7 @@ export function marginsOf(
       ({ node }) => nodes.get(node)?.mayBeUnlisted(keyId) === true,
     ).length;
     const needed = sharesToRecover(cluster, record);
+    const backupCopies = view.copies?.get(keyId);
     return {
       keyId,
       label,
@@ -139,8 +151,14 @@ export function marginsOf(
       spareShares: left + uncertain - needed,
       needsRestore: left + uncertain < needed,
       hasBackup: presentBackup(record) !== undefined,
+      ...(backupCopies && { backupCopies }),
     };
   });
+}
+
+/** Whether the key has a backup that is not known to be lost. */
+export function isBackedUp({ hasBackup, backupCopies }: KeyMargin): boolean {
+  return hasBackup && backupCopies?.length !== 0;
 }
 
 export const maxWeakestKeys = 100;

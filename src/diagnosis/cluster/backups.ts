@@ -21,9 +21,11 @@ export interface KeyCustody {
   readonly without: readonly string[];
 }
 
+/** `isMissing`: no machine has that key's present backup. */
 export function custodyOf(
   records: Iterable<KeyRecord & Pick<NamedKey, "name">>,
   now: number,
+  isMissing: (keyId: string) => boolean = () => false,
 ): KeyCustody {
   const guards = new Map<string, KeyGuard & { keys: string[] }>();
   const warnings: string[] = [];
@@ -33,7 +35,10 @@ export function custodyOf(
     if (state !== "active") continue;
     const backup = presentBackup(record);
     if (backup === undefined && record.owner === undefined) without.push(titleOf(record) ?? label);
-    const sets = [...(backup === undefined ? [] : [backup]), ...unfinishedSets(record)];
+    const sets = [
+      ...(backup === undefined || isMissing(record.keyId) ? [] : [backup]),
+      ...unfinishedSets(record),
+    ];
     for (const [name, { opening, custodians }] of new Map(sets.map((one) => [nameOf(one), one]))) {
       const keys = guards.get(name)?.keys ?? [];
       keys.push(label);

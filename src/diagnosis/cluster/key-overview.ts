@@ -8,6 +8,12 @@ import { unconfirmedNodes } from "../../keys/settlement.js";
 import type { NamedKey } from "../../util/key-groups.js";
 import type { KeyNames } from "../key-names.js";
 import { approvalsOf, type Approvals } from "./approvals.js";
+import {
+  currentBackupsOf,
+  whereaboutsOf,
+  type CopyView,
+  type Whereabouts,
+} from "./backup-copies.js";
 import { custodyOf, type KeyCustody } from "./backups.js";
 import { deletionNotesOf } from "./deletions.js";
 import { withNewestProofs } from "./joint-keys.js";
@@ -38,14 +44,23 @@ export interface KeyOverview {
   readonly proposals: readonly string[];
   readonly older: readonly OlderShares[];
   readonly custody: KeyCustody;
+  readonly whereabouts: Whereabouts;
   readonly approvals: Approvals;
 }
 
 export function overviewOf(
-  { tracker, history }: KeysRead,
+  keys: KeysRead,
   names: KeyNames,
   cluster: Cluster,
+  machines: Pick<CopyView, "reports" | "current">,
 ): KeyOverview {
+  const { tracker, history } = keys;
+  const rosterMs = Date.parse(history.events.findLast(({ kind }) => kind === "roster")?.time ?? "");
+  const whereabouts = whereaboutsOf(currentBackupsOf(keys), {
+    ...machines,
+    cluster,
+    rosterMs: rosterMs || 0,
+  });
   const counts = { ...noKeys };
   const summaries = Array.from(tracker.table.keys, ({ summary }) => summary);
   const outlines = withNewestProofs(tracker.table.outlines(needsRecord), (keyId) =>
@@ -76,7 +91,8 @@ export function overviewOf(
     deletions: deletionNotesOf(records, (node) => tracker.settingsOf(node)?.destroyDelaySeconds),
     proposals: notesOnProposals(tracker.rosters),
     older: records.filter(({ state }) => state === "active").flatMap(olderSharesOf),
-    custody: custodyOf(records, nowMs),
+    custody: custodyOf(records, nowMs, (keyId) => whereabouts.copies.get(keyId)?.length === 0),
+    whereabouts,
     approvals: approvalsOf(records, nowMs),
   };
 }

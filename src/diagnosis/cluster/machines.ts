@@ -1,13 +1,7 @@
 /** @module What `thsm status` concludes from the reports that machines make of themselves. Pure. */
 import type { Cluster } from "../../identity/cluster.js";
-import { backupDigits, idDigits, type MachineReport } from "../../streams/machine-report.js";
-import {
-  doubtfulCodes,
-  findingsByKeys,
-  hostCodes,
-  stoppingCodes,
-  type StatusFinding,
-} from "../findings.js";
+import { idDigits, type MachineReport } from "../../streams/machine-report.js";
+import { doubtfulCodes, hostCodes, stoppingCodes, type StatusFinding } from "../findings.js";
 import { parseZone, zoneKeyName } from "../key-names.js";
 import { roundedSpan } from "../../util/durations.js";
 import { withVerdict, type Standing } from "./health.js";
@@ -54,7 +48,7 @@ function ageOf({ time, name }: MachineReport, { nowMs, own }: Reports): number {
   return own.includes(name) ? 0 : Math.abs(nowMs - Date.parse(time));
 }
 
-function currentOf(reports: Reports): MachineReport[] {
+export function currentOf(reports: Reports): MachineReport[] {
   return reports.all.filter((report) => ageOf(report, reports) <= overdueMs);
 }
 
@@ -292,31 +286,6 @@ export function findingsOfZones(
 }
 
 const mostZones = 10;
-
-/** The backups that a reporting client has written, and that no reporting client has in its `backupDirectory`. */
-export function findingsOfBackups(
-  reports: Reports,
-  { records, times }: KeyOverview,
-): StatusFinding[] {
-  const keyIds = new RegExp(`.{${backupDigits}}`, "g");
-  const held = new Set(reports.all.flatMap(({ backups = "" }) => backups.match(keyIds) ?? []));
-  const listers = new Map(
-    currentOf(reports).flatMap(({ name, backups, time }) =>
-      backups === undefined ? [] : [[name, time]],
-    ),
-  );
-  return findingsByKeys("backup-missing", records, ({ keyId, state }) => {
-    const { client = "", activeAt = "" } = times.backups.get(keyId) ?? {};
-    // The file exists before the key is active. The report may have been made before either.
-    const isDue =
-      activeAt !== "" && Date.parse(activeAt) + writtenMs < Date.parse(listers.get(client) ?? "");
-    if (state !== "active" || !isDue || held.has(keyId.slice(0, backupDigits))) return undefined;
-    return `: the backup is not in the backupDirectory of client ${client}. Put a copy there, or make a new backup (docs/keys/backup.md)`;
-  });
-}
-
-/** Covers the difference between two clocks, and the checks between the listing of the directory and the report. */
-const writtenMs = 30_000;
 
 /**
  * The cluster's verdict, corrected by the faults of this host, and of all name servers of a token. Another host's report

@@ -8,6 +8,7 @@ import { isExpired } from "../../keys/redeal.js";
 import { openRefreshes } from "../../keys/refresh.js";
 import { majorityOf } from "../../util/threshold.js";
 import {
+  isBackedUp,
   isLoss,
   lackOf,
   marginsOf,
@@ -50,11 +51,11 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
   const destroyed = lastDestroyedKeys(records, view);
   const sessionKeys = new Set(records.flatMap(({ keyId, owner }) => (owner ? keyId : [])));
   const atRisk = margins.filter(
-    ({ keyId, token, spareShares, hasBackup }) =>
-      spareShares === 0 &&
-      !hasBackup &&
-      !sessionKeys.has(keyId) &&
-      !isLossAccepted(view.acceptKeyLoss ?? [], token, keyId),
+    (one) =>
+      one.spareShares === 0 &&
+      !isBackedUp(one) &&
+      !sessionKeys.has(one.keyId) &&
+      !isLossAccepted(view.acceptKeyLoss ?? [], one.token, one.keyId),
   );
   const guarded = records.filter(({ wasGuarded }) => wasGuarded);
   const findings = [
@@ -118,11 +119,11 @@ function lackingText(lacking: KeyMargin["lacking"]): string {
   return lacking.map(({ node, cause }) => `${node}: ${cause}`).join(", ");
 }
 
-function riskText({ lacking }: KeyMargin): string {
+function riskText({ lacking, hasBackup }: KeyMargin): string {
   const remedy = lacking.some(({ cause }) => isLoss(cause))
     ? "Replace the lost shares now"
     : "Use thsm key redeal to add a node or a backup, or accept the risk with acceptKeyLoss";
-  return `: one more lost disk destroys the key, which has no spare share and no backup. ${remedy} (${riskPage})`;
+  return `: one more lost disk destroys the key, which has no spare share and no ${hasBackup ? "known copy of its " : ""}backup. ${remedy} (${riskPage})`;
 }
 
 function lossText({

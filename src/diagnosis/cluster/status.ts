@@ -18,6 +18,7 @@ import {
   signersOf,
 } from "../../client/keys/margins.js";
 import { healthOf, type Standing } from "./health.js";
+import { findingsOfCopies, notesOnCopies } from "./backup-copies.js";
 import { notesOnBackups } from "./backups.js";
 import type { StatusFinding } from "../findings.js";
 import { exclusionOf, findingsOfMembers } from "./members.js";
@@ -35,8 +36,8 @@ import { connectViewer, readMachine, type Viewer } from "./viewer.js";
 import { fetchReports, observe, type Observed } from "./observe.js";
 import { noKeys, overviewOf, type KeyOverview } from "./key-overview.js";
 import {
+  currentOf,
   deadlinesOf,
-  findingsOfBackups,
   findingsOfMachines,
   findingsOfZones,
   isPendingStep,
@@ -201,6 +202,7 @@ function judge(
     reports,
     client,
     acceptKeyLoss,
+    copies: lives?.whereabouts.copies,
     isWorking: (node: string) => working.has(node),
   };
   const shares = lives && sharesOf(lives.records, view);
@@ -303,7 +305,11 @@ async function collectStatus(
   const all = withOwn(observed.machines, viewpoint.own, viewpoint.isOwnPartial, nowMs);
   const reports = { all, own, nowMs };
   const lives =
-    observed.keys && overviewOf(observed.keys, await KeyNames.of(all).update(dir), cluster);
+    observed.keys &&
+    overviewOf(observed.keys, await KeyNames.of(all).update(dir), cluster, {
+      reports: all,
+      current: currentOf(reports),
+    });
   const {
     standing: ofCluster,
     margins,
@@ -333,7 +339,9 @@ async function collectStatus(
     ...direct,
     ...reported.filter((one) => !isPendingStep(one, reports)),
     ...findingsOfPulses(reports, (await relayed).silences),
-    ...(lives ? [...findingsOfZones(reports, lives), ...findingsOfBackups(reports, lives)] : []),
+    ...(lives
+      ? [...findingsOfZones(reports, lives), ...findingsOfCopies(lives.records, lives.whereabouts)]
+      : []),
   ];
   const standing = withHostFaults(ofCluster, cluster, reports, findings);
   const machines = machinesOf(
@@ -355,6 +363,7 @@ async function collectStatus(
     ...(lives?.proposals ?? []),
     ...(lives?.approvals.notes ?? []),
     ...(lives ? notesOnBackups(lives.custody, hasCustodians, viewpoint.makesNoBackups) : []),
+    ...(lives ? notesOnCopies(lives.records, lives.whereabouts, cluster) : []),
     ...observed.retiredConsumers,
     ...notesOnSilence(machines, observed.machines),
     ...reported.flatMap((one) => (isPendingStep(one, reports) ? one.text : [])),

@@ -22,6 +22,8 @@ import {
   comment,
   commandOf,
 } from "./fix-commands.js";
+import { servedBackupsOf } from "../../client/config.js";
+import { noteCopies } from "./backups.js";
 import { checkDirectory } from "./directories.js";
 import { checkSecret, checkSettings } from "./files.js";
 import type { Member } from "./member.js";
@@ -94,6 +96,9 @@ export async function checkClient(
         run.report("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
     }
   }
+  // Without either, the client's administrator keeps any backups elsewhere.
+  if (backupDirectory !== undefined || (login?.cluster.backupKeepers.length ?? 0) > 0)
+    await noteCopies(run, { name: config.name, owner }, servedBackupsOf(config));
   if (login === undefined) return undefined;
   const nodes = login.cluster.parties.length;
   for (const setting of ["threshold", "minimumAccepted"] as const) {

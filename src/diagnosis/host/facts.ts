@@ -1,11 +1,14 @@
 /** @module What the checks learn about a host besides its faults, and the reports that they yield. */
+import type { Listing } from "../../custodians/backup-directory.js";
 import { softwareVersion } from "../../package.js";
 import type { Owner } from "../../process/users.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import {
   backupDigits,
+  copyMark,
   longestFinding,
   mostBackups,
+  mostCopies,
   mostFindings,
   zoneForm,
   type MachineReport,
@@ -63,6 +66,8 @@ export class HostFacts {
   zones: readonly ListedZone[] = [];
   /** The ids of the keys that have a file in `backupDirectory`. */
   backups: readonly string[] | undefined;
+  /** By member: the backup files that it has read. */
+  readonly copies: Map<string, Listing> = new Map<string, Listing>();
   /** An application is set up to use the token, unlike on a ceremony host. */
   hasApplication = false;
 
@@ -110,8 +115,19 @@ export class HostFacts {
         backups.length <= mostBackups && {
           backups: backups.map((keyId) => keyId.slice(0, backupDigits)).join(""),
         }),
+      ...copiesIn(this.copies.get(name), mostCopies[isClient ? "client" : "auditor"]),
     };
   }
+}
+
+function copiesIn(
+  listing: Listing | undefined,
+  most: number,
+): Pick<MachineReport, "copies" | "hasMoreCopies"> {
+  if (listing === undefined) return {};
+  const marks = [...new Set(listing.copies.map(({ hash }) => copyMark(hash)))];
+  const hasMoreCopies = !listing.isComplete || marks.length > most;
+  return { copies: marks.slice(0, most).join(""), ...(hasMoreCopies && { hasMoreCopies }) };
 }
 
 /** Whether the text may quote a mistyped line of a file that has a PIN or a TSIG key. */

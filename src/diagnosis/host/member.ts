@@ -12,6 +12,8 @@ import { LoginSettings } from "../../identity/login-settings.js";
 import { IsPath, readConfig, readText } from "../../identity/settings-file.js";
 import { readLogin } from "../../streams/login.js";
 import { IsInt, IsOptional, IsString } from "../../validation/validators.js";
+import { keptBackupsOf } from "../../members/member.js";
+import { noteCopies } from "./backups.js";
 import { checkCertificates } from "./certificates.js";
 import {
   edit,
@@ -46,6 +48,7 @@ class MemberFile extends LoginSettings {
   @IsOptional() @IsPath() readonly pinAttemptsFile?: string;
   /** Auditors only. */
   @IsOptional() @IsPath() readonly archive?: string;
+  @IsOptional() @IsPath() readonly backupDirectory?: string;
 }
 
 export interface Member {
@@ -105,6 +108,11 @@ export async function readMember(
   // The first run of the timer creates the directory.
   if (archive !== undefined)
     await asOwner(owner, () => checkSpace(run, archive)).catch(() => undefined);
+  if (archive !== undefined && login?.role === "auditor") {
+    const directory = keptBackupsOf(file, archive);
+    await asOwner(owner, () => checkSpace(run, directory)).catch(() => undefined);
+    await noteCopies(run, { name: login.name, owner }, directory);
+  }
   // A member with a fault in its files may still be able to report it.
   const role =
     login?.role ??

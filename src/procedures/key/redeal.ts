@@ -15,6 +15,7 @@ import { resharingWarnings } from "../../reports/key/changes.js";
 import { spareWarning } from "../../client/keys/key-loss.js";
 import { activeKeys } from "./select.js";
 import { newBackupWarnings } from "./backups.js";
+import { noteUncopiedBackup } from "./copy-notice.js";
 
 interface ResumedRun {
   /** When it began. */
@@ -61,6 +62,7 @@ export async function redealKeys(
   if (options.backup !== undefined) {
     const done = results.filter((one) => one.failure === undefined).map(({ keyId }) => keyId);
     for (const warning of await newBackupWarnings(client, done)) printMessage(warning);
+    if (done.length > 0) noteUncopiedBackup(client);
   }
   return [...results, ...deferred];
 }

@@ -4,7 +4,7 @@ import { groupKeys, keyText, titleOf } from "../../util/key-groups.js";
 import { count, counted, day } from "../format.js";
 import { markup, untrusted, type Content, type Html } from "../html/markup.js";
 import { table } from "../html/table.js";
-import { isLoss, signersOf } from "../../diagnosis/index.js";
+import { isBackedUp, isLoss, signersOf } from "../../diagnosis/index.js";
 
 /** With more keys, those in the same state share a row. */
 const mostRows = 16;
@@ -20,10 +20,17 @@ export function keysSection(margins: readonly KeyMargin[]): Html {
   );
   const groups = groupKeys(
     sorted,
-    ({ keyId, threshold, usable, lacking, spareShares, hasBackup }) =>
+    ({ keyId, threshold, usable, lacking, spareShares, hasBackup, backupCopies }) =>
       margins.length <= mostRows
         ? keyId
-        : JSON.stringify([threshold, usable, lacking, spareShares, hasBackup]),
+        : JSON.stringify([
+            threshold,
+            usable,
+            lacking,
+            spareShares,
+            hasBackup,
+            backupCopies?.length === 0,
+          ]),
   );
   const rows = groups.flatMap(([, keys], index) =>
     keys.slice(0, 1).map((first) => rowOf(first, keys, index)),
@@ -47,7 +54,9 @@ function rowOf(first: KeyMargin, keys: readonly KeyMargin[], index: number): Con
   const [oldest, ...later] = new Set(
     keys.flatMap(({ backupTime }) => (backupTime ? day(backupTime) : [])).toSorted(),
   );
-  const backup = [oldest ?? "yes", ...later.slice(-1)].join(" to ");
+  const backup = isBackedUp(first)
+    ? [oldest ?? "yes", ...later.slice(-1)].join(" to ")
+    : markup`<span class="tag bad">✕ missing</span>`;
   return [
     keys.length === 1
       ? markup`${untrusted(titleOf(first) ?? "")} <code class="quiet">${first.keyId.slice(0, 8)}</code>`

@@ -1,5 +1,11 @@
 /** @module Renders the status as one HTML page that loads nothing from elsewhere, and escapes all text from the cluster. */
-import type { ClusterStatus, Reserve, Standing, StatusFinding } from "../../diagnosis/index.js";
+import {
+  isBackedUp,
+  type ClusterStatus,
+  type Reserve,
+  type Standing,
+  type StatusFinding,
+} from "../../diagnosis/index.js";
 import { sparkline } from "../html/charts.js";
 import { count, counted, duration } from "../format.js";
 import { Html, markup, untrusted, type Content } from "../html/markup.js";
@@ -113,7 +119,7 @@ function tiles(status: ClusterStatus, samples: readonly Sample[]): Html {
       "Keys",
       count(margins.length),
       failing === 0
-        ? `${count(margins.filter(({ hasBackup }) => hasBackup).length)} with a backup`
+        ? `${count(margins.filter(isBackedUp).length)} with a backup`
         : `${count(failing)} lack nodes`,
     ),
     tile(

@@ -10,10 +10,12 @@ import {
   writeFile,
 } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { ArchiveRun } from "../../../src/audit/index.js";
 import type { KeyInfo } from "../../../src/client/index.js";
 import { readKeyState, stateFileOf } from "../../../src/custodians/key-state.js";
+import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 import { createCustodians } from "../../support/custodians.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
@@ -30,14 +32,28 @@ describe("copies of the backups", function () {
 
   const at = (...names: string[]): string => join(cluster.dir, ...names);
   const nameOf = ({ keyId, epoch }: KeyInfo): string => `${keyId}-${epoch}.backup`;
-  const generate = (label: string, ...flags: string[]): Promise<KeyInfo> =>
-    cluster.thsmJson("key", "generate", "--label", label, "--algorithm", "ed25519", ...flags);
+  const generate = (label: string): Promise<KeyInfo> =>
+    cluster.thsmJson("key", "generate", "--label", label, "--algorithm", "ed25519");
 
   async function archive(code: number = 0, ...flags: string[]): Promise<ArchiveRun> {
     const words = ["--json", "audit", "archive", "--auditor", at("auditor", "auditor.toml")];
     const outcome = await cluster.thsm(...words, ...flags);
     expect(outcome.code, outcome.text).to.equal(code);
     return JSON.parse(outcome.stdout.toString()) as ArchiveRun;
+  }
+
+  async function status(...reporting: string[]): Promise<ClusterStatus> {
+    for (const role of reporting) {
+      const { code, text } = await cluster.thsm("doctor", "--report", at(role, `${role}.toml`));
+      expect(code, text).to.equal(0);
+    }
+    const { stdout } = await cluster.thsm(
+      "--json",
+      "status",
+      "--as",
+      at("operator", "operator.toml"),
+    );
+    return JSON.parse(stdout.toString()) as ClusterStatus;
   }
 
   before(async () => {
@@ -56,6 +72,7 @@ describe("copies of the backups", function () {
     old = await generate("old");
     expect((await archive()).backups).to.equal(undefined);
     expect(await readFile(at("nats", "server.conf"), "utf8")).to.not.include("thsm-backup");
+    expect((await status("client")).notes.join()).to.include("cluster change --backup-copies");
   });
 
   step("include the existing backups, from a locked daemon that was not restarted", async () => {
@@ -79,10 +96,20 @@ describe("copies of the backups", function () {
     expect((await archive()).backups).to.deep.equal({ directory: kept, copied: 0, lacking: 0 });
   });
 
+  step("are counted by status", async () => {
+    const { margins, warnings, notes } = await status("auditor");
+    expect(margins[0]?.backupCopies).to.have.lengthOf(2);
+    expect([...warnings, ...notes].filter((text) => text.includes("backup"))).to.deep.equal([]);
+    expect((await cluster.thsm("status")).text).to.match(/^backup of key old .*: 2 copies, on /m);
+  });
+
   step("include a backup that a command wrote elsewhere, although another is lost", async () => {
     await rm(join(own, nameOf(await generate("lost"))));
     const flags = ["--custodians", ...custodians, "--backup", cluster.path("stick")];
-    const key = await generate("elsewhere", ...flags);
+    const words = ["--json", "key", "generate", "--label", "elsewhere", "--algorithm", "ed25519"];
+    const { stdout, text } = await cluster.thsm(...words, ...flags);
+    expect(text).to.include("leave this host");
+    const key = JSON.parse(stdout.toString()) as KeyInfo;
     expect((await archive()).backups).to.include({ copied: 1, lacking: 1 });
     expect(await readFile(join(kept, nameOf(key)))).to.deep.equal(
       await readFile(cluster.path("stick", nameOf(key))),
@@ -107,6 +134,19 @@ describe("copies of the backups", function () {
     expect(await backupsIn(kept)).to.deep.equal(before);
     await rename(cluster.path(name), join(kept, "by hand.backup"));
     expect((await archive()).backups).to.include({ copied: 0, lacking: 1 });
+  });
+
+  step("are missed by status, which no longer counts on the custodians", async () => {
+    // A report tells nothing of a backup that is younger than half a minute.
+    const lost = (await status()).margins.find(({ label }) => label === "lost")!;
+    await sleep(Date.parse(lost.backupTime!) + 35_000 - Date.now());
+    const { findings, backups } = await eventually("the warning", async () => {
+      const seen = await status("client", "auditor");
+      return seen.findings.some(({ code }) => code === "backup-missing") ? seen : undefined;
+    });
+    const codes = findings.flatMap(({ code, keys }) => (keys?.join() === lost.keyId ? code : []));
+    expect(codes).to.have.members(["backup-missing", "key-at-risk"]);
+    expect(backups[0]?.keys).to.have.members(["old", "elsewhere", "linked"]);
   });
 
   step("outlast their key, whose state file follows it", async () => {

@@ -1,0 +1,88 @@
+/** @module The bounds and checks of an auditor's copies that need no cluster. */
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import type { Msg, NatsConnection, PublishOptions } from "nats";
+import { selectionOf } from "../../src/audit/backups/fetch.js";
+import { Allowances } from "../../src/audit/backups/store.js";
+import { listBackups } from "../../src/custodians/backup-directory.js";
+import { backupHash } from "../../src/custodians/backup.js";
+import { keptBackupsOf } from "../../src/members/member.js";
+import { mostWanted, prefixOf, publishWant, wantedIn } from "../../src/streams/backup-relay.js";
+import { keyOf, rosterCluster } from "../support/rosters.js";
+
+const hash = "ab".repeat(32);
+
+function wantOf(keeper: string, signer: string): Msg {
+  let message: unknown;
+  const publish = (subject: string, data: Buffer, options: PublishOptions): void => {
+    message = { subject, data, ...options, string: () => data.toString() };
+  };
+  publishWant({ publish } as unknown as NatsConnection, keeper, keyOf(signer), [hash]);
+  return message as Msg;
+}
+
+describe("a list of wanted backups", () => {
+  const cluster = rosterCluster({ roster: { quorum: 3, archiving: ["aud"], backupCopies: true } });
+
+  it("counts only if a keeper has signed and sent it", () => {
+    const want = wantOf("aud", "aud");
+    expect(wantedIn(want, cluster)).to.deep.equal([prefixOf(hash)]);
+    expect(wantedIn(wantOf("aud", "eve"), cluster)).to.deep.equal([]);
+    expect(wantedIn({ ...want, reply: "" }, cluster)).to.deep.equal([]);
+    expect(wantedIn({ ...want, headers: undefined } as unknown as Msg, cluster)).to.deep.equal([]);
+    expect(wantedIn(want, rosterCluster())).to.deep.equal([]);
+  });
+
+  it("always has the most urgent files, and sooner or later each of the others", () => {
+    const all = Array.from({ length: mostWanted + 2 }, (_, i) => `${i}`);
+    const lists = Array.from({ length: 10 }, () => selectionOf(all));
+    for (const list of lists) expect([list.length, list[0]]).to.deep.equal([mostWanted, "0"]);
+    expect(new Set(lists.flat()).size).to.equal(all.length);
+  });
+});
+
+describe("an auditor's backup directory", () => {
+  let directory: string;
+  beforeEach(async () => (directory = await mkdtemp(join(tmpdir(), "thsm-copies-"))));
+  afterEach(() => rm(directory, { recursive: true }));
+
+  it("lies beside the archive", () => {
+    const beside = (archive: string): string => keptBackupsOf({ archive }, "/other");
+    expect(["/var/lib/thsm-archive", "/var/lib/thsm"].map(beside)).to.deep.equal([
+      "/var/lib/thsm-backup",
+      "/var/lib/thsm-backup",
+    ]);
+  });
+
+  it("leaves one client about a fifth of the disk, and room for the others", () => {
+    const [free, file] = [1000 << 20, 1 << 20];
+    const allowances = new Allowances(free, [], []);
+    let files = 0;
+    for (; allowances.hasRoom("eve"); files++) allowances.add("eve", file);
+    expect([files, allowances.hasRoom("alice")]).to.deep.equal([200, true]);
+
+    const recorded = { keyId: "", epoch: 0, hash, client: "eve", isCurrent: true };
+    const copy = { name: "", hash, bytes: 200 * file, changedMs: 0 };
+    expect(new Allowances(800 * file, [recorded], [copy]).hasRoom("eve")).to.equal(false);
+  });
+
+  it("has a changed file read again at once, and any other after a day", async () => {
+    const hashOf = async (name: string): Promise<string | undefined> =>
+      (await listBackups(directory)).copies.find((one) => one.name === name)?.hash;
+    for (let i = 0; i < 101; i++) await writeFile(join(directory, `${i}.backup`), `${i}\n`);
+    expect((await listBackups(directory, AbortSignal.abort())).isComplete).to.equal(false);
+    const real = (await hashOf("0.backup"))!;
+    await writeFile(join(directory, "1.backup"), "changed\r\n");
+    expect(await hashOf("1.backup")).to.equal(backupHash(Buffer.from("changed\n")));
+
+    // To the listing, a wrong hash in its cache is the same as a file that has decayed since.
+    const cache = join(directory, ".hashes");
+    const text = await readFile(cache, "utf8");
+    await writeFile(cache, text.replace(real, hash));
+    expect(await hashOf("0.backup")).to.equal(hash);
+    await writeFile(cache, text.replace(new RegExp(`${real} \\d+`), `${hash} 1`));
+    expect(await hashOf("0.backup")).to.equal(real);
+  });
+});

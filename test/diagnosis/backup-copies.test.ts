@@ -1,0 +1,119 @@
+/** @module What status concludes from the backup files that the machines report. */
+import { expect } from "chai";
+import {
+  findingsOfCopies,
+  whereaboutsOf,
+  type CopyView,
+  type Whereabouts,
+} from "../../src/diagnosis/cluster/backup-copies.js";
+import { HostFacts } from "../../src/diagnosis/host/facts.js";
+import { currentUser } from "../../src/process/users.js";
+import {
+  copyMark,
+  MachineReport,
+  maxReportBytes,
+  mostCopies,
+} from "../../src/streams/machine-report.js";
+import { validated } from "../../src/validation/validate.js";
+
+const [keyId, hash] = ["ab".repeat(16), "cd".repeat(32)];
+const backup = { keyId, hash, token: "dns", client: "alice", sinceMs: 0 };
+const [has, lacks] = [{ copies: copyMark(hash) }, { copies: copyMark("ef".repeat(32)) }];
+const at = (seconds: number): string => new Date(1000 * seconds).toISOString();
+
+type Reports = Record<string, Partial<MachineReport>>;
+
+interface Setting {
+  readonly retired?: string;
+  readonly isOn?: boolean;
+  readonly rosterMs?: number;
+}
+
+/** A report is an hour younger than the backup, and current unless it has `mayBeOffline`. */
+function whereabouts(given: Reports, { retired, isOn, rosterMs = 0 }: Setting = {}): Whereabouts {
+  const reports = Object.entries(given).map(([name, fields]) =>
+    Object.assign(new MachineReport(), { name, time: at(3600) }, fields),
+  );
+  const cluster = {
+    members: ["alice", "bob", "eve", "aud"].map((name) => ({ name, retired: name === retired })),
+    tokens: [{ name: "dns", clients: ["alice", "bob"] }],
+    backupKeepers: isOn === true ? ["aud"] : [],
+  } as unknown as CopyView["cluster"];
+  const current = reports.filter(({ mayBeOffline }) => !mayBeOffline);
+  return whereaboutsOf([backup], { cluster, reports, current, rosterMs });
+}
+
+function codesOf(given: Reports, setting?: Setting): string {
+  return findingsOfCopies([{ keyId }], whereabouts(given, setting))
+    .map(({ code }) => code)
+    .join();
+}
+
+describe("a key's backup", () => {
+  const [on, gone] = [{ isOn: true }, { retired: "alice" }];
+
+  it("has a copy on each machine that has read it, with a date if that is off", () => {
+    const reports = { alice: { ...has, mayBeOffline: true }, aud: has, bob: lacks };
+    expect(whereabouts(reports).copies.get(keyId)).to.deep.equal([
+      { machine: "alice", lastRead: at(3600) },
+      { machine: "aud" },
+    ]);
+  });
+
+  it("is missing if its client has lost it, and nobody else has it", () => {
+    expect(codesOf({ alice: lacks })).to.equal("backup-missing");
+    expect(codesOf({ alice: { ...lacks, mayBeOffline: true } })).to.equal("backup-missing");
+    expect(codesOf({ alice: lacks, aud: lacks }, on)).to.equal("backup-missing");
+    expect(codesOf({ alice: lacks, bob: has })).to.equal("");
+  });
+
+  it("is missing if its client was lost and replaced", () => {
+    expect(codesOf({ alice: has, bob: lacks }, gone)).to.equal("backup-missing");
+    expect(codesOf({ bob: lacks, aud: has }, gone)).to.equal("");
+  });
+
+  it("is not missing while a machine that should have it cannot tell", () => {
+    const doubtful: [Reports, Setting?][] = [
+      [{}],
+      [{ bob: lacks }],
+      [{ alice: {} }],
+      [{ alice: { ...lacks, time: at(25) } }],
+      [{ alice: { ...lacks, hasMoreCopies: true } }],
+      [{ alice: lacks }, on],
+      [{ eve: lacks }, gone],
+    ];
+    for (const [reports, setting] of doubtful)
+      expect(whereabouts(reports, setting).copies.size, JSON.stringify(reports)).to.equal(0);
+  });
+
+  it("is missed, but not counted, by the file names that release 0.4.0 reports", () => {
+    const named = { backups: keyId.slice(0, 8) };
+    expect(codesOf({ alice: { backups: "" } })).to.equal("backup-missing");
+    expect(whereabouts({ alice: named }).copies.size).to.equal(0);
+    expect(codesOf({ alice: lacks, bob: named })).to.equal("");
+    expect(codesOf({ alice: { ...named, ...lacks } })).to.equal("backup-missing");
+  });
+
+  it("is overdue on a keeper some minutes after it was made, or after the opt-in", () => {
+    expect(codesOf({ alice: has, aud: lacks }, on)).to.equal("backup-not-copied");
+    expect(codesOf({ aud: lacks }, on)).to.equal("backup-not-copied");
+    expect(codesOf({ alice: has, aud: lacks })).to.equal("");
+    expect(codesOf({ alice: has, aud: { ...lacks, time: at(200) } }, on)).to.equal("");
+    expect(codesOf({ alice: has, aud: lacks }, { ...on, rosterMs: 3_500_000 })).to.equal("");
+  });
+
+  it("is reported with as many others as fit", () => {
+    const facts = new HostFacts();
+    const copies = Array.from({ length: mostCopies.auditor + 1 }, (_, i) => ({
+      name: "",
+      hash: i.toString(16).padStart(12, "0"),
+      bytes: 0,
+      changedMs: 0,
+    }));
+    facts.copies.set("aud", { copies, isComplete: true });
+    const resident = { name: "aud", configFile: "", owner: currentUser(), isJoined: true };
+    const report = facts.reportOf({ ...resident, role: "auditor" }, []);
+    expect(validated(MachineReport, report, "ERR_INVALID_MESSAGE").hasMoreCopies).to.equal(true);
+    expect(JSON.stringify(report).length).to.be.below(maxReportBytes);
+  });
+});
