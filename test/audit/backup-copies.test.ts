@@ -8,8 +8,18 @@ import { selectionOf } from "../../src/audit/backups/fetch.js";
 import { Allowances } from "../../src/audit/backups/store.js";
 import { listBackups } from "../../src/custodians/backup-directory.js";
 import { backupHash } from "../../src/custodians/backup.js";
+import { withAgent, type AgentInput } from "../../src/deployment/agent-permissions.js";
+import { permissionsByRole } from "../../src/deployment/nats-permissions.js";
+import type { Role } from "../../src/identity/cluster.js";
 import { keptBackupsOf } from "../../src/members/member.js";
-import { mostWanted, prefixOf, publishWant, wantedIn } from "../../src/streams/backup-relay.js";
+import {
+  copySubject,
+  mostWanted,
+  prefixOf,
+  publishWant,
+  wantedIn,
+  wantSubject,
+} from "../../src/streams/backup-relay.js";
 import { keyOf, rosterCluster } from "../support/rosters.js";
 
 const hash = "ab".repeat(32);
@@ -33,6 +43,23 @@ describe("a list of wanted backups", () => {
     expect(wantedIn({ ...want, reply: "" }, cluster)).to.deep.equal([]);
     expect(wantedIn({ ...want, headers: undefined } as unknown as Msg, cluster)).to.deep.equal([]);
     expect(wantedIn(want, rosterCluster())).to.deep.equal([]);
+  });
+
+  it("and its answers are open only to clients and keepers", () => {
+    const agent = { backupKeepers: ["aud"], nodes: [] } as unknown as AgentInput;
+    const granted = (role: Role, name: string): string[] => {
+      const { publish, subscribe } = withAgent(agent, role, name, permissionsByRole[role](name));
+      return [...publish.allow, ...subscribe.allow].filter((one) =>
+        /^(thsm-backup|[*>])/.test(one),
+      );
+    };
+    expect(granted("client", "alice")).to.deep.equal([
+      copySubject("aud", "alice"),
+      wantSubject("*"),
+    ]);
+    expect(granted("auditor", "aud")).to.deep.equal([wantSubject("aud"), copySubject("aud", "*")]);
+    for (const role of ["auditor", "node", "operator"] as const)
+      expect(granted(role, "other"), role).to.deep.equal([]);
   });
 
   it("always has the most urgent files, and sooner or later each of the others", () => {

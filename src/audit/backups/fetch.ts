@@ -20,7 +20,7 @@ const mostBytesPerClient = 32 << 20;
 
 /**
  * Passes each file that arrives to `take`, one at a time. `hashes` start with the most urgent.
- * @throws HsmError `ERR_REFUSED_BY_POLICY`, and what `take` throws
+ * @throws HsmError `ERR_REFUSED_BY_POLICY`, and the first error of `take`, which does not stop the other files
  */
 export async function fetchBackups(
   { auditor, key, connection }: Asker,
@@ -30,10 +30,10 @@ export async function fetchBackups(
   if (hashes.length === 0) return;
   const awaited = new Set(selectionOf(hashes));
   const received = new Map<string, number>();
-  let [taking, failure]: [Promise<void>, Error | undefined] = [Promise.resolve(), undefined];
+  const failures: Error[] = [];
+  let taking = Promise.resolve();
   await new Promise<void>((resolve) => {
-    const end = (error?: Error): void => {
-      failure ??= error;
+    const end = (): void => {
       for (const timer of [quiet, limit]) clearTimeout(timer);
       subscription.unsubscribe();
       resolve();
@@ -42,7 +42,8 @@ export async function fetchBackups(
       callback(cause, message) {
         if (cause !== null) {
           const text = `NATS does not let ${auditor} receive backups yet: check that each thsm-agent has the newest roster`;
-          return end(new HsmError("ERR_REFUSED_BY_POLICY", text, { cause }));
+          failures.push(new HsmError("ERR_REFUSED_BY_POLICY", text, { cause }));
+          return end();
         }
         const bytes = (received.get(message.subject) ?? 0) + message.data.length;
         if (bytes > mostBytesPerClient) return;
@@ -50,7 +51,9 @@ export async function fetchBackups(
         if (!awaited.delete(hash)) return;
         received.set(message.subject, bytes);
         const file = Uint8Array.from(message.data);
-        taking = taking.then(() => take(hash, file)).catch(end);
+        taking = taking
+          .then(() => take(hash, file))
+          .catch((error: Error) => void failures.push(error));
         if (awaited.size === 0) end();
         else quiet.refresh();
       },
@@ -59,6 +62,7 @@ export async function fetchBackups(
     publishWant(connection, auditor, key, [...awaited]);
   });
   await taking;
+  const [failure] = failures;
   if (failure !== undefined) throw failure;
 }
 

@@ -10,15 +10,15 @@ import {
   writeFile,
 } from "node:fs/promises";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { ArchiveRun } from "../../../src/audit/index.js";
-import type { KeyInfo } from "../../../src/client/index.js";
+import { readClientConfig, type KeyInfo } from "../../../src/client/index.js";
 import { readKeyState, stateFileOf } from "../../../src/custodians/key-state.js";
-import type { ClusterStatus } from "../../../src/diagnosis/index.js";
+import type { ClusterStatus, StatusFinding } from "../../../src/diagnosis/index.js";
 import { createCustodians } from "../../support/custodians.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
+import { addSecondClient, writeSecondConfig } from "../../support/second-client.js";
 import { procedure } from "../../support/steps.js";
 
 const backupsIn = async (directory: string): Promise<string[]> =>
@@ -42,9 +42,24 @@ describe("copies of the backups", function () {
     return JSON.parse(outcome.stdout.toString()) as ArchiveRun;
   }
 
+  async function change(...flags: string[]): Promise<void> {
+    const words = ["cluster", "change", "--dir", cluster.dir, "--wait", "0", ...flags];
+    const { code } = await cluster.thsmJson<{ code: string }>(...words);
+    for (const node of ["n1", "n2"]) {
+      const approve = ["node", "approve", "--config", at("nodes", node, "node.toml")];
+      const isApproved = async () =>
+        (await cluster.thsm(...approve, "--code", code, "--confirm")).code === 0;
+      await eventually("the proposal", isApproved);
+    }
+  }
+
   async function status(...reporting: string[]): Promise<ClusterStatus> {
     for (const role of reporting) {
-      const { code, text } = await cluster.thsm("doctor", "--report", at(role, `${role}.toml`));
+      const { code, text } = await cluster.thsm(
+        "doctor",
+        "--report",
+        at(role, `${role.replace("2", "")}.toml`),
+      );
       expect(code, text).to.equal(0);
     }
     const { stdout } = await cluster.thsm(
@@ -59,7 +74,13 @@ describe("copies of the backups", function () {
   before(async () => {
     scratch = new TestCluster();
     custodians = await createCustodians(scratch, ["anna", "bert"]);
-    cluster = await TestCluster.start({ parties: 2, threshold: 2, custodians, roundTags: false });
+    cluster = await TestCluster.start({
+      parties: 2,
+      threshold: 2,
+      custodians,
+      roundTags: false,
+      prepare: (one) => addSecondClient(one, "dns"),
+    });
     await cluster.processes.stop("archive");
     [own, kept] = [at("client", "backup"), at("auditor", "backup")];
   });
@@ -76,14 +97,7 @@ describe("copies of the backups", function () {
   });
 
   step("include the existing backups, from a locked daemon that was not restarted", async () => {
-    const change = ["cluster", "change", "--dir", cluster.dir, "--wait", "0", "--backup-copies"];
-    const { code } = await cluster.thsmJson<{ code: string }>(...change);
-    for (const node of ["n1", "n2"]) {
-      const approve = ["node", "approve", "--config", at("nodes", node, "node.toml")];
-      const isApproved = async () =>
-        (await cluster.thsm(...approve, "--code", code, "--confirm")).code === 0;
-      await eventually("the proposal", isApproved);
-    }
+    await change("--backup-copies");
     // The agent and the daemon each follow the roster in their own time.
     const run = ["audit", "archive", "--auditor", at("auditor", "auditor.toml")];
     const isCopied = async () => (await cluster.thsm(...run)).text.includes("backups copied to");
@@ -136,19 +150,6 @@ describe("copies of the backups", function () {
     expect((await archive()).backups).to.include({ copied: 0, lacking: 1 });
   });
 
-  step("are missed by status, which no longer counts on the custodians", async () => {
-    // A report tells nothing of a backup that is younger than half a minute.
-    const lost = (await status()).margins.find(({ label }) => label === "lost")!;
-    await sleep(Date.parse(lost.backupTime!) + 35_000 - Date.now());
-    const { findings, backups } = await eventually("the warning", async () => {
-      const seen = await status("client", "auditor");
-      return seen.findings.some(({ code }) => code === "backup-missing") ? seen : undefined;
-    });
-    const codes = findings.flatMap(({ code, keys }) => (keys?.join() === lost.keyId ? code : []));
-    expect(codes).to.have.members(["backup-missing", "key-at-risk"]);
-    expect(backups[0]?.keys).to.have.members(["old", "elsewhere", "linked"]);
-  });
-
   step("outlast their key, whose state file follows it", async () => {
     const before = await backupsIn(kept);
     await cluster.thsmJson("key", "destroy", old.keyId);
@@ -168,6 +169,51 @@ describe("copies of the backups", function () {
     ];
     expect((await cluster.thsm("audit", "archive", ...flags)).text).to.include("cannot write");
     expect(await backupsIn(kept)).to.include(nameOf(key));
+  });
+
+  step("go on from a snapshot of the keys", async () => {
+    const client = await cluster.client();
+    const { keyId } = await generate("renamed");
+    try {
+      for (let i = 0; i < 256; i++) await client.relabelKey(keyId, { label: `renamed ${i}` });
+      await archive();
+      expect(await readdir(kept)).to.include(".keys.snapshot");
+      await client.relabelKey(keyId, { label: "renamed" });
+    } finally {
+      await client.close();
+    }
+    await rm(join(kept, "by hand.backup"));
+    await generate("later");
+    expect((await archive()).backups).to.include({ copied: 1, lacking: 2 });
+    expect(await readKeyState(stateFileOf(kept, keyId))).to.include({ label: "renamed" });
+  });
+
+  step("are all that counts once their client is lost and replaced", async () => {
+    await status("client");
+    const { name: client } = await readClientConfig(at("client", "client.toml"));
+    await change("--token", "dns=c2", "--retire", client);
+    await writeSecondConfig(cluster, at("client2"));
+    // A report tells nothing of a backup that is younger than half a minute.
+    const isMissed = ({ code, keys }: StatusFinding) =>
+      code === "backup-missing" && keys?.length === 2;
+    const { findings, backups, margins } = await eventually(
+      "the warning",
+      async () => {
+        const seen = await status("client2", "auditor");
+        return seen.findings.some(isMissed) ? seen : undefined;
+      },
+      90_000,
+    );
+    const labels = (code: string): string[] =>
+      margins.flatMap(({ keyId, label }) =>
+        findings.some((one) => one.code === code && one.keys?.includes(keyId)) ? label : [],
+      );
+    expect(labels("backup-missing")).to.have.members(["lost", "linked"]);
+    expect(labels("key-at-risk")).to.have.members(["lost", "linked"]);
+    expect(backups[0]?.keys).to.have.members(["elsewhere", "unarchived", "renamed", "later"]);
+    expect(margins.find(({ label }) => label === "later")?.backupCopies).to.deep.equal([
+      { machine: "auditor" },
+    ]);
   });
 
   step("stay out of the archive, and their failure does not stop archiving", async () => {
