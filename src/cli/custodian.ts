@@ -180,8 +180,13 @@ backup has a part for this custodian.`,
 
 function addApprove(command: Command, options: () => GlobalOptions): void {
   withKeyFlags(command.command("approve"))
-    .description("review a restore request, and answer it with this custodian's parts of the keys")
-    .argument("<request>", "the request file that 'thsm backup restore' wrote")
+    .description(
+      "review a request for a restore or an export, and answer it with this custodian's parts of the keys",
+    )
+    .argument(
+      "<request>",
+      "the request file that 'thsm backup restore' or 'thsm backup export' wrote",
+    )
     .option(
       "--fingerprint <text>",
       "the fingerprint that the requester read to you; accepted only if standard input is not a terminal",
@@ -197,7 +202,7 @@ that you already know, and ask them to read out the request's fingerprint. You
 must type it in: this command does not show it.
 
 With --zone, compare the DS records shown with those in the parent zone
-('dig DS example.com'). Only the waiting 'thsm backup restore' can decrypt the
+('dig DS example.com'). Only the command that wrote the request can decrypt the
 answer file, so you can send it over any channel.
 
 Example:
@@ -214,7 +219,7 @@ ${exitCodes}`,
       print(
         options(),
         { answer: out },
-        `answer: ${out}\nCopy this file to the --exchange directory of the waiting thsm backup restore.`,
+        `answer: ${out}\nCopy this file to the --exchange directory of the waiting thsm backup ${"exports" in request ? "export" : "restore"}.`,
       );
     });
 }

@@ -42,7 +42,7 @@ const tasks: Record<string, Record<string, string>> = {
     key: "generate, import, list, refresh, move and destroy keys",
     sign: "sign a file",
     ceremony: "guard a KSK, and sign with it what approvers allow",
-    backup: "verify key backups, or restore keys",
+    backup: "verify key backups, or restore or export keys",
     custodian: "as a custodian: create your key file, check backups, allow restores",
     pin: "change or unlock this client's PIN",
   },
@@ -58,7 +58,7 @@ const tasks: Record<string, Record<string, string>> = {
 
 /** These commands read no client.toml, or take their configuration from a flag of their own. */
 const withoutConfig =
-  /^(approver|audit|ceremony (approve|audit|digests|veto)|cluster(?! provision)|custodian|dev|enroll|identity|init|join|node clear)\b/;
+  /^(approver|audit|backup export|ceremony (approve|audit|digests|veto)|cluster(?! provision)|custodian|dev|enroll|identity|init|join|node clear)\b/;
 
 /** A warning and not an error, because scripts put the same --config in front of every command. */
 function warnOfUnusedConfig(program: Command, action: Command): void {

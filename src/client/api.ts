@@ -464,11 +464,11 @@ export interface WrittenRequest {
 
 /** Options of `restoreKeys`. */
 export interface RestoreOptions extends Omit<RedealOptions, "wishes" | "backup"> {
-  /** The paths of the backup files. Each file contains one key. */
+  /** The paths of the backup files. Each file contains one key. Of a key's several backups, the current one is used. */
   readonly backups: readonly string[];
   /** The nodes that will hold the keys. Default: all nodes that are not lost. */
   readonly nodes?: readonly string[];
-  /** Default: as for a redeal. */
+  /** Default: as for a redeal. A new key gets the threshold that it had, or this client's default if that is higher. */
   readonly threshold?: number;
   /**
    * The directory to which the request is written, and in which the custodians' answers are
@@ -487,6 +487,8 @@ export interface RestoreOptions extends Omit<RedealOptions, "wishes" | "backup">
   readonly asNew?: boolean;
   /** Lock the new keys until they have a guard, and refuse a recorded key that has no lock. This is implied if the backup or the audit log shows a lock or guard. */
   readonly locked?: boolean;
+  /** Make the new keys undestroyable. This is implied if a key's state file or the audit log shows that it was. */
+  readonly undestroyable?: boolean;
   /** Backup files of destroyed keys to restore as new keys. Each must also be in `backups`. */
   readonly revived?: readonly string[];
   /** For keys that are restored as new keys: the token. Default: as in the backup. */

@@ -69,9 +69,10 @@ import { checkKeyOptions } from "./keygen/key-proposal.js";
 import { OverdueKeys } from "./changes/overdue-keys.js";
 import { PreparedDealers } from "./dealer/prepared-dealers.js";
 import { redealKeys } from "./redeal/redeal.js";
-import type { RestoreContext } from "./restore/restore-as-new.js";
+import type { RestoreContext } from "./restore/context.js";
 import { restoreKeys } from "./restore/restore.js";
 import { refreshKeys } from "./refresh/refresh.js";
+import { SavedStates } from "./keys/saved-states.js";
 import { awaitRevival, reviveKey } from "./keys/revive.js";
 import { Session } from "./session.js";
 import { endSessionKey, makePermanent } from "./keys/session-keys.js";
@@ -108,6 +109,7 @@ export class Client implements HsmClient {
   #replacements: Replacements | undefined;
   #stopPulses: (() => void) | undefined;
   #watcher: ChangeWatcher | undefined;
+  #states: SavedStates | undefined;
   /** Redeals, restores and refreshes in progress in this process. */
   readonly #changes = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
@@ -301,6 +303,7 @@ export class Client implements HsmClient {
     const deadlineMs = Date.now() + timeoutMs;
     const bus = await this.#ready(options);
     this.#identity.require();
+    this.#states?.watch(options.backup?.directory);
     const late = (): HsmError =>
       new HsmError("ERR_DEADLINE", `key generation timed out after ${timeoutMs} ms`);
     return await within(run(bus, deadlineMs), {
@@ -314,6 +317,7 @@ export class Client implements HsmClient {
   redealKeys(options: RedealOptions): Promise<readonly RedealResult[]> {
     return this.#change("redeal", options, (context, signal) => {
       for (const { keyId } of options.wishes) this.#record(context.bus, keyId);
+      this.#states?.watch(options.backup?.directory);
       return redealKeys(context, { ...options, enrollmentMs: this.#config.enrollmentMs }, signal);
     });
   }
@@ -551,6 +555,7 @@ export class Client implements HsmClient {
     this.#overdue?.close();
     this.#expiring?.close();
     this.#watcher?.close();
+    await this.#states?.close();
     await this.#opening.then(
       (bus) => bus.close(),
       () => undefined,
@@ -620,6 +625,10 @@ export class Client implements HsmClient {
     // Only a daemon follows replacements.
     if (followsReplacements && this.#cluster.roster)
       this.#stopPulses = sendPulses(bus.connection, this.name);
+    const { backupDirectory } = this.#config;
+    this.#states = new SavedStates(bus);
+    this.#states.watch(backupDirectory);
+    if (followsReplacements && backupDirectory) void this.#states.sweep(backupDirectory);
     this.#bus = bus;
     bus.orphanedFiles.takeOver();
     return bus;

@@ -3,7 +3,14 @@
  * encrypts the key, and one part of that secret is sealed to each custodian. A cleartext header describes the
  * key and the custodians.
  */
-import { createHash, createPublicKey, hkdfSync, randomBytes, timingSafeEqual } from "node:crypto";
+import {
+  createHash,
+  createPublicKey,
+  hkdfSync,
+  randomBytes,
+  timingSafeEqual,
+  type KeyObject,
+} from "node:crypto";
 import { possibleDnskeys, type Dnskey } from "../dns/dnskey.js";
 import { HsmError } from "../errors.js";
 import { maxCustodians, sealingKeyOf, type Custodian } from "../identity/custodian.js";
@@ -245,11 +252,15 @@ export function custodiansOf(backup: BackupHead): readonly Custodian[] {
   return namedCustodianSet(backup)?.custodians ?? [];
 }
 
+/** @throws what node:crypto throws for an invalid key */
+export function publicKeyIn({ publicKey }: Pick<BackupHead, "publicKey">): KeyObject {
+  const der = Buffer.from(fromBase64url(publicKey, "publicKey"));
+  return createPublicKey({ key: der, format: "der", type: "spki" });
+}
+
 /** Every DNSKEY that the key can have as a KSK. */
 export function dnskeysIn(backup: BackupHead): Dnskey[] {
-  const der = Buffer.from(fromBase64url(backup.publicKey, "publicKey"));
-  const key = createPublicKey({ key: der, format: "der", type: "spki" });
-  return possibleDnskeys(dnskeyOf(key, backup.hashes), backup);
+  return possibleDnskeys(dnskeyOf(publicKeyIn(backup), backup.hashes), backup);
 }
 
 /**

@@ -95,13 +95,26 @@ export async function readKeyState(path: string): Promise<KeyState> {
 
 /** Brings the key's file in an existing directory up to date. Returns whether it wrote. @throws what `node:fs` throws */
 export async function saveKeyState(directory: string, record: KeyRecord): Promise<boolean> {
-  const state = stateOf(record);
-  if (state === undefined) return false;
+  const present = stateOf(record);
+  if (present === undefined) return false;
   const path = stateFileOf(directory, record.keyId);
   const saved = await readKeyState(path).catch(() => undefined);
-  if (saved !== undefined && textOf({ ...saved, time: state.time }) === textOf(state)) return false;
+  // After the loss of its record, any client can create another key under the same id.
+  if (saved !== undefined && saved.publicKey !== present.publicKey) return false;
+  const state = saved === undefined ? present : withEarlier(present, saved);
+  if (saved && textOf(Object.assign(saved, { time: state.time })) === textOf(state)) return false;
   await writeFileDurably(path, textOf(state), 0o644);
   return true;
+}
+
+/** A key never loses these, so a record without them comes from a THSM_KEY that was rolled back. */
+function withEarlier(present: KeyState, saved: KeyState): KeyState {
+  return Object.assign(present, {
+    backups: [...new Set([...saved.backups, ...present.backups])].slice(-mostBackups),
+    undestroyable: present.undestroyable || saved.undestroyable,
+    locked: present.locked || saved.locked,
+    roundTags: present.roundTags || saved.roundTags,
+  });
 }
 
 function textOf(state: KeyState): string {

@@ -24,12 +24,10 @@ import {
 } from "../validation/validators.js";
 import { backupHash } from "./backup.js";
 import type { CustodianKey } from "./custodian-key.js";
+import { exportRequestType, parseExportRequest, type ExportRequest } from "./export-request.js";
 import { readBackupFile, type BackupFile } from "./joint-backup.js";
 import { openFilePart } from "./parts.js";
-import { maxBytes } from "./saved-file.js";
-
-/** The maximum number of keys in a request. */
-const maxRestores = 50_000;
+import { maxRestores, requireReadable } from "./request-size.js";
 
 class RequestFile {
   @Equals(1) readonly version!: number;
@@ -60,6 +58,8 @@ export interface RestoreRequest {
   readonly fingerprint: string;
 }
 
+export type AnyRequest = RestoreRequest | ExportRequest;
+
 /** @throws HsmError `ERR_INVALID_ARGUMENT` for a request that is too large for the custodians to read */
 export function requestText(
   restores: readonly {
@@ -76,18 +76,23 @@ export function requestText(
       backup: Buffer.from(backup).toString("utf8"),
     }),
   );
-  const bytes = asked.reduce((sum, one) => sum + Buffer.byteLength(one) + 1, 100);
-  if (asked.length <= maxRestores && bytes <= maxBytes.request)
-    return `{"version":1,"type":"thsm-restore-request","restores":[${asked.join()}]}\n`;
-  throw new HsmError(
-    "ERR_INVALID_ARGUMENT",
-    `a request holds at most ${maxRestores} backups and ${maxBytes.request >> 20} MiB: restore fewer keys at a time`,
-  );
+  return `{"version":1,"type":"thsm-restore-request","restores":[${requireReadable(asked).join()}]}\n`;
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_MESSAGE` for one that was changed or damaged */
 export function readRequest(bytes: Uint8Array): RestoreRequest {
-  const { restores } = validated(RequestFile, parseJson(bytes), "ERR_INVALID_ARGUMENT");
+  return parseRequest(parseJson(bytes));
+}
+
+/** Reads a request of either kind. @throws as `readRequest` */
+export function readAnyRequest(bytes: Uint8Array): AnyRequest {
+  const plain = parseJson(bytes);
+  const isExport = Object(plain).type === exportRequestType;
+  return isExport ? parseExportRequest(plain) : parseRequest(plain);
+}
+
+function parseRequest(plain: unknown): RestoreRequest {
+  const { restores } = validated(RequestFile, plain, "ERR_INVALID_ARGUMENT");
   const asked = restores.map((one) =>
     parseRestore(validated(RestoreEntry, one, "ERR_INVALID_ARGUMENT")),
   );
@@ -155,11 +160,12 @@ export interface RestoreAnswer {
  */
 export async function answerText(
   custodian: CustodianKey,
-  { restores }: RestoreRequest,
+  asked: AnyRequest,
   now: number,
   onFault: (backup: BackupFile, error: unknown) => void = () => {},
   onRemark: (backup: BackupFile, text: string) => void = () => {},
 ): Promise<string> {
+  const restores = "exports" in asked ? asked.exports : asked.restores;
   const own = restores.filter(({ backup }) => backup.custodianKeys.includes(custodian.key));
   const parts: object[] = [];
   let fault: unknown;

@@ -1,8 +1,8 @@
-/** @module A custodian's answer to a restore request. */
+/** @module A custodian's answer to a request for a restore or an export. */
 import { basename, dirname, join } from "node:path";
 import type { CustodianKey } from "../custodians/custodian-key.js";
 import { HsmError, describeError, reasonOf } from "../errors.js";
-import { type RestoreRequest, answerText, readRequest } from "../custodians/restore-request.js";
+import { type AnyRequest, answerText, readAnyRequest } from "../custodians/restore-request.js";
 import { bareFingerprint } from "../identity/approvals.js";
 import { oneLine } from "../util/one-line.js";
 import { printMessage } from "../process/terminal.js";
@@ -10,12 +10,12 @@ import { readSavedFile } from "../custodians/saved-file.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_MESSAGE` */
-export async function readRequestFile(path: string): Promise<RestoreRequest> {
-  return readRequest(await readSavedFile(path, "request").catch(refuse));
+export async function readRequestFile(path: string): Promise<AnyRequest> {
+  return readAnyRequest(await readSavedFile(path, "request").catch(refuse));
 }
 
 /** `heard`: what the requester has read out. @throws HsmError `ERR_INVALID_ARGUMENT` */
-export function requireFingerprint({ fingerprint }: RestoreRequest, heard: string): void {
+export function requireFingerprint({ fingerprint }: AnyRequest, heard: string): void {
   if (bareFingerprint(heard) === bareFingerprint(fingerprint)) return;
   const text =
     "that is not the fingerprint of this request: do not approve the request until you know why they differ";
@@ -25,7 +25,7 @@ export function requireFingerprint({ fingerprint }: RestoreRequest, heard: strin
 /** Returns the path of the answer, which is by default next to the request's `path`. */
 export async function writeAnswer(
   custodian: CustodianKey,
-  request: RestoreRequest,
+  request: AnyRequest,
   path: string,
   out: string = join(dirname(path), `${basename(path, ".request")}.${custodian.name}.answer`),
 ): Promise<string> {

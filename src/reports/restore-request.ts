@@ -1,12 +1,13 @@
 /**
- * Formats a restore request, so that the requester and each custodian see the same text.
+ * Formats a request to custodians, so that the requester and each custodian see the same text.
  *
  * @module
  */
 import { createHash } from "node:crypto";
 import { custodiansOf, dnskeysIn, type BackupHead } from "../custodians/backup.js";
 import { willBeLocked } from "../custodians/lock-notice.js";
-import type { RestoreRequest } from "../custodians/restore-request.js";
+import type { ExportRequest } from "../custodians/export-request.js";
+import type { AnyRequest, RestoreRequest } from "../custodians/restore-request.js";
 import { dsOf, keyTagOf } from "../dns/dnskey.js";
 import { algorithmName } from "../dns/names.js";
 import { custodianSetText } from "../identity/custodian.js";
@@ -17,16 +18,42 @@ import { identityFingerprint } from "../identity/approvals.js";
 const noProposal = "0".repeat(64);
 
 /** Omits the fingerprint, which the custodian must hear from the requester. `zone` is used for the DS records. */
-export function describeRequest({ restores }: RestoreRequest, zone?: string): string {
+export function describeRequest(request: AnyRequest, zone?: string): string {
+  return [
+    ...("exports" in request ? describeExports(request, zone) : describeRestores(request, zone)),
+    // A modified command can write key files from the answers to a restore or a rehearsal too.
+    "WARNING    whoever made this request obtains the private keys, and can keep them, whatever the stated purpose",
+  ]
+    .map(oneLine)
+    .join("\n");
+}
+
+function describeExports({ exports }: ExportRequest, zone: string | undefined): string[] {
+  const { reason = "", expires } = exports[0]?.request ?? {};
+  return [
+    `EXPORT     of ${countOf(exports)} to ordinary key files, requested by an unknown machine: ${quoted(reason)}`,
+    `expires    ${expires}`,
+    ...exports.flatMap(({ request, backup }) => [
+      `key        ${JSON.stringify(backup.label)} of token ${backup.token}`,
+      ...describeBackup(backup, request.restores, zone ?? request.zone),
+    ]),
+    "FOR GOOD   each key leaves the cluster, and loses its guard and its limits. Anyone with its file can sign anything, and no audit log records that",
+  ];
+}
+
+function countOf({ length }: readonly unknown[]): string {
+  return length === 1 ? "a key" : `${length} keys`;
+}
+
+function describeRestores({ restores }: RestoreRequest, zone: string | undefined): string[] {
   // The entries of one request differ only in their keys.
   const [first] = restores;
-  if (first === undefined) return "";
+  if (first === undefined) return [];
   const { client, reason, parties, identities } = first.request;
   const lost = new Set(restores.flatMap(({ request }) => request.lost ?? []));
   const [expires] = restores.map(({ request }) => request.expires).toSorted();
-  const what = restores.length === 1 ? "a key" : `${restores.length} keys`;
   return [
-    `client     ${client} requests a restore of ${what}: ${quoted(reason)}`,
+    `client     ${client} requests a restore of ${countOf(restores)}: ${quoted(reason)}`,
     ...parties.map(
       (node, i) => `holder     ${node}, identity ${identityFingerprint(identities[i] ?? "")}`,
     ),
@@ -47,9 +74,7 @@ export function describeRequest({ restores }: RestoreRequest, zone?: string): st
       ...describeLock(willBeLocked(reason, backup), proposal === noProposal),
       ...describeBackup(backup, hash, zone),
     ]),
-  ]
-    .map(oneLine)
-    .join("\n");
+  ];
 }
 
 function describeLock(isLocked: boolean, isNew: boolean): string[] {

@@ -284,6 +284,8 @@ export interface Scheme extends PartyScheme {
    * @throws RangeError for an invalid private key or an unsupported threshold
    */
   deal?(whole: Uint8Array, parties: number, threshold: number): Dealt | Promise<Dealt>;
+  /** RSA only: the primes in a private key that `recover` has returned. */
+  primesOf?(whole: Uint8Array): { readonly p: bigint; readonly q: bigint };
   /** As `recover`, from one more valid `JointScheme.backupOf` than the key tolerates compromised parties. */
   recoverFromBackups?(
     key: ThresholdKey,

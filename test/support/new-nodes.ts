@@ -134,10 +134,16 @@ export async function approveAll(
   nodes: readonly string[],
   signal: AbortSignal,
 ): Promise<void> {
-  const said = new Set<string>();
-  const consoles = await Promise.all(
-    nodes.map((node) => AdminConsole.open(configOf(cluster, node))),
+  await approveAllAt(
+    nodes.map((node) => configOf(cluster, node)),
+    signal,
   );
+}
+
+/** `approveAll` for nodes with these configuration files. */
+export async function approveAllAt(configs: readonly string[], signal: AbortSignal): Promise<void> {
+  const said = new Set<string>();
+  const consoles = await Promise.all(configs.map((config) => AdminConsole.open(config)));
   while (!signal.aborted) {
     for (const [node, console] of consoles.entries()) {
       const { redeals } = await console.state().catch(() => ({ redeals: [] }));

@@ -10,6 +10,7 @@ import { printMessage } from "../../process/terminal.js";
 import { badStates, verifyBackups, backupFiles } from "../../procedures/key/backups.js";
 import { print, type GlobalOptions } from "../context.js";
 import { reportLeftOut, verifyTask } from "./left-out.js";
+import { addExport } from "./export.js";
 import { addRestore } from "./restore.js";
 import { lastingKeys } from "../../procedures/key/select.js";
 import { backupsOf } from "../../procedures/choose-key.js";
@@ -18,9 +19,12 @@ import { withClient } from "../../procedures/member-config.js";
 export function addBackupCommands(program: Command): void {
   const backup = program
     .command("backup")
-    .description("verify the key backups that custodians can open, or restore keys from them");
+    .description(
+      "verify the key backups that custodians can open, or restore or export keys from them",
+    );
   addVerify(backup, program);
   addRestore(backup, program, "--all");
+  addExport(backup, program);
 }
 
 export function addVerify(parent: Command, program: Command): void {

@@ -5,27 +5,26 @@
  */
 import type { Command } from "commander";
 import type { RestoreOptions } from "../../client/index.js";
-import { readRequest } from "../../custodians/restore-request.js";
+import { preferNamed, readSavedKeys } from "../../custodians/saved-keys.js";
 import { printMessage } from "../../process/terminal.js";
 import { oneLine } from "../../util/one-line.js";
 import { warnOfUnusedFlag, type GlobalOptions } from "../context.js";
 import { parseList, parseNames, parseZone } from "../parse.js";
 import { backupsToRestore } from "../../procedures/key/backups.js";
-import type { OnPlanned } from "../../procedures/key/redeal.js";
-import { idsToRestore } from "../../procedures/key/select.js";
+import { idsToRestore, lastingKeys } from "../../procedures/key/select.js";
 import { configFile } from "../../procedures/member-config.js";
 import { restoreTask } from "./left-out.js";
 import { showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
-import { describeRequest } from "../../reports/restore-request.js";
-
-/** The default wait in minutes. Requests and answers may travel by courier. */
-const threeDays = 3 * 24 * 60;
+import { custodianScreen, exchangeOption, threeDays } from "./custodian-screen.js";
+import { keymgrCommands, publishedKeys, type ZoneKey } from "../../procedures/key/zone-keys.js";
 
 interface RestoreFlags extends RedealFlags {
   readonly onlyNeeded?: boolean;
   readonly all?: boolean;
   readonly asNew?: boolean;
   readonly locked?: boolean;
+  readonly undestroyable?: boolean;
+  readonly dnskeys?: string;
   readonly rehearse?: boolean;
   readonly client?: readonly string[];
   readonly exchange: string;
@@ -50,10 +49,8 @@ export function addRestore(
       .command("restore")
       .description("restore keys from their backups, with the approval of custodians")
       .argument("<backups...>", "backup files, or directories that contain them")
-      .requiredOption(
-        "--exchange <dir>",
-        "directory for the request file and the custodians' answers (required)",
-      )
+      .addOption(exchangeOption())
+      .option("--dnskeys <file>", "restore only the keys of these DNSKEY records")
       .option(
         "--nodes <names>",
         "the nodes that will hold the keys, such as n1,n2,n3 (default: all nodes)",
@@ -68,6 +65,7 @@ export function addRestore(
       .option(selectionFlag, selectionFlags[selectionFlag])
       .option("--as-new", "restore unrecorded or destroyed keys under new ids")
       .option("--locked", "for a guarded KSK: it signs nothing until it has a new guard")
+      .option("--undestroyable", "with --as-new: only node administrators can erase the new keys")
       .option(
         "--token <name>",
         "with --as-new: the token of the new keys (default: as in the backup)",
@@ -103,10 +101,13 @@ shares. No one else learns a key, and no custodian learns another's part. If the
 command exits early, all custodians must answer a new request.
 
 A key that the cluster still has keeps its id. With --as-new, any other key
-becomes a new key with the same public key, label and CKA_ID. Before you read
-out the fingerprint, check that the parent zone has one of the DS records shown.
-A destroyed key is restored only if you specify its backup file itself, not a
-directory. See docs/keys/backup.md.
+becomes a new key with the same public key, names and protections. The KEY.state
+files beside the backups show these, and which backup is a key's current one.
+Before you read out the fingerprint, check that the parent zone has one of the
+DS records shown. A destroyed key is restored only if you specify its backup
+file itself, or its DNSKEY record. With --as-new and --dnskeys, the command ends
+with the keymgr commands for a Knot that has lost its database.
+See docs/keys/backup.md.
 
 A guarded key is locked afterwards, until it has a new guard. Always add
 --locked for such a key, because the cluster may have lost its guard's record.
@@ -120,7 +121,9 @@ Examples:
 Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
     )
     .action(async (paths: string[], flags: RestoreFlags) => {
-      const files = await backupsToRestore(paths, flags);
+      let onKeys: ((count: number) => void) | undefined;
+      const screen = custodianScreen(flags.zone, (count) => onKeys?.(count));
+      const { published, ...files } = await filesOf(paths, flags, screen.onRemark);
       const { onlyNeeded = false, all = false, rehearse = false, asNew = false, lost } = flags;
       if (onlyNeeded && asNew) warnOfUnusedFlag("--only-needed", "with --as-new");
       const isSelective = selectionFlag === "--all" ? !all && !rehearse : onlyNeeded;
@@ -128,28 +131,50 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
         isSelective && !asNew
           ? { keyIds: await idsToRestore(configFile(program.opts<GlobalOptions>()), lost) }
           : {};
-      await showRedeal(
-        program,
-        (client, run, onPlanned) =>
-          client.restoreKeys({
-            ...restoreOptionsOf(flags, onPlanned),
-            ...selection,
-            ...files,
-            ...run,
-          }),
-        restoreTask(flags, selection),
-      );
+      let commands: string[] = [];
+      await showRedeal(program, async (client, run, onPlanned) => {
+        onKeys = onPlanned;
+        const options = { ...restoreOptionsOf(flags), ...screen, ...selection, ...files };
+        const results = await client.restoreKeys({ ...options, ...run });
+        if (asNew && !rehearse && published.length > 0)
+          commands = keymgrCommands(published, await lastingKeys(client));
+        return results;
+      }, restoreTask(flags, selection));
+      if (commands.length > 0)
+        printMessage(
+          ["if Knot has lost its database, run as its user:", ...commands]
+            .map(oneLine)
+            .join("\n  "),
+        );
     });
 }
 
-function restoreOptionsOf(
+async function filesOf(
+  paths: readonly string[],
   flags: RestoreFlags,
-  onPlanned: OnPlanned,
-): Omit<RestoreOptions, "backups"> {
-  const { exchange, nodes, threshold, lost, without, wait, token, client: clients, zone } = flags;
-  const { rehearse: isRehearsal = false, asNew = false, locked = false } = flags;
+  onRemark: (text: string) => void,
+): Promise<Pick<RestoreOptions, "backups" | "revived"> & { published: ZoneKey[] }> {
+  const files = await backupsToRestore(paths, flags);
+  if (flags.dnskeys === undefined) return { ...files, published: [] };
+  const saved = await readSavedKeys(files.backups, onRemark);
+  const published = await publishedKeys(saved, flags.dnskeys, flags.zone, onRemark);
+  const named = new Set(paths);
+  const backups = [...new Set(published.map((one) => one.saved))]
+    .flatMap((one) => preferNamed(one.backups, named))
+    .map(({ path }) => path);
+  // A published key is wanted, even if it was destroyed.
+  return { backups, revived: flags.asNew === true ? backups : [], published };
+}
+
+function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> {
+  const { exchange, nodes, threshold, lost, without, wait, token, client: clients } = flags;
+  const {
+    rehearse: isRehearsal = false,
+    asNew = false,
+    locked = false,
+    undestroyable = false,
+  } = flags;
   const { reason = isRehearsal ? "a rehearsal" : "too many nodes are lost" } = flags;
-  let requestText: string | undefined;
   return {
     exchange,
     reason,
@@ -158,20 +183,11 @@ function restoreOptionsOf(
     isRehearsal,
     asNew,
     locked,
+    undestroyable,
     timeoutMs: wait * 60_000,
     ...(nodes === undefined ? {} : { nodes }),
     ...(threshold === undefined ? {} : { threshold }),
     ...(token === undefined ? {} : { token }),
     ...(clients === undefined ? {} : { clients }),
-    onRequest: ({ file, content, fingerprint }) => {
-      const request = readRequest(content);
-      onPlanned(request.restores.length);
-      printMessage(describeRequest(request, zone));
-      requestText = `request for the custodians: ${file}\n  fingerprint ${fingerprint}`;
-      printMessage(requestText);
-    },
-    // Answer files are untrusted and could show a false fingerprint, so always print the real one last.
-    onRemark: (text) =>
-      printMessage([oneLine(text), ...(requestText === undefined ? [] : [requestText])].join("\n")),
   };
 }

@@ -75,7 +75,7 @@ export async function backUp(
       "the backup was not recorded, because the key was abandoned in the meantime",
     );
   }
-  const path = join(resolve(options.directory), `${keyId}-${dealing.epoch}.backup`);
+  const path = join(resolve(options.directory), backupName(keyId, dealing));
   try {
     await writeFileDurably(path, bytes, 0o644);
     if (backupHash(await readFile(path)) !== hash)
@@ -104,6 +104,10 @@ async function copyForKeepers(bus: Bus, original: string, bytes: Uint8Array): Pr
     );
     return [];
   }
+}
+
+export function backupName(keyId: string, { epoch }: { readonly epoch: number }): string {
+  return `${keyId}-${epoch}.backup`;
 }
 
 /** Removes the backup of a dealing that was never activated. */

@@ -1,6 +1,6 @@
 /**
  * @module The dealer process. It generates, imports or reconstructs a key, and encrypts each share to its
- * party's one-time key, and any backup to the custodians. It exits when the dealing ends or its parent dies. It
+ * party's one-time key, and any backup to the custodians. For an export, it writes the key to files. It exits when the dealing ends or its parent dies. It
  * keeps its parent's priority, because on a busy host a lower one would prolong the life of the whole key.
  */
 import { concealProcess } from "../../process/conceal.js";
@@ -11,6 +11,7 @@ import { openKey, schemeOf, type Dealt } from "../../scheme/index.js";
 import { sealShare } from "../../streams/wire/sealing.js";
 import { readAll, readKey, type ForeignKey, type KeyFileOptions } from "../import/read-key.js";
 import { GatheredKey } from "./gathered-key.js";
+import { mismatch, writePrivateFiles } from "./key-export.js";
 import { keyFileDescriptor, type FromDealer, type ToDealer } from "./protocol.js";
 
 /** Deals the key that has been loaded, or that is being generated. */
@@ -107,6 +108,13 @@ async function handle(message: ToDealer): Promise<void> {
       reply({ op: "taken", key, by: custodian, fault, isEnough });
       return;
     }
+    case "export": {
+      const key = await gatheredFor(message.key).join();
+      gathered.delete(message.key);
+      await writePrivateFiles(key, message.files);
+      reply({ op: "exported", key: message.key });
+      return;
+    }
     case "reconstruct": {
       const { scheme, whole, publicKey } = await gatheredFor(message.key).join();
       gathered.delete(message.key);
@@ -115,10 +123,7 @@ async function handle(message: ToDealer): Promise<void> {
           const made = await scheme.deal?.(whole, parties, threshold);
           if (made === undefined) throw new TypeError("unreachable");
           if (publicKey === undefined || publicKey === publicKeyOf(made.record)) return made;
-          throw new HsmError(
-            "ERR_INVALID_KEY_SHARE",
-            "the private key in the backup does not match the backup's public key",
-          );
+          throw mismatch();
         } finally {
           whole.fill(0);
         }

@@ -14,7 +14,7 @@ import { createSealingKey, sealShare, type SealingKey } from "../../streams/wire
 export interface WholeKey {
   readonly scheme: Scheme;
   readonly whole: Uint8Array;
-  /** For a key from a backup: the public key (DER, base64url) that the new dealing must match. */
+  /** For a key from a backup: the public key (DER, base64url) that the private key must match. */
   readonly publicKey?: string;
 }
 

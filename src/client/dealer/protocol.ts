@@ -14,6 +14,15 @@ import type { ForeignKey, KeyFileOptions } from "../import/read-key.js";
 /** The descriptor on which the child reads the key file. */
 export const keyFileDescriptor = 4;
 
+/** A private key file to write. */
+export interface PrivateFile {
+  readonly path: string;
+  /** The DNSSEC algorithm. */
+  readonly algorithm: number;
+  /** From when the key is published and active, as YYYYMMDDHHmmSS. */
+  readonly since: string;
+}
+
 export type ToDealer =
   | ({ readonly op: "prepare"; readonly size: number } & SchemeName)
   /** Reads the key file that the child was started with. */
@@ -43,6 +52,8 @@ export type ToDealer =
     }
   /** Reconstructs the key from the accepted shares or parts. The next `deal` deals it. */
   | { readonly op: "reconstruct"; readonly key: string }
+  /** Reconstructs the key from the accepted parts of a backup, and writes it to files instead of dealing it. */
+  | { readonly op: "export"; readonly key: string; readonly files: readonly PrivateFile[] }
   /** Drops the shares of the last `deal`. */
   | { readonly op: "forget" };
 
@@ -58,6 +69,7 @@ export type FromDealer =
   /** The encrypted backup file. */
   | { readonly op: "backed-up"; readonly file: Uint8Array }
   | { readonly op: "joined"; readonly key: string }
+  | { readonly op: "exported"; readonly key: string }
   | {
       readonly op: "passed";
       readonly key: string;

@@ -7,7 +7,7 @@ import type { PublicRecord } from "../../scheme/index.js";
 import type { SealedShare } from "../../streams/wire/deals.js";
 import type { ReleasedPart } from "../../custodians/restore-request.js";
 import { laneOf } from "../changes/bulk.js";
-import type { ToDealer } from "./protocol.js";
+import type { PrivateFile, ToDealer } from "./protocol.js";
 import { DealingProcess } from "./dealing-process.js";
 
 /** One process for each lane, because a process deals one key at a time. */
@@ -88,6 +88,13 @@ export class Redealer extends DealingProcess {
       message.op === "joined" && message.key === key ? true : undefined,
     );
     return await this.deal(parties, threshold, signal);
+  }
+
+  /** Reconstructs the key from the parts of its backup, and writes it to the files. */
+  async export(key: string, files: readonly PrivateFile[], signal: AbortSignal): Promise<void> {
+    await this.ask({ op: "export", key, files }, signal, (message) =>
+      message.op === "exported" && message.key === key ? true : undefined,
+    );
   }
 
   forget(): void {

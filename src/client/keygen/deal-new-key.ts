@@ -37,7 +37,7 @@ export async function dealAndActivate(
   report({ step: "propose" });
   const { hash } = await publishKeyEvent(bus, keyId, {
     ...proposalOf(recordedTerms(context), keyId, options, dealt, parties),
-    ...roundTagsField(bus, dealt.algorithm),
+    ...roundTagsField(bus, dealt.algorithm, options.requiresRoundTags),
   });
   const failure = await new ChangeDriver(context, "generation", keyId, hash, signal).run(() => ({
     ...sharesFromDealer(bus, dealer, { enrollmentMs, backup: options.backup }, signal),

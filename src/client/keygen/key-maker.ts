@@ -261,11 +261,11 @@ export class KeyMaker {
    * The threshold and enrollment settings for a new key, from client.toml or by default.
    * @throws HsmError `ERR_UNSUPPORTED_MECHANISM`
    */
-  terms(options: Pick<GenerateKeyOptions, "algorithm">): ProposalTerms {
+  terms(options: Pick<NewKeyOptions, "algorithm" | "leastThreshold">): ProposalTerms {
     const { cluster, config } = this.#context;
     return {
       client: this.#client,
-      ...sharingOfNew(cluster, config, schemeFor(options)),
+      ...sharingOfNew(cluster, config, schemeFor(options), options.leastThreshold),
       enrollmentMs: config.enrollmentMs,
     };
   }

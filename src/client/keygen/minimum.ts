@@ -17,11 +17,13 @@ export function sharingOfNew(
   { parties: { length }, keys }: Pick<Cluster, "parties" | "keys">,
   settings: SharingSettings,
   scheme: Scheme | undefined,
+  least: number = 0,
 ): { threshold: number; minimum: number } {
   const configured = settings.threshold ?? keys?.threshold ?? majorityOf(length);
-  const threshold = scheme?.thresholdFor?.(configured) ?? configured;
+  const wanted = Math.max(configured, least);
+  const threshold = scheme?.thresholdFor?.(wanted) ?? wanted;
   const minimum = settings.minimumAccepted ?? defaultMinimum(length, threshold);
-  // If the scheme has changed the threshold, the configured minimum may be below it.
+  // If the threshold has been raised, the configured minimum may be below it.
   return { threshold, minimum: threshold === configured ? minimum : Math.max(threshold, minimum) };
 }
 

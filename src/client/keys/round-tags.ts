@@ -9,8 +9,12 @@ import { awaitHeartbeats } from "../changes/waiting.js";
 const waitMs = 15_000;
 
 /** The field for the record of a new dealing. It depends on no heartbeat, because an identity key signs those. */
-export function roundTagsField({ keys }: Bus, algorithm: string): { roundTags?: true } {
-  return keys.areTagsOn && isEcdsa(algorithm) ? { roundTags: true } : {};
+export function roundTagsField(
+  { keys }: Bus,
+  algorithm: string,
+  isRequired: boolean = false,
+): { roundTags?: true } {
+  return (isRequired || keys.areTagsOn) && isEcdsa(algorithm) ? { roundTags: true } : {};
 }
 
 /** @throws HsmError `ERR_UNSUPPORTED_MECHANISM` unless all nodes support the tags; `ERR_DEADLINE` */

@@ -1,13 +1,13 @@
 /**
- * @module Exchanges files with the custodians: writes a restore request to a directory, and polls it for their
+ * @module Exchanges files with the custodians: writes a request to a directory, and polls it for their
  * answers. People carry the files, so custodians need no access to NATS.
  */
 import { readdir, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import type { BackupFile } from "../../custodians/joint-backup.js";
+import type { OpenedBackup } from "../../custodians/saved-keys.js";
+import { custodiansOf } from "../../custodians/backup.js";
 import {
   readAnswer,
-  requestText,
   type ReleasedPart,
   type RestoreAnswer,
 } from "../../custodians/restore-request.js";
@@ -15,25 +15,30 @@ import { readSavedFile } from "../../custodians/saved-file.js";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import { requestFingerprint } from "../../identity/approvals.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
-import type { SignedMessage } from "../../streams/wire/envelope.js";
-import type { RestoreOptions } from "../api.js";
+import { custodianSetText } from "../../identity/custodian.js";
+import { groupKeys, listText } from "../../util/key-groups.js";
+import type { RedealProgress, RestoreOptions } from "../api.js";
 import type { Bus } from "../bus.js";
+import { inLanes } from "../changes/bulk.js";
+import { pause } from "../changes/waiting.js";
 import type { Redealers } from "../dealer/redealer.js";
 import { mkdir, removePublicFile } from "../../process/files.js";
 
-/** A backup file, with its parsed public fields. */
-export interface OpenedBackup {
-  readonly path: string;
-  readonly bytes: Uint8Array;
-  readonly file: BackupFile;
-}
-
-/** The request to restore one key. */
+/** The request for one key. */
 export interface CustodianRequest {
+  /** The key's name in its dealer process. */
   readonly key: string;
-  readonly message: SignedMessage;
+  readonly hash: string;
   readonly backup: OpenedBackup;
 }
+
+export type ExchangeOptions = Pick<RestoreOptions, "exchange" | "onRequest" | "onRemark"> & {
+  /** `nodes` are the custodians who have answered, and `open` the others. */
+  readonly onAnswer: (
+    request: CustodianRequest,
+    progress: Pick<RedealProgress, "nodes" | "total" | "open">,
+  ) => void;
+};
 
 type GivenPart = Pick<RestoreAnswer, "custodian" | "key"> & { readonly part: ReleasedPart };
 
@@ -51,7 +56,7 @@ interface VerifiedPart {
 export const exchangePollMs = 500;
 
 export class Exchange {
-  readonly #options: RestoreOptions;
+  readonly #options: ExchangeOptions;
   readonly #directory: string;
   readonly #dealers: Redealers;
   readonly #asked = new Map<string, CustodianRequest>();
@@ -71,19 +76,22 @@ export class Exchange {
   #requestFile: string | undefined;
   #isUnreadable = false;
 
-  constructor(options: RestoreOptions, dealers: Redealers) {
+  constructor(options: ExchangeOptions, dealers: Redealers) {
     this.#options = options;
     this.#directory = resolve(options.exchange);
     this.#dealers = dealers;
   }
 
   /** @throws HsmError `ERR_INVALID_ARGUMENT` when the request cannot be written */
-  async ask(requests: readonly CustodianRequest[]): Promise<void> {
-    for (const one of requests) this.#asked.set(one.message.hash, one);
-    const fingerprint = requestFingerprint(requests.map(({ message }) => message.hash));
-    const file = join(this.#directory, `restore-${fingerprint.slice(0, 4)}.request`);
-    const restores = requests.map((one) => ({ ...one, backup: one.backup.bytes }));
-    const content = Buffer.from(requestText(restores), "utf8");
+  async ask(
+    kind: "restore" | "export",
+    requests: readonly CustodianRequest[],
+    request: string,
+  ): Promise<void> {
+    for (const one of requests) this.#asked.set(one.hash, one);
+    const fingerprint = requestFingerprint(requests.map(({ hash }) => hash));
+    const file = join(this.#directory, `${kind}-${fingerprint.slice(0, 4)}.request`);
+    const content = Buffer.from(request, "utf8");
     try {
       await mkdir(this.#directory, { recursive: true });
       await writeFileDurably(file, content, 0o644);
@@ -103,7 +111,7 @@ export class Exchange {
   ): Promise<void> {
     if (!this.#dealers.areAlive) {
       const text =
-        "the dealer process has exited, so the custodians' answers can no longer be decrypted: start the restore again";
+        "the dealer process has exited, so the custodians' answers can no longer be decrypted: start the command again";
       throw new HsmError("ERR_KEY_ABANDONED", text);
     }
     for (const name of await this.#list()) {
@@ -127,6 +135,63 @@ export class Exchange {
     }
   }
 
+  /**
+   * Passes the keys to `finish` as their answers become complete, so that a backup for other custodians holds back no
+   * other key. `obstacle` says why they must wait. Returns the results in order, with those of `fail` for the rest.
+   * @throws HsmError `ERR_DEADLINE` if no key was finished in time; `ERR_ABORTED`
+   */
+  async finishAll<T extends CustodianRequest, R>(
+    requests: readonly T[],
+    steps: {
+      readonly obstacle?: () => string | undefined;
+      readonly finish: (request: T) => Promise<R>;
+      readonly fail: (request: T, reason: string) => R;
+    },
+    timeoutMs: number,
+    signal: AbortSignal,
+  ): Promise<R[]> {
+    const results = new Map<T, R>();
+    const endsMs = performance.now() + timeoutMs;
+    let [open, reason] = [requests, ""];
+    for (;;) {
+      await this.collect(signal);
+      const due = open.filter(({ hash }) => this.isComplete(hash));
+      const obstacle = due.length === 0 ? undefined : steps.obstacle?.();
+      reason = obstacle ?? "not enough custodians answered in time";
+      if (due.length > 0 && obstacle === undefined) {
+        const finish = async (one: T): Promise<unknown> =>
+          results.set(one, await steps.finish(one));
+        await inLanes(due, ({ key }) => key, finish);
+        this.#dealers.forget();
+        open = open.filter((one) => !results.has(one));
+        this.#nameAwaited(open);
+      }
+      if (open.length === 0 || performance.now() >= endsMs) break;
+      try {
+        await pause(exchangePollMs, signal);
+      } catch (error) {
+        // The caller must learn which keys are finished.
+        if (results.size === 0) throw error;
+        reason = "the wait for its custodians was cancelled";
+        break;
+      }
+    }
+    if (results.size === 0) throw new HsmError("ERR_DEADLINE", reason);
+    return requests.map((one) => results.get(one) ?? steps.fail(one, reason));
+  }
+
+  #nameAwaited(open: readonly CustodianRequest[]): void {
+    const sets = groupKeys(open, ({ backup: { file } }) =>
+      custodianSetText({ custodians: custodiansOf(file), opening: file.opening }),
+    );
+    for (const [set, keys] of sets) {
+      const labels = listText(keys.map(({ backup }) => backup.file.label));
+      this.#options.onRemark?.(
+        `still waiting for ${set} to answer for ${labels}. To do without those keys, press Ctrl-C`,
+      );
+    }
+  }
+
   isComplete(hash: string): boolean {
     return this.#complete.has(hash);
   }
@@ -135,7 +200,7 @@ export class Exchange {
   isAnswered(hash: string, needed: number): boolean {
     return (
       this.isComplete(hash) ||
-      this.#unrecorded.some(({ request, isEnough }) => isEnough && request.message.hash === hash) ||
+      this.#unrecorded.some(({ request, isEnough }) => isEnough && request.hash === hash) ||
       new Set(this.#given.get(hash)?.map(({ key }) => key)).size >= needed
     );
   }
@@ -160,22 +225,22 @@ export class Exchange {
 
   /** Removes the request, so that no custodian answers it in vain. */
   async close(): Promise<void> {
-    for (const [hash, { key, backup }] of this.#asked) {
+    for (const [hash, { backup }] of this.#asked) {
       if (!this.#given.has(hash) || this.#answered.has(hash)) continue;
       this.#options.onRemark?.(
-        `custodians have answered for key ${backup.file.label} (${key}), but thsm key list will not show that exposure`,
+        `custodians have answered for key ${backup.file.label} (${backup.file.key}), but thsm key list will not show that exposure`,
       );
     }
     if (this.#requestFile !== undefined) await removePublicFile(this.#requestFile);
   }
 
-  #count({ request: { key: keyId, message, backup }, name, isEnough }: VerifiedPart): void {
-    const { hash } = message;
+  #count({ request, name, isEnough }: VerifiedPart): void {
+    const { hash, backup } = request;
     const { custodians, opening: total } = backup.file;
     const nodes = [...(this.#answered.get(hash) ?? []), name];
     this.#answered.set(hash, nodes);
     const open = custodians.filter((one) => !nodes.includes(one));
-    this.#options.onProgress?.({ keyId, hash, step: "vouched", nodes, total, open });
+    this.#options.onAnswer(request, { nodes, total, open });
     if (isEnough || open.length === 0) this.#complete.add(hash);
     else if (nodes.length >= total) {
       this.#options.onRemark?.(

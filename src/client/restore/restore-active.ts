@@ -1,5 +1,6 @@
 /** @module Restores active keys. This is a redeal that the custodians approve, from their parts of a backup. */
-import { backupHash } from "../../custodians/backup.js";
+import type { OpenedBackup } from "../../custodians/saved-keys.js";
+import { requestText } from "../../custodians/restore-request.js";
 import { describeError } from "../../errors.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { activeRecord, type ChangeContext } from "../changes/driver.js";
@@ -8,7 +9,7 @@ import { awaitReceipts } from "../changes/receipts.js";
 import { publishDecision } from "../keys/decisions.js";
 import { planSharing, type RedealPlan } from "../redeal/plan.js";
 import { RedealRun, type KeySource, type OpenRedeal, type SignedRedeal } from "../redeal/run.js";
-import { Exchange, exchangePollMs, type OpenedBackup } from "./exchange.js";
+import { Exchange, exchangePollMs } from "./exchange.js";
 import { rehearsedReason } from "../../keys/exposure.js";
 
 interface RestorePlan extends RedealPlan {
@@ -37,7 +38,7 @@ export async function restoreActive(
       approvers,
       needed,
       backup,
-      restores: backupHash(backup.bytes),
+      restores: backup.hash,
     });
   });
   const run = new RedealRun<RestorePlan>(context, options, signal);
@@ -58,13 +59,25 @@ class Custodians {
 
   constructor(run: RedealRun<RestorePlan>, options: RestoreOptions) {
     this.run = run;
-    this.exchange = new Exchange(options, run.relays);
+    this.exchange = new Exchange(
+      {
+        ...options,
+        onAnswer: ({ key: keyId, hash }, progress) =>
+          options.onProgress?.({ keyId, hash, step: "vouched", ...progress }),
+      },
+      run.relays,
+    );
   }
 
   async ask(requests: readonly SignedRedeal<RestorePlan>[]): Promise<void> {
-    await this.exchange.ask(
-      requests.map(({ record, message, backup }) => ({ key: record.keyId, message, backup })),
-    );
+    const asked = requests.map(({ record, message, backup }) => ({
+      key: record.keyId,
+      hash: message.hash,
+      message,
+      backup,
+    }));
+    const text = requestText(asked.map((one) => ({ ...one, backup: one.backup.bytes })));
+    await this.exchange.ask("restore", asked, text);
   }
 
   async collect(): Promise<void> {
@@ -73,7 +86,7 @@ class Custodians {
       signal,
       [...open.keys()],
       async ({ request, custodian, signature }) => {
-        const { driver } = open.get(request.message.hash) ?? {};
+        const { driver } = open.get(request.hash) ?? {};
         if (driver === undefined) return false;
         const approval = { type: "redeal-vouched", custodian, signature } as const;
         await publishDecision(context.bus, context.client, driver, approval);

@@ -3,105 +3,155 @@
  * were lost.
  */
 import { dirname } from "node:path";
-import { backupHash, custodiansOf } from "../../custodians/backup.js";
+import type { OpenedBackup } from "../../custodians/saved-keys.js";
+import { custodiansOf } from "../../custodians/backup.js";
+import { withLockNotice } from "../../custodians/lock-notice.js";
+import { requestText } from "../../custodians/restore-request.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { fromHex } from "../../util/encoding.js";
 import { keyAlgorithms } from "../../scheme/index.js";
-import { encodings, hashes, type KeyInfo, type RedealResult, type RestoreOptions } from "../api.js";
+import { encodings, hashes, type RedealResult, type RestoreOptions } from "../api.js";
 import type { NewKeyOptions, ProposalTerms } from "../keygen/key-proposal.js";
 import { requireBackup } from "../changes/backup.js";
-import { inLanes } from "../changes/bulk.js";
 import { requireRoom } from "../changes/key-reserve.js";
-import type { KeygenContext } from "../keygen/deal-new-key.js";
+import { decisionsOf } from "../keygen/deal-new-key.js";
 import { Redealers } from "../dealer/redealer.js";
-import type { ChangeContext } from "../changes/driver.js";
-import { pause } from "../changes/waiting.js";
 import { signKeyEvent } from "../keys/decisions.js";
 import { requestBody } from "../redeal/plan.js";
 import { defaultApprovalMs } from "../redeal/run.js";
 import { policyOfLimits } from "../keygen/policy-limits.js";
-import { Exchange, exchangePollMs, type CustodianRequest, type OpenedBackup } from "./exchange.js";
-import type { PublicKeys } from "./public-keys.js";
+import { Exchange, type ExchangeOptions } from "./exchange.js";
+import type { Protections } from "./protections.js";
+import type { IndexedContext, RestoreContext } from "./context.js";
 
-export interface RestoreContext extends ChangeContext {
-  /**
-   * Validates the options, and returns how many nodes must sign and how many must accept a share.
-   * @throws HsmError
-   */
-  readonly check: (options: NewKeyOptions) => Pick<ProposalTerms, "threshold" | "minimum">;
-  readonly backupDirectory: string | undefined;
-  /** Deals the key that the dealer process holds, and activates it. */
-  readonly make: (options: NewKeyOptions, dealer: KeygenContext["dealer"]) => Promise<KeyInfo>;
+interface WantedKey {
+  readonly backup: OpenedBackup;
+  readonly protections: Protections;
 }
 
-export type IndexedContext = RestoreContext & { readonly publicKeys: PublicKeys };
-
 /** The key to make from a backup. */
-interface NewKey extends Pick<ProposalTerms, "threshold" | "minimum"> {
-  readonly backup: OpenedBackup;
+interface NewKey extends WantedKey, Pick<ProposalTerms, "threshold" | "minimum"> {
+  /** Its name in its dealer process. Any client can give another key's id to a backup of its own. */
+  readonly key: string;
   readonly keyOptions: NewKeyOptions;
   readonly nodes: readonly string[];
 }
 
 /**
- * Collects the custodians' parts, and creates a new key from each backup.
+ * Collects the custodians' parts, and creates a new key from each backup. A key that this cluster cannot take
+ * fails alone.
  * @throws HsmError as `HsmClient.restoreKeys`
  */
 export async function restoreAsNew(
   context: IndexedContext,
-  backups: readonly { readonly backup: OpenedBackup; readonly isLocked: boolean }[],
+  wanted: readonly WantedKey[],
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RedealResult[]> {
   const { bus, cluster, client } = context;
-  const { reason, timeoutMs = defaultApprovalMs } = options;
+  const { timeoutMs = defaultApprovalMs, onRemark } = options;
   const nodes = cluster.parties.map(({ name }) => name);
+  requireAllNodes(nodes, options);
   // Validate everything before the custodians are asked.
-  const keys: NewKey[] = [];
-  for (const { backup, isLocked } of backups) {
-    requireNew(context, backup);
-    const keyOptions = keyOptionsOf(context, backup, options, isLocked);
-    const { threshold, minimum } = context.check(keyOptions);
-    requireDefaultSharing(nodes, threshold, options);
-    if (keyOptions.backup !== undefined) await requireBackup(keyOptions.backup);
-    keys.push({ backup, keyOptions, nodes, threshold, minimum });
+  const [keys, refused, faults]: [NewKey[], RedealResult[], unknown[]] = [[], [], []];
+  for (const one of wanted) {
+    try {
+      keys.push(await plan(context, one, nodes, options));
+      for (const remark of one.protections.remarks) onRemark?.(remark);
+    } catch (error) {
+      faults.push(error);
+      refused.push({ ...resultOf(one, nodes), threshold: 0, failure: reasonOf(error) });
+      if (wanted.length > 1) onRemark?.(`${one.backup.path}: skipped: ${reasonOf(error)}`);
+    }
   }
+  if (keys.length === 0) throw faults[0];
   if (options.isRehearsal !== true) await requireRoom(bus, keys.length);
+  const locked = keys.flatMap(({ backup, protections }) => (protections.locked ? backup.file : []));
+  const reason = withLockNotice(options.reason, locked);
   const dealers = new Redealers();
-  const exchange = new Exchange(options, dealers);
+  const onAnswer: ExchangeOptions["onAnswer"] = ({ backup, hash }, progress) =>
+    options.onProgress?.({ keyId: backup.file.key, hash, step: "vouched", ...progress });
+  const exchange = new Exchange({ ...options, onAnswer }, dealers);
   try {
-    const asked: CustodianRequest[] = [];
-    for (const { backup, threshold } of keys) {
-      const { key } = backup.file;
+    const asked = [];
+    for (const one of keys) {
+      const { key, backup, threshold } = one;
       const sealingKey = await dealers.of(key).listen(key, signal);
       // The request has the usual format but is not published, as it redeals no recorded key.
-      const origin = { keyId: key, base: "0".repeat(64), restores: backupHash(backup.bytes) };
+      const origin = { keyId: backup.file.key, base: "0".repeat(64), restores: backup.hash };
       const terms = { ...origin, nodes, threshold, lost: [], sealingKey };
       const body = requestBody(cluster, client, terms, reason, timeoutMs);
-      asked.push({ key, message: signKeyEvent(bus, key, body), backup });
+      const message = signKeyEvent(bus, backup.file.key, body);
+      asked.push({ ...one, message, hash: message.hash });
     }
-    await exchange.ask(asked);
+    const text = requestText(
+      asked.map(({ message, backup }) => ({ key: backup.file.key, message, backup: backup.bytes })),
+    );
+    await exchange.ask("restore", asked, text);
     // A rehearsal needs no node.
     const minimum = options.isRehearsal === true ? 0 : Math.max(...keys.map((one) => one.minimum));
-    const endsMs = performance.now() + timeoutMs;
-    for (;;) {
-      await exchange.collect(signal);
-      const missing = asked.some((one) => !exchange.isComplete(one.message.hash))
-        ? "not enough custodians answered in time"
-        : exchange.missingNodes(bus, nodes, minimum);
-      if (missing === undefined) break;
-      if (performance.now() >= endsMs) throw new HsmError("ERR_DEADLINE", missing);
-      await pause(exchangePollMs, signal);
-    }
-    return await inLanes(
-      keys,
-      ({ backup }) => backup.file.key,
-      (one) => dealAsNew(context, dealers, one, options, signal),
-    );
+    const steps = {
+      obstacle: () => exchange.missingNodes(bus, nodes, minimum),
+      finish: (one: NewKey) => dealAsNew(context, dealers, one, options, signal),
+      fail: (one: NewKey, failure: string) => ({
+        ...resultOf(one, nodes),
+        threshold: one.threshold,
+        failure,
+      }),
+    };
+    return [...(await exchange.finishAll(asked, steps, timeoutMs, signal)), ...refused];
   } finally {
     dealers.end();
     await exchange.close();
   }
+}
+
+function resultOf(
+  { backup }: WantedKey,
+  nodes: readonly string[],
+): Omit<RedealResult, "threshold"> {
+  const { key } = backup.file;
+  return { keyId: key, formerly: key, epoch: 0, nodes, pending: [], unconfirmed: [] };
+}
+
+/** @throws HsmError if this client cannot give the key to this cluster */
+async function plan(
+  context: IndexedContext,
+  wanted: WantedKey,
+  nodes: readonly string[],
+  options: RestoreOptions,
+): Promise<NewKey> {
+  const { bus, cluster, client } = context;
+  const { backup, protections } = wanted;
+  requireNew(context, backup);
+  const usual = keyOptionsOf(context, wanted, options);
+  if (!cluster.mayUse(client, usual.token)) {
+    const text = `key ${protections.label} belongs to token ${usual.token}, which client ${client} may not use: repeat the command on a client of that token, or specify the file and --token`;
+    throw new HsmError("ERR_UNKNOWN_KEY", text);
+  }
+  const leastThreshold = thresholdOf(wanted, context.check(usual).threshold, nodes.length, options);
+  const keyOptions = { ...usual, leastThreshold };
+  const { threshold, minimum } = context.check(keyOptions);
+  if (options.isRehearsal !== true) decisionsOf(bus, keyOptions);
+  if (keyOptions.backup !== undefined) await requireBackup(keyOptions.backup);
+  return { ...wanted, key: backup.hash.slice(0, 32), keyOptions, nodes, threshold, minimum };
+}
+
+/** Never lower than the key had, unless the user says so. `usual` is that of this client's new keys. */
+function thresholdOf(
+  { protections: { label, threshold: had = 0 } }: WantedKey,
+  usual: number,
+  nodes: number,
+  { threshold: given, isRehearsal = false }: RestoreOptions,
+): number {
+  const threshold = given ?? Math.max(usual, isRehearsal ? Math.min(had, usual) : had);
+  if (usual <= threshold && threshold <= nodes) return threshold;
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    given === undefined
+      ? `key ${label} had a threshold of ${had}, but this cluster has ${nodes} nodes: add nodes, or accept less protection with its file and --threshold`
+      : `with --as-new, --threshold must be between ${usual} and ${nodes}. For a lower one, set threshold in client.toml`,
+  );
 }
 
 /** @throws HsmError `ERR_CONFLICT` if the key is active: a second sharing would double the shares at risk */
@@ -114,20 +164,13 @@ function requireNew({ publicKeys }: IndexedContext, { file }: OpenedBackup): voi
   throw new HsmError("ERR_CONFLICT", text);
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` for a choice of nodes or a threshold that a new key cannot have */
-function requireDefaultSharing(
-  all: readonly string[],
-  usual: number,
-  options: RestoreOptions,
-): void {
-  const { nodes = all, lost = [], threshold = usual } = options;
-  const isAll =
-    nodes.toSorted().join() === all.toSorted().join() && !lost.some((node) => all.includes(node));
-  if (isAll && threshold === usual) return;
+/** @throws HsmError `ERR_INVALID_ARGUMENT` for a choice of nodes that a new key cannot have */
+function requireAllNodes(all: readonly string[], { nodes = all, lost = [] }: RestoreOptions): void {
+  if (nodes.toSorted().join() === all.toSorted().join() && !lost.some((one) => all.includes(one)))
+    return;
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
-    `--as-new gives shares to all nodes (${usual} of ${all.join(", ")}). To leave a node out, first retire it with` +
-      " thsm cluster change --retire. For another threshold, set threshold in client.toml",
+    `--as-new gives shares to all nodes (${all.join(", ")}). To leave a node out, first retire it with thsm cluster change --retire`,
   );
 }
 
@@ -135,13 +178,13 @@ function requireDefaultSharing(
 async function dealAsNew(
   context: IndexedContext,
   dealers: Redealers,
-  { backup, keyOptions, nodes, threshold }: NewKey,
+  wanted: NewKey,
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RedealResult> {
-  const { key } = backup.file;
+  const { key, backup, keyOptions, nodes, threshold } = wanted;
   const redealer = dealers.of(key);
-  const base = { keyId: key, formerly: key, epoch: 0, nodes, pending: [], unconfirmed: [] };
+  const base = resultOf(wanted, nodes);
   try {
     // Check again, because the custodians may have taken days to answer.
     requireNew(context, backup);
@@ -157,8 +200,8 @@ async function dealAsNew(
     });
     const holders = { nodes: made.parties, total: made.parties.length, open: [] };
     options.onProgress?.({
-      keyId: key,
-      hash: backupHash(backup.bytes),
+      keyId: base.keyId,
+      hash: backup.hash,
       step: "active",
       ...holders,
     });
@@ -170,14 +213,14 @@ async function dealAsNew(
   }
 }
 
-/** The key's settings from the backup, with the token and clients overridden by the options. */
+/** The key's settings from the backup and its state, with the token and clients overridden by the options. */
 function keyOptionsOf(
   { backupDirectory }: Pick<RestoreContext, "backupDirectory">,
-  { path, file }: OpenedBackup,
-  { token = file.token, clients = file.clients }: Pick<RestoreOptions, "token" | "clients">,
-  isLocked: boolean,
+  { backup: { path, file }, protections }: WantedKey,
+  { token = file.token, clients = protections.clients }: Pick<RestoreOptions, "token" | "clients">,
 ): NewKeyOptions {
-  const { label, id, algorithm, maxInputs, proofs, opening, zone, imported = false } = file;
+  const { label, id, locked, undestroyable, roundTags } = protections;
+  const { algorithm, maxInputs, proofs, opening, zone, imported = false } = file;
   const { rateLimit, ratePeriodSeconds } = file;
   const kind = keyAlgorithms.find((one) => one === algorithm);
   return {
@@ -187,7 +230,10 @@ function keyOptionsOf(
     ...(kind === undefined ? {} : { algorithm: kind }),
     isImported: imported,
     mayUseReserve: true,
-    requires: isLocked ? [...(file.requires ?? []), "guard", "restored"] : file.requires,
+    // A lock makes a key undestroyable, even on nodes without a deletion delay.
+    isUndestroyable: undestroyable && !locked,
+    requiresRoundTags: roundTags,
+    requires: locked ? [...(file.requires ?? []), "guard", "restored"] : file.requires,
     policy: {
       encodings: encodings.filter((name) => file.encodings.includes(name)),
       hashes: hashes.filter((name) => file.hashes.includes(name)),

@@ -69,7 +69,7 @@ export function describeRedeal(
   }
   if (formerly !== undefined) {
     return failure === undefined
-      ? `key ${name} was restored as ${keyId}, with the same public key; it signs with ${holders}. Its label and CKA_ID are those in the backup`
+      ? `key ${name} was restored as ${keyId}, with the same public key; it signs with ${holders}. It keeps its label and CKA_ID`
       : `key ${name} was not restored: ${failure}`;
   }
   if (failure !== undefined) {

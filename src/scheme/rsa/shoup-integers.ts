@@ -40,6 +40,7 @@ export const shoupIntegers: RsaScheme = {
     }
   },
   recoverFromBackups: (key, backups) => recoverFromShares(shoupIntegers, key, backups),
+  primesOf: privateKeyOf,
   canDeal: (key, parties) => isExponent(rsaKeyOf(key).publicExponent, parties),
   deal(whole, parties, threshold) {
     return sealable(dealOverIntegers({ ...privateKeyOf(whole), parties, threshold }));

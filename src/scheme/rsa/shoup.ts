@@ -44,13 +44,16 @@ export const shoup: RsaScheme = {
     }
   },
   recoverFromBackups: (key, backups) => recoverFromShares(shoup, key, backups),
-  /** `whole`: both primes, each in half of the bytes. */
-  deal(whole, parties, threshold) {
-    const half = whole.length / 2;
-    const [p, q] = [whole.subarray(0, half), whole.subarray(half)].map(bytesToNumber);
-    return sealable(dealKey({ p: p ?? 0n, q: q ?? 0n, parties, threshold }));
-  },
+  deal: (whole, parties, threshold) =>
+    sealable(dealKey({ ...primesOf(whole), parties, threshold })),
+  primesOf,
 };
+
+/** `whole`: both primes, each in half of the bytes. */
+function primesOf(whole: Uint8Array): { p: bigint; q: bigint } {
+  const half = whole.length / 2;
+  return { p: bytesToNumber(whole.subarray(0, half)), q: bytesToNumber(whole.subarray(half)) };
+}
 
 /** Adapts a dealt RSA key to the scheme-independent interface. */
 export function sealable({ group, shares }: DealtKey): Dealt {

@@ -1,0 +1,36 @@
+/** @module What the commands that wait for custodians share: their directory, and what they show of the request. */
+import { Option } from "commander";
+import type { RestoreOptions } from "../../client/index.js";
+import { readAnyRequest } from "../../custodians/restore-request.js";
+import { printMessage } from "../../process/terminal.js";
+import { describeRequest } from "../../reports/restore-request.js";
+import { oneLine } from "../../util/one-line.js";
+
+/** The default wait in minutes. Requests and answers may travel by courier. */
+export const threeDays: number = 3 * 24 * 60;
+
+export const exchangeOption = (): Option =>
+  new Option(
+    "--exchange <dir>",
+    "directory for the request file and the custodians' answers (required)",
+  ).makeOptionMandatory();
+
+/** `zone` is for the DS records. `onKeys` learns the number of keys in the request. */
+export function custodianScreen(
+  zone?: string,
+  onKeys?: (count: number) => void,
+): Required<Pick<RestoreOptions, "onRequest" | "onRemark">> {
+  let requestText: string | undefined;
+  return {
+    onRequest: ({ file, content, fingerprint }) => {
+      const request = readAnyRequest(content);
+      onKeys?.(("exports" in request ? request.exports : request.restores).length);
+      printMessage(describeRequest(request, zone));
+      requestText = `request for the custodians: ${file}\n  fingerprint ${fingerprint}`;
+      printMessage(requestText);
+    },
+    // Answer files are untrusted and could show a false fingerprint, so always print the real one last.
+    onRemark: (text) =>
+      printMessage([oneLine(text), ...(requestText === undefined ? [] : [requestText])].join("\n")),
+  };
+}

@@ -1,0 +1,137 @@
+/**
+ * `thsm backup export`: the emergency exit, which turns backups into ordinary key files.
+ *
+ * @module
+ */
+import { Option, type Command } from "commander";
+import { readSavedKeys, type SavedKey } from "../../custodians/saved-keys.js";
+import { HsmError } from "../../errors.js";
+import { requireBackupFiles } from "../../procedures/key/backups.js";
+import { exportKeys, type ExportedKey } from "../../procedures/key/export.js";
+import {
+  inventoryOf,
+  namedKey,
+  publishedKeys,
+  type ZoneKey,
+} from "../../procedures/key/zone-keys.js";
+import { printMessage } from "../../process/terminal.js";
+import { cutReason } from "../../streams/wire/fields.js";
+import { oneLine } from "../../util/one-line.js";
+import { print, untilInterrupted, type GlobalOptions } from "../context.js";
+import { integerBetween, parseList, parseZone } from "../parse.js";
+import { custodianScreen, exchangeOption, threeDays } from "./custodian-screen.js";
+import { parseDnssecAlgorithm } from "./kinds.js";
+
+interface ExportFlags {
+  readonly exchange: string;
+  readonly out: string;
+  readonly dnskeys?: string;
+  readonly ksk: readonly string[];
+  readonly zsk: readonly string[];
+  readonly zone?: string;
+  readonly algorithm?: number;
+  readonly reason: string;
+  readonly wait: number;
+}
+
+export function addExport(parent: Command, program: Command): void {
+  const names = "by its label, id, CKA_ID or key tag (repeatable)";
+  parent
+    .command("export")
+    .description("in an emergency, write keys from their backups to key files; needs no cluster")
+    .argument("<backups...>", "backup files, or directories that contain them")
+    .addOption(exchangeOption())
+    .requiredOption("--out <dir>", "a new directory for the key files (required)")
+    .addOption(
+      new Option("--dnskeys <file>", "export the keys of these DNSKEY records").conflicts([
+        "ksk",
+        "zsk",
+        "algorithm",
+      ]),
+    )
+    .option("--ksk <key>", `export this key as a KSK, ${names}`, parseList, [])
+    .option("--zsk <key>", `export this key as a ZSK, ${names}`, parseList, [])
+    .option("--zone <name>", "the zone, unless the DNSKEY records name it", parseZone)
+    .option(
+      "--algorithm <name>",
+      "with --ksk or --zsk: the zone's DNSSEC algorithm, such as 8 or RSASHA256",
+      parseDnssecAlgorithm,
+    )
+    .option("--reason <text>", "the reason, which the custodians see", "the cluster is lost")
+    .option(
+      "--wait <minutes>",
+      "how long to wait for the custodians",
+      integerBetween(1, 99_999),
+      threeDays,
+    )
+    .addHelpText(
+      "after",
+      `
+Warning: an exported key leaves the cluster for good. Anyone who copies its file
+can sign anything with it, without a guard, limits or an audit log. Only a key
+rollover ends that.
+
+The command writes a request to the --exchange directory, and waits until enough
+custodians have answered it with 'thsm custodian approve'. It then writes each
+named key as a pair of BIND's K*.key and K*.private files, which only you can
+read, and prints the DS record of each KSK. Knot takes the files with
+'keymgr ZONE import-bind'. The command needs no configuration and no network.
+
+RSA and ECDSA keys can be exported. An Ed25519 key cannot, because its key file
+needs a seed that the cluster never keeps. See docs/repair/everything-lost.md.
+
+Examples:
+  thsm backup export --dnskeys dnskeys.txt --exchange /media/stick \\
+    --out keys thsm-backup
+  thsm backup export --zone example.com --ksk 12345 --zsk 23456 \\
+    --exchange /media/stick --out keys thsm-backup
+
+Exit codes: 0 success, 1 usage error, 2 at least one key was not exported.`,
+    )
+    .action(async (paths: string[], flags: ExportFlags) => {
+      const { exchange, out, wait } = flags;
+      const reason = cutReason(flags.reason);
+      const { onRequest, onRemark } = custodianScreen();
+      const saved = await readSavedKeys(await requireBackupFiles(paths), onRemark);
+      const keys = await selected(saved, flags, onRemark);
+      const terms = { keys, named: new Set(paths), exchange, out, reason, onRequest, onRemark };
+      const results = await exportKeys(
+        {
+          ...terms,
+          timeoutMs: wait * 60_000,
+          onAnswer: ({ backup }, { nodes, total }) =>
+            printMessage(
+              oneLine(
+                `key ${backup.file.label}: ${nodes.join(", ")} sent their parts, ${total} needed`,
+              ),
+            ),
+        },
+        untilInterrupted(),
+      );
+      const lines = [...results.map(describe), ...results.flatMap(({ ds }) => ds ?? [])];
+      print(program.opts<GlobalOptions>(), results, lines.map(oneLine).join("\n"));
+      if (results.some(({ ds }) => ds !== undefined))
+        printMessage("compare each DS record with the parent's before you publish the zone");
+      if (results.some(({ failure }) => failure !== undefined)) process.exitCode = 2;
+    });
+}
+
+async function selected(
+  saved: readonly SavedKey[],
+  { dnskeys, ksk, zsk, zone, algorithm }: ExportFlags,
+  onRemark: (text: string) => void,
+): Promise<ZoneKey[]> {
+  if (dnskeys !== undefined) return await publishedKeys(saved, dnskeys, zone, onRemark);
+  if (zone === undefined || ksk.length + zsk.length === 0) {
+    const text = `name the keys with --dnskeys, or with --zone and --ksk or --zsk. ${inventoryOf(saved)}`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
+  return [
+    ...ksk.map((name) => namedKey(saved, name, { zone, flags: 257, algorithm })),
+    ...zsk.map((name) => namedKey(saved, name, { zone, flags: 256, algorithm })),
+  ];
+}
+
+function describe({ role, keyTag, zone, file, failure }: ExportedKey): string {
+  return `${role} ${keyTag} of ${zone} ${failure === undefined ? `is in ${file}` : `was not exported: ${failure}`}`;
+}

@@ -1,0 +1,93 @@
+/** @module Keeps the state files beside this client's backups up to date, in the background. */
+import { existsSync } from "node:fs";
+import { readdir } from "node:fs/promises";
+import { join, resolve } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { saveKeyState } from "../../custodians/key-state.js";
+import { describeError } from "../../errors.js";
+import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
+import type { Bus } from "../bus.js";
+import { backupName } from "../changes/backup.js";
+
+/** A change has many events, and its state is written once. */
+const settleMs = 1000;
+/** Between two keys of a sweep, so that it does not slow signing down. */
+const sweepPauseMs = 10;
+
+export class SavedStates {
+  readonly #bus: Pick<Bus, "keys" | "log">;
+  readonly #directories = new Set<string>();
+  readonly #changed = new Set<string>();
+  readonly #unsubscribe: () => void;
+  #timer: NodeJS.Timeout | undefined;
+  #writing = Promise.resolve();
+  #isClosed = false;
+  #hasFailed = false;
+
+  /** Call this once THSM_KEY has been read, so that no earlier state is written. */
+  constructor(bus: Pick<Bus, "keys" | "log">) {
+    this.#bus = bus;
+    this.#unsubscribe = bus.keys.onChange(({ keyId }) => {
+      if (this.#directories.size === 0) return;
+      this.#changed.add(keyId);
+      this.#timer ??= setTimeout(() => this.#flush(), settleMs).unref();
+    });
+  }
+
+  watch(directory: string | undefined): void {
+    if (directory !== undefined) this.#directories.add(resolve(directory));
+  }
+
+  /** Catches up with the changes from while no client of this host was running. Never fails. */
+  async sweep(directory: string): Promise<void> {
+    const names = await readdir(directory).catch(() => []);
+    for (const keyId of new Set(names.flatMap((name) => /^[0-9a-f]{32}(?=-)/.exec(name) ?? []))) {
+      await delay(sweepPauseMs, undefined, { ref: false });
+      if (this.#isClosed) return;
+      await this.#enqueue(keyId);
+    }
+  }
+
+  /** Resolves when the changes so far are written. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#unsubscribe();
+    this.#flush();
+    await this.#writing;
+  }
+
+  #flush(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    for (const keyId of this.#changed) void this.#enqueue(keyId);
+    this.#changed.clear();
+  }
+
+  #enqueue(keyId: string): Promise<void> {
+    return (this.#writing = this.#writing.then(() => this.#save(keyId)));
+  }
+
+  async #save(keyId: string): Promise<void> {
+    const record = this.#bus.keys.record(keyId);
+    for (const directory of this.#directories) {
+      if (record === undefined || !hasBackupIn(directory, record)) continue;
+      try {
+        if (await saveKeyState(directory, record)) this.#hasFailed = false;
+      } catch (error) {
+        if (!this.#hasFailed)
+          this.#bus.log.warn(
+            { event: "key-state-not-saved", key: keyId, error: describeError(error) },
+            "cannot write a key's state file beside its backup; a restore from this directory may miss later changes to the key",
+          );
+        this.#hasFailed = true;
+      }
+    }
+  }
+}
+
+function hasBackupIn(directory: string, record: KeyRecord): boolean {
+  return record.backups.some(({ dealing: hash }) => {
+    const dealing = dealingWith(record, hash);
+    return dealing !== undefined && existsSync(join(directory, backupName(record.keyId, dealing)));
+  });
+}

@@ -1,0 +1,151 @@
+/** @module Finds the backups of a zone's keys, by its DNSKEY records or by the keys' names. It needs no cluster. */
+import type { KeyInfo } from "../../client/index.js";
+import { presentState, type OnRemark, type SavedKey } from "../../custodians/saved-keys.js";
+import { shellQuote } from "../../diagnosis/host/fix-commands.js";
+import { dnskeysIn } from "../../dns/dnskey-file.js";
+import { dnskeyIn, keyTagOf, possibleDnskeys, type Dnskey } from "../../dns/dnskey.js";
+import { absolute, algorithmName } from "../../dns/names.js";
+import { HsmError, reasonOf } from "../../errors.js";
+import { dnskeyOf, publicKeyObject } from "../../keys/public-key.js";
+import { toHex } from "../../util/encoding.js";
+import { listText } from "../../util/key-groups.js";
+import { decodeText, readSmallFile } from "../../util/small-file.js";
+
+export interface ZoneKey {
+  readonly zone: string;
+  readonly dnskey: Dnskey;
+  readonly saved: SavedKey;
+}
+
+const code = "ERR_INVALID_ARGUMENT";
+
+/**
+ * The keys of the DNSKEY records in a file. A record without a backup is reported. `zone` owns the records without a name.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`; `ERR_UNKNOWN_KEY` if no record has a backup
+ */
+export async function publishedKeys(
+  keys: readonly SavedKey[],
+  path: string,
+  zone: string | undefined,
+  onRemark: OnRemark,
+): Promise<ZoneKey[]> {
+  const unnamed = "unnamed.invalid.";
+  let records;
+  try {
+    const text = decodeText(await readSmallFile(path));
+    records = await dnskeysIn(text, zone === undefined ? unnamed : absolute(zone, "."));
+  } catch (cause) {
+    throw new HsmError(code, `${path}: ${reasonOf(cause)}`, { cause });
+  }
+  if (records.some(({ owner }) => owner === unnamed))
+    throw new HsmError(code, `${path} does not name the zone of its keys: specify --zone`);
+  const byData = new Map(keys.map((saved) => [dataOf(saved.dnskey.key), saved]));
+  const found = records.flatMap(({ owner, data, keyTag }) => {
+    const dnskey = dnskeyIn(data);
+    const saved = byData.get(dataOf(dnskey.key));
+    if (saved !== undefined) return { zone: owner, dnskey, saved };
+    onRemark?.(
+      `warning: ${roleOf(dnskey)} ${keyTag} of ${owner} has no backup among these files, and is left out`,
+    );
+    return [];
+  });
+  if (found.length > 0) return found;
+  throw new HsmError("ERR_UNKNOWN_KEY", `no key of ${path} has a backup among these files`);
+}
+
+/**
+ * The one key with this label, id, CKA_ID or key tag. Of several, one that is not destroyed is preferred.
+ * @throws HsmError `ERR_UNKNOWN_KEY`; `ERR_INVALID_ARGUMENT` if the key or its algorithm is ambiguous
+ */
+export function namedKey(
+  keys: readonly SavedKey[],
+  name: string,
+  { zone, flags, algorithm }: { zone: string; flags: number; algorithm: number | undefined },
+): ZoneKey {
+  const matches = keys.flatMap((saved) => {
+    const isNamed = namesOf(saved).some(
+      ({ key, label, id }) =>
+        label === name ||
+        id === name.toLowerCase() ||
+        (name.length >= 8 && key.startsWith(name.toLowerCase())),
+    );
+    return dnskeysOf(saved, flags)
+      .filter((one) => one.algorithm === (algorithm ?? one.algorithm))
+      .filter((one) => isNamed || (/^\d{1,5}$/.test(name) && keyTagOf(one) === Number(name)))
+      .map((dnskey) => ({ zone: absolute(zone, "."), dnskey, saved }));
+  });
+  const living = matches.filter(({ saved }) => !isDestroyed(saved));
+  const [found, ...others] = living.length > 0 ? living : matches;
+  if (found === undefined) {
+    const kind = algorithm === undefined ? "a DNSSEC key" : `a ${algorithmName(algorithm)} key`;
+    const text = `no backup is of ${kind} named ${name}. ${inventoryOf(keys)}`;
+    throw new HsmError("ERR_UNKNOWN_KEY", text);
+  }
+  if (others.length === 0) return found;
+  const choices = [found, ...others].map(
+    ({ saved, dnskey }) =>
+      `${titleOf(saved)} has tag ${keyTagOf(dnskey)} with ${algorithmName(dnskey.algorithm)}`,
+  );
+  const text = `${name} is ambiguous, so specify a key tag, or an id and --algorithm: ${listText(choices)}`;
+  throw new HsmError(code, text);
+}
+
+export function inventoryOf(keys: readonly SavedKey[]): string {
+  const living = keys.filter((one) => !isDestroyed(one));
+  const destroyed = keys.length - living.length;
+  const more = destroyed === 0 ? "" : `, besides ${destroyed} destroyed keys`;
+  return `These keys have backups${more}: ${listText(living.map(titleOf)) || "none"}`;
+}
+
+export function isDestroyed(saved: SavedKey): boolean {
+  return presentState(saved)?.state === "destroyed";
+}
+
+export function roleOf({ flags }: Pick<Dnskey, "flags">): "KSK" | "ZSK" {
+  return (flags & 1) === 1 ? "KSK" : "ZSK";
+}
+
+/**
+ * The commands that give Knot the keys that the token has. A KSK without a ZSK of its algorithm also signs the zone.
+ * The zone is already published, so the keys are active at once.
+ */
+export function keymgrCommands(keys: readonly ZoneKey[], inToken: readonly KeyInfo[]): string[] {
+  const ids = new Map(
+    inToken.map((one) => [dataOf(dnskeyOf(publicKeyObject(one), []).key), one.id]),
+  );
+  const kindOf = ({ zone, dnskey }: ZoneKey): string => `${zone} ${dnskey.algorithm}`;
+  const withZsk = new Set(keys.filter(({ dnskey }) => roleOf(dnskey) === "ZSK").map(kindOf));
+  return keys.flatMap((key) => {
+    const { zone, dnskey } = key;
+    const id = ids.get(dataOf(dnskey.key));
+    if (id === undefined) return [];
+    const roles =
+      roleOf(dnskey) === "ZSK"
+        ? "ksk=no zsk=yes"
+        : `ksk=yes zsk=${withZsk.has(kindOf(key)) ? "no" : "yes"}`;
+    return `keymgr ${shellQuote(zone)} import-pkcs11 ${toHex(id)} algorithm=${dnskey.algorithm} ${roles} created=-2d publish=-2d ready=-2d active=-2d`;
+  });
+}
+
+function namesOf(saved: SavedKey): { key: string; label: string; id: string }[] {
+  const state = presentState(saved);
+  return [...(state ? [state] : []), ...saved.backups.map(({ file }) => file)];
+}
+
+function titleOf(saved: SavedKey): string {
+  const { key = "", label } = namesOf(saved)[0] ?? {};
+  return `${label} (${key.slice(0, 8)})`;
+}
+
+/** A forged backup with another policy can only add an algorithm. */
+function dnskeysOf({ dnskey, backups }: SavedKey, flags: number): Dnskey[] {
+  const policy = {
+    encodings: backups.flatMap(({ file }) => file.encodings),
+    hashes: backups.flatMap(({ file }) => file.hashes),
+  };
+  return possibleDnskeys({ ...dnskey, flags }, policy);
+}
+
+function dataOf(key: Uint8Array): string {
+  return Buffer.from(key).toString("base64");
+}

@@ -1,0 +1,149 @@
+/** @module What a restore concludes from a directory of backups and state files, when THSM_KEY is lost. */
+import { createPublicKey } from "node:crypto";
+import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { protectionsOf } from "../../src/client/restore/protections.js";
+import {
+  currentBackup,
+  presentState,
+  readSavedKeys,
+} from "../../src/custodians/saved-keys.js";
+import { backupHash, sealBackup, subjectOf } from "../../src/custodians/backup.js";
+import { readBackupFile, type JointBackup } from "../../src/custodians/joint-backup.js";
+import { readKeyState, saveKeyState, stateFileOf } from "../../src/custodians/key-state.js";
+import { newDealing } from "../../src/keys/dealing.js";
+import { newRecord } from "../../src/keys/key-life.js";
+import type { KeyRecord } from "../../src/keys/key-record.js";
+import { frost } from "../../src/scheme/frost/frost.js";
+import { generation, jointOf, run } from "../scheme/joint-parties.js";
+import { custodiansOf, jointFileOf } from "./joint-files.js";
+
+describe("a directory of backups", function () {
+  this.timeout(120_000);
+  let dir: string;
+  let joint: Uint8Array;
+  let file: JointBackup;
+  let remarks: string[];
+
+  before(async () => {
+    joint = await jointFileOf(await run(jointOf(frost), generation(3, 4)));
+    file = readBackupFile(joint) as JointBackup;
+  });
+  beforeEach(async () => {
+    dir = await mkdtemp(join(tmpdir(), "thsm-directory-"));
+    remarks = [];
+  });
+  afterEach(() => rm(dir, { recursive: true }));
+
+  function recordWith(hashes: readonly string[], changes: Partial<KeyRecord> = {}): KeyRecord {
+    const dealing = { ...newDealing(file.record as never, "d"), state: "active" } as const;
+    const backups = hashes.map((hash) => ({ hash, dealing: "d" }));
+    const record = newRecord(file.record as never, "d", true);
+    return { ...record, state: "active", dealing, backups, ...changes } as KeyRecord;
+  }
+
+  async function writeBackup(name: string, changes: object = {}): Promise<string> {
+    const subject = { ...subjectOf(recordWith([])), publicKey: file.publicKey, ...changes };
+    const set = { custodians: await custodiansOf(), opening: 2 };
+    const bytes = await sealBackup(Buffer.alloc(32, 1), subject, set);
+    await writeFile(join(dir, `${name}.backup`), bytes);
+    return backupHash(bytes);
+  }
+
+  async function choose() {
+    const names = (await readdir(dir)).filter((name) => name.endsWith(".backup"));
+    const onRemark = (text: string): number => remarks.push(text.replaceAll(`${dir}/`, ""));
+    const paths = names.map((name) => join(dir, name));
+    const [saved, ...others] = await readSavedKeys(paths, onRemark);
+    expect(others).to.deep.equal([]);
+    const backup = currentBackup(saved!.backups, presentState(saved!)?.backups ?? [], onRemark);
+    const protections = protectionsOf({ backup, saved: saved!, record: undefined });
+    return { name: backup.path.slice(dir.length + 1), saved: saved!, protections };
+  }
+
+  it("gives the backup of the latest epoch, even if its clock was behind, and admits what it does not record", async () => {
+    await writeBackup("new", { epoch: 3 });
+    await writeBackup("old", { epoch: 1 });
+    const { name, protections } = await choose();
+    expect(name).to.equal("new.backup");
+    expect(remarks).to.deep.equal(["old.backup: skipped: a newer backup exists, new.backup"]);
+    expect(protections.threshold).to.equal(undefined);
+    expect(protections.remarks.join()).to.match(/does not record its threshold, .*undestroyable/);
+  });
+
+  it("prefers a recorded backup to a later file, and names a newer one that is missing", async () => {
+    await saveKeyState(dir, recordWith([await writeBackup("real"), "ab".repeat(32)]));
+    await writeBackup("planted", { epoch: 9 });
+    expect((await choose()).name).to.equal("real.backup");
+    expect(remarks.join("\n")).to.match(/^planted.backup: skipped/m);
+    expect(remarks.join("\n")).to.match(/^warning: .* not the newest .* abababab/m);
+  });
+
+  it("skips damaged files, and another encoding of the public key", async () => {
+    await writeBackup("real");
+    const der = Buffer.from(file.publicKey, "base64url");
+    const padded = Buffer.concat([der, Buffer.of(0)]);
+    expect(createPublicKey({ key: padded, format: "der", type: "spki" }).type).to.equal("public");
+    await writeBackup("padded", { publicKey: padded.toString("base64url") });
+    await writeBackup("junk", { publicKey: "AAAA" });
+    await writeFile(join(dir, "empty.backup"), "");
+    await writeFile(stateFileOf(dir, file.key), "{");
+    expect((await choose()).name).to.equal("real.backup");
+    expect(remarks.filter((one) => one.includes(": skipped: "))).to.have.lengthOf(4);
+  });
+
+  it("has the names and protections that the key got after its backup", async () => {
+    const hash = await writeBackup("only");
+    const { dealing, proposal } = recordWith([]);
+    const later = {
+      label: "renamed",
+      id: "77",
+      isUndestroyable: true,
+      wasGuarded: true,
+      dealing: { ...dealing, threshold: 4, requires: ["round-tags"] },
+      proposal: Object.assign({}, proposal, { clients: ["bob"] }),
+    };
+    await saveKeyState(dir, recordWith([hash], later));
+    const { protections } = await choose();
+    expect(protections).to.deep.include({ label: "renamed", id: "77", clients: ["bob"] });
+    expect(protections).to.include({ undestroyable: true, locked: true, roundTags: true });
+    expect(protections.threshold).to.equal(4);
+    expect(protections.remarks.join()).to.include("its clients are bob instead of");
+  });
+
+  it("keeps what the backup records, whatever an edited state file says", async () => {
+    await writeFile(join(dir, "joint.backup"), joint);
+    const { dealing } = recordWith([]);
+    await saveKeyState(
+      dir,
+      recordWith([backupHash(joint)], { dealing: { ...dealing, threshold: 2 } }),
+    );
+    expect((await choose()).protections.threshold).to.equal(3);
+    await rm(join(dir, "joint.backup"));
+    await saveKeyState(dir, recordWith([await writeBackup("guarded", { requires: ["guard"] })]));
+    expect((await choose()).protections.locked).to.equal(true);
+  });
+
+  it("counts a destroyed key as active if it was restored under another id", async () => {
+    const hash = await writeBackup("only");
+    await saveKeyState(dir, recordWith([hash], { state: "destroyed", isUndestroyable: true }));
+    expect(presentState((await choose()).saved)?.state).to.equal("destroyed");
+    await saveKeyState(dir, recordWith([hash], { keyId: "f".repeat(32) }));
+    const { saved, protections } = await choose();
+    expect(presentState(saved)?.state).to.equal("active");
+    expect(protections.undestroyable).to.equal(true);
+  });
+
+  it("loses nothing from a state file after a rollback of THSM_KEY, and rewrites none in vain", async () => {
+    const [first, second] = ["aa".repeat(32), "bb".repeat(32)];
+    await saveKeyState(dir, recordWith([first, second], { wasGuarded: true }));
+    const path = stateFileOf(dir, file.key);
+    const before = await readFile(path, "utf8");
+    expect(await saveKeyState(dir, recordWith([first]))).to.equal(false);
+    expect(await readFile(path, "utf8")).to.equal(before);
+    expect(await saveKeyState(dir, recordWith([first], { label: "other" }))).to.equal(true);
+    expect(await readKeyState(path)).to.deep.include({ locked: true, backups: [first, second] });
+  });
+});
