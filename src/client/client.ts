@@ -625,10 +625,8 @@ export class Client implements HsmClient {
     // Only a daemon follows replacements.
     if (followsReplacements && this.#cluster.roster)
       this.#stopPulses = sendPulses(bus.connection, this.name);
-    const { backupDirectory } = this.#config;
     this.#states = new SavedStates(bus);
-    this.#states.watch(backupDirectory);
-    if (followsReplacements && backupDirectory) void this.#states.sweep(backupDirectory);
+    if (followsReplacements) void this.#states.sweep();
     this.#bus = bus;
     bus.orphanedFiles.takeOver();
     return bus;

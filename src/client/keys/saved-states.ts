@@ -14,8 +14,10 @@ const settleMs = 1000;
 /** Between two keys of a sweep, so that it does not slow signing down. */
 const sweepPauseMs = 10;
 
+type Parts = Pick<Bus, "keys" | "log" | "backupDirectory">;
+
 export class SavedStates {
-  readonly #bus: Pick<Bus, "keys" | "log">;
+  readonly #bus: Parts;
   readonly #directories = new Set<string>();
   readonly #changed = new Set<string>();
   readonly #unsubscribe: () => void;
@@ -25,22 +27,23 @@ export class SavedStates {
   #hasFailed = false;
 
   /** Call this once THSM_KEY has been read, so that no earlier state is written. */
-  constructor(bus: Pick<Bus, "keys" | "log">) {
+  constructor(bus: Parts) {
     this.#bus = bus;
+    this.watch(bus.backupDirectory);
     this.#unsubscribe = bus.keys.onChange(({ keyId }) => {
-      if (this.#directories.size === 0) return;
       this.#changed.add(keyId);
       this.#timer ??= setTimeout(() => this.#flush(), settleMs).unref();
     });
   }
 
+  /** Adds a directory to which an operation writes its backups. */
   watch(directory: string | undefined): void {
     if (directory !== undefined) this.#directories.add(resolve(directory));
   }
 
   /** Catches up with the changes from while no client of this host was running. Never fails. */
-  async sweep(directory: string): Promise<void> {
-    const names = await readdir(directory).catch(() => []);
+  async sweep(): Promise<void> {
+    const names = await readdir(this.#bus.backupDirectory).catch(() => []);
     for (const keyId of new Set(names.flatMap((name) => /^[0-9a-f]{32}(?=-)/.exec(name) ?? []))) {
       await delay(sweepPauseMs, undefined, { ref: false });
       if (this.#isClosed) return;
