@@ -5,11 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { protectionsOf } from "../../src/client/restore/protections.js";
-import {
-  currentBackup,
-  presentState,
-  readSavedKeys,
-} from "../../src/custodians/saved-keys.js";
+import { currentBackup, presentState, readSavedKeys } from "../../src/custodians/saved-keys.js";
 import { backupHash, sealBackup, subjectOf } from "../../src/custodians/backup.js";
 import { readBackupFile, type JointBackup } from "../../src/custodians/joint-backup.js";
 import { readKeyState, saveKeyState, stateFileOf } from "../../src/custodians/key-state.js";

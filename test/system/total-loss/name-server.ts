@@ -12,7 +12,10 @@ import { eventually } from "../../support/eventually.js";
 import { reservePort } from "../../support/ports.js";
 import { run, type Outcome } from "../../support/run.js";
 
-export const page = await readFile(join(packageFolder, "docs/repair/everything-lost.md"), "utf8");
+export const page: string = await readFile(
+  join(packageFolder, "docs/repair/everything-lost.md"),
+  "utf8",
+);
 
 export function commandsOf(title: string, text: string = page): string {
   const section = text.split(/^###? /m).find((one) => one.startsWith(`${title}\n`));

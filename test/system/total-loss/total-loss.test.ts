@@ -5,6 +5,7 @@
 import { createPublicKey, verify } from "node:crypto";
 import { existsSync } from "node:fs";
 import { appendFile, cp, readdir, readFile, writeFile } from "node:fs/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { KeyInfo } from "../../../src/client/index.js";
 import { approveAllAt } from "../../support/new-nodes.js";
@@ -124,21 +125,23 @@ describe("after the loss of every machine", function () {
     await knot.start(...zones);
     const roll = async (zone: string): Promise<void> => {
       const dsOf = async () => /^.* DS \d+ \d+ 2 .*/m.exec(await knot.ok(`keymgr ${zone} ds`))![0];
-      const ids = async () => (await knot.ok(`keymgr ${zone} list`)).match(/^\w+/gm) ?? [];
-      const isSettled = async () =>
-        /next event.*re-sign|DNSSEC re-sign: \+\d+[Dh]/.test(
-          await knot.ok(`knotc zone-status ${zone} +events`),
-        );
+      const ids = async (): Promise<string[]> =>
+        (await knot.ok(`keymgr ${zone} list`)).match(/^\w+/gm) ?? [];
+      const settled = async (): Promise<string[]> => {
+        const isIdle = async (): Promise<boolean> => {
+          await sleep(500);
+          return /re-sign: \+\d+D/.test(await knot.ok(`knotc zone-status ${zone} +events`));
+        };
+        await eventually(`the end of the rollover of ${zone}`, isIdle, 120_000);
+        return await ids();
+      };
+      let before = await settled();
       const former = await dsOf();
       for (const role of ["ksk", "zsk"]) {
-        await eventually("the end of the submission", isSettled, 120_000);
-        const before = await ids();
         await knot.ok(`knotc -b zone-key-rollover ${zone} ${role}`);
-        const isRolled = async (): Promise<boolean> => {
-          const now = await ids();
-          return now.length === 2 && now.some((id) => !before.includes(id));
-        };
-        await eventually(`the ${role} rollover of ${zone}`, isRolled, 120_000);
+        const after = await settled();
+        expect(after).to.have.lengthOf(2).and.not.have.members(before);
+        before = after;
       }
       ds[zone] = { former, present: await dsOf() };
       await writeFile(kept.path(zone), await knot.dig(`${zone} DNSKEY`));
