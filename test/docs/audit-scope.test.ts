@@ -54,6 +54,13 @@ describe("docs/security/audit-scope.md", () => {
     expect(Number(lines.replace(",", ""))).to.be.closeTo(counted, 300);
   });
 
+  it("names existing files for the loss of a key", () => {
+    const named = [...after("loss").split("\n## ")[0]!.matchAll(/`(\S+(?:\.ts|\/))`/g)];
+    expect(named).to.have.length.above(20);
+    const gone = named.filter(([, file]) => !existsSync(join(packageFolder, "src", file!)));
+    expect(gone.map(([, file]) => file)).to.deep.equal([]);
+  });
+
   it("lists exactly the program's packages", () => {
     const packages = inputs.flatMap(
       (file) => /^.*node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file)?.[1] ?? [],
