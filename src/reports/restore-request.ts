@@ -22,7 +22,7 @@ export function describeRequest(request: AnyRequest, zone?: string): string {
   return [
     ...("exports" in request ? describeExports(request, zone) : describeRestores(request, zone)),
     // A modified command can write key files from the answers to a restore or a rehearsal too.
-    "WARNING    whoever made this request obtains the private keys, and can keep them, whatever the stated purpose",
+    "WARNING    the requester obtains the private keys, and can keep them, whatever the stated purpose",
   ]
     .map(oneLine)
     .join("\n");

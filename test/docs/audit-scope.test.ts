@@ -55,7 +55,11 @@ describe("docs/security/audit-scope.md", () => {
   });
 
   it("names existing files for the loss of a key", () => {
-    const named = [...after("loss").split("\n## ")[0]!.matchAll(/`(\S+(?:\.ts|\/))`/g)];
+    const named = [
+      ...after("loss")
+        .split("\n## ")[0]!
+        .matchAll(/`(\S+(?:\.ts|\/))`/g),
+    ];
     expect(named).to.have.length.above(20);
     const gone = named.filter(([, file]) => !existsSync(join(packageFolder, "src", file!)));
     expect(gone.map(([, file]) => file)).to.deep.equal([]);

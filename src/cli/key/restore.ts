@@ -132,14 +132,18 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
           ? { keyIds: await idsToRestore(configFile(program.opts<GlobalOptions>()), lost) }
           : {};
       let commands: string[] = [];
-      await showRedeal(program, async (client, run, onPlanned) => {
-        onKeys = onPlanned;
-        const options = { ...restoreOptionsOf(flags), ...screen, ...selection, ...files };
-        const results = await client.restoreKeys({ ...options, ...run });
-        if (asNew && !rehearse && published.length > 0)
-          commands = keymgrCommands(published, await lastingKeys(client));
-        return results;
-      }, restoreTask(flags, selection));
+      await showRedeal(
+        program,
+        async (client, run, onPlanned) => {
+          onKeys = onPlanned;
+          const options = { ...restoreOptionsOf(flags), ...screen, ...selection, ...files };
+          const results = await client.restoreKeys({ ...options, ...run });
+          if (asNew && !rehearse && published.length > 0)
+            commands = keymgrCommands(published, await lastingKeys(client));
+          return results;
+        },
+        restoreTask(flags, selection),
+      );
       if (commands.length > 0)
         printMessage(
           ["if Knot has lost its database, run as its user:", ...commands]
