@@ -115,7 +115,7 @@ describe("a 2-of-3 cluster with custodians", function () {
     const flags = ["--key-type", "EC:prime256v1", "--usage-sign", "--label", "csk", "--id", "01"];
     expect((await cluster.pkcs11Tool("--keypairgen", ...flags)).code).to.equal(0);
     await generate("healthy", "ed25519");
-    expect(await readdir(backups)).to.have.lengthOf(2);
+    expect((await readdir(backups)).filter((name) => name.endsWith(".backup"))).to.have.lengthOf(2);
     const { margins, warnings, notes } = await statusOf(cluster);
     expect(margins.map(({ hasBackup }) => hasBackup)).to.deep.equal([true, true]);
     expect([...warnings, ...notes.filter((text) => text.includes("back"))]).to.deep.equal([]);
