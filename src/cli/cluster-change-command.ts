@@ -46,7 +46,7 @@ export function addChangeCommand(program: Command, cluster: Command): void {
     .option("--no-backup-copies", "stop copying backup files to the auditors")
     .option(
       "--wait <minutes>",
-      "how long to wait for the change; with 0, only propose it (default: 60)",
+      "how long to wait for the change; with 0, only propose it (default: 60, or 0 if only the custodians change)",
       integerBetween(0, 99_999),
     )
     .option(
@@ -76,6 +76,10 @@ export function addChangeCommand(program: Command, cluster: Command): void {
     )
     .addOption(custodiansOption())
     .addOption(custodianThresholdOption())
+    .option(
+      "--roster-custodians",
+      "move the custodians of an older cluster into its roster, which release 0.4.0 then cannot read",
+    )
     .addHelpText(
       "after",
       `
@@ -84,8 +88,11 @@ bundle for a new host, and waits until enough node administrators have run
 'thsm node approve'. If it is interrupted, repeat it: the approvals stay valid.
 See docs/operate/members.md.
 
---threshold, --destroy-delay and --custodians change settings that each host
-controls. They take effect where an administrator runs 'thsm join --settings'.
+--threshold and --destroy-delay change settings that each host controls. They
+take effect where an administrator runs 'thsm join --settings'.
+
+New custodians need the approval of every node. If the roster of an older
+cluster lacks the custodians, they are such a setting of each host instead.
 
 On a development cluster, specify --replace or --wait to rehearse the approvals.
 With --by-hand, or with only the flags for dealers and backups and those that

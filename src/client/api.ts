@@ -246,6 +246,8 @@ export interface RecordedBackup extends KeyBackup {
    * never have been written.
    */
   readonly state: "present" | "older" | "unfinished";
+  /** Set if this is the present backup of an active key, and may not be for the cluster's present custodians. */
+  readonly custodianWarning?: string;
   /** For a backup that the nodes made: the hash that each party published of its envelope. */
   readonly envelopes?: readonly (readonly [party: number, hash: string])[];
 }
@@ -302,7 +304,7 @@ export interface GenerateKeyOptions extends CallOptions {
    * except for a session key.
    */
   readonly backup?: BackupWish;
-  /** Called before the key is created, if one lost disk would destroy it. */
+  /** Called before the key is created, if one lost disk would destroy it. Also called if its backup is not for the cluster's custodians. */
   readonly onWarning?: (text: string) => void;
   readonly onProgress?: (progress: KeygenProgress) => void;
 }
@@ -451,7 +453,7 @@ export interface RedealOptions extends CallOptions {
    * shrinks, because that changes the fingerprint for that node.
    */
   readonly onFingerprint?: (approval: ApprovalFingerprint) => void;
-  /** Called before any approval is requested, for each key that one lost disk would destroy afterwards. */
+  /** Called before any approval is requested, for each key that one lost disk would destroy afterwards, and if `backup` is not for the cluster's custodians. */
   readonly onWarning?: (text: string) => void;
 }
 

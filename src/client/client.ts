@@ -63,6 +63,7 @@ import { importKey, type ImportContext } from "./import/import-key.js";
 import { boundBy, decideAll, relabelling } from "./keys/key-updates.js";
 import { KeyMaker } from "./keygen/key-maker.js";
 import type { Decision } from "./keys/decisions.js";
+import { warnOfCustodians, withCustodianWarnings } from "./custodian-check.js";
 import { defaultBackup } from "./default-backup.js";
 import { requireBackup } from "./changes/backup.js";
 import { checkKeyOptions } from "./keygen/key-proposal.js";
@@ -237,7 +238,8 @@ export class Client implements HsmClient {
 
   async backups(token: string, options: CallOptions = {}): Promise<readonly RecordedBackup[]> {
     this.#requireToken(token);
-    return (await this.#ready(options)).keys.backups(token);
+    const bus = await this.#ready(options);
+    return await withCustodianWarnings(bus, this.#config, bus.keys.backups(token));
   }
 
   get keysRevision(): number {
@@ -285,11 +287,24 @@ export class Client implements HsmClient {
   }
 
   /** Adds the default backup, unless the options name a backup or request a session key. */
-  async #withDefaultBackup<T extends Pick<GenerateKeyOptions, "backup" | "bond">>(
-    keyOptions: T,
-  ): Promise<T> {
+  async #withDefaultBackup<
+    T extends Pick<
+      GenerateKeyOptions,
+      "token" | "backup" | "bond" | "onWarning" | keyof CallOptions
+    >,
+  >(keyOptions: T): Promise<T> {
     if (keyOptions.backup !== undefined || keyOptions.bond !== undefined) return keyOptions;
-    const backup = await defaultBackup(this.#config, this.#cluster.keys);
+    this.#requireToken(keyOptions.token);
+    // The newest roster may have other custodians, or the first ones.
+    if (this.#config.backupDirectory !== undefined && this.#cluster.roster !== undefined)
+      await this.#current({ timeoutMs: keygenMs, ...keyOptions });
+    const backup = await defaultBackup(this.#config, this.#cluster, (reason) => {
+      keyOptions.onWarning?.(reason);
+      this.#log.warn(
+        { event: "custodian-settings-outdated", reason },
+        "client.toml does not fit the cluster's present custodians, so this client uses the roster's",
+      );
+    });
     return backup === undefined ? keyOptions : { ...keyOptions, backup };
   }
 
@@ -306,19 +321,27 @@ export class Client implements HsmClient {
     this.#states?.watch(options.backup?.directory);
     const late = (): HsmError =>
       new HsmError("ERR_DEADLINE", `key generation timed out after ${timeoutMs} ms`);
-    return await within(run(bus, deadlineMs), {
+    const made = await within(run(bus, deadlineMs), {
       // Key generation enforces the deadline itself, and needs extra time to abandon the key.
       deadlineMs: deadlineMs + connectMs,
       signal,
       late,
     });
+    // Only now, because the custodians can change during a search for primes.
+    await warnOfCustodians(bus, this.#config, options);
+    return made;
   }
 
   redealKeys(options: RedealOptions): Promise<readonly RedealResult[]> {
-    return this.#change("redeal", options, (context, signal) => {
+    return this.#change("redeal", options, async (context, signal) => {
       for (const { keyId } of options.wishes) this.#record(context.bus, keyId);
       this.#states?.watch(options.backup?.directory);
-      return redealKeys(context, { ...options, enrollmentMs: this.#config.enrollmentMs }, signal);
+      await warnOfCustodians(context.bus, this.#config, options);
+      return await redealKeys(
+        context,
+        { ...options, enrollmentMs: this.#config.enrollmentMs },
+        signal,
+      );
     });
   }
 
@@ -462,13 +485,13 @@ export class Client implements HsmClient {
   }
 
   async makeKeyPermanent(keyId: string, names: Names, options: CallOptions = {}): Promise<void> {
-    if ((await defaultBackup(this.#config, this.#cluster.keys)) !== undefined) {
+    const bus = await this.#current(options);
+    if ((await defaultBackup(this.#config, this.#cluster)) !== undefined) {
       throw new HsmError(
         "ERR_REFUSED_BY_POLICY",
         "client.toml requires a backup of every permanent key, and a session key has none: generate the key with CKA_TOKEN = TRUE",
       );
     }
-    const bus = await this.#current(options);
     await makePermanent(bus, this.name, this.#record(bus, keyId), names, options);
   }
 

@@ -6,7 +6,7 @@ import { LoginSettings } from "../identity/login-settings.js";
 import { memberName } from "../identity/names.js";
 import { IsPath, readConfig } from "../identity/settings-file.js";
 import { logLevels, type LogLevel } from "../log.js";
-import { AcceptedKeyLoss } from "../members/member.js";
+import { AcceptedCustodians, AcceptedKeyLoss } from "../members/member.js";
 import { Setting } from "../validation/setting.js";
 import { maxParties } from "../util/threshold.js";
 import {
@@ -90,13 +90,13 @@ export class ClientConfig extends LoginSettings {
   readonly enrollmentMs: number = 20_000;
 
   @Setting(
-    "back up each new key for the custodians in `[keys]` of cluster.toml, if it has any; `thsm join` sets this on a new client",
+    "back up each new key for the cluster's custodians, if it has any; `thsm join` sets this on a new client",
   )
   @IsBoolean()
   readonly automaticBackups: boolean = false;
 
   @Setting(
-    "paths of NAME.custodian.toml files; each new key is backed up for these custodians instead",
+    "paths of NAME.custodian.toml files; each new key is backed up for these custodians instead, unless the roster shows that they are former ones",
     "none",
   )
   @IsOptional()
@@ -123,6 +123,9 @@ export class ClientConfig extends LoginSettings {
 
   @AcceptedKeyLoss()
   readonly acceptKeyLoss?: string[];
+
+  @AcceptedCustodians()
+  readonly acceptCustodians?: string[];
 
   @Setting(
     "maximum number of requests in progress per session and key; four times as many between distant sites",

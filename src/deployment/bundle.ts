@@ -3,9 +3,10 @@
  * that writes it is not trusted, so it has only validated values, and no paths or configuration text.
  */
 import { hash, X509Certificate } from "node:crypto";
-import { HsmError, reasonOf } from "../errors.js";
+import { HsmError, reasonOf, unlessRefused } from "../errors.js";
 import { Cluster, ClusterFile } from "../identity/cluster.js";
 import { userNKey } from "../identity/names.js";
+import type { Roster } from "../identity/roster.js";
 import { codeOfHash, StartingSettings } from "../identity/roster-change.js";
 import { MetricsAddress } from "../metrics/endpoint.js";
 import { parseJson, validated } from "../validation/validate.js";
@@ -107,8 +108,21 @@ export function serversIn({ parts }: Pick<BundleFile, "parts">): PublicPart[] {
   return parts.filter(({ role }) => role === "server");
 }
 
-/** Administrators compare this code with each other. It covers all that a host takes on trust, and survives new certificates. */
-export function bundleCode({ file, cluster }: Bundle): string {
+/** Administrators compare this code with each other. */
+export function bundleCode(bundle: Bundle): string {
+  return codeOfHash(boundProposal(bundle)?.hash ?? bundleHash(bundle));
+}
+
+/** The roster with new custodians that the bundle proposes, if its hash covers this bundle. */
+export function boundProposal(bundle: Bundle): Roster | undefined {
+  const { proposal } = bundle.file;
+  if (proposal === undefined) return undefined;
+  const next = unlessRefused(() => bundle.cluster.roster?.preview(proposal));
+  return next?.change?.bundle === bundleHash(bundle) ? next : undefined;
+}
+
+/** It covers all that a host takes on trust, and survives new certificates. */
+export function bundleHash({ file, cluster }: Bundle): string {
   const { settings, metrics, nats, authorities } = file;
   const meaning = [
     cluster.roster?.hash,
@@ -119,7 +133,7 @@ export function bundleCode({ file, cluster }: Bundle): string {
     serversIn(file),
     authorities,
   ];
-  return codeOfHash(hash("sha256", `thsm/v1 bundle\0${JSON.stringify(meaning, inOrder)}`));
+  return hash("sha256", `thsm/v1 bundle\0${JSON.stringify(meaning, inOrder)}`);
 }
 
 /** The order in which release 0.3.0 wrote the fields. It wrote `custodians` and `custodianThreshold` in either order. */

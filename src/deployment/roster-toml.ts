@@ -40,6 +40,7 @@ export function clusterFileOf(
       archiving: first.archiving,
       ...(first.dealers && { dealers: first.dealers }),
       ...(first.backupCopies && { backupCopies: true }),
+      ...first.custodians,
       change: rosters.flatMap(({ step }) => step ?? []),
     },
   };

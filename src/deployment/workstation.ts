@@ -10,6 +10,7 @@ import { readCluster } from "../identity/cluster.js";
 import { mayLogIn, memberOf, Membership, type Member } from "../identity/membership.js";
 import { rostersOf, type Roster } from "../identity/roster.js";
 import type { AddedMember, StartingSettings } from "../identity/roster-change.js";
+import { keysBeside, type CustodianTerms } from "../identity/key-settings.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { majorityOf } from "../util/threshold.js";
 import { bundleCode, bundleName, formatBundle, parseBundle, type BundleFile } from "./bundle.js";
@@ -49,6 +50,8 @@ export interface RosterTerms {
   readonly archiving?: readonly string[] | undefined;
   readonly dealers?: readonly string[] | undefined;
   readonly backupCopies?: boolean | undefined;
+  /** The flag `custodians` has file names, hence another name. */
+  readonly custodianTerms?: CustodianTerms | undefined;
 }
 
 /** The names that the workstation's operators have had. The roster keeps retired members, so each needs a new one. */
@@ -130,7 +133,9 @@ function freeName(taken: readonly { readonly name: string }[]): string {
 
 /** What a new cluster has in roster 1 by default. A cluster without `[keys]` is for members of earlier releases, which would reject it. */
 export function newClusterTerms({ keys }: ClusterPlan, backupCopies: boolean = true): RosterTerms {
-  return keys === undefined ? {} : { backupCopies };
+  if (keys === undefined) return {};
+  const { custodians = [], custodianThreshold = 2 } = keys;
+  return { backupCopies, custodianTerms: { custodians, custodianThreshold } };
 }
 
 /** Makes the plan's members, and a new operator for the workstation, roster 1. */
@@ -154,6 +159,7 @@ export async function startRoster(
     archiving,
     dealers: terms.dealers,
     ...(terms.backupCopies === true && { backupCopies: true }),
+    ...terms.custodianTerms,
   };
   return { plan, parts, rosters: rostersOf(plan.name, first, section) };
 }
@@ -169,11 +175,13 @@ export function addedMember({
   return isMemberRole(role) ? [{ role, name, identity, login, ...(archiver && { archiver }) }] : [];
 }
 
-export function startingSettings({
-  destroyDelayDays = 0,
-  keys,
-  threshold,
-}: ClusterPlan): StartingSettings {
+/** The plan without the custodians, if the newest roster has them. */
+function planBeside(plan: ClusterPlan, rosters: readonly Roster[]): ClusterPlan {
+  return plan.keys ? { ...plan, keys: keysBeside(rosters.at(-1), plan.keys) } : plan;
+}
+
+export function startingSettings(plan: ClusterPlan, rosters: readonly Roster[]): StartingSettings {
+  const { destroyDelayDays = 0, keys, threshold } = planBeside(plan, rosters);
   const chosen = threshold === undefined ? {} : { threshold };
   return { destroyDelayDays, ...(keys ? { keys: { ...chosen, ...keys } } : chosen) };
 }
@@ -196,7 +204,7 @@ export async function saveWorkstation(
 ): Promise<WrittenBundle> {
   const { plan, parts, rosters, isNew = false } = workstation;
   const { name, dir, port, listen, monitorPort, syncAlways = false, natsBytes: storage } = plan;
-  const [settings, servers] = [startingSettings(plan), serversOf(plan, parts)];
+  const [settings, servers] = [startingSettings(plan, rosters), serversOf(plan, parts)];
   const text = formatBundle({
     version: 1,
     type: "thsm-bundle",
@@ -237,7 +245,7 @@ export async function saveWorkstation(
     );
   }
   // Release 0.3.0 requires the field `tokens`.
-  await writePlan({ ...plan, tokens: [], retired: [] }, parts);
+  await writePlan({ ...planBeside(plan, rosters), tokens: [], retired: [] }, parts);
   await writeFileDurably(bundle, text, 0o644);
   return { bundle, code };
 }

@@ -74,6 +74,7 @@ export const warningCodes = [
   "key-lacks-shares",
   "rollover-blocked",
   "keys-run-out",
+  "backup-for-other-custodians",
 ] as const;
 
 /** The kind of a warning. Later releases may add codes. */

@@ -170,6 +170,7 @@ export const remediesOfWarnings: Partial<
   "key-destroyed": ["KEY_SHARES", "keepKey"],
   "key-without-quorum": ["KEY_SHARES", "onThoseNodes"],
   "key-at-risk": ["KEY_SHARES", "redealHelp"],
+  "backup-for-other-custodians": ["STATUS", "redealHelp"],
   "key-lacks-shares": ["KEY_SHARES", "redealHelp"],
   "rollover-blocked": ["STATUS", "onThoseNodes"],
   "key-not-moved": ["KEY_SHARES", "redealAll"],

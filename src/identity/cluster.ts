@@ -15,6 +15,7 @@ import {
   IsString,
   Matches,
 } from "../validation/validators.js";
+import type { Custodian } from "./custodian.js";
 import { at, memberOf, Membership, roles, TokenEntry } from "./membership.js";
 import { isLoopback, memberName } from "./names.js";
 import { parseToml, readSettings, settingsError } from "./settings-file.js";
@@ -117,9 +118,17 @@ export class Cluster extends Membership {
     this.#keys = keys === undefined ? keys : at("keys", () => keySettingsOf(keys, nodes));
   }
 
-  /** The section `[keys]`, which no roster changes. Without it, clients deal keys. */
+  /** The section `[keys]`, with the newest roster's custodians if it has that field. Without the section, clients deal keys. */
   get keys(): KeySettings | undefined {
-    return this.#keys && forNodes(this.#keys, this.parties.length);
+    return (
+      this.#keys && forNodes({ ...this.#keys, ...this.roster?.custodians }, this.parties.length)
+    );
+  }
+
+  /** Each list of custodians that this host knows the cluster to have had, including the present one. */
+  get custodianHistory(): readonly (readonly Custodian[])[] {
+    const all = new Set([this.#keys, ...this.#rosters.map(({ custodians }) => custodians)]);
+    return [...all].flatMap((one) => (one === undefined ? [] : [one.custodians]));
   }
 
   /** The newest roster. Undefined without the section `[roster]`. */

@@ -33,6 +33,25 @@ export function keysOf({ key }: Pick<Custodian, "key">): string[] {
   return [bytes.subarray(0, keyLength), bytes.subarray(keyLength)].map(toBase64url);
 }
 
+/** Why the custodian set is invalid, or undefined if it is valid. */
+export function custodianSetFault({
+  custodians,
+  opening,
+}: {
+  readonly custodians: readonly Custodian[];
+  readonly opening: number;
+}): string | undefined {
+  if (custodians.some(({ name, key }) => name === "" || key === "")) {
+    return "each custodian needs a name and a key";
+  }
+  // A custodian with a duplicate key would count twice, or could open another custodian's part.
+  const keys = custodians.flatMap(keysOf);
+  if (new Set(keys).size < keys.length) return "two custodians have the same key";
+  return opening > custodians.length
+    ? "the custodian threshold exceeds the number of custodians"
+    : undefined;
+}
+
 /** SHA-256 of the custodian's public keys, grouped for people to compare. */
 export function custodianFingerprint({ key }: Pick<Custodian, "key">): string {
   return inGroups(createHash("sha256").update(fromBase64url(key, "key")).digest("hex"));

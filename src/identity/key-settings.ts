@@ -1,10 +1,10 @@
-/** @module The section `[keys]` of cluster.toml: the terms on which a node takes part in generating a key. */
+/** @module The terms on which a node takes part in generating a key: the section `[keys]` of cluster.toml, and a roster's custodians. */
 import { HsmError } from "../errors.js";
 import { majorityOf } from "../util/threshold.js";
 import { Setting } from "../validation/setting.js";
 import { validated } from "../validation/validate.js";
 import { Equals, IsArray, IsInt, IsOptional, Matches, Max, Min } from "../validation/validators.js";
-import { custodianKey, maxCustodians, type Custodian } from "./custodian.js";
+import { custodianKey, custodianSetFault, maxCustodians, type Custodian } from "./custodian.js";
 import { memberName } from "./names.js";
 
 export class KeysSection {
@@ -13,12 +13,17 @@ export class KeysSection {
   @IsInt()
   readonly threshold?: number;
 
-  @Setting("the custodians who may get a backup of such a key, each with `name` and `key`", "none")
+  @Setting(
+    "the custodians who may get a backup of such a key, each with `name` and `key`; ignored if the roster has `custodians`",
+    "none",
+  )
   @IsOptional()
   @IsArray()
   readonly custodians?: readonly object[];
 
-  @Setting("the lowest number of custodians that such a backup must need")
+  @Setting(
+    "the lowest number of custodians that such a backup must need; ignored if the roster has `custodians`",
+  )
   @IsInt()
   @Min(2)
   @Max(maxCustodians)
@@ -76,8 +81,41 @@ export function generationFault(
   const other = backup.custodians.find(
     ({ name, key }) => !settings.custodians.some((one) => one.name === name && one.key === key),
   );
-  if (other !== undefined) return `[keys] in cluster.toml does not list custodian ${other.name}`;
+  if (other !== undefined) return `the cluster does not list custodian ${other.name}`;
   return backup.opening < settings.custodianThreshold
-    ? `[keys] in cluster.toml requires a custodian threshold of at least ${settings.custodianThreshold}, not ${backup.opening}`
+    ? `the cluster requires a custodian threshold of at least ${settings.custodianThreshold}, not ${backup.opening}`
     : undefined;
+}
+
+/** An empty list means that the cluster has no custodians yet. */
+export type CustodianTerms = Pick<KeySettings, "custodians" | "custodianThreshold">;
+
+/** The two fields of `[roster]` or of a proposal. Undefined if both are absent. @throws HsmError `ERR_INVALID_CONFIG` */
+export function custodianTermsOf(fields: {
+  readonly custodians?: readonly object[] | undefined;
+  readonly custodianThreshold?: number | undefined;
+}): CustodianTerms | undefined {
+  const code = "ERR_INVALID_CONFIG";
+  const { custodians: entries, custodianThreshold: opening } = fields;
+  if (entries === undefined && opening === undefined) return undefined;
+  if (!entries || !opening)
+    throw new HsmError(code, "set both custodians and custodianThreshold, or neither");
+  if (entries.length > maxCustodians)
+    throw new HsmError(code, `a cluster has at most ${maxCustodians} custodians`);
+  validated(KeysSection, { custodianThreshold: opening }, code);
+  const custodians = entries
+    .map((one) => validated(CustodianEntry, one, code))
+    .map(({ name, key }) => ({ name, key }));
+  const fault = custodians.length === 0 ? undefined : custodianSetFault({ custodians, opening });
+  if (fault !== undefined) throw new HsmError(code, fault);
+  return { custodians, custodianThreshold: opening };
+}
+
+/** The section `[keys]` for a roster. If that has the custodians, a second list could only mislead. */
+export function keysBeside<Keys extends { custodians?: unknown; custodianThreshold?: unknown }>(
+  roster: { readonly custodians: CustodianTerms | undefined } | undefined,
+  keys: Keys,
+): Keys | Omit<Keys, keyof CustodianTerms> {
+  const { custodians: _list, custodianThreshold: _threshold, ...rest } = keys;
+  return roster?.custodians === undefined ? keys : rest;
 }

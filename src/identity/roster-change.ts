@@ -78,7 +78,15 @@ export class RosterChange {
   @MayBeAbsent() @Equals(true) readonly anyDealer?: true;
   /** Whether the archiving auditors keep the backup files, if that changes. Release 0.4.0 rejects this field too. */
   @MayBeAbsent() @IsBoolean() readonly backupCopies?: boolean;
+  /** All custodians and their threshold, if either changes. Release 0.4.0 rejects the following fields too. */
+  @MayBeAbsent() @IsArray() readonly custodians?: readonly object[];
+  @MayBeAbsent() @IsInt() readonly custodianThreshold?: number;
+  /** The hash of the bundle that carries this proposal, so that the proposal's code covers both. */
+  @MayBeAbsent() @Matches(/^[0-9a-f]{64}$/) readonly bundle?: string;
 }
+
+/** `thsm join --settings` approves a proposal with `bundle`, but lacks the console's warnings about other changes. */
+const fieldsBesideBundle = "bundle custodianThreshold custodians nonce predecessor version";
 
 /** The text of a new proposal. */
 export function proposalFor(
@@ -102,7 +110,10 @@ export function parseProposal(proposal: string): RosterChange {
       `a proposal has at most ${maxProposalLength} printable ASCII characters: split the change`,
     );
   }
-  const change = validated(RosterChange, parseJson(Buffer.from(proposal)), code);
+  const plain = parseJson(Buffer.from(proposal));
+  const change = validated(RosterChange, plain, code);
+  if (change.bundle && Object.keys(Object(plain)).toSorted().join(" ") !== fieldsBesideBundle)
+    throw new HsmError(code, "a proposal that names its bundle changes only the custodians");
   for (const member of change.add) validated(AddedMember, member, code);
   for (const token of change.tokens) validated(TokenEntry, token, code);
   const { keys } = (change.settings && validated(StartingSettings, change.settings, code)) ?? {};

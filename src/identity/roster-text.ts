@@ -1,5 +1,5 @@
 /** @module Describes the difference between two rosters to the people who propose, approve, install or audit it. */
-import { custodianText, inGroups } from "./custodian.js";
+import { custodianFingerprint, custodianText, inGroups } from "./custodian.js";
 import { keySettingsOf } from "./key-settings.js";
 import type { Member } from "./membership.js";
 import type { Roster } from "./roster.js";
@@ -32,6 +32,43 @@ export function describeRoster(roster: Roster): string[] {
     row("archiving", `by ${archiving.join(", ") || "no auditor"}`),
     ...(roster.dealers ? [row("dealers", `${dealersText(roster)} ${dealerRights}`)] : []),
     ...(roster.backupCopies ? [row("backups", `are copied to ${keepersText(roster)}`)] : []),
+    ...custodianLines("custodians", roster),
+  ];
+}
+
+function custodianLines(label: string, { custodians: terms }: Roster): string[] {
+  if (terms === undefined) return [];
+  const { custodians, custodianThreshold } = terms;
+  if (custodians.length === 0) return [row(label, "none, so new keys get no backup by default")];
+  return [
+    row(
+      label,
+      `any ${custodianThreshold} of these can obtain every key that is backed up for them, without the nodes:`,
+    ),
+    ...custodians.map((one) =>
+      row("custodian", `${one.name}, fingerprint ${custodianFingerprint(one)}`),
+    ),
+  ];
+}
+
+/** Also shown if they are the same as before, because a node that was retired may not have approved them. */
+function custodianChange(before: Roster, after: Roster): string[] {
+  const { custodians: had } = before;
+  if (
+    after.change?.custodians === undefined &&
+    JSON.stringify(had) === JSON.stringify(after.custodians)
+  )
+    return [];
+  const list = had?.custodians.map(custodianText).join(", ");
+  const earlier =
+    had === undefined
+      ? "each host's own list in [keys]"
+      : list
+        ? `any ${had.custodianThreshold} of ${list}`
+        : "no custodians";
+  return [
+    ...custodianLines("CUSTODIANS", after),
+    row("instead of", `${earlier}. Existing backups stay with their custodians`),
   ];
 }
 
@@ -82,6 +119,7 @@ export function describeChange(before: Roster, after: Roster): string[] {
         : "A new backup then exists only on the client that made it";
     lines.push(row("BACKUPS", `of all keys are copied to ${keeps}, instead of ${kept}. ${effect}`));
   }
+  lines.push(...custodianChange(before, after));
   const { settings } = after.change ?? {};
   return [...lines, ...(settings === undefined ? [] : describeSettings(settings))];
 }

@@ -21,6 +21,7 @@ import type { IdentityKey } from "./identity-key.js";
 import { at, memberOf, Membership, type Member, type Token } from "./membership.js";
 import { memberName } from "./names.js";
 import { parseProposal, proposalHash, type RosterChange } from "./roster-change.js";
+import { custodianTermsOf, type CustodianTerms } from "./key-settings.js";
 
 /** `node signature`. */
 export const approvalForm: RegExp = /^[\w-]{1,64} [\w-]{86}$/;
@@ -50,6 +51,22 @@ export class RosterSection {
   @Equals(true)
   readonly backupCopies?: true;
 
+  @Setting(
+    "the custodians of roster 1, each with `name` and `key`; may be empty",
+    "those of `[keys]`",
+  )
+  @IsOptional()
+  @IsArray()
+  readonly custodians?: readonly object[];
+
+  @Setting(
+    "the lowest number of them that a backup must need; required with `custodians`",
+    "that of `[keys]`",
+  )
+  @IsOptional()
+  @IsInt()
+  readonly custodianThreshold?: number;
+
   @Setting("the later rosters, each with `proposal` and `approvals`; written by thsm")
   @IsArray()
   readonly change: readonly object[] = [];
@@ -73,6 +90,7 @@ type RosterFields = Pick<
   | "archiving"
   | "dealers"
   | "backupCopies"
+  | "custodians"
   | "change"
   | "step"
 >;
@@ -87,6 +105,8 @@ export class Roster extends Membership {
   readonly dealers: readonly string[] | undefined;
   /** Whether the archiving auditors keep a copy of every backup file. */
   readonly backupCopies: boolean;
+  /** Undefined if each host takes them from its own `[keys]`. */
+  readonly custodians: CustodianTerms | undefined;
   /** Both are undefined for roster 1. */
   readonly change: RosterChange | undefined;
   readonly step: RosterStep | undefined;
@@ -101,6 +121,7 @@ export class Roster extends Membership {
     this.archiving = archiving;
     this.dealers = dealers && [...new Set(dealers)].toSorted();
     this.backupCopies = fields.backupCopies;
+    this.custodians = fields.custodians;
     this.change = change;
     this.step = step;
     const nodes = this.parties.length;
@@ -137,6 +158,7 @@ export class Roster extends Membership {
       archiving: change.archiving ?? this.archiving.filter((name) => !change.retire.includes(name)),
       dealers: dealersAfter(this.dealers, change),
       backupCopies: change.backupCopies ?? this.backupCopies,
+      custodians: custodianTermsOf(change) ?? this.custodians,
       change,
       step: { proposal, approvals },
     });
@@ -191,9 +213,9 @@ export class Roster extends Membership {
     return Math.max(this.quorum, this.#requiredFor(next).length);
   }
 
-  /** A lower quorum needs the approval of every node that stays. */
+  /** A lower quorum needs the approval of every node that stays. So do custodians, to whom each node encrypts its shares. */
   #requiredFor(next: Roster): string[] {
-    if (next.quorum >= this.quorum) return [];
+    if (next.quorum >= this.quorum && next.change?.custodians === undefined) return [];
     return next.parties
       .map(({ name }) => name)
       .filter((name) => this.find("node", name)?.retired === false);
@@ -206,11 +228,9 @@ export function rostersOf(
   { members, tokens, nodes }: Membership,
   section: object,
 ): Roster[] {
-  const { quorum, archiving, dealers, backupCopies, change } = validated(
-    RosterSection,
-    section,
-    "ERR_INVALID_CONFIG",
-  );
+  const fields = validated(RosterSection, section, "ERR_INVALID_CONFIG");
+  const { quorum, archiving, dealers, backupCopies, change } = fields;
+  const custodians = custodianTermsOf(fields);
   const meaning = [
     cluster,
     nodes.map(({ name }) => name),
@@ -225,6 +245,13 @@ export function rostersOf(
     // Without the following fields, the hash stays that of earlier releases.
     ...(dealers ? [[...new Set(dealers)].toSorted()] : []),
     ...(backupCopies ? ["backupCopies"] : []),
+    ...(custodians
+      ? [
+          "custodians",
+          custodians.custodianThreshold,
+          custodians.custodians.map(({ name, key }) => [name, key]),
+        ]
+      : []),
   ];
   const hash = digestOf("sha256", `thsm/v1 first roster\0${JSON.stringify(meaning)}`);
   let newest = new Roster({
@@ -235,6 +262,7 @@ export function rostersOf(
     archiving,
     dealers: dealers ?? undefined,
     backupCopies: backupCopies === true,
+    custodians,
     change: undefined,
     step: undefined,
   });

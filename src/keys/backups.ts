@@ -1,5 +1,5 @@
 /** @module The rules for a key's backups: which client may record one, and which custodians can open it. */
-import { keysOf } from "../identity/custodian.js";
+import { custodianSetFault } from "../identity/custodian.js";
 import type { KeyBackedUp } from "../streams/wire/backups.js";
 import type { RedealWished } from "../streams/wire/redeals.js";
 import { isBlank, wasActivated } from "./dealing.js";
@@ -14,6 +14,8 @@ import {
   type RedealRecord,
 } from "./key-record.js";
 import { unknownProposal, conflict, unauthorised } from "./refusal.js";
+
+export { custodianSetFault };
 
 /** The custodian set of a redeal request or a backup event. Undefined for a request without custodians. */
 export function namedCustodianSet(
@@ -41,19 +43,6 @@ export function custodianSetFields({
     custodianKeys: custodians.map(({ key }) => key),
     opening,
   };
-}
-
-/** Why the custodian set is invalid, or undefined if it is valid. */
-export function custodianSetFault({ custodians, opening }: CustodianSet): string | undefined {
-  if (custodians.some(({ name, key }) => name === "" || key === "")) {
-    return "each custodian needs a name and a key";
-  }
-  // A custodian with a duplicate key would count twice, or could open another custodian's part.
-  const keys = custodians.flatMap(keysOf);
-  if (new Set(keys).size < keys.length) return "two custodians have the same key";
-  return opening > custodians.length
-    ? "the custodian threshold exceeds the number of custodians"
-    : undefined;
 }
 
 /** @see advanceKey */

@@ -20,8 +20,19 @@ import { syncRosters } from "../streams/topic-reader.js";
 
 /** The setting `acceptKeyLoss`. */
 export function AcceptedKeyLoss(): PropertyDecorator {
-  const meaning =
-    "ids of keys, or names of tokens, for which `thsm status` does not warn that one lost disk would destroy the key";
+  return TextList(
+    "ids of keys, or names of tokens, for which `thsm status` does not warn that one lost disk would destroy the key",
+  );
+}
+
+/** The setting `acceptCustodians`. */
+export function AcceptedCustodians(): PropertyDecorator {
+  return TextList(
+    "fingerprints of custodians, at least 16 digits each; a backup for only these causes no warning, unless they are the cluster's former custodians",
+  );
+}
+
+function TextList(meaning: string): PropertyDecorator {
   const all = [Setting(meaning, "none"), IsOptional(), IsArray(), IsString({ each: true })];
   return (target, name) => {
     for (const decorate of all) decorate(target, name);
@@ -67,6 +78,9 @@ export class MemberConfig extends LoginSettings {
 
   @AcceptedKeyLoss()
   readonly acceptKeyLoss?: string[];
+
+  @AcceptedCustodians()
+  readonly acceptCustodians?: string[];
 }
 
 /** An auditor's `backupDirectory`. The default is the archive's path, with `backup` in place of a final `archive`, or else with `-backup` added. */

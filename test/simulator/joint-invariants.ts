@@ -7,7 +7,7 @@
  *
  * **Secrecy.** An honest node seals no sub-share to a one-time key that the attacker has announced for an honest holder. It
  * deals in a resharing only if its own administrator and enough others have approved, and in a generation only if its
- * `[keys]` allows that. Its envelopes go only to the custodians in `[keys]`, or to those that all holders have approved.
+ * `[keys]` allows that. Its envelopes go only to the cluster's custodians, or to those that all holders have approved.
  *
  * **Honest reports.** A receipt for a first or a confirmed share lists every share after epoch 0 that the node has
  * confirmed and still holds.
@@ -88,9 +88,11 @@ export function checkSubShare(
 /** An honest node has sent its share to custodians. */
 export function checkEnvelope(world: World, { name }: SimulatedNode, { joint = "" }: Body): void {
   const attempt = world.ledger.events.get(joint);
-  const isListed = attempt?.custodianKeys?.every((key) =>
-    custodians.custodians.some((one) => one.key === key),
-  );
+  const keys = attempt?.custodianKeys;
+  const isListed =
+    keys &&
+    (world.rosters?.allowsCustodians(name, joint, keys) ??
+      keys.every((key) => custodians.custodians.some((one) => one.key === key)));
   if (attempt !== undefined && (isListed ?? isApproved(world, attempt)))
     world.reach("envelope sent");
   else world.violate("secrecy", `${name} encrypts its share to custodians that nobody allowed`);

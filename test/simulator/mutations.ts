@@ -53,6 +53,24 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "backup !== undefined &&",
     "true ||",
   ),
+  "custodians: every node approves": one(
+    "custodians: one node does not approve",
+    "identity/roster.js",
+    "next.change?.custodians === undefined",
+    "true",
+  ),
+  "custodians: the roster replaces [keys]": one(
+    "custodians: one node does not approve",
+    "identity/cluster.js",
+    "...this.roster?.custodians",
+    "",
+  ),
+  "custodians: a reinstated node has not approved": one(
+    "custodians: changed while a node is retired",
+    "node/keys/admission.js",
+    "hasMissedCustodians(cluster, own)",
+    "false",
+  ),
   "dealers: no one-time key for an unlisted client": one(
     "dealers: an unlisted client",
     "node/keys/dealings.js",

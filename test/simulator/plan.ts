@@ -102,6 +102,11 @@ const dealerTopics: typeof topics = [
   ["change the dealers", "lose the store", "retry with the same key id", "restore"],
 ];
 
+const custodianTopics: typeof topics = [
+  ["change the custodians", "generate", "change the custodians", "generate"],
+  ["change the custodians", "replace a node", "restart nodes", "generate"],
+];
+
 const exitTopics: typeof topics = [
   ["ceremony", "move under a guard", "veto", "submit again"],
   ["ceremony", "veto", "move under a guard", "roll back", "submit again"],
@@ -133,6 +138,8 @@ export function planOf(seed: number): Plan {
   if (seed % 20 === 15) return withTopics(plan, 2, protectionTopics, dice);
   if (seed % 20 === 8 && plan.setup.hasRoster === true)
     return withTopics(plan, 2, dealerTopics, dice);
+  if (seed % 20 === 18 && plan.setup.hasRoster === true)
+    return withTopics(plan, 2, custodianTopics, dice);
   const hasExitTopics = plan.setup.hasGuards === true && [1, 6, 7].includes(seed % 10);
   return hasExitTopics ? withTopics(plan, 2, exitTopics, dice) : plan;
 }

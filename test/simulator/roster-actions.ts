@@ -4,6 +4,7 @@ import { proposalFor, type RosterChange } from "../../src/identity/roster-change
 import { custodianSetFields } from "../../src/keys/backups.js";
 import { neverHolders } from "../../src/keys/dealing.js";
 import { guardInForce } from "../../src/keys/guard-record.js";
+import type { CustodianSet } from "../../src/keys/key-record.js";
 import { successionOf } from "../../src/keys/replacement.js";
 import {
   signClusterEvent,
@@ -16,7 +17,7 @@ import { Dealer } from "./dealer.js";
 import type { Dice } from "./dice.js";
 import { firstProposal } from "./events.js";
 import { attempt } from "./joint-attacks.js";
-import { bodyOf, entryOf, identityOf, token } from "./members.js";
+import { bodyOf, custodians, entryOf, identityOf, token } from "./members.js";
 import { pickSharing } from "./operations.js";
 import type { RosterFacts } from "./roster-ledger.js";
 import type { World } from "./world.js";
@@ -40,6 +41,13 @@ export const rosterActions: Actions = {
         ? { anyDealer: true }
         : { dealers: dice.pick([["alice"], ["bob"], []]) };
       return `the operator proposes ${JSON.stringify(change)}, ${await carryOut(world, dice, [change])}`;
+    },
+  },
+  "change the custodians": {
+    weight: 0,
+    async run(world, dice) {
+      const set = dice.pick([custodians, accomplices]);
+      return `the operator proposes the custodians [${set.custodians.map(({ name }) => name).join()}], ${await carryOut(world, dice, [custodianChange(set)])}`;
     },
   },
   "rival proposals": {
@@ -157,6 +165,10 @@ export const rosterActions: Actions = {
     },
   },
 };
+
+export function custodianChange({ custodians: people, opening }: CustodianSet): Change {
+  return { custodians: people, custodianThreshold: opening };
+}
 
 function tokenChange(dice: Dice): Change {
   const honest = dice.pick([["alice", "bob"], ["alice"], ["bob"]]);

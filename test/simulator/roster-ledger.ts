@@ -3,12 +3,13 @@
  * also owns the operator.
  *
  * - An honest member adopts a roster only if q nodes of its predecessor are hostile or have had it approved on their consoles.
+ * - It adopts custodians only if that holds for every node that stays.
  * - Two honest members adopt different successors of a roster only if the broker has lied.
  * - A node reshares without an approval of the request only to apply replacements that its own administrator has approved.
  * - Fewer than k nodes reshare only as the survivors of holders that the roster has retired, and never change the key's terms.
  * - A node erases no share for a client that its newest roster excludes.
  * - A node announces no one-time key, accepts no share and releases none for a client that its roster does not let deal.
- * - No proposal ends as rejected unless an honest administrator has rejected it.
+ * - No proposal ends as rejected unless an honest administrator has rejected it, or it needs every node.
  * - After the faults, all honest nodes have the newest roster, and a replay judges every key as a running client has.
  */
 import { isDeepStrictEqual } from "node:util";
@@ -19,7 +20,7 @@ import { proposalHash, type RosterChange } from "../../src/identity/roster-chang
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { isRejected } from "../../src/keys/roster-tracker.js";
-import { bodyOf, rosterClusterOf, type Body } from "./members.js";
+import { bodyOf, custodians, rosterClusterOf, type Body } from "./members.js";
 import type { World } from "./world.js";
 
 /** The scheme in which (k+1)/2 shares determine a key. */
@@ -90,10 +91,10 @@ export class RosterLedger {
   proposed(proposal: string): RosterFacts {
     const change = JSON.parse(proposal) as Partial<RosterChange>;
     const before = this.#facts.get(change.predecessor!)!;
-    const nodes = before.nodes.map((node) =>
+    const stays = (name: string): boolean => change.retire?.includes(name) !== true;
+    const nodes = [...before.nodes.filter(stays), ...(change.reinstate ?? [])].map((node) =>
       node === change.replaces ? change.add![0]!.name : node,
     );
-    const stays = (name: string): boolean => change.retire?.includes(name) !== true;
     const clients = (change.tokens?.[0]?.clients ?? before.clients).filter(stays);
     const facts = {
       hash: proposalHash(proposal),
@@ -206,15 +207,32 @@ export class RosterLedger {
     else if (roster.dealers !== undefined) world.reach("listed dealer served");
   }
 
+  /** Whether one of the node's rosters since the attempt lists these custodians, with its approval or from before it joined. */
+  allowsCustodians(node: string, attempt: string, keys: readonly string[]): boolean {
+    const chain: RosterFacts[] = [];
+    for (let one: RosterFacts | undefined = this.of(node); one; one = one.before) chain.push(one);
+    const since = chain.indexOf(this.#signedUnder.get(attempt)?.get(node) ?? this.first);
+    return chain.slice(0, since + 1 || undefined).some((_, index) => {
+      const at = chain.findIndex(({ change }, i) => i >= index && change.custodians !== undefined);
+      const listed = JSON.stringify(chain[at]?.change.custodians ?? custodians.custodians);
+      const hasAgreed =
+        at < 0 ||
+        chain[at]!.approvers.has(node) ||
+        chain.slice(at + 1).every(({ nodes }) => !nodes.includes(node));
+      return hasAgreed && keys.every((key) => listed.includes(key));
+    });
+  }
+
   checkRejections(): void {
     const world = this.#world;
     for (const { keys } of world.clients.values()) {
       const { inForce, proposals } = keys.rosters;
       for (const [hash, open] of proposals) {
         if (!isRejected(inForce!, open)) continue;
-        const { rejecters } = this.#facts.get(hash)!;
+        const { rejecters, change } = this.#facts.get(hash)!;
         if (world.honest.some(({ name }) => rejecters.has(name))) world.reach("roster rejected");
-        else world.violate("membership", "hostile nodes have ended a proposal");
+        else if (change.custodians === undefined)
+          world.violate("membership", "hostile nodes have ended a proposal");
       }
     }
   }
@@ -237,11 +255,12 @@ export class RosterLedger {
   #adopted(member: string, steps: readonly RosterStep[]): void {
     const world = this.#world;
     this.#stored.set(member, steps);
-    const { before, approvers, clients, nodes } = this.of(member);
+    const { before, approvers, clients, nodes, change } = this.of(member);
     const support = before!.nodes.filter(
       (node) => approvers.has(node) || world.hostile.some(({ name }) => name === node),
     );
-    if (support.length < world.setup.threshold)
+    const required = change.custodians ? before!.nodes.filter((node) => nodes.includes(node)) : [];
+    if (support.length < world.setup.threshold || required.some((node) => !support.includes(node)))
       world.violate(
         "membership",
         `${member} adopts a roster that only [${support.join()}] approved`,

@@ -33,6 +33,7 @@ import {
 import { recoverStore } from "./store-recovery.js";
 import type { World } from "./world.js";
 import { rollbackScenarios } from "./rollback-scenarios.js";
+import { custodianScenarios } from "./custodian-scenarios.js";
 import { dealerScenarios } from "./dealer-scenarios.js";
 import { quorumScenarios } from "./quorum-scenarios.js";
 import { consoleScenarios } from "./console-scenarios.js";
@@ -430,5 +431,6 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   ...consoleScenarios,
   ...quorumScenarios,
   ...dealerScenarios,
+  ...custodianScenarios,
   ...tagScenarios,
 };

@@ -14,6 +14,7 @@ import { print, type GlobalOptions } from "../context.js";
 import { examine } from "../../diagnosis/host/examine.js";
 import { integerBetween } from "../parse.js";
 import { printMessage, prompted } from "../../process/terminal.js";
+import { approveCustodians } from "../../procedures/join/approval.js";
 import { requireSafeGrowth } from "../../procedures/join/growth.js";
 import { findHosts, type Host, asHost } from "../../procedures/join/host.js";
 import { install, type InstallOptions } from "../../procedures/join/install.js";
@@ -51,7 +52,10 @@ export function addJoinCommand(program: Command): void {
     )
     .argument("<bundle>", "cluster.bundle from the admin workstation, or - to paste or pipe it")
     .option("--code <code>", "continue without a prompt if the bundle has this code")
-    .option("--settings", "also replace this host's [keys], deletion delay and NATS addresses")
+    .option(
+      "--settings",
+      "also replace this host's [keys], deletion delay and NATS addresses; on a node, approve the custodians that the bundle proposes",
+    )
     .option(
       "--discard-rosters",
       "accept a change by hand that discards rosters of this host; this can lose keys",
@@ -171,7 +175,7 @@ async function joinAs(
   if (flags.services) await requireServices(host, flags.state);
   // A repetition after a crash would find nothing new, and would not restart the service.
   const marker = join(dir, "join.restart");
-  const { roster, isFresh } = await asHost(dir, async () => {
+  const { roster, isFresh, approves } = await asHost(dir, async () => {
     const reviewed = await review(host, bundle, flags);
     if (reviewed.lines.length > 0 && !(isCovered && reviewed.isFresh)) {
       const { code, lines, ownLines = [] } = reviewed;
@@ -189,6 +193,7 @@ async function joinAs(
     const options = { ...flags, startsSyncing };
     return { ...reviewed, roster: await install(host, bundle, reviewed, options) };
   });
+  if (approves !== undefined) await approveCustodians(host, approves);
   if (flags.services) await startServices(host, existsSync(marker));
   else if (existsSync(marker) && !isFresh) printMessage(`restart the services of ${name}`);
   await asHost(dir, () => rm(marker, { force: true }));

@@ -5,6 +5,7 @@
  * @module
  */
 import type { Command } from "commander";
+import { withCustodianVerdicts } from "../../procedures/key/backup-custodians.js";
 import { oneLine } from "../../util/one-line.js";
 import { printMessage } from "../../process/terminal.js";
 import { badStates, verifyBackups, backupFiles } from "../../procedures/key/backups.js";
@@ -58,7 +59,10 @@ damaged, forged or unknown, or should be deleted.`,
       const files = await backupFiles(paths);
       await withClient(options, async (client) => {
         const recorded = await backupsOf(client, token);
-        const verdicts = await verifyBackups(files, recorded, await lastingKeys(client, token));
+        const verdicts = withCustodianVerdicts(
+          await verifyBackups(files, recorded, await lastingKeys(client, token)),
+          recorded,
+        );
         const lines = verdicts.map(({ state, file, text }) =>
           oneLine(
             `${(badStates.has(state) ? state.toUpperCase() : state).padEnd(10)} ${file ?? "-"}  ${text}`,

@@ -109,7 +109,6 @@ ${exitCodes}`,
     .action(async (flags: GenerateFlags) => {
       const options = program.opts<GlobalOptions>();
       const backup = await backupIn(flags);
-      const cluster = await readCluster(await clusterFileOf(options));
       const { key: created } = await showDealing(options, async (client, run) => {
         const { algorithm, bits, dealerless: isDealerless = false } = flags;
         const size = bits === undefined ? {} : { modulusBits: bits };
@@ -117,6 +116,8 @@ ${exitCodes}`,
         return { key: await client.generateKey({ ...request, isDealerless, ...run }) };
       });
       print(options, plain(created), created.keyId);
+      // Only now does this host have the newest roster's custodians.
+      const cluster = await readCluster(await clusterFileOf(options));
       for (const warning of dealerWarnings(cluster.keys, created)) printMessage(warning);
       for (const warning of ecdsaWarnings([created])) printMessage(warning);
       for (const note of restrictionNotes(created, flags)) printMessage(note);

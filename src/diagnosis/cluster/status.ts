@@ -29,6 +29,7 @@ import { copiesOf, findingsOfStreams, statusOf, findingsOfReplicas } from "./str
 import type { BlameStatus, ClusterStatus, Deadline, StreamStatus } from "./types.js";
 import { findingsOf, notesOf, findingsOfClocks } from "./warnings.js";
 import { unarchivedOf, archiveDeadlines } from "./archives.js";
+import { findingsOfCustodians, notesOnCustodians } from "./custodians.js";
 import { findingsOfGuards, guardedKeysOf } from "./guards.js";
 import { rosterFingerprint } from "../../identity/roster-text.js";
 import { clusterFaultsOf } from "../../streams/faults.js";
@@ -140,6 +141,7 @@ export async function statusWith(
       requestMs,
       stateDirectory: own?.outboxDirectory,
       acceptKeyLoss: config?.acceptKeyLoss,
+      acceptCustodians: config?.acceptCustodians,
       generator: own && (await generatorOf(own, cluster)),
       makesNoBackups: own !== undefined && own.backupDirectory === undefined,
     });
@@ -149,8 +151,8 @@ export async function statusWith(
 }
 
 /** The doctor reports a custodian's file that cannot be read. */
-async function generatorOf(config: ClientConfig, { keys }: Viewer["cluster"]): Promise<Generator> {
-  const backup = await defaultBackup(config, keys).catch(() => undefined);
+async function generatorOf(config: ClientConfig, cluster: Viewer["cluster"]): Promise<Generator> {
+  const backup = await defaultBackup(config, cluster).catch(() => undefined);
   return { threshold: config.threshold, minimumAccepted: config.minimumAccepted, backup };
 }
 
@@ -168,6 +170,7 @@ interface Viewpoint extends Required<LocalStatusOptions> {
   /** Where a client keeps its snapshots. */
   readonly stateDirectory: string | undefined;
   readonly acceptKeyLoss: readonly string[] | undefined;
+  readonly acceptCustodians: readonly string[] | undefined;
   readonly makesNoBackups: boolean;
   readonly generator: Generator | undefined;
 }
@@ -183,7 +186,7 @@ function judge(
   { cluster, name, role }: Viewer,
   observed: Observed,
   lives: KeyOverview | undefined,
-  { requestMs, acceptKeyLoss, clockLimitMs, generator }: Viewpoint,
+  { requestMs, acceptKeyLoss, acceptCustodians, clockLimitMs, generator }: Viewpoint,
 ): Verdict {
   const { greeted, isEveryServerUp, nodes, reports, blames, streams } = observed;
   const factsWith = (correctionMs: number): NodeFacts[] =>
@@ -260,6 +263,7 @@ function judge(
     ),
     ...(advised?.findings ?? []),
     ...(lives ? findingsOfRollovers(lives, { ...view, isWorking: isSound }, generator) : []),
+    ...findingsOfCustodians(cluster, lives?.records ?? [], reports, acceptCustodians),
     ...findingsOfGuards(cluster, lives?.records ?? []),
     ...(lives?.approvals.findings ?? []),
     ...(lives?.custody.warnings ?? []).map(
@@ -364,6 +368,7 @@ async function collectStatus(
     ...(lives?.approvals.notes ?? []),
     ...(lives ? notesOnBackups(lives.custody, hasCustodians, viewpoint.makesNoBackups) : []),
     ...(lives ? notesOnCopies(lives.records, lives.whereabouts, cluster) : []),
+    ...notesOnCustodians(cluster),
     ...observed.retiredConsumers,
     ...notesOnSilence(machines, observed.machines),
     ...reported.flatMap((one) => (isPendingStep(one, reports) ? one.text : [])),

@@ -88,8 +88,13 @@ export async function checkClient(
     await asOwner(owner, () => checkBackups(run, member, backupDirectory));
     if (config.custodians !== undefined)
       backup = await checkCustodians(run, member, config.custodians, config.custodianThreshold);
-    else {
-      const automatic = await defaultBackup(config, login?.cluster.keys);
+    if (config.custodians === undefined || backup !== undefined) {
+      const report = (reason: string): void =>
+        run.report("SETTING_WRONG", `${path}: ${reason}`, edit(path));
+      // `checkCustodians` has reported a file that cannot be read.
+      const automatic = await asOwner(owner, () =>
+        defaultBackup(config, login?.cluster, report),
+      ).catch(() => undefined);
       backup = automatic && custodianSetOf(automatic);
       const fault = backup && custodianSetFault(backup);
       if (fault)

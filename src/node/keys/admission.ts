@@ -65,7 +65,7 @@ export function whyNotAdmitted(
 }
 
 function whyNoGeneration(
-  { cluster, store }: Admission,
+  { node: own, cluster, store }: Admission,
   { keyId, dealing }: KeyRecord,
   { receivers, threshold, custodians }: JointRecord,
 ): string | undefined {
@@ -73,7 +73,15 @@ function whyNoGeneration(
   if (retired !== undefined) return `${retired} is retired in this node's cluster.toml`;
   if (!needsResharing(dealing)) return "the proposal does not require resharing";
   if (store.hasShareOf(keyId)) return takenKeyId.message;
+  if (custodians !== undefined && hasMissedCustodians(cluster, own))
+    return "this node was retired when the custodians changed: repeat thsm cluster change --custodians, so that it can approve them";
   return generationFault(cluster.keys, threshold, custodians);
+}
+
+/** Otherwise a quorum could avoid a node's approval by retiring the node, and reinstating it afterwards. */
+function hasMissedCustodians({ rosters }: Cluster, node: string): boolean {
+  const at = rosters.findLastIndex(({ change }) => change?.custodians !== undefined);
+  return [rosters[at - 1], rosters[at]].some((one) => one?.find("node", node)?.retired === true);
 }
 
 function whyNoRefresh(

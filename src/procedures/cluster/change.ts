@@ -20,6 +20,7 @@ const withoutRehearsal = new Set([
   "--any-dealer",
   "--backup-copies",
   "--no-backup-copies",
+  "--roster-custodians",
 ]);
 
 /** `given` names the flags that the user typed. @throws HsmError as `changeRoster` */

@@ -2,9 +2,11 @@
  * @module `thsm cluster change` without approvals, on a development cluster. Scripts from the time before its roster expect
  * that the command rewrites all folders and returns.
  */
+import { resolve } from "node:path";
 import { isMemberRole, type PublicPart } from "../../deployment/public-part.js";
 import { openWorkstation } from "../../deployment/workstation.js";
 import { changeRoster, type RosterFlags, type RosterResult } from "../roster/change.js";
+import { custodiansToPropose } from "../roster/custodians.js";
 import { changesRoster } from "../roster/proposal.js";
 import { installEverywhere } from "./files.js";
 
@@ -14,7 +16,11 @@ export async function changeAtOnce(
   flags: RosterFlags,
 ): Promise<RosterResult> {
   const added = given.filter(({ role }) => isMemberRole(role));
-  const terms = changesRoster(added, flags) && {
+  const custodianTerms = await custodiansToPropose(
+    await openWorkstation(resolve(flags.dir)),
+    flags,
+  );
+  const terms = changesRoster(added, { ...flags, custodianTerms }) && {
     byHand: true,
     quorum: flags.quorum ?? flags.threshold,
   };

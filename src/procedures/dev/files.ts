@@ -101,7 +101,7 @@ export async function installEverywhere({
   const local = {
     name: plan.name,
     servers: serversOf(plan, parts),
-    keys: startingSettings(plan).keys,
+    keys: startingSettings(plan, rosters).keys,
   };
   const newest = newestOf(rosters);
   // The plan also has the hosts of proposals that were never approved.
@@ -112,7 +112,9 @@ export async function installEverywhere({
     if (!existsSync(join(at, `${part.role}.toml`))) await writeNatsContexts(plan, parts, [part]);
     await writeConfigs(plan, [part], {
       "auditor.toml": { archive: "archive" },
-      "client.toml": plan.keys?.custodians === undefined ? {} : { automaticBackups: true },
+      "client.toml": (newest.custodians ?? plan.keys)?.custodians?.length
+        ? { automaticBackups: true }
+        : {},
     });
     const tokens = newest.tokensOf(part.name).map(({ name }) => name);
     if (tokens.length > 0)

@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { bundleName, parseBundle, type Bundle } from "../../deployment/bundle.js";
 import { unlessRefused } from "../../errors.js";
+import { keysBeside } from "../../identity/key-settings.js";
 import type { Roster } from "../../identity/roster.js";
 import type { StartingSettings } from "../../identity/roster-change.js";
 import { row } from "../../identity/roster-text.js";
@@ -31,7 +32,7 @@ export async function ownSettings(
     : await safestKnown(host, offered, rosters, keys === undefined);
   return {
     destroyDelayDays: role === "node" ? Number(destroyDelayDays) : offered.destroyDelayDays,
-    ...(keys && { keys }),
+    ...(keys && { keys: keysBeside(rosters.at(-1), keys) }),
     ...(role === "client" && typeof threshold === "number" && { threshold }),
   };
 }

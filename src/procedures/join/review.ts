@@ -2,7 +2,13 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { agentFiles, readAgentConfig } from "../../deployment/agent-config.js";
-import { bundleCode, bundleName, serversIn, type Bundle } from "../../deployment/bundle.js";
+import {
+  boundProposal,
+  bundleCode,
+  bundleName,
+  serversIn,
+  type Bundle,
+} from "../../deployment/bundle.js";
 import {
   addressLines,
   authorityLines,
@@ -38,6 +44,8 @@ export interface Review {
   readonly code: string;
   /** The roster that adds this host, if the code is that roster's. */
   readonly admission?: Roster | undefined;
+  /** The roster with new custodians that this node's administrator approves by confirming the code. */
+  readonly approves?: Roster | undefined;
   readonly rosters: readonly Roster[];
   readonly local: LocalSettings;
   readonly settings: StartingSettings;
@@ -103,8 +111,21 @@ export async function review(
       ? [row("NATS", `a certificate for ${host.hosts?.join(", ")}`)]
       : []),
   ];
+  const [newest, proposed] = [newestOf(merged.rosters), boundProposal(bundle)];
+  const pending =
+    takesSettings && proposed?.change?.predecessor === newest.hash ? proposed : undefined;
+  const approves = host.role === "node" ? pending : undefined;
   const lines = [
     ...merged.lines,
+    ...(pending
+      ? [
+          row(
+            approves ? "APPROVES" : "proposed",
+            `roster ${pending.version}, which every node must approve:`,
+          ),
+          ...describeChange(newest, pending),
+        ]
+      : []),
     ...(certificates.changesAuthority
       ? [
           ...authorityLines("NEW CA", bundle),
@@ -131,7 +152,8 @@ export async function review(
         ]
       : []),
   ];
-  if (lines.length > 0 && newestOf(rosters).hash !== newestOf(merged.rosters).hash)
+  // The nodes may have approved the bundle's proposal before the other hosts join.
+  if (lines.length > 0 && newestOf(rosters).hash !== newest.hash && proposed?.hash !== newest.hash)
     throw conflict(
       `the bundle is outdated, because it lacks this host's roster ${newestOf(merged.rosters).version}. Run thsm cluster bundle. If the workstation cannot reach NATS, first copy cluster.roster-*.json from this host beside its operator.toml`,
     );
@@ -143,6 +165,7 @@ export async function review(
     ...start,
     lines,
     ownLines,
+    approves,
     rosters: merged.rosters,
     local: kept,
     settings: takesSettings ? settings : own,

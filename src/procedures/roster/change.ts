@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { withOperator } from "../../client/index.js";
-import { bundleName, parseBundle } from "../../deployment/bundle.js";
+import { bundleHash, bundleName, parseBundle } from "../../deployment/bundle.js";
 import { caFolder } from "../../deployment/cluster-certificates.js";
 import { requireDistinctNames } from "../../deployment/cluster-files.js";
 import { isRetired, ofRole, readPlan } from "../../deployment/cluster-plan.js";
@@ -25,9 +25,10 @@ import type { Roster } from "../../identity/roster.js";
 import { codeOfHash, proposalHash } from "../../identity/roster-change.js";
 import { describeChange } from "../../identity/roster-text.js";
 import { readIfPresent } from "../../identity/secret-file.js";
+import { readText } from "../../identity/settings-file.js";
 import { dayMs } from "../../util/durations.js";
 import { printMessage, prompted } from "../../process/terminal.js";
-import { keysIn, type KeysFlags } from "../cluster/keys-plan.js";
+import { keysIn } from "../cluster/keys-plan.js";
 import { chooseThreshold } from "../cluster/threshold.js";
 import { rename } from "../../process/files.js";
 import {
@@ -37,11 +38,12 @@ import {
   proposalOf,
   type ProposalFlags,
 } from "./proposal.js";
+import { custodiansToPropose, type CustodianFlags } from "./custodians.js";
 import { excludesOlderReleases, releasesNotice, requireUpgraded } from "./releases.js";
 import { planForServers, requireAllServers, serverSteps } from "./servers.js";
 import { awaitRoster, leftovers } from "./wait.js";
 
-export interface RosterFlags extends ProposalFlags, KeysFlags {
+export interface RosterFlags extends ProposalFlags, CustodianFlags {
   readonly dir: string;
   readonly threshold?: number;
   readonly destroyDelay?: number;
@@ -69,20 +71,28 @@ export const joinEverywhere =
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`, `ERR_BROKER_UNREACHABLE`, and as `awaitRoster` */
 export async function changeRoster(
   given: readonly PublicPart[],
-  flags: RosterFlags,
+  typed: RosterFlags,
 ): Promise<RosterResult> {
   const added = given.filter(({ role }) => isMemberRole(role));
-  const changesSettings = (flags.dealerless ?? flags.threshold ?? flags.destroyDelay) !== undefined;
-  const changesNetwork = flags.newCa === true || added.length < given.length;
-  const isProposal = changesRoster(added, flags);
-  if (flags.lost === true && flags.replace === undefined) refuse("--lost needs --replace");
-  if (flags.rosterVersion !== undefined && flags.byHand !== true)
+  const changesSettings = (typed.dealerless ?? typed.threshold ?? typed.destroyDelay) !== undefined;
+  const changesNetwork = typed.newCa === true || added.length < given.length;
+  const changesMembers = changesRoster(added, typed);
+  if (typed.lost === true && typed.replace === undefined) refuse("--lost needs --replace");
+  if (typed.rosterVersion !== undefined && typed.byHand !== true)
     refuse("--roster-version needs --by-hand");
+  if (!changesMembers && !changesSettings && !changesNetwork && typed.rosterCustodians !== true)
+    refuse("nothing to change: see thsm cluster change --help");
+  const held = await synced(typed.dir);
+  const flags = { ...typed, custodianTerms: await custodiansToPropose(held, typed) };
+  const isProposal = changesRoster(added, flags);
   if (isProposal && flags.newCa === true)
     refuse("change the roster and the CAs in separate commands");
-  if (!isProposal && !changesSettings && !changesNetwork)
-    refuse("nothing to change: see thsm cluster change --help");
-  const held = await synced(flags.dir);
+  if (flags.custodianTerms && flags.byHand !== true && held.reached === undefined) {
+    throw new HsmError(
+      "ERR_BROKER_UNREACHABLE",
+      "the nodes approve new custodians through NATS, which cannot be reached. Before the installation, add --by-hand",
+    );
+  }
   if (changesNetwork) requireAllServers(held);
   const workstation = await withChanges(held, given, flags);
   const { plan, rosters } = workstation;
@@ -94,7 +104,10 @@ export async function changeRoster(
     );
   if (flags.newCa === true && plan.isGrowing === true)
     refuse("replace the CAs after the cluster has grown to three NATS servers");
-  const settingsSteps = changesSettings
+  // `dealerless` also stands for the custodian flags.
+  const settingsSteps = (
+    flags.custodianTerms ? (flags.threshold ?? flags.destroyDelay) !== undefined : changesSettings
+  )
     ? [
         "Run thsm join --settings with the bundle on one node after the other, then on the other members and the NATS servers",
       ]
@@ -114,7 +127,9 @@ export async function changeRoster(
     );
   }
   await checkReleases(workstation, flags);
-  const proposal = await proposalOf(workstation, added, flags);
+  // Scripts expect that a change of custodians returns at once, with the code for `thsm join --settings`.
+  const bundle = changesMembers ? undefined : await hashOfBundle(workstation);
+  const proposal = await proposalOf(workstation, added, flags, bundle);
   const earlier = rosters.filter(({ hash }) => hash !== proposalHash(proposal));
   const before = newestOf(earlier);
   const next = before.preview(proposal);
@@ -131,13 +146,19 @@ export async function changeRoster(
           joinEverywhere,
           ...steps,
         ])
-      : await propose(workstation, [before, next], flags.wait ?? 60, steps);
+      : await propose(workstation, [before, next], flags.wait ?? (changesMembers ? 60 : 0), steps);
   return { ...result, added: shown };
+}
+
+async function hashOfBundle(workstation: Workstation): Promise<string> {
+  const { bundle } = await writeBundle(workstation, []);
+  return bundleHash(parseBundle(await readText(bundle), bundle));
 }
 
 /** This precedes the saving of the proposal, because older hosts could not join with a bundle that has it. */
 async function checkReleases({ plan, rosters }: Workstation, flags: RosterFlags): Promise<void> {
-  const hasNewerField = flags.dealers !== undefined || flags.backupCopies === true;
+  const hasNewerField =
+    (flags.dealers ?? flags.custodianTerms) !== undefined || flags.backupCopies === true;
   if (!hasNewerField || excludesOlderReleases(rosters)) return;
   // A member that reports a false version must not block its own retirement.
   const exempt = [plan.operator ?? "", flags.replace ?? "", ...flags.retire];
@@ -188,7 +209,7 @@ async function propose(
     ...(newcomer === undefined
       ? []
       : [`On ${newcomer}, run thsm join with ${result.bundle}. It shows the code`]),
-    `On ${before.neededFor(next)} nodes, run thsm node approve, and type ${code === undefined ? `the code that the administrator of ${newcomer} reads to you` : `the code ${code}`}`,
+    `On ${before.neededFor(next)} nodes, run thsm node approve, and type ${code === undefined ? `the code that the administrator of ${newcomer} reads to you` : `the code ${code}`}${next.change?.bundle ? ". thsm join --settings with the bundle approves too" : ""}`,
   ];
   return await withOperator(configFile, async (operator) => {
     const { cluster, name } = operator;
@@ -229,6 +250,14 @@ function stepsAfter(before: Roster, next: Roster): string[] {
           "To give the new nodes their shares, run on a client of every token: thsm key redeal --all",
         ]
       : []),
+    ...(next.change?.custodians?.length
+      ? ["Once the roster is in force, back up the existing keys again: thsm status lists them"]
+      : []),
+    ...(next.change?.reinstate.length && next.custodians?.custodians.length
+      ? [
+          "If the custodians have changed since those nodes were retired, repeat thsm cluster change --custodians, so that they can approve them",
+        ]
+      : []),
     ...gained.map(
       ({ name }) =>
         `Run thsm join with the bundle on ${name}, so that its applications find the new token`,
@@ -267,7 +296,7 @@ async function withChanges(
   );
   const parties =
     newest.parties.length + joining.length + (flags.reinstate?.length ?? 0) - leaving.length;
-  const keys = await keysIn({ ...flags, dealerless }, plan.keys ?? {});
+  const keys = flags.custodianTerms ? {} : await keysIn({ ...flags, dealerless }, plan.keys ?? {});
   const changed = {
     ...planForServers(held, all),
     ...keys,

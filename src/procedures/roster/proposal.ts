@@ -53,22 +53,32 @@ export function changesRoster(added: readonly PublicPart[], flags: ProposalFlags
     dealers,
     anyDealer,
     backupCopies,
+    custodianTerms,
     byHand,
   } = flags;
   return (
     added.length + token.length + retire.length + reinstate.length > 0 ||
-    (replace ?? quorum ?? archiving ?? dealers ?? anyDealer ?? backupCopies ?? byHand) !== undefined
+    (replace ??
+      quorum ??
+      archiving ??
+      dealers ??
+      anyDealer ??
+      backupCopies ??
+      custodianTerms ??
+      byHand) !== undefined
   );
 }
 
 /**
  * A repeated command gets the same proposal, so that its code and its approvals stay valid. That proposal may be in force.
+ * `bundle` is the hash of the bundle, if the flags change only the custodians.
  * @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`
  */
 export async function proposalOf(
   { plan, rosters }: Workstation,
   added: readonly PublicPart[],
   flags: ProposalFlags,
+  bundle?: string,
 ): Promise<string> {
   const {
     token: tokens,
@@ -88,7 +98,7 @@ export async function proposalOf(
   const change: Partial<RosterChange> = {
     add: added.flatMap(addedMember),
     ...(added.some(({ role }) => role === "node" || role === "client") && {
-      settings: startingSettings(plan),
+      settings: startingSettings(plan, rosters),
     }),
     tokens,
     retire,
@@ -99,6 +109,7 @@ export async function proposalOf(
     ...(dealers !== undefined && { dealers }),
     ...(anyDealer === true && { anyDealer }),
     ...(backupCopies !== undefined && { backupCopies }),
+    ...flags.custodianTerms,
     ...(byHand === true && { byHand }),
     ...(rosterVersion !== undefined && { version: rosterVersion }),
   };
@@ -106,18 +117,26 @@ export async function proposalOf(
   const saved = await readSaved(plan.dir);
   if (
     saved?.request === request &&
-    (proposalHash(saved.proposal) === newest.hash || isOpen(saved.proposal, newest))
+    (proposalHash(saved.proposal) === newest.hash ||
+      (isOpen(saved.proposal, newest) && parseProposal(saved.proposal).bundle === bundle))
   )
     return saved.proposal;
   const staying = newest.parties.filter(({ name }) => name !== replace && !retire.includes(name));
   const nodes =
     staying.length + reinstate.length + added.filter(({ role }) => role === "node").length;
   const hasHandover = !lost && newest.find("node", replace ?? "")?.retired === false;
-  const proposal = proposalFor(newest, {
-    quorum: Math.max(newest.quorum, majorityOf(nodes)),
-    ...change,
-    ...(hasHandover && { loginUntil: new Date(Date.now() + handoverDays * dayMs).toISOString() }),
-  });
+  const proposal = proposalFor(
+    newest,
+    bundle !== undefined
+      ? { ...flags.custodianTerms, bundle }
+      : {
+          quorum: Math.max(newest.quorum, majorityOf(nodes)),
+          ...change,
+          ...(hasHandover && {
+            loginUntil: new Date(Date.now() + handoverDays * dayMs).toISOString(),
+          }),
+        },
+  );
   if (newest.preview(proposal).find("operator", plan.operator ?? "")?.retired !== false) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",

@@ -13,7 +13,10 @@ export const releasesNotice =
 
 /** Whether the cluster has already left release 0.4.0 behind. */
 export function excludesOlderReleases(rosters: readonly Roster[]): boolean {
-  return rosters.some(({ dealers, backupCopies }) => dealers !== undefined || backupCopies);
+  return rosters.some(
+    ({ dealers, custodians, backupCopies }) =>
+      (dealers ?? custodians) !== undefined || backupCopies,
+  );
 }
 
 /**

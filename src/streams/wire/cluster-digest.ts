@@ -32,6 +32,18 @@ export function clusterDigest({ name, nodes, members, tokens, keys, roster }: Cl
   return hash("sha256", `thsm/v1 cluster\0${JSON.stringify(meaning)}`).slice(0, 32);
 }
 
+/** The nodes whose reports show that they may list other custodians than this host. A roster that has them leaves no such doubt. */
+export function mayHaveOtherCustodians(
+  cluster: Cluster,
+  reports: ReadonlyMap<string, { readonly cluster: string }>,
+): string[] {
+  if (cluster.roster?.custodians !== undefined) return [];
+  const own = clusterDigest(cluster);
+  return cluster.parties.flatMap(({ name }) =>
+    (reports.get(name)?.cluster ?? own) === own ? [] : name,
+  );
+}
+
 /** A short name for the fact that a client, with its identity key, may use a token. */
 export function grantOf(cluster: Cluster, token: string, client: string): string {
   const identity = cluster.find("client", client)?.identity.text ?? "";

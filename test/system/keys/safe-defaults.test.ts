@@ -66,9 +66,9 @@ describe("thsm cluster create and thsm join", function () {
     const node = machines.at("n1", "node.toml");
     expect((await readNodeConfig(node)).requireConstantTime).to.equal(true);
     const client = machines.at("ns", "client.toml");
-    const { keys } = await readCluster(machines.at("ns", "cluster.toml"));
-    expect(await defaultBackup(await readClientConfig(client), keys)).to.deep.equal({
-      custodians: keys?.custodians,
+    const cluster = await readCluster(machines.at("ns", "cluster.toml"));
+    expect(await defaultBackup(await readClientConfig(client), cluster)).to.deep.equal({
+      custodians: cluster.keys?.custodians,
       directory: machines.at("ns-state", "backup"),
       opening: 3,
     });
@@ -79,12 +79,12 @@ describe("thsm cluster create and thsm join", function () {
     expect((await machines.thsm(...again)).text).to.match(/^note: .*requireConstantTime/m);
     await machines.join("ns", code);
     expect((await readNodeConfig(node)).requireConstantTime).to.equal(false);
-    expect(await defaultBackup(await readClientConfig(client), keys)).to.equal(undefined);
+    expect(await defaultBackup(await readClientConfig(client), cluster)).to.equal(undefined);
 
     // Scripts for release 0.3.0 append these lines, which must not repeat a setting.
     const settings = `custodians = ${JSON.stringify(files.slice(0, 2))}\nbackupDirectory = "/b"\n`;
     await appendFile(client, `automaticBackups = true\n${settings}`);
-    const own = await defaultBackup(await readClientConfig(client), keys);
+    const own = await defaultBackup(await readClientConfig(client), cluster);
     expect([own?.custodians.length, own?.directory]).to.deep.equal([2, "/b"]);
   });
 });

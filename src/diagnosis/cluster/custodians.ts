@@ -1,0 +1,36 @@
+/** @module What `thsm status` reports on the cluster's custodians: the keys whose backup is for others. Pure. */
+import type { Cluster } from "../../identity/cluster.js";
+import { presentBackup } from "../../keys/backups.js";
+import type { KeyRecord } from "../../keys/key-record.js";
+import { otherCustodiansRemedy, otherCustodiansText } from "../../keys/other-custodians.js";
+import type { NodeHealthReport } from "../../streams/wire/beats.js";
+import { mayHaveOtherCustodians } from "../../streams/wire/cluster-digest.js";
+import { findingsByKeys, type StatusFinding } from "../findings.js";
+
+/** `accepted` is the setting `acceptCustodians`. */
+export function findingsOfCustodians(
+  cluster: Cluster,
+  records: readonly KeyRecord[],
+  reports: ReadonlyMap<string, NodeHealthReport>,
+  accepted: readonly string[] | undefined,
+): StatusFinding[] {
+  // An outdated host must not advise a backup for its own custodians.
+  const remedy =
+    mayHaveOtherCustodians(cluster, reports).length > 0
+      ? "That is by this host's cluster.toml, which differs from that of a node: first update the host that is outdated"
+      : otherCustodiansRemedy;
+  return findingsByKeys("backup-for-other-custodians", records, (record) => {
+    const backup = record.state === "active" ? presentBackup(record) : undefined;
+    const text = backup && otherCustodiansText(cluster, backup, accepted);
+    return text && `: the backup is ${text}. ${remedy}`;
+  });
+}
+
+/** Only a note, because the remedy ends the return to release 0.4.0. */
+export function notesOnCustodians({ roster, keys }: Cluster): string[] {
+  if (roster === undefined || roster.custodians !== undefined || !keys?.custodians.length)
+    return [];
+  return [
+    "each host has its own list of custodians, and can miss a change. Once no machine needs release 0.4.0, run thsm cluster change --roster-custodians",
+  ];
+}

@@ -1,0 +1,131 @@
+import { expect } from "chai";
+import { clusterFileOf } from "../../src/deployment/roster-toml.js";
+import { notesOnCustodians } from "../../src/diagnosis/cluster/custodians.js";
+import { Cluster } from "../../src/identity/cluster.js";
+import { custodianFingerprint, type Custodian } from "../../src/identity/custodian.js";
+import { proposalFor } from "../../src/identity/roster-change.js";
+import { describeChange } from "../../src/identity/roster-text.js";
+import { otherCustodiansText } from "../../src/keys/other-custodians.js";
+import { refusalOf } from "../../src/node/keys/roster-review.js";
+import { failure } from "../support/errors.js";
+import { adding, advance, rosterCluster, stepOf, type Change } from "../support/rosters.js";
+
+const custodian = (name: string): Custodian => ({
+  name,
+  key: Buffer.concat([Buffer.alloc(32, name), Buffer.alloc(32, name.toUpperCase())]).toString(
+    "base64url",
+  ),
+});
+const people = (names: string): Custodian[] => names.split("").map(custodian);
+const terms = (names: string, custodianThreshold = 2) => ({
+  custodians: people(names),
+  custodianThreshold,
+});
+const clusterWith = (fields: object, keys: object = {}): Cluster =>
+  rosterCluster({ keys, roster: { quorum: 3, ...fields } });
+const nodes = ["n1", "n2", "n3", "n4", "n5"];
+
+function adopt(cluster: Cluster, change: Change, approvers: string[] = nodes): Cluster {
+  cluster.adopt(cluster.roster!.successor(stepOf(cluster.roster!, change, approvers), "untrusted"));
+  return cluster;
+}
+
+describe("the custodians in a roster", () => {
+  it("replace those of [keys], even if there are none, and outlast other changes", () => {
+    expect(clusterWith(terms(""), terms("ab")).keys).to.deep.include(terms(""));
+    const cluster = clusterWith({}, terms("ab"));
+    expect(cluster.keys).to.deep.include(terms("ab"));
+    expect(notesOnCustodians(cluster).join()).to.include("--roster-custodians");
+    advance(adopt(cluster, terms("cde", 3)), { retire: ["eve"] });
+    expect(cluster.keys).to.deep.include(terms("cde", 3));
+    expect(notesOnCustodians(cluster)).to.deep.equal([]);
+  });
+
+  it("are covered by the hash of roster 1, and written to cluster.toml", () => {
+    const all = [{}, terms(""), terms("abc"), terms("abc", 3), terms("abd")].map((one) =>
+      clusterWith(one),
+    );
+    expect(new Set(all.map(({ roster }) => roster!.hash)).size).to.equal(all.length);
+    for (const { name, servers, rosters } of all) {
+      const copy = new Cluster(clusterFileOf({ name, servers }, rosters), "/");
+      expect(copy.roster!.hash).to.equal(rosters[0]!.hash);
+    }
+  });
+
+  it("change only if every node that stays approves", async () => {
+    const four = nodes.slice(0, 4);
+    for (const change of [terms("abd", 3), terms("abc", 2), terms("")])
+      await failure(
+        () => adopt(clusterWith(terms("abc", 3)), change, four),
+        "ERR_INVALID_SIGNATURE",
+      );
+    await failure(() => adopt(clusterWith({}), terms("ab"), four), "ERR_INVALID_SIGNATURE");
+    const smaller = adopt(clusterWith(terms("ab")), { ...terms("cd"), retire: ["n5"] }, four);
+    expect(smaller.keys).to.deep.include(terms("cd"));
+  });
+
+  it("cannot be replaced through a new node's starting settings", () => {
+    const cluster = clusterWith(terms("ab"));
+    const change = adding("node", "n6", {
+      replaces: "n5",
+      settings: { destroyDelayDays: 7, keys: terms("cd") },
+    });
+    const next = cluster.roster!.preview(proposalFor(cluster.roster!, change));
+    const own = { cluster, destroyDelaySeconds: 0, now: () => 0 };
+    expect(refusalOf(own, next.change!)).to.include("custodian c");
+  });
+
+  it("are shown to the approvers with their whole fingerprints", () => {
+    const roster = clusterWith(terms("ab")).roster!;
+    const screen = describeChange(
+      roster,
+      roster.preview(proposalFor(roster, terms("cde", 3))),
+    ).join("\n");
+    expect(screen).to.match(/^CUSTODIANS any 3 .* can obtain every key/m);
+    for (const one of people("cde"))
+      expect(screen).to.include(`${one.name}, fingerprint ${custodianFingerprint(one)}`);
+  });
+
+  it("must be usable, and a proposal that names a bundle has nothing else", async () => {
+    const bundle = "0".repeat(64);
+    adopt(clusterWith({}), { ...terms("ab"), bundle });
+    for (const change of [
+      terms("aa"),
+      terms("ab", 1),
+      terms("ab", 3),
+      terms("abcdefghijklmnopq"),
+      { custodians: people("ab") },
+      { custodianThreshold: 2 },
+      { ...terms("ab"), custodians: ["a", "b"] },
+      { bundle },
+      { ...terms("ab"), bundle, dealers: [] },
+      { ...terms("ab"), bundle, retire: ["bob"] },
+    ])
+      await failure(() => adopt(clusterWith({}), change as Change), "ERR_INVALID_CONFIG");
+  });
+});
+
+describe("the comparison of a backup's custodians with the cluster's", () => {
+  const accepted = (names: string): string[] =>
+    people(names).map((one) => custodianFingerprint(one).slice(0, 19));
+  const judge = (cluster: Cluster, names: string, opening: number, more: string[] = []): string =>
+    otherCustodiansText(cluster, { custodians: people(names), opening }, more) ?? "";
+
+  it("tells former custodians from others, and only others can be accepted", () => {
+    const cluster = adopt(adopt(clusterWith(terms("ab")), terms("cd")), terms("cde", 3));
+    expect(judge(cluster, "edc", 3)).to.equal("");
+    expect(judge(cluster, "cde", 2)).to.include("threshold is 3");
+    for (const names of ["ab", "ac", "cd"])
+      expect(judge(cluster, names, 2, accepted(names))).to.include("FORMER");
+    for (const names of ["xy", "ce"]) {
+      expect(judge(cluster, names, 2, [...accepted("xc"), ""])).to.include("other custodians");
+      expect(judge(cluster, names, 2, accepted(names))).to.equal("");
+    }
+  });
+
+  it("uses [keys] if the roster has none, and accepts all in a cluster without custodians", () => {
+    expect(judge(clusterWith({}, terms("cd")), "ab", 2)).to.include("other custodians");
+    expect(judge(adopt(clusterWith({}, terms("ab")), terms("cd")), "ab", 2)).to.include("FORMER");
+    expect(judge(clusterWith(terms("")), "ab", 2)).to.equal("");
+  });
+});

@@ -1,0 +1,245 @@
+/** @module A change of custodians that some hosts miss, with and without the custodians in the roster. */
+import { generateKeyPairSync } from "node:crypto";
+import { appendFile, copyFile, mkdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import type { ClusterStatus } from "../../../src/diagnosis/index.js";
+import { readCluster } from "../../../src/identity/cluster.js";
+import { custodianFingerprint } from "../../../src/identity/custodian.js";
+import { readCustodian } from "../../../src/custodians/key-file.js";
+import { createCustodians } from "../../support/custodians.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { failure } from "../../support/errors.js";
+import { eventually } from "../../support/eventually.js";
+import { Machines } from "../../support/joined-cluster.js";
+import { configOf } from "../../support/new-nodes.js";
+import { procedure } from "../../support/steps.js";
+import { guardKey, holdCeremony } from "../guards/guarded-key.js";
+
+const nodes = ["n1", "n2", "n3"];
+const namesIn = (set?: { readonly custodians: readonly { name: string }[] }): string =>
+  set?.custodians.map(({ name }) => name).join() ?? "";
+
+/** An import needs a dealer, like an RSA key, so no node checks its custodians. Returns the screen. */
+async function importKey(cluster: TestCluster, label: string, ...flags: string[]): Promise<string> {
+  const { privateKey } = generateKeyPairSync("ed25519");
+  const file = cluster.path(`${label}.pem`);
+  await writeFile(file, privateKey.export({ type: "pkcs8", format: "pem" }), { mode: 0o600 });
+  const { code, text } = await cluster.thsm("key", "import", "--label", label, file, ...flags);
+  expect(code, text).to.equal(0);
+  return text;
+}
+
+async function statusOf(cluster: TestCluster, ...flags: string[]): Promise<ClusterStatus> {
+  return JSON.parse((await cluster.thsm("--json", "status", ...flags)).stdout.toString());
+}
+
+async function warningsOf(cluster: TestCluster, ...flags: string[]): Promise<string> {
+  const { findings } = await statusOf(cluster, ...flags);
+  return findings
+    .flatMap(({ code, text }) => (code === "backup-for-other-custodians" ? text : []))
+    .join("\n");
+}
+
+describe("a change of the custodians in the roster", function () {
+  this.timeout(240_000);
+  const step = procedure();
+  let machines: Machines;
+  let former: string[];
+  let present: string[];
+  let others: string[];
+  before(async () => {
+    machines = new Machines();
+    const files = await createCustodians(machines.root, ["a1", "a2", "b1", "b2", "x1", "x2"]);
+    [former, present, others] = [files.slice(0, 2), files.slice(2, 4), files.slice(4)];
+    await machines.create(true, ["s1", ...nodes], ["--custodians", ...former]);
+    const code = (await machines.codeOn("s1"))!;
+    for (const name of ["s1", ...nodes, "client", "aud"]) await machines.join(name, code);
+    await mkdir(machines.at("client-state"), { mode: 0o700 });
+    await machines.start("s1");
+    await Promise.all(nodes.map((name) => machines.start(name)));
+  });
+  after(() => machines.root.close());
+
+  const custodiansOn = async (host: string): Promise<string> =>
+    namesIn((await readCluster(machines.at(host, "cluster.toml"))).keys);
+  const backupOf = async (label: string): Promise<string> =>
+    JSON.parse(await machines.ok("--json", "key", "show", label))
+      .custodians.join()
+      .replaceAll(/ \(.*?\)/g, "");
+  const asOperator = (): string[] => ["--as", machines.at("admin", "workstation", "operator.toml")];
+
+  step("takes every node's approval, from thsm join --settings or the console", async () => {
+    expect(await importKey(machines.root, "old")).to.not.match(/^warning/m);
+    const { code: exit, text } = await machines.change(
+      "--custodian-threshold",
+      "2",
+      "--custodians",
+      ...present,
+    );
+    expect(exit, text).to.equal(0);
+    const code = /^code: (.*)$/m.exec(text)![1]!;
+
+    // The code covers the bundle's settings too.
+    const bundle = await readFile(machines.bundle, "utf8");
+    await machines.edit("admin/cluster.bundle", /"destroyDelayDays": 7/, '"destroyDelayDays": 0');
+    expect(await machines.codeOn("n1", "--settings"))
+      .to.be.a("string")
+      .and.not.equal(code);
+    await writeFile(machines.bundle, bundle);
+
+    await machines.stop("n1");
+    await machines.join("n1", code, "--settings");
+    await machines.start("n1");
+    await machines.join("n2", code, "--settings");
+    await machines.join("n3", code);
+    await eventually(
+      "two approvals",
+      async () =>
+        (await statusOf(machines.root, ...asOperator())).notes.join().includes("2 of 3 approvals"),
+      60_000,
+    );
+    await machines.approve(code, ["n3"]);
+    for (const name of [...nodes, "s1"])
+      await eventually(name, async () => (await custodiansOn(name)) === "b1,b2", 60_000);
+    // The same bundle and code still serve a host that already has the roster.
+    await machines.join("s1", code, "--settings");
+  });
+
+  step("reaches a client that was off, before it chooses the backup of a new key", async () => {
+    expect(await custodiansOn("client")).to.equal("a1,a2");
+    expect(await importKey(machines.root, "new")).to.not.match(/^warning/m);
+    expect(await backupOf("new")).to.equal("b1,b2");
+    await machines.ok(
+      "key",
+      "generate",
+      "--label",
+      "joint",
+      "--algorithm",
+      "ed25519",
+      "--dealerless",
+    );
+    expect(await backupOf("joint")).to.equal("b1,b2");
+  });
+
+  step("makes status and backup verify warn of the key with the former custodians", async () => {
+    expect(await warningsOf(machines.root, ...asOperator())).to.match(
+      /^key old\b.*FORMER.*key redeal[^\n]*$/,
+    );
+    const verdicts: { state: string; warning?: string }[] = JSON.parse(
+      await machines.ok("--json", "backup", "verify", machines.at("client-state", "backup")),
+    );
+    expect(verdicts.map(({ state }) => state)).to.deep.equal(["good", "good", "good"]);
+    expect(verdicts.flatMap(({ warning }) => warning ?? []).join("\n")).to.match(
+      /^warning: .*"old".*FORMER[^\n]*$/,
+    );
+  });
+
+  step("overrides a client.toml that lists the former custodians", async () => {
+    const config = machines.at("client", "client.toml");
+    await appendFile(config, `custodians = ${JSON.stringify(former)}\n`);
+    expect(await importKey(machines.root, "listed")).to.match(
+      /^warning: client.toml lists former/m,
+    );
+    expect(await backupOf("listed")).to.equal("b1,b2");
+    await machines.edit("client/client.toml", /^custodians.*\n/m, "");
+  });
+
+  step("allows other custodians for a key, and warns until they are accepted", async () => {
+    const flags = ["--backup", machines.at("other"), "--custodians", ...others];
+    expect(await importKey(machines.root, "own", ...flags)).to.match(
+      /^warning: .*other custodians/m,
+    );
+    expect(await warningsOf(machines.root)).to.include("key own");
+    const fingerprints = (await Promise.all(others.map(readCustodian))).map(custodianFingerprint);
+    await appendFile(
+      machines.at("client", "client.toml"),
+      `acceptCustodians = ${JSON.stringify(fingerprints)}\n`,
+    );
+    expect(await warningsOf(machines.root))
+      .to.include("key old")
+      .and.not.include("key own");
+  });
+});
+
+describe("a change of custodians in a cluster that release 0.4.0 has created", function () {
+  this.timeout(240_000);
+  const step = procedure();
+  let scratch: TestCluster;
+  let cluster: TestCluster;
+  let files: string[];
+  before(async () => {
+    scratch = new TestCluster();
+    files = await createCustodians(scratch, ["a1", "a2", "b1", "b2"]);
+    const options = { parties: 2, threshold: 2, daemon: false, roundTags: false };
+    cluster = await TestCluster.start({ ...options, custodians: files.slice(0, 2) });
+  });
+  after(() => Promise.all([scratch.close(), cluster.close()]));
+
+  const change = (...flags: string[]): Promise<{ code: string; roster: number }> =>
+    cluster.thsmJson("cluster", "change", "--dir", cluster.dir, ...flags);
+  const clientFile = (): string => join(cluster.dir, "client", "cluster.toml");
+
+  step("leaves the roster alone, and an outdated host warns of its own backups", async () => {
+    await copyFile(clientFile(), cluster.path("outdated"));
+    expect((await change("--custodians", ...files.slice(2, 4))).roster).to.equal(1);
+    await cluster.down();
+    await cluster.up();
+    await copyFile(cluster.path("outdated"), clientFile());
+    const doubt = /^warning: .*may be for former custodians/m;
+    expect(await importKey(cluster, "stale")).to.match(doubt);
+    const verify = ["backup", "verify", join(cluster.dir, "client", "backup")];
+    expect((await cluster.thsm(...verify)).text).to.match(doubt);
+    const operator = join(cluster.dir, "workstation", "operator.toml");
+    expect(await warningsOf(cluster, "--as", operator)).to.match(/key stale.*other custodians/);
+  });
+
+  step(
+    "moves them into the roster on request, a running client follows, and a guard still holds",
+    async () => {
+      const client = await cluster.client();
+      try {
+        const [stale] = await client.keys("dns");
+        const guarded = await guardKey(cluster, client, stale!);
+        const { code } = await change("--roster-custodians", "--wait", "0");
+        for (const node of ["n1", "n2"])
+          await cluster.thsmJson(
+            "node",
+            "approve",
+            "--config",
+            configOf(cluster, node),
+            "--code",
+            code,
+            "--confirm",
+          );
+        await eventually(
+          "the roster",
+          async () =>
+            (await readCluster(configOf(cluster, "n1").replace("node.toml", "cluster.toml"))).roster
+              ?.version === 2,
+          60_000,
+        );
+        const key = await client.generateKey({
+          token: "dns",
+          label: "k",
+          algorithm: "ed25519",
+          isDealerless: true,
+        });
+        expect(namesIn(key.backup)).to.equal("b1,b2");
+        const warnings = await warningsOf(cluster, "--as", cluster.env["THSM_CONFIG"]!);
+        expect(warnings, warnings).to.match(/^key stale\b.*FORMER[^\n]*$/);
+
+        await holdCeremony(client, guarded);
+        const backup = { custodians: key.backup!.custodians, directory: cluster.path("new") };
+        const wishes = [{ keyId: guarded.keyId, nodes: guarded.parties }];
+        const refusal = await failure(
+          client.redealKeys({ wishes, backup, reason: "test" }),
+          "ERR_REFUSED_BY_POLICY",
+        );
+        expect(refusal.message).to.include("approvers");
+      } finally {
+        await client.close();
+      }
+    },
+  );
+});
