@@ -108,7 +108,7 @@ export async function saveKeyState(directory: string, record: KeyRecord): Promis
 }
 
 /** A key never loses these, so a record without them comes from a THSM_KEY that was rolled back. */
-function withEarlier(present: KeyState, saved: KeyState): KeyState {
+export function withEarlier(present: KeyState, saved: KeyState): KeyState {
   return Object.assign(present, {
     backups: [...new Set([...saved.backups, ...present.backups])].slice(-mostBackups),
     undestroyable: present.undestroyable || saved.undestroyable,

@@ -1,4 +1,4 @@
-/** @module Reads backup files with the state files beside them, and chooses each key's current backup without a cluster. */
+/** @module Reads backup files with the state files beside them. */
 import { createPublicKey } from "node:crypto";
 import { readdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -8,7 +8,7 @@ import { dnskeyOf } from "../keys/public-key.js";
 import { groupKeys } from "../util/key-groups.js";
 import { backupHash, publicKeyIn } from "./backup.js";
 import { readBackupFile, type BackupFile } from "./joint-backup.js";
-import { readKeyState, type KeyState } from "./key-state.js";
+import { readKeyState, withEarlier, type KeyState } from "./key-state.js";
 import { readSavedFile } from "./saved-file.js";
 
 export type OnRemark = ((text: string) => void) | undefined;
@@ -61,7 +61,9 @@ export async function readSavedKeys(
   return Array.from(dnskeys, ([publicKey, dnskey]) => ({
     dnskey,
     backups: backupsOf.get(publicKey) ?? [],
-    states: distinct(statesOf.get(publicKey) ?? [], ({ key }) => key),
+    states: groupKeys(statesOf.get(publicKey) ?? [], ({ key }) => key).map(([, same]) =>
+      same.reduce((newer, older) => withEarlier(newer, older)),
+    ),
   }));
 }
 
@@ -89,62 +91,4 @@ async function readStates(directories: Iterable<string>, onRemark: OnRemark): Pr
     }
   }
   return states.toSorted((a, b) => b.time.localeCompare(a.time));
-}
-
-function distinct<T>(items: readonly T[], nameOf: (item: T) => string): T[] {
-  return groupKeys(items, nameOf).flatMap(([, same]) => same.slice(0, 1));
-}
-
-/**
- * The state that describes the key best. A key that was restored under a new id has several, and any client can claim
- * another key's backup for a key of its own. So the id and the token in the backups come first.
- */
-export function presentState({ backups, states }: SavedKey): KeyState | undefined {
-  const rank = ({ key, token, state }: KeyState): number =>
-    4 * Number(state === "active") +
-    2 * Number(backups.some(({ file }) => file.key === key)) +
-    Number(backups.some(({ file }) => file.token === token));
-  return states.toSorted((a, b) => rank(b) - rank(a))[0];
-}
-
-/**
- * The newest of a key's backups. `recorded` has the hashes of its genuine ones, the newest last. Anybody can write a
- * file with a later date, so those come first.
- */
-export function currentBackup(
-  backups: readonly OpenedBackup[],
-  recorded: readonly string[],
-  onRemark: OnRemark,
-): OpenedBackup {
-  const rank = ({ hash }: OpenedBackup): number => recorded.lastIndexOf(hash);
-  const [best, ...rest] = distinct(backups, ({ hash }) => hash).toSorted(
-    (a, b) =>
-      rank(b) - rank(a) ||
-      (a.file.key === b.file.key ? b.file.epoch - a.file.epoch : 0) ||
-      b.file.time.localeCompare(a.file.time),
-  );
-  if (best === undefined) throw new TypeError("a key has no backup");
-  for (const one of rest) {
-    const isUnrecorded = rank(best) >= 0 && rank(one) < 0 && one.file.time > best.file.time;
-    onRemark?.(
-      isUnrecorded
-        ? `${one.path}: skipped: this backup of key ${one.file.label} is not recorded. To use it, specify the file`
-        : `${one.path}: skipped: a newer backup exists, ${best.path}`,
-    );
-  }
-  if (rank(best) < recorded.length - 1) {
-    onRemark?.(
-      `warning: ${best.path} is not the newest recorded backup of key ${best.file.label}, whose hash starts with ${recorded.at(-1)?.slice(0, 16)}. Its custodians may have destroyed their key files`,
-    );
-  }
-  return best;
-}
-
-/** The files that the user has named take precedence over those that only share a directory. */
-export function preferNamed<T extends Pick<OpenedBackup, "path">>(
-  backups: readonly T[],
-  named: ReadonlySet<string>,
-): readonly T[] {
-  const own = backups.filter(({ path }) => named.has(path));
-  return own.length > 0 ? own : backups;
 }

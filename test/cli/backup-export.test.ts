@@ -54,9 +54,18 @@ describe("thsm backup export", function () {
           ? Buffer.from(d!, "base64url")
           : privateKeyBytes({ p: numberIn(p), q: numberIn(q), publicExponent: numberIn(e) });
       const subject = {
-        ...{ key: randomBytes(16).toString("hex"), epoch: 0, token: "dns", label, id: "0a" },
-        ...{ algorithm, scheme, encodings: [encoding], hashes: ["sha256", "sha512"] },
-        ...{ maxInputs: 64, proofs: "on-failure", client: "alice" },
+        key: randomBytes(16).toString("hex"),
+        epoch: 0,
+        token: "dns",
+        label,
+        id: "0a",
+        algorithm,
+        scheme,
+        encodings: [encoding],
+        hashes: ["sha256", "sha512"],
+        maxInputs: 64,
+        proofs: "on-failure",
+        client: "alice",
         publicKey: publicKey.export({ format: "der", type: "spki" }).toString("base64url"),
       };
       const custodians = label === "foreign" ? people.slice(2) : people.slice(0, 3);
@@ -104,8 +113,10 @@ describe("thsm backup export", function () {
     expect(await readdir(out)).to.deep.equal([]);
     await approve(asked, bert);
     const { code, text, stdout } = await asked.outcome;
-    expect(code, text).to.equal(0);
-    expect(text).to.include(`ZSK ${keyTagOf(published[2]!)} of ${zone} has no backup`);
+    expect(code, text).to.equal(2);
+    expect(stdout.toString()).to.include(
+      `ZSK ${keyTagOf(published[2]!)} of ${zone} was not exported`,
+    );
     const names = await readdir(out);
     expect(names).to.have.lengthOf(4);
     for (const name of names) {

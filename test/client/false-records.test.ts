@@ -9,6 +9,7 @@ import { importKey } from "../../src/client/import/import-key.js";
 import { restoreKeys } from "../../src/client/restore/restore.js";
 import { backupHash, sealBackup } from "../../src/custodians/backup.js";
 import { custodianOf } from "../../src/custodians/custodian-key.js";
+import { stateFileOf } from "../../src/custodians/key-state.js";
 import { HsmError } from "../../src/errors.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { cluster, say } from "../keys/members.js";
@@ -135,7 +136,11 @@ describe("a false record by another client", () => {
   });
 
   /** Restores a backup in place, which a key with another id has recorded. `first` changes the record under the backup's id. */
-  async function restoreUnderOtherId(file: object, first?: object): Promise<unknown> {
+  async function restoreUnderOtherId(
+    file: object,
+    first?: object,
+    state?: object,
+  ): Promise<unknown> {
     const { path, own } = await writeBackup(file);
     const dealing = { hash: "d", state: "active", requires: [] };
     const backups = [{ hash: backupHash(await readFile(path)), dealing: "d" }];
@@ -147,6 +152,12 @@ describe("a false record by another client", () => {
       others: [],
       backups,
     };
+    const stateFile = stateFileOf(dir, other.keyId);
+    const names = { key: other.keyId, publicKey: own, token: "zones", label: "ksk", id: "01" };
+    const saved = { ...names, state: "active", threshold: 2, backups: [backups[0]!.hash] };
+    const flags = { undestroyable: false, roundTags: false, time: new Date().toISOString() };
+    if (state === undefined) await rm(stateFile, { force: true });
+    else await writeFile(stateFile, JSON.stringify({ ...saved, ...flags, ...state }));
     const guarded = { ...other, keyId: proposal["key"], wasGuarded: true, backups: [], ...first };
     const keys = keysWith(first === undefined ? [other] : [other, guarded], own);
     // The check of the token follows that of the lock.
@@ -162,6 +173,15 @@ describe("a false record by another client", () => {
   it("does not unlock a restored key by recording the backup of a guarded one", async () => {
     expect(await restoreUnderOtherId({ requires: ["guard"] })).to.include("would not lock it");
     expect(await restoreUnderOtherId({}, {})).to.include("would not lock it");
+  });
+
+  it("does not unlock a restored key by hiding a guard that its state file shows", async () => {
+    expect(await restoreUnderOtherId({}, undefined, { locked: true })).to.include(
+      "would not lock it",
+    );
+    expect(await restoreUnderOtherId({}, undefined, { locked: false })).to.include(
+      "keeps its token",
+    );
   });
 
   it("does not block a restore by claiming that the backup's key has a guard", async () => {

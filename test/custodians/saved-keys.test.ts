@@ -1,11 +1,12 @@
 /** @module What a restore concludes from a directory of backups and state files, when THSM_KEY is lost. */
 import { createPublicKey } from "node:crypto";
-import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { protectionsOf } from "../../src/client/restore/protections.js";
-import { currentBackup, presentState, readSavedKeys } from "../../src/custodians/saved-keys.js";
+import { chooseByStates, historyOf, isDestroyed } from "../../src/custodians/current-backup.js";
+import { readSavedKeys } from "../../src/custodians/saved-keys.js";
 import { backupHash, sealBackup, subjectOf } from "../../src/custodians/backup.js";
 import { readBackupFile, type JointBackup } from "../../src/custodians/joint-backup.js";
 import { readKeyState, saveKeyState, stateFileOf } from "../../src/custodians/key-state.js";
@@ -48,16 +49,22 @@ describe("a directory of backups", function () {
     return backupHash(bytes);
   }
 
-  async function choose() {
-    const names = (await readdir(dir)).filter((name) => name.endsWith(".backup"));
+  async function choose(options: object = {}, ...named: string[]) {
+    const names = (await readdir(dir, { recursive: true })).filter((name) =>
+      name.endsWith(".backup"),
+    );
     const onRemark = (text: string): number => remarks.push(text.replaceAll(`${dir}/`, ""));
     const paths = names.map((name) => join(dir, name));
     const [saved, ...others] = await readSavedKeys(paths, onRemark);
     expect(others).to.deep.equal([]);
-    const backup = currentBackup(saved!.backups, presentState(saved!)?.backups ?? [], onRemark);
-    const protections = protectionsOf({ backup, saved: saved!, record: undefined });
-    return { name: backup.path.slice(dir.length + 1), saved: saved!, protections };
+    const choice = chooseByStates(saved!, new Set(named.map((name) => join(dir, name))), onRemark);
+    const states = historyOf(saved!, choice.backup);
+    const protections = protectionsOf({ ...choice, states, record: undefined }, options);
+    return { name: choice.backup.path.slice(dir.length + 1), states, protections };
   }
+
+  const laterId = "f".repeat(32);
+  const withTerms = (terms: object) => ({ proposal: Object.assign({}, file.record, terms) });
 
   it("gives the backup of the latest epoch, even if its clock was behind, and admits what it does not record", async () => {
     await writeBackup("new", { epoch: 3 });
@@ -125,11 +132,63 @@ describe("a directory of backups", function () {
   it("counts a destroyed key as active if it was restored under another id", async () => {
     const hash = await writeBackup("only");
     await saveKeyState(dir, recordWith([hash], { state: "destroyed", isUndestroyable: true }));
-    expect(presentState((await choose()).saved)?.state).to.equal("destroyed");
+    expect(isDestroyed((await choose()).states)).to.equal(true);
     await saveKeyState(dir, recordWith([hash], { keyId: "f".repeat(32) }));
-    const { saved, protections } = await choose();
-    expect(presentState(saved)?.state).to.equal("active");
+    const { states, protections } = await choose();
+    expect(isDestroyed(states)).to.equal(false);
     expect(protections.undestroyable).to.equal(true);
+  });
+
+  it("keeps what a key got after an earlier restore, even from its oldest backup", async () => {
+    const [first, second] = [await writeBackup("a0"), await writeBackup("a1", { epoch: 1 })];
+    const third = await writeBackup("b1", { key: laterId, epoch: 1 });
+    const dealing = { ...recordWith([]).dealing, threshold: 4 };
+    await saveKeyState(
+      dir,
+      recordWith([second, third], { keyId: laterId, wasGuarded: true, dealing }),
+    );
+    await saveKeyState(dir, recordWith([first, second]));
+    expect((await choose()).name).to.equal("b1.backup");
+    const { name, protections } = await choose({}, "a0.backup");
+    expect(name).to.equal("a0.backup");
+    expect(protections).to.include({ locked: true, threshold: 4, conflict: undefined });
+  });
+
+  it("lets only the user follow a later id to another token or other clients", async () => {
+    const hash = await writeBackup("only");
+    await saveKeyState(dir, recordWith([hash]));
+    const later = { keyId: laterId, wasGuarded: true };
+    await saveKeyState(dir, recordWith([hash], { ...later, ...withTerms({ token: "ceremony" }) }));
+    expect((await choose()).protections.conflict).to.match(/in token ceremony: .*--token/);
+    for (const [token, locked] of [
+      ["ceremony", true],
+      [file.token, false],
+    ] as const)
+      expect((await choose({ token })).protections).to.include({ locked, conflict: undefined });
+    await saveKeyState(dir, recordWith([hash], { ...later, ...withTerms({ clients: ["eve"] }) }));
+    expect((await choose()).protections.conflict).to.match(/restricted to eve: .*--client/);
+    expect((await choose({ clients: ["bob"] })).protections.conflict).to.equal(undefined);
+  });
+
+  it("does not choose between two keys that claim one public key", async () => {
+    await saveKeyState(dir, recordWith([await writeBackup("real")]));
+    const decoy = await writeBackup("decoy", { key: laterId });
+    await saveKeyState(dir, recordWith([decoy], { keyId: laterId, wasGuarded: true }));
+    expect((await choose()).protections.conflict)
+      .to.include("real.backup")
+      .and.include("decoy.backup");
+    const { name, protections } = await choose({}, "real.backup");
+    expect(name).to.equal("real.backup");
+    expect(protections).to.include({ locked: false, conflict: undefined });
+  });
+
+  it("keeps a lock that only one of two directories has", async () => {
+    const hash = await writeBackup("only");
+    await saveKeyState(dir, recordWith([hash], { wasGuarded: true }));
+    await mkdir(join(dir, "other"));
+    await writeFile(join(dir, "other/only.backup"), await readFile(join(dir, "only.backup")));
+    await saveKeyState(join(dir, "other"), recordWith([hash]));
+    expect((await choose()).protections.locked).to.equal(true);
   });
 
   it("loses nothing from a state file after a rollback of THSM_KEY, and rewrites none in vain", async () => {

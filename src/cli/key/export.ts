@@ -5,6 +5,7 @@
  */
 import { Option, type Command } from "commander";
 import { readSavedKeys, type SavedKey } from "../../custodians/saved-keys.js";
+import { keyTagOf } from "../../dns/dnskey.js";
 import { HsmError } from "../../errors.js";
 import { requireBackupFiles } from "../../procedures/key/backups.js";
 import { exportKeys, type ExportedKey } from "../../procedures/key/export.js";
@@ -12,7 +13,8 @@ import {
   inventoryOf,
   namedKey,
   publishedKeys,
-  type ZoneKey,
+  roleOf,
+  type Selection,
 } from "../../procedures/key/zone-keys.js";
 import { printMessage } from "../../process/terminal.js";
 import { cutReason } from "../../streams/wire/fields.js";
@@ -93,9 +95,9 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not exported.`,
       const reason = cutReason(flags.reason);
       const { onRequest, onRemark } = custodianScreen();
       const saved = await readSavedKeys(await requireBackupFiles(paths), onRemark);
-      const keys = await selected(saved, flags, onRemark);
+      const { keys, missing } = await selected(saved, flags, onRemark);
       const terms = { keys, named: new Set(paths), exchange, out, reason, onRequest, onRemark };
-      const results = await exportKeys(
+      const exported = await exportKeys(
         {
           ...terms,
           timeoutMs: wait * 60_000,
@@ -108,6 +110,15 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not exported.`,
         },
         untilInterrupted(),
       );
+      const results: ExportedKey[] = [
+        ...exported,
+        ...missing.map(({ zone, dnskey }) => ({
+          zone,
+          role: roleOf(dnskey),
+          keyTag: keyTagOf(dnskey),
+          failure: "it has no backup among these files",
+        })),
+      ];
       const lines = [...results.map(describe), ...results.flatMap(({ ds }) => ds ?? [])];
       print(program.opts<GlobalOptions>(), results, lines.map(oneLine).join("\n"));
       if (results.some(({ ds }) => ds !== undefined))
@@ -120,16 +131,17 @@ async function selected(
   saved: readonly SavedKey[],
   { dnskeys, ksk, zsk, zone, algorithm }: ExportFlags,
   onRemark: (text: string) => void,
-): Promise<ZoneKey[]> {
+): Promise<Selection> {
   if (dnskeys !== undefined) return await publishedKeys(saved, dnskeys, zone, onRemark);
   if (zone === undefined || ksk.length + zsk.length === 0) {
     const text = `name the keys with --dnskeys, or with --zone and --ksk or --zsk. ${inventoryOf(saved)}`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  return [
+  const keys = [
     ...ksk.map((name) => namedKey(saved, name, { zone, flags: 257, algorithm })),
     ...zsk.map((name) => namedKey(saved, name, { zone, flags: 256, algorithm })),
   ];
+  return { keys, missing: [] };
 }
 
 function describe({ role, keyTag, zone, file, failure }: ExportedKey): string {

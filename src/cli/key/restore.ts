@@ -5,7 +5,8 @@
  */
 import type { Command } from "commander";
 import type { RestoreOptions } from "../../client/index.js";
-import { preferNamed, readSavedKeys } from "../../custodians/saved-keys.js";
+import { preferNamed } from "../../custodians/current-backup.js";
+import { readSavedKeys } from "../../custodians/saved-keys.js";
 import { printMessage } from "../../process/terminal.js";
 import { oneLine } from "../../util/one-line.js";
 import { warnOfUnusedFlag, type GlobalOptions } from "../context.js";
@@ -16,7 +17,12 @@ import { configFile } from "../../procedures/member-config.js";
 import { restoreTask } from "./left-out.js";
 import { showRedeal, withRedealFlags, type RedealFlags } from "./redeal.js";
 import { custodianScreen, exchangeOption, threeDays } from "./custodian-screen.js";
-import { keymgrCommands, publishedKeys, type ZoneKey } from "../../procedures/key/zone-keys.js";
+import {
+  keymgrCommands,
+  missingText,
+  publishedKeys,
+  type Selection,
+} from "../../procedures/key/zone-keys.js";
 
 interface RestoreFlags extends RedealFlags {
   readonly onlyNeeded?: boolean;
@@ -132,24 +138,27 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not restored.`,
           ? { keyIds: await idsToRestore(configFile(program.opts<GlobalOptions>()), lost) }
           : {};
       let commands: string[] = [];
-      await showRedeal(
-        program,
-        async (client, run, onPlanned) => {
-          onKeys = onPlanned;
-          const options = { ...restoreOptionsOf(flags), ...screen, ...selection, ...files };
-          const results = await client.restoreKeys({ ...options, ...run });
-          if (asNew && !rehearse && published.length > 0)
-            commands = keymgrCommands(published, await lastingKeys(client));
-          return results;
-        },
-        restoreTask(flags, selection),
-      );
-      if (commands.length > 0)
-        printMessage(
-          ["if Knot has lost its database, run as its user:", ...commands]
-            .map(oneLine)
-            .join("\n  "),
-        );
+      const restore: Parameters<typeof showRedeal>[1] = async (client, run, onPlanned) => {
+        onKeys = onPlanned;
+        const options = { ...restoreOptionsOf(flags), ...screen, ...selection, ...files, ...run };
+        try {
+          return await client.restoreKeys(options);
+        } finally {
+          // Also if an earlier run has restored all keys.
+          if (asNew && !rehearse && published !== undefined)
+            commands = keymgrCommands(published.keys, await lastingKeys(client).catch(() => []));
+        }
+      };
+      try {
+        await showRedeal(program, restore, restoreTask(flags, selection));
+      } finally {
+        const lines = ["if Knot has lost its database, run as its user:", ...commands];
+        if (commands.length > 0) printMessage(lines.map(oneLine).join("\n  "));
+      }
+      for (const key of published?.missing ?? []) {
+        printMessage(oneLine(`not restored: ${missingText(key)}`));
+        process.exitCode = 2;
+      }
     });
 }
 
@@ -157,13 +166,13 @@ async function filesOf(
   paths: readonly string[],
   flags: RestoreFlags,
   onRemark: (text: string) => void,
-): Promise<Pick<RestoreOptions, "backups" | "revived"> & { published: ZoneKey[] }> {
+): Promise<Pick<RestoreOptions, "backups" | "revived"> & { published?: Selection }> {
   const files = await backupsToRestore(paths, flags);
-  if (flags.dnskeys === undefined) return { ...files, published: [] };
+  if (flags.dnskeys === undefined) return files;
   const saved = await readSavedKeys(files.backups, onRemark);
   const published = await publishedKeys(saved, flags.dnskeys, flags.zone, onRemark);
   const named = new Set(paths);
-  const backups = [...new Set(published.map((one) => one.saved))]
+  const backups = [...new Set(published.keys.map((one) => one.saved))]
     .flatMap((one) => preferNamed(one.backups, named))
     .map(({ path }) => path);
   // A published key is wanted, even if it was destroyed.

@@ -1,13 +1,13 @@
 /** @module Chooses one backup of each key, by the key's record on THSM_KEY, or else by its state file. */
 import {
+  chooseByStates,
   currentBackup,
+  historyOf,
   preferNamed,
-  presentState,
-  readSavedKeys,
-  type OnRemark,
-  type OpenedBackup,
-  type SavedKey,
-} from "../../custodians/saved-keys.js";
+  type Choice,
+} from "../../custodians/current-backup.js";
+import type { KeyState } from "../../custodians/key-state.js";
+import { readSavedKeys, type OnRemark, type OpenedBackup } from "../../custodians/saved-keys.js";
 import { envelopeMismatch } from "../../custodians/joint-backup.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { isFinished, recordOfBackup } from "../../keys/backups.js";
@@ -16,10 +16,10 @@ import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import type { RestoreOptions } from "../api.js";
 import type { IndexedContext } from "./context.js";
 
-export interface ChosenBackup {
-  readonly backup: OpenedBackup;
+export interface ChosenBackup extends Choice {
   readonly record: KeyRecord | undefined;
-  readonly saved: SavedKey;
+  /** @see historyOf */
+  readonly states: readonly KeyState[];
 }
 
 /**
@@ -44,31 +44,22 @@ export async function chooseBackups(
       }
     }
     if (records.size === 0) continue;
-    const saved = withoutClaims(context, all);
-    const backup = currentBackup([...records.keys()], recordedHashes(records, saved), onRemark);
-    chosen.push({ backup, record: records.get(backup), saved });
+    const backups = [...records.keys()];
+    const recorded = recordedHashes([...records.values()].filter((one) => one !== undefined));
+    const choice =
+      recorded.length > 0
+        ? { backup: currentBackup(backups, recorded, onRemark) }
+        : chooseByStates({ ...all, backups }, named, onRemark);
+    const { backup } = choice;
+    chosen.push({ ...choice, record: records.get(backup), states: historyOf(all, backup) });
   }
   if (chosen.length === 0) throw fault;
   return chosen;
 }
 
-/** Another token's client could claim the public key, to have a ZSK restored locked. */
-function withoutClaims({ cluster, client }: IndexedContext, saved: SavedKey): SavedKey {
-  const states = saved.states.filter(
-    ({ key, token }) =>
-      cluster.mayUse(client, token) || saved.backups.some(({ file }) => file.key === key),
-  );
-  return { ...saved, states };
-}
-
 /** Those of an active key come last, because the same key pair may also have a destroyed record. */
-function recordedHashes(
-  records: ReadonlyMap<OpenedBackup, KeyRecord | undefined>,
-  saved: SavedKey,
-): readonly string[] {
-  const known = [...records.values()].filter((one) => one !== undefined);
-  if (known.length === 0) return presentState(saved)?.backups ?? [];
-  return known
+function recordedHashes(records: readonly KeyRecord[]): string[] {
+  return records
     .toSorted((a, b) => Number(a.state === "active") - Number(b.state === "active"))
     .flatMap((record) => record.backups.filter((one) => isFinished(record, one)))
     .map(({ hash }) => hash);

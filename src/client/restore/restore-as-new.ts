@@ -124,7 +124,8 @@ async function plan(
   const { bus, cluster, client } = context;
   const { backup, protections } = wanted;
   requireNew(context, backup);
-  const usual = keyOptionsOf(context, wanted, options);
+  if (protections.conflict !== undefined) throw new HsmError("ERR_CONFLICT", protections.conflict);
+  const usual = keyOptionsOf(context, wanted);
   if (!cluster.mayUse(client, usual.token)) {
     const text = `key ${protections.label} belongs to token ${usual.token}, which client ${client} may not use: repeat the command on a client of that token, or specify the file and --token`;
     throw new HsmError("ERR_UNKNOWN_KEY", text);
@@ -213,13 +214,12 @@ async function dealAsNew(
   }
 }
 
-/** The key's settings from the backup and its state, with the token and clients overridden by the options. */
+/** The key's settings from the backup and its state. */
 function keyOptionsOf(
   { backupDirectory }: Pick<RestoreContext, "backupDirectory">,
   { backup: { path, file }, protections }: WantedKey,
-  { token = file.token, clients = protections.clients }: Pick<RestoreOptions, "token" | "clients">,
 ): NewKeyOptions {
-  const { label, id, locked, undestroyable, roundTags } = protections;
+  const { token, clients, label, id, locked, undestroyable, roundTags } = protections;
   const { algorithm, maxInputs, proofs, opening, zone, imported = false } = file;
   const { rateLimit, ratePeriodSeconds } = file;
   const kind = keyAlgorithms.find((one) => one === algorithm);

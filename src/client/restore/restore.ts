@@ -1,5 +1,6 @@
 /** @module Decides which keys to restore, and whether in place or as new keys. */
-import { presentState, type OpenedBackup } from "../../custodians/saved-keys.js";
+import { isDestroyed } from "../../custodians/current-backup.js";
+import type { OpenedBackup } from "../../custodians/saved-keys.js";
 import { withLockNotice } from "../../custodians/lock-notice.js";
 import { HsmError } from "../../errors.js";
 import { requireDealer } from "../../keys/dealers.js";
@@ -68,7 +69,7 @@ async function restore(
   }
   if (isAsNew) {
     const keys = chosen.map((one) => {
-      const found = protectionsOf(one);
+      const found = protectionsOf(one, options);
       const locked = found.locked || options.locked === true || wasLocked(context, one.backup);
       const undestroyable = found.undestroyable || options.undestroyable === true;
       return { backup: one.backup, protections: { ...found, locked, undestroyable } };
@@ -81,9 +82,11 @@ async function restore(
   const request = { ...options, reason: withLockNotice(options.reason, locked) };
   // The record decides whether the new shares are locked. It may be rolled back, or be that of a decoy with the same public key.
   const open = chosen.find(
-    ({ backup, record }) =>
+    ({ backup, record, states }) =>
       !(record && needsGuard(record)) &&
-      (options.locked === true || isOfLockedKey(context, backup)),
+      (options.locked === true ||
+        isOfLockedKey(context, backup) ||
+        states.some(({ key, locked: wasSo }) => wasSo && key === record?.keyId)),
   );
   if (open !== undefined) {
     throw new HsmError(
@@ -106,9 +109,9 @@ async function restore(
   return await restoreActive(context, keys, request, signal);
 }
 
-function lifeOf({ record, saved }: ChosenBackup): KeyRecord["state"] | "not recorded" {
+function lifeOf({ record, states }: ChosenBackup): KeyRecord["state"] | "not recorded" {
   if (record !== undefined) return record.state;
-  return presentState(saved)?.state === "destroyed" ? "destroyed" : "not recorded";
+  return isDestroyed(states) ? "destroyed" : "not recorded";
 }
 
 /** Only the file's own key counts, because a false record must not block a restore. */

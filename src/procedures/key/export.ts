@@ -3,12 +3,7 @@ import { readdir, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { Redealers } from "../../client/dealer/redealer.js";
 import { Exchange, type ExchangeOptions } from "../../client/restore/exchange.js";
-import {
-  currentBackup,
-  preferNamed,
-  presentState,
-  type OpenedBackup,
-} from "../../custodians/saved-keys.js";
+import { chooseByStates, isDestroyed, type Choice } from "../../custodians/current-backup.js";
 import { exportRequestText, parseExportRequest } from "../../custodians/export-request.js";
 import { dnskeyRecordOf, dsOf, keyTagOf } from "../../dns/dnskey.js";
 import { dateOf } from "../../dns/master-file.js";
@@ -21,7 +16,7 @@ import {
 } from "../../identity/secret-file.js";
 import { mkdir, requireMayWrite } from "../../process/files.js";
 import { groupKeys } from "../../util/key-groups.js";
-import { isDestroyed, roleOf, type ZoneKey } from "./zone-keys.js";
+import { roleOf, type ZoneKey } from "./zone-keys.js";
 
 export interface ExportOptions extends ExchangeOptions {
   readonly keys: readonly ZoneKey[];
@@ -33,8 +28,9 @@ export interface ExportOptions extends ExchangeOptions {
 }
 
 export interface ExportedKey {
-  readonly keyId: string;
-  readonly label: string;
+  /** Both are absent for a published key without a backup. */
+  readonly keyId?: string;
+  readonly label?: string;
   readonly zone: string;
   readonly role: "KSK" | "ZSK";
   readonly keyTag: number;
@@ -45,8 +41,7 @@ export interface ExportedKey {
 }
 
 /** One backup, and each DNSKEY record of its key. Zones may share a KSK. */
-interface PlannedKey {
-  readonly backup: OpenedBackup;
+interface PlannedKey extends Choice {
   readonly uses: readonly ZoneKey[];
 }
 
@@ -61,9 +56,12 @@ export async function exportKeys(
 ): Promise<ExportedKey[]> {
   const { reason, timeoutMs, onRemark } = options;
   const all = plan(options);
-  const [planned, refused] = [all.filter((one) => !isSeedless(one)), all.filter(isSeedless)];
-  if (planned.length === 0) throw new HsmError("ERR_UNSUPPORTED_MECHANISM", seedless);
-  for (const { backup } of refused) onRemark?.(`${backup.path}: skipped: ${seedless}`);
+  const planned = all.filter(({ conflict }) => conflict === undefined);
+  const refused = all.filter(({ conflict }) => conflict !== undefined);
+  const { conflict: first = "" } = refused[0] ?? {};
+  if (planned.length === 0)
+    throw new HsmError(first === seedless ? "ERR_UNSUPPORTED_MECHANISM" : "ERR_CONFLICT", first);
+  for (const { backup, conflict } of refused) onRemark?.(`${backup.path}: skipped: ${conflict}`);
   const out = await privateDirectory(resolve(options.out));
   const dealers = new Redealers();
   const exchange = new Exchange(options, dealers);
@@ -87,17 +85,13 @@ export async function exportKeys(
       fail: (one: PlannedKey, failure: string) => resultsOf(one, () => ({ failure })),
     };
     const results = await exchange.finishAll(asked, steps, timeoutMs, signal);
-    return [...results, ...refused.map((one) => steps.fail(one, seedless))].flat();
+    return [...results, ...refused.map((one) => steps.fail(one, one.conflict ?? ""))].flat();
   } finally {
     dealers.end();
     // The process may have been writing a key.
     await eraseDrafts(out).catch(() => undefined);
     await exchange.close();
   }
-}
-
-function isSeedless({ backup }: PlannedKey): boolean {
-  return backup.file.algorithm === "ed25519";
 }
 
 function plan({ keys, named, onRemark }: ExportOptions): PlannedKey[] {
@@ -108,10 +102,10 @@ function plan({ keys, named, onRemark }: ExportOptions): PlannedKey[] {
   }
   return groupKeys(keys, ({ saved }) => saved.backups[0]?.hash).flatMap(([, uses]) =>
     uses.slice(0, 1).map(({ saved }) => {
-      const { backups: recorded = [] } = presentState(saved) ?? {};
-      const backup = currentBackup(preferNamed(saved.backups, named), recorded, onRemark);
-      if (isDestroyed(saved)) onRemark?.(`warning: key ${backup.file.label} was destroyed`);
-      return { backup, uses };
+      const { backup, conflict } = chooseByStates(saved, named, onRemark);
+      if (isDestroyed(saved.states)) onRemark?.(`warning: key ${backup.file.label} was destroyed`);
+      const obstacle = backup.file.algorithm === "ed25519" ? seedless : conflict;
+      return obstacle === undefined ? { backup, uses } : { backup, uses, conflict: obstacle };
     }),
   );
 }

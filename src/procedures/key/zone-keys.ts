@@ -1,6 +1,7 @@
 /** @module Finds the backups of a zone's keys, by its DNSKEY records or by the keys' names. It needs no cluster. */
 import type { KeyInfo } from "../../client/index.js";
-import { presentState, type OnRemark, type SavedKey } from "../../custodians/saved-keys.js";
+import { isDestroyed } from "../../custodians/current-backup.js";
+import type { OnRemark, SavedKey } from "../../custodians/saved-keys.js";
 import { shellQuote } from "../../diagnosis/host/fix-commands.js";
 import { dnskeysIn } from "../../dns/dnskey-file.js";
 import { dnskeyIn, keyTagOf, possibleDnskeys, type Dnskey } from "../../dns/dnskey.js";
@@ -17,6 +18,12 @@ export interface ZoneKey {
   readonly saved: SavedKey;
 }
 
+export interface Selection {
+  readonly keys: readonly ZoneKey[];
+  /** The published keys that have no backup among the files. */
+  readonly missing: readonly Omit<ZoneKey, "saved">[];
+}
+
 const code = "ERR_INVALID_ARGUMENT";
 
 /**
@@ -28,7 +35,7 @@ export async function publishedKeys(
   path: string,
   zone: string | undefined,
   onRemark: OnRemark,
-): Promise<ZoneKey[]> {
+): Promise<Selection> {
   const unnamed = "unnamed.invalid.";
   let records;
   try {
@@ -40,16 +47,14 @@ export async function publishedKeys(
   if (records.some(({ owner }) => owner === unnamed))
     throw new HsmError(code, `${path} does not name the zone of its keys: specify --zone`);
   const byData = new Map(keys.map((saved) => [dataOf(saved.dnskey.key), saved]));
-  const found = records.flatMap(({ owner, data, keyTag }) => {
+  const all = records.map(({ owner, data }) => {
     const dnskey = dnskeyIn(data);
-    const saved = byData.get(dataOf(dnskey.key));
-    if (saved !== undefined) return { zone: owner, dnskey, saved };
-    onRemark?.(
-      `warning: ${roleOf(dnskey)} ${keyTag} of ${owner} has no backup among these files, and is left out`,
-    );
-    return [];
+    return { zone: owner, dnskey, saved: byData.get(dataOf(dnskey.key)) };
   });
-  if (found.length > 0) return found;
+  const found = all.filter((one): one is ZoneKey => one.saved !== undefined);
+  const missing = all.filter(({ saved }) => saved === undefined);
+  for (const one of missing) onRemark?.(`warning: ${missingText(one)}`);
+  if (found.length > 0) return { keys: found, missing };
   throw new HsmError("ERR_UNKNOWN_KEY", `no key of ${path} has a backup among these files`);
 }
 
@@ -74,7 +79,7 @@ export function namedKey(
       .filter((one) => isNamed || (/^\d{1,5}$/.test(name) && keyTagOf(one) === Number(name)))
       .map((dnskey) => ({ zone: absolute(zone, "."), dnskey, saved }));
   });
-  const living = matches.filter(({ saved }) => !isDestroyed(saved));
+  const living = matches.filter(({ saved }) => !isDestroyed(saved.states));
   const [found, ...others] = living.length > 0 ? living : matches;
   if (found === undefined) {
     const kind = algorithm === undefined ? "a DNSSEC key" : `a ${algorithmName(algorithm)} key`;
@@ -91,14 +96,14 @@ export function namedKey(
 }
 
 export function inventoryOf(keys: readonly SavedKey[]): string {
-  const living = keys.filter((one) => !isDestroyed(one));
+  const living = keys.filter((one) => !isDestroyed(one.states));
   const destroyed = keys.length - living.length;
   const more = destroyed === 0 ? "" : `, besides ${destroyed} destroyed keys`;
   return `These keys have backups${more}: ${listText(living.map(titleOf)) || "none"}`;
 }
 
-export function isDestroyed(saved: SavedKey): boolean {
-  return presentState(saved)?.state === "destroyed";
+export function missingText({ zone, dnskey }: Omit<ZoneKey, "saved">): string {
+  return `${roleOf(dnskey)} ${keyTagOf(dnskey)} of ${zone} has no backup among these files`;
 }
 
 export function roleOf({ flags }: Pick<Dnskey, "flags">): "KSK" | "ZSK" {
@@ -123,13 +128,14 @@ export function keymgrCommands(keys: readonly ZoneKey[], inToken: readonly KeyIn
       roleOf(dnskey) === "ZSK"
         ? "ksk=no zsk=yes"
         : `ksk=yes zsk=${withZsk.has(kindOf(key)) ? "no" : "yes"}`;
-    return `keymgr ${shellQuote(zone)} import-pkcs11 ${toHex(id)} algorithm=${dnskey.algorithm} ${roles} created=-2d publish=-2d ready=-2d active=-2d`;
+    const note =
+      roles === "ksk=yes zsk=yes" ? " # no ZSK was found, so set single-type-signing: on" : "";
+    return `keymgr ${shellQuote(zone)} import-pkcs11 ${toHex(id)} algorithm=${dnskey.algorithm} ${roles} created=-2d publish=-2d ready=-2d active=-2d${note}`;
   });
 }
 
 function namesOf(saved: SavedKey): { key: string; label: string; id: string }[] {
-  const state = presentState(saved);
-  return [...(state ? [state] : []), ...saved.backups.map(({ file }) => file)];
+  return [...saved.states, ...saved.backups.map(({ file }) => file)];
 }
 
 function titleOf(saved: SavedKey): string {

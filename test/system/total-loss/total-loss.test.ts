@@ -223,7 +223,10 @@ describe("after the loss of every machine", function () {
     );
     expect(code, text).to.equal(0);
     expect(await keysOn(fresh)).to.have.lengthOf(4);
-    await knot.ok(text.match(/^ +keymgr .*/gm)!.join("\n"));
+    const commands = text.match(/^ +keymgr .*/gm)!;
+    const repeated = await knot.shell(commandsOf("Restore the keys"));
+    expect(repeated.text.match(/^ +keymgr .*/gm), repeated.text).to.deep.equal(commands);
+    await knot.ok(commands.join("\n"));
     await knot.start(...zones);
     for (const zone of zones) await expectValid(knot, zone);
   });
