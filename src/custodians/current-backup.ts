@@ -86,8 +86,9 @@ export function currentBackup(
   );
   if (best === undefined) throw new TypeError("a key has no backup");
   for (const one of rest) {
+    const isEarlier = one.file.key === best.file.key && one.file.epoch < best.file.epoch;
     onRemark?.(
-      rank(best) >= 0 && rank(one) < 0
+      rank(best) >= 0 && rank(one) < 0 && !isEarlier
         ? `${one.path}: skipped: it is not a recorded backup of key ${best.file.label}. To use it, specify the file`
         : `${one.path}: skipped: a newer backup exists, ${best.path}`,
     );

@@ -114,10 +114,10 @@ const safeDefaults = {
 
 /** For each file, the settings whose loss matters most. */
 const localSettings: Readonly<Record<string, readonly string[]>> = {
-  "node.toml": ["dataDir", "destroyDelayDays"],
+  "node.toml": ["dataDir", "destroyDelayDays", "requireConstantTime"],
   "client.toml": ["threshold", "custodians", "backupDirectory", "pinAttemptsMax", "pinSource"],
   "pkcs11d.toml": ["peers", "keepDestroyedDays", "refreshDays", "stayUnlocked"],
-  "auditor.toml": ["archive", "confirmJournals"],
+  "auditor.toml": ["archive", "backupDirectory", "confirmJournals"],
   "agent.toml": ["blocked", "retention", "whenFull", "syncAlways", "storage"],
 };
 

@@ -173,7 +173,7 @@ describe("after the loss of every machine", function () {
 
   step("the auditor had a copy of every backup", async () => {
     await old.ok("audit", "archive");
-    await cp(old.at("thsm-backup"), kept.path("thsm-backup"), { recursive: true });
+    await cp(old.at("aud-state-backup"), kept.path("thsm-backup"), { recursive: true });
     const names = await readdir(kept.path("thsm-backup"));
     // Five keys have two backups. Four were destroyed, and the locked one has only its first.
     expect(names.filter((name) => name.endsWith(".backup"))).to.have.lengthOf(15);
