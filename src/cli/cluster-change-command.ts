@@ -91,8 +91,8 @@ See docs/operate/members.md.
 --threshold and --destroy-delay change settings that each host controls. They
 take effect where an administrator runs 'thsm join --settings'.
 
-New custodians need the approval of every node. If the roster of an older
-cluster lacks the custodians, they are such a setting of each host instead.
+New custodians need the approval of every node that stays. If the roster of an
+older cluster lacks them, they are such a setting of each host instead.
 
 On a development cluster, specify --replace or --wait to rehearse the approvals.
 With --by-hand, or with only the flags for dealers and backups and those that

@@ -1,7 +1,11 @@
 /** @module Warns of backups that are not for the cluster's present custodians. It never refuses one, so that rollovers continue. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { CustodianSet } from "../keys/key-record.js";
-import { otherCustodiansRemedy, otherCustodiansText } from "../keys/other-custodians.js";
+import {
+  otherCustodiansRemedy,
+  otherCustodiansText,
+  unapprovedText,
+} from "../keys/other-custodians.js";
 import { reportsOf } from "../streams/heartbeats.js";
 import { mayHaveOtherCustodians } from "../streams/wire/cluster-digest.js";
 import type { GenerateKeyOptions, RecordedBackup } from "./api.js";
@@ -21,7 +25,10 @@ export async function warnOfCustodians(
   { backup, onWarning }: Pick<GenerateKeyOptions, "backup" | "onWarning">,
 ): Promise<void> {
   if (backup === undefined) return;
-  const reason = (await checkOf(bus, config))(custodianSetOf(backup));
+  const unapproved = unapprovedText(bus.cluster);
+  const reason =
+    (await checkOf(bus, config))(custodianSetOf(backup)) ??
+    (unapproved && `is for custodians who ${unapproved}`);
   if (reason === undefined) return;
   onWarning?.(`the new backup ${reason}`);
   bus.log.warn(

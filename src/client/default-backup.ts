@@ -2,7 +2,7 @@
 import { readCustodian } from "../custodians/key-file.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { KeySettings } from "../identity/key-settings.js";
-import { areFormerCustodians } from "../keys/other-custodians.js";
+import { areFormerCustodians, areSame } from "../keys/other-custodians.js";
 import { majorityOf } from "../util/threshold.js";
 import type { BackupWish } from "./api.js";
 import type { ClientConfig } from "./config.js";
@@ -26,22 +26,25 @@ export async function defaultBackup(
   const { custodians: files, custodianThreshold: opening, backupDirectory: directory } = config;
   if (directory === undefined) return undefined;
   const listed = files && (await Promise.all(files.map(readCustodian)));
-  const own = listed && { custodians: listed, directory, ...(opening && { opening }) };
-  if (!cluster?.keys?.custodians.length) return own;
-  if (listed ? !areFormerCustodians(cluster, listed) : !config.automaticBackups) return own;
-  const { custodians } = cluster.keys;
-  const usual = { custodians, directory, opening: automaticThreshold(cluster.keys) };
-  if (listed)
+  const { keys, rosters = [] } = cluster ?? {};
+  const isFormer = listed && cluster && areFormerCustodians(cluster, listed);
+  const hasOwn = listed !== undefined && !(isFormer && keys?.custodians.length);
+  const custodians = hasOwn ? listed : keys?.custodians;
+  if (!custodians?.length || (listed === undefined && !config.automaticBackups)) return undefined;
+  if (keys === undefined || (hasOwn && !areSame(custodians, keys.custodians)))
+    return { custodians, directory, ...(opening && { opening }) };
+  if (listed && !hasOwn)
     onOutdated(
       "client.toml lists former custodians, so the backup is for the cluster's present ones. Replace custodians there with automaticBackups = true",
     );
-  if (opening === undefined) return usual;
-  // A change of the roster must not stop the rollovers of a host that nobody has edited.
-  if (opening > custodians.length && cluster.rosters.some(({ change }) => change?.custodians)) {
+  const wanted = opening ?? (hasOwn ? majorityOf(custodians.length) : automaticThreshold(keys));
+  // A change of the roster must neither stop the rollovers of a host that nobody has edited, nor make it a dealer.
+  const fitted = rosters.some(({ change }) => change?.custodians)
+    ? Math.min(Math.max(wanted, keys.custodianThreshold), custodians.length)
+    : wanted;
+  if (opening !== undefined && fitted !== opening)
     onOutdated(
-      "custodianThreshold in client.toml exceeds the number of custodians, so the backup needs all of them. Remove that setting",
+      `custodianThreshold in client.toml does not fit the cluster's custodians, so the backup needs ${fitted} of them. Remove that setting`,
     );
-    return { ...usual, opening: custodians.length };
-  }
-  return { ...usual, opening: listed ? Math.max(opening, usual.opening) : opening };
+  return { custodians, directory, opening: fitted };
 }

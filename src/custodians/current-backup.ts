@@ -19,13 +19,16 @@ export function chooseByStates(
   const present = historiesOf(saved).filter((one) => backups.some((file) => isIn(one, file)));
   const living = present.filter((one) => !isDestroyed(one));
   const [states = [], ...rivals] = living.length > 0 ? living : present;
-  const backup = currentBackup(backups, inOrder(states), rivals.length > 0 ? undefined : onRemark);
-  if (rivals.length === 0) return { backup };
   // Any client can create a key with another's public key, and give it a worthless backup with any date.
-  const files = [states, ...rivals].map(
-    (one) => `${currentBackup(backups, inOrder(one), undefined).path} of token ${one[0]?.token}`,
-  );
-  const conflict = `several keys claim the public key of ${backup.file.label}. Specify the file that is yours: ${files.join("; ")}`;
+  const recorded = backups.filter((file) => present.some((one) => isIn(one, file)));
+  const isDisputed = rivals.length > 0 || new Set(recorded.map(({ file }) => file.token)).size > 1;
+  const backup = currentBackup(backups, inOrder(states), isDisputed ? undefined : onRemark);
+  if (!isDisputed) return { backup };
+  const files = groupKeys(recorded, ({ file }) => file.key).map(([, same]) => {
+    const { path, file } = currentBackup(same, [], undefined);
+    return `${path} of token ${file.token}, from ${file.time}`;
+  });
+  const conflict = `several keys have the public key of ${backup.file.label}. Specify the file that is yours: ${files.join("; ")}`;
   return { backup, conflict };
 }
 

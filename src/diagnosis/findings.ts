@@ -75,6 +75,7 @@ export const warningCodes = [
   "rollover-blocked",
   "keys-run-out",
   "backup-for-other-custodians",
+  "custodians-unapproved",
 ] as const;
 
 /** The kind of a warning. Later releases may add codes. */

@@ -116,7 +116,7 @@ export function describeChange(before: Roster, after: Roster): string[] {
     const effect =
       after.backupKeepers.length > 0
         ? "With a copy, enough custodians can obtain the key"
-        : "A new backup then exists only on the client that made it";
+        : `A new backup ${before.backupKeepers.length > 0 ? "then" : "still"} exists only on the client that made it`;
     lines.push(row("BACKUPS", `of all keys are copied to ${keeps}, instead of ${kept}. ${effect}`));
   }
   lines.push(...custodianChange(before, after));

@@ -287,6 +287,15 @@ export function approversOf({ step }: Roster): string[] {
   return [...new Set(step?.approvals.map((one) => one.slice(0, one.indexOf(" "))))];
 }
 
+/** A quorum could avoid a node's approval of new custodians by retiring the node, and reinstating it afterwards. */
+export function hasMissedCustodians(
+  { rosters }: { readonly rosters: readonly Roster[] },
+  node: string,
+): boolean {
+  const at = rosters.findLastIndex(({ change }) => change?.custodians !== undefined);
+  return [rosters[at - 1], rosters[at]].some((one) => one?.find("node", node)?.retired === true);
+}
+
 function approvedBytes(proposal: string): Buffer {
   return Buffer.from(`thsm/v1 roster approval\0${proposal}`);
 }

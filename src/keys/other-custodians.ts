@@ -2,6 +2,7 @@
 import { bareFingerprint } from "../identity/approvals.js";
 import type { Cluster } from "../identity/cluster.js";
 import { custodianFingerprint, custodianSetText, type Custodian } from "../identity/custodian.js";
+import { hasMissedCustodians } from "../identity/roster.js";
 import type { CustodianSet } from "./key-record.js";
 
 export type CustodianSource = Pick<Cluster, "keys" | "custodianHistory">;
@@ -48,6 +49,13 @@ export function otherCustodiansText(
     : undefined;
 }
 
+/** Completes "the custodians", if a serving node has not approved them. */
+export function unapprovedText(cluster: Pick<Cluster, "parties" | "rosters">): string | undefined {
+  const nodes = cluster.parties.filter(({ name }) => hasMissedCustodians(cluster, name));
+  if (nodes.length === 0) return undefined;
+  return `changed while ${nodes.map(({ name }) => name).join(", ")} was retired. Such a node helps to generate no key with a backup, which can stop a rollover. Check the custodians, and repeat thsm cluster change --custodians`;
+}
+
 export const otherCustodiansRemedy =
   "Back it up again with thsm key redeal --custodians, as in docs/keys/backup.md, “Add or replace custodians”";
 
@@ -58,7 +66,7 @@ function isAccepted(custodian: Custodian, accepted: readonly string[]): boolean 
     .some((one) => one.length >= leastDigits && fingerprint.startsWith(one));
 }
 
-function areSame(some: readonly Custodian[], others: readonly Custodian[]): boolean {
+export function areSame(some: readonly Custodian[], others: readonly Custodian[]): boolean {
   return some.length === others.length && some.every((one) => isAmong(one, others));
 }
 

@@ -165,6 +165,8 @@ describe("a directory of backups", function () {
       [file.token, false],
     ] as const)
       expect((await choose({ token })).protections).to.include({ locked, conflict: undefined });
+    const { remarks: dropped } = (await choose({ token: file.token })).protections;
+    expect(dropped.join()).to.match(/more protection in token ceremony.*--locked/);
     await saveKeyState(dir, recordWith([hash], { ...later, ...withTerms({ clients: ["eve"] }) }));
     expect((await choose()).protections.conflict).to.match(/restricted to eve: .*--client/);
     expect((await choose({ clients: ["bob"] })).protections.conflict).to.equal(undefined);
@@ -180,6 +182,29 @@ describe("a directory of backups", function () {
     const { name, protections } = await choose({}, "real.backup");
     expect(name).to.equal("real.backup");
     expect(protections).to.include({ locked: false, conflict: undefined });
+  });
+
+  it("does not take the clients of an earlier id for a later change", async () => {
+    const first = await writeBackup("a0", { clients: ["alice"] });
+    const second = await writeBackup("b1", { key: laterId, epoch: 1, clients: ["bob"] });
+    await saveKeyState(dir, recordWith([first], withTerms({ clients: ["alice"] })));
+    const terms = { keyId: laterId, ...withTerms({ clients: ["bob"] }) };
+    await saveKeyState(dir, recordWith([first, second], terms));
+    expect((await choose()).protections).to.deep.include({ clients: ["bob"], conflict: undefined });
+  });
+
+  it("does not follow another token's key that claims to succeed the real one", async () => {
+    const real = await writeBackup("real");
+    const decoy = await writeBackup("decoy", { key: laterId, token: "other" });
+    await saveKeyState(dir, recordWith([real], { state: "destroyed" }));
+    for (const hashes of [[decoy], [real, decoy]]) {
+      await rm(stateFileOf(dir, laterId), { force: true });
+      await saveKeyState(
+        dir,
+        recordWith(hashes, { keyId: laterId, ...withTerms({ token: "other" }) }),
+      );
+      expect((await choose()).protections.conflict).to.match(/several keys.*real\.backup/);
+    }
   });
 
   it("keeps a lock that only one of two directories has", async () => {

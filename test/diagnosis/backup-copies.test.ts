@@ -64,6 +64,9 @@ describe("a key's backup", () => {
     expect(codesOf({ alice: lacks })).to.equal("backup-missing");
     expect(codesOf({ alice: { ...lacks, mayBeOffline: true } })).to.equal("backup-missing");
     expect(codesOf({ alice: lacks, aud: lacks }, on)).to.equal("backup-missing");
+    expect(codesOf({ alice: lacks, aud: { ...lacks, time: at(10) } }, on)).to.equal(
+      "backup-missing",
+    );
     expect(codesOf({ alice: lacks, bob: has })).to.equal("");
   });
 
@@ -79,7 +82,6 @@ describe("a key's backup", () => {
       [{ alice: {} }],
       [{ alice: { ...lacks, time: at(25) } }],
       [{ alice: { ...lacks, hasMoreCopies: true } }],
-      [{ alice: lacks }, on],
       [{ eve: lacks }, gone],
     ];
     for (const [reports, setting] of doubtful)

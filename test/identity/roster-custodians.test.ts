@@ -1,6 +1,7 @@
 import { expect } from "chai";
+import { defaultBackup } from "../../src/client/default-backup.js";
 import { clusterFileOf } from "../../src/deployment/roster-toml.js";
-import { notesOnCustodians } from "../../src/diagnosis/cluster/custodians.js";
+import { findingsOfCustodians, notesOnCustodians } from "../../src/diagnosis/cluster/custodians.js";
 import { Cluster } from "../../src/identity/cluster.js";
 import { custodianFingerprint, type Custodian } from "../../src/identity/custodian.js";
 import { proposalFor } from "../../src/identity/roster-change.js";
@@ -62,6 +63,33 @@ describe("the custodians in a roster", () => {
     await failure(() => adopt(clusterWith({}), terms("ab"), four), "ERR_INVALID_SIGNATURE");
     const smaller = adopt(clusterWith(terms("ab")), { ...terms("cd"), retire: ["n5"] }, four);
     expect(smaller.keys).to.deep.include(terms("cd"));
+  });
+
+  it("cause a warning while a reinstated node has not approved them", () => {
+    const cluster = clusterWith(terms("ab"));
+    const warnings = () => findingsOfCustodians(cluster, [], new Map(), []).map(({ text }) => text);
+    const four = nodes.slice(0, 4);
+    adopt(cluster, { ...terms("cd"), retire: ["n5"] }, four);
+    expect(warnings()).to.deep.equal([]);
+    adopt(cluster, { reinstate: ["n5"] }, four);
+    expect(warnings().join()).to.include("changed while n5 was retired");
+    adopt(cluster, terms("cd"));
+    expect(warnings()).to.deep.equal([]);
+  });
+
+  it("override a client's custodian threshold that no longer fits", async () => {
+    const cluster = clusterWith(terms("abc"));
+    const openingWith = async (custodianThreshold: number) => {
+      const config = { automaticBackups: true, backupDirectory: "/b", custodianThreshold };
+      const warnings: string[] = [];
+      const backup = await defaultBackup(config as never, cluster, (text) => warnings.push(text));
+      return [backup?.opening, warnings.length];
+    };
+    expect(await openingWith(2)).to.deep.equal([2, 0]);
+    adopt(cluster, terms("abcd", 3));
+    expect(await openingWith(2)).to.deep.equal([3, 1]);
+    expect(await openingWith(4)).to.deep.equal([4, 0]);
+    expect(await openingWith(5)).to.deep.equal([4, 1]);
   });
 
   it("cannot be replaced through a new node's starting settings", () => {

@@ -22,7 +22,7 @@ export interface Protections extends Pick<
  * and remove none. That of a later id changes neither the token nor the clients, unless `options` confirm it.
  */
 export function protectionsOf(
-  { backup: { file }, record, states: saved, conflict }: ChosenBackup,
+  { backup: { file, hash }, record, states: saved, conflict }: ChosenBackup,
   options: Pick<RestoreOptions, "token" | "clients">,
 ): Protections {
   const { token = file.token } = options;
@@ -36,26 +36,39 @@ export function protectionsOf(
   const clients = options.clients ?? own?.clients ?? file.clients;
   const joint = "record" in file ? file.record : undefined;
   const thresholds = [joint, ...states].flatMap((one) => one?.threshold ?? []);
-  const later = all.filter((one) => one.state === "active" && one.key !== file.key);
+  const later = all.filter(
+    (one) => one.state === "active" && one.key !== file.key && one.backups.includes(hash),
+  );
+  const threshold = thresholds.length === 0 ? undefined : Math.max(...thresholds);
+  const kept = {
+    undestroyable: states.some((one) => one.undestroyable),
+    locked: file.requires?.includes("guard") === true || states.some((one) => one.locked),
+    roundTags: joint?.roundTags === true || states.some((one) => one.roundTags),
+  };
+  const stronger = all.filter(
+    (one) =>
+      (one.locked && !kept.locked) ||
+      (one.undestroyable && !kept.undestroyable) ||
+      one.threshold > (threshold ?? 0),
+  );
+  const remarks =
+    present === undefined
+      ? [unknownText(label, joint !== undefined)]
+      : [
+          !recorded && isDestroyed(states) && "it was destroyed",
+          present.state === "active" && present.ends !== undefined && "its signer had deleted it",
+          options.clients === undefined &&
+            clients?.join() !== file.clients?.join() &&
+            `its clients are ${clients?.join(", ")} instead of ${file.clients?.join(", ") ?? "all"}`,
+        ].flatMap((text) => (text ? `key ${label}: by its state file, ${text}` : []));
   return {
     token,
     label,
     id,
     clients,
-    threshold: thresholds.length === 0 ? undefined : Math.max(...thresholds),
-    undestroyable: states.some((one) => one.undestroyable),
-    locked: file.requires?.includes("guard") === true || states.some((one) => one.locked),
-    roundTags: joint?.roundTags === true || states.some((one) => one.roundTags),
-    remarks:
-      present === undefined
-        ? [unknownText(label, joint !== undefined)]
-        : [
-            !recorded && isDestroyed(states) && "it was destroyed",
-            present.state === "active" && present.ends !== undefined && "its signer had deleted it",
-            options.clients === undefined &&
-              clients?.join() !== file.clients?.join() &&
-              `its clients are ${clients?.join(", ")} instead of ${file.clients?.join(", ") ?? "all"}`,
-          ].flatMap((text) => (text ? `key ${label}: by its state file, ${text}` : [])),
+    threshold,
+    ...kept,
+    remarks: [...remarks, ...stronger.map((one) => droppedText(label, one))],
     conflict: conflict ?? laterChange(label, later, { token, clients }, options),
   };
 }
@@ -74,6 +87,11 @@ function laterChange(
   );
   if (other === undefined || options.clients !== undefined) return undefined;
   return `key ${label} was later restricted to ${other.clients?.join(", ")}: specify its file and --client`;
+}
+
+function droppedText(label: string, { token, threshold, undestroyable, locked }: KeyState): string {
+  const flag = locked ? " --locked" : undestroyable ? " --undestroyable" : "";
+  return `warning: key ${label} had more protection in token ${token}. To keep it, repeat the command with its file and --threshold ${threshold}${flag}`;
 }
 
 function unknownText(label: string, hasThreshold: boolean): string {

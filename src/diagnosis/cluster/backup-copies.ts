@@ -1,5 +1,5 @@
 /**
- * @module Where each key's current backup is, by the files that machines have read and reported. A machine whose report
+ * @module Where each key's current backup is, by the files that machines have read and reported. A client whose report
  * cannot tell is never taken to lack a file. Pure.
  */
 import type { BackupCopy } from "../../client/keys/margins.js";
@@ -110,8 +110,8 @@ export function whereaboutsOf(backups: readonly CurrentBackup[], view: CopyView)
     const expected = serving.has(client)
       ? [client]
       : listing.filter((name) => clients.includes(name));
-    const isMissing =
-      expected.length > 0 && [...expected, ...backupKeepers, ...listing].every(lacks);
+    // A keeper that has not reported since the backup was made is no reason to assume a copy.
+    const isMissing = expected.length > 0 && [...expected, ...listing].every(lacks);
     if (found.length > 0 || isMissing) copies.set(keyId, found);
     const dueMs = Math.max(sinceMs, view.rosterMs) + copiedMs;
     const overdue = machines.flatMap(({ copy: { machine }, timeMs }) =>
@@ -130,7 +130,7 @@ export function findingsOfCopies(
   return [
     ...findingsByKeys("backup-missing", keys, ({ keyId }) =>
       isMissing(keyId)
-        ? ": no machine has the current backup in its backupDirectory. Put a copy there on a client, or make a new backup (docs/keys/backup.md)"
+        ? ": no machine reports the current backup in its backupDirectory. Put a copy there on a client, or make a new backup (docs/keys/backup.md)"
         : undefined,
     ),
     ...findingsByKeys("backup-not-copied", keys, ({ keyId }) => {

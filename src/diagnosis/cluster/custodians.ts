@@ -2,7 +2,11 @@
 import type { Cluster } from "../../identity/cluster.js";
 import { presentBackup } from "../../keys/backups.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { otherCustodiansRemedy, otherCustodiansText } from "../../keys/other-custodians.js";
+import {
+  otherCustodiansRemedy,
+  otherCustodiansText,
+  unapprovedText,
+} from "../../keys/other-custodians.js";
 import type { NodeHealthReport } from "../../streams/wire/beats.js";
 import { mayHaveOtherCustodians } from "../../streams/wire/cluster-digest.js";
 import { findingsByKeys, type StatusFinding } from "../findings.js";
@@ -19,11 +23,14 @@ export function findingsOfCustodians(
     mayHaveOtherCustodians(cluster, reports).length > 0
       ? "That is by this host's cluster.toml, which differs from that of a node: first update the host that is outdated"
       : otherCustodiansRemedy;
-  return findingsByKeys("backup-for-other-custodians", records, (record) => {
+  const findings = findingsByKeys("backup-for-other-custodians", records, (record) => {
     const backup = record.state === "active" ? presentBackup(record) : undefined;
     const text = backup && otherCustodiansText(cluster, backup, accepted);
     return text && `: the backup is ${text}. ${remedy}`;
   });
+  const unapproved = unapprovedText(cluster);
+  if (unapproved === undefined) return findings;
+  return [...findings, { code: "custodians-unapproved", text: `the custodians ${unapproved}` }];
 }
 
 /** Only a note, because the remedy ends the return to release 0.4.0. */

@@ -1,5 +1,6 @@
 /** @module Whether this node takes part in a refresh or a joint dealing. It checks requests against its own cluster.toml. */
 import type { Cluster } from "../../identity/cluster.js";
+import { hasMissedCustodians } from "../../identity/roster.js";
 import { generationFault } from "../../identity/key-settings.js";
 import { mayLogIn } from "../../identity/membership.js";
 import { expiryOf } from "../../keys/change.js";
@@ -76,12 +77,6 @@ function whyNoGeneration(
   if (custodians !== undefined && hasMissedCustodians(cluster, own))
     return "this node was retired when the custodians changed: repeat thsm cluster change --custodians, so that it can approve them";
   return generationFault(cluster.keys, threshold, custodians);
-}
-
-/** Otherwise a quorum could avoid a node's approval by retiring the node, and reinstating it afterwards. */
-function hasMissedCustodians({ rosters }: Cluster, node: string): boolean {
-  const at = rosters.findLastIndex(({ change }) => change?.custodians !== undefined);
-  return [rosters[at - 1], rosters[at]].some((one) => one?.find("node", node)?.retired === true);
 }
 
 function whyNoRefresh(

@@ -160,7 +160,13 @@ export async function review(
   // A running agent reads new rosters from its files.
   const hasNewRoster =
     host.role !== "server" && newestOf(merged.rosters).hash !== held.roster?.hash;
-  const kept = takesSettings ? { ...local, tlsCa: file.tlsCa } : file;
+  // The roster overrides this list, but only the list shows that its custodians are former ones.
+  const { custodians }: { custodians?: unknown } = file.keys ?? {};
+  const keys =
+    local.keys && custodians && newestOf(merged.rosters).custodians
+      ? { ...local.keys, custodians }
+      : local.keys;
+  const kept = takesSettings ? { ...local, keys, tlsCa: file.tlsCa } : file;
   return {
     ...start,
     lines,

@@ -4,9 +4,10 @@ import { appendFile, copyFile, mkdir, readFile, writeFile } from "node:fs/promis
 import { join } from "node:path";
 import { expect } from "chai";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
+import { readCustodian } from "../../../src/custodians/key-file.js";
+import { areFormerCustodians } from "../../../src/keys/other-custodians.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { custodianFingerprint } from "../../../src/identity/custodian.js";
-import { readCustodian } from "../../../src/custodians/key-file.js";
 import { createCustodians } from "../../support/custodians.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { failure } from "../../support/errors.js";
@@ -159,6 +160,18 @@ describe("a change of the custodians in the roster", function () {
     expect(await warningsOf(machines.root))
       .to.include("key old")
       .and.not.include("key own");
+  });
+
+  step("leaves a host its earlier list, by which it recognises former custodians", async () => {
+    const file = machines.at("aud", "cluster.toml");
+    const earlier = await Promise.all(others.map(readCustodian));
+    for (const { name, key } of earlier)
+      await appendFile(file, `\n[[keys.custodians]]\nname = "${name}"\nkey = "${key}"\n`);
+    await machines.change("--destroy-delay", "9");
+    await machines.join("aud", (await machines.codeOn("aud", "--settings"))!, "--settings");
+    const cluster = await readCluster(file);
+    expect(namesIn(cluster.keys)).to.equal("b1,b2");
+    expect(areFormerCustodians(cluster, earlier)).to.equal(true);
   });
 });
 
