@@ -1,8 +1,8 @@
 /** @module The backup that a new key gets unless its caller specifies one. */
 import { readCustodian } from "../custodians/key-file.js";
 import type { Cluster } from "../identity/cluster.js";
-import type { KeySettings } from "../identity/key-settings.js";
-import { areFormerCustodians, areSame } from "../keys/other-custodians.js";
+import { generationFault, type KeySettings } from "../identity/key-settings.js";
+import { areFormerCustodians } from "../keys/other-custodians.js";
 import { majorityOf } from "../util/threshold.js";
 import type { BackupWish } from "./api.js";
 import type { ClientConfig } from "./config.js";
@@ -31,13 +31,15 @@ export async function defaultBackup(
   const hasOwn = listed !== undefined && !(isFormer && keys?.custodians.length);
   const custodians = hasOwn ? listed : keys?.custodians;
   if (!custodians?.length || (listed === undefined && !config.automaticBackups)) return undefined;
-  if (keys === undefined || (hasOwn && !areSame(custodians, keys.custodians)))
+  if (keys === undefined || (hasOwn && !couldFit(keys, custodians)))
     return { custodians, directory, ...(opening && { opening }) };
   if (listed && !hasOwn)
     onOutdated(
       "client.toml lists former custodians, so the backup is for the cluster's present ones. Replace custodians there with automaticBackups = true",
     );
-  const wanted = opening ?? (hasOwn ? majorityOf(custodians.length) : automaticThreshold(keys));
+  const usual = hasOwn ? majorityOf(custodians.length) : automaticThreshold(keys);
+  // A threshold that was chosen for the former custodians can be too low for the present ones.
+  const wanted = listed && !hasOwn ? Math.max(opening ?? 0, usual) : (opening ?? usual);
   // A change of the roster must neither stop the rollovers of a host that nobody has edited, nor make it a dealer.
   const fitted = rosters.some(({ change }) => change?.custodians)
     ? Math.min(Math.max(wanted, keys.custodianThreshold), custodians.length)
@@ -47,4 +49,10 @@ export async function defaultBackup(
       `custodianThreshold in client.toml does not fit the cluster's custodians, so the backup needs ${fitted} of them. Remove that setting`,
     );
   return { custodians, directory, opening: fitted };
+}
+
+/** Whether the nodes accept these custodians with some threshold. */
+function couldFit(keys: KeySettings, custodians: BackupWish["custodians"]): boolean {
+  const backup = { custodians, opening: custodians.length };
+  return generationFault(keys, keys.threshold, backup) === undefined;
 }

@@ -19,17 +19,30 @@ export function chooseByStates(
   const present = historiesOf(saved).filter((one) => backups.some((file) => isIn(one, file)));
   const living = present.filter((one) => !isDestroyed(one));
   const [states = [], ...rivals] = living.length > 0 ? living : present;
-  // Any client can create a key with another's public key, and give it a worthless backup with any date.
-  const recorded = backups.filter((file) => present.some((one) => isIn(one, file)));
-  const isDisputed = rivals.length > 0 || new Set(recorded.map(({ file }) => file.token)).size > 1;
+  // Any client can create a key with another's public key, and write anything into the header of its backup.
+  const claims = present.flat().flatMap((state) => {
+    const own = backups.filter(({ hash }) => state.backups.includes(hash));
+    return own.length === 0 ? [] : { state, file: currentBackup(own, state.backups, undefined) };
+  });
+  const differ = (nameOf: (claim: (typeof claims)[number]) => string): boolean =>
+    groupKeys(claims, nameOf).length > 1;
+  const isDisputed =
+    differ(({ file }) => file.hash) && (rivals.length > 0 || differ(({ state }) => state.token));
   const backup = currentBackup(backups, inOrder(states), isDisputed ? undefined : onRemark);
   if (!isDisputed) return { backup };
-  const files = groupKeys(recorded, ({ file }) => file.key).map(([, same]) => {
-    const { path, file } = currentBackup(same, [], undefined);
-    return `${path} of token ${file.token}, from ${file.time}`;
-  });
+  const files = claims.map(
+    ({ state, file }) => `${file.path} for key ${state.key.slice(0, 8)} of token ${state.token}`,
+  );
   const conflict = `several keys have the public key of ${backup.file.label}. Specify the file that is yours: ${files.join("; ")}`;
   return { backup, conflict };
+}
+
+/** The ids from whose backups the backup's own key was restored. */
+export function formerIdsOf({ backups, states }: SavedKey, { file }: OpenedBackup): string[] {
+  const { backups: own = [] } = states.find(({ key }) => key === file.key) ?? {};
+  return backups.flatMap(({ hash, file: { key } }) =>
+    key !== file.key && own.includes(hash) ? key : [],
+  );
 }
 
 /** The states of the backup's key, and of the keys that were restored from it. The newest comes first. */

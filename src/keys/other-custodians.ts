@@ -66,7 +66,7 @@ function isAccepted(custodian: Custodian, accepted: readonly string[]): boolean 
     .some((one) => one.length >= leastDigits && fingerprint.startsWith(one));
 }
 
-export function areSame(some: readonly Custodian[], others: readonly Custodian[]): boolean {
+function areSame(some: readonly Custodian[], others: readonly Custodian[]): boolean {
   return some.length === others.length && some.every((one) => isAmong(one, others));
 }
 

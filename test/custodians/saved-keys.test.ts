@@ -5,7 +5,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { protectionsOf } from "../../src/client/restore/protections.js";
-import { chooseByStates, historyOf, isDestroyed } from "../../src/custodians/current-backup.js";
+import {
+  chooseByStates,
+  formerIdsOf,
+  historyOf,
+  isDestroyed,
+} from "../../src/custodians/current-backup.js";
 import { readSavedKeys } from "../../src/custodians/saved-keys.js";
 import { backupHash, sealBackup, subjectOf } from "../../src/custodians/backup.js";
 import { readBackupFile, type JointBackup } from "../../src/custodians/joint-backup.js";
@@ -59,7 +64,8 @@ describe("a directory of backups", function () {
     expect(others).to.deep.equal([]);
     const choice = chooseByStates(saved!, new Set(named.map((name) => join(dir, name))), onRemark);
     const states = historyOf(saved!, choice.backup);
-    const protections = protectionsOf({ ...choice, states, record: undefined }, options);
+    const formerIds = formerIdsOf(saved!, choice.backup);
+    const protections = protectionsOf({ ...choice, states, formerIds, record: undefined }, options);
     return { name: choice.backup.path.slice(dir.length + 1), states, protections };
   }
 
@@ -166,9 +172,12 @@ describe("a directory of backups", function () {
     ] as const)
       expect((await choose({ token })).protections).to.include({ locked, conflict: undefined });
     const { remarks: dropped } = (await choose({ token: file.token })).protections;
-    expect(dropped.join()).to.match(/more protection in token ceremony.*--locked/);
+    expect(dropped.join()).to.match(/more protection in token ceremony.* file and --locked$/);
+    expect((await choose({ token: file.token, locked: true })).protections.remarks).to.deep.equal(
+      [],
+    );
     await saveKeyState(dir, recordWith([hash], { ...later, ...withTerms({ clients: ["eve"] }) }));
-    expect((await choose()).protections.conflict).to.match(/restricted to eve: .*--client/);
+    expect((await choose()).protections.conflict).to.match(/for only eve: .*--client/);
     expect((await choose({ clients: ["bob"] })).protections.conflict).to.equal(undefined);
   });
 
@@ -193,9 +202,19 @@ describe("a directory of backups", function () {
     expect((await choose()).protections).to.deep.include({ clients: ["bob"], conflict: undefined });
   });
 
+  it("notices a restriction of a key that was restored from an earlier backup", async () => {
+    const [first, second] = [await writeBackup("a0"), await writeBackup("a1", { epoch: 1 })];
+    await saveKeyState(dir, recordWith([first, second]));
+    const terms = { keyId: laterId, ...withTerms({ clients: ["bob"] }) };
+    await saveKeyState(dir, recordWith([first], terms));
+    const { name, protections } = await choose();
+    expect(name).to.equal("a1.backup");
+    expect(protections.conflict).to.include("for only bob");
+  });
+
   it("does not follow another token's key that claims to succeed the real one", async () => {
     const real = await writeBackup("real");
-    const decoy = await writeBackup("decoy", { key: laterId, token: "other" });
+    const decoy = await writeBackup("decoy", { epoch: 9 });
     await saveKeyState(dir, recordWith([real], { state: "destroyed" }));
     for (const hashes of [[decoy], [real, decoy]]) {
       await rm(stateFileOf(dir, laterId), { force: true });
@@ -203,7 +222,7 @@ describe("a directory of backups", function () {
         dir,
         recordWith(hashes, { keyId: laterId, ...withTerms({ token: "other" }) }),
       );
-      expect((await choose()).protections.conflict).to.match(/several keys.*real\.backup/);
+      expect((await choose()).protections.conflict).to.match(/several keys.*real\.backup for key/);
     }
   });
 

@@ -1,3 +1,6 @@
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { expect } from "chai";
 import { defaultBackup } from "../../src/client/default-backup.js";
 import { clusterFileOf } from "../../src/deployment/roster-toml.js";
@@ -90,6 +93,27 @@ describe("the custodians in a roster", () => {
     expect(await openingWith(2)).to.deep.equal([3, 1]);
     expect(await openingWith(4)).to.deep.equal([4, 0]);
     expect(await openingWith(5)).to.deep.equal([4, 1]);
+  });
+
+  it("give a host with its own list of custodians a threshold that fits", async () => {
+    const dir = await mkdtemp(join(tmpdir(), "thsm-custodians-"));
+    try {
+      const files = people("abc").map(({ name }) => join(dir, `${name}.custodian.toml`));
+      for (const [i, { name, key }] of people("abc").entries())
+        await writeFile(files[i]!, `version = 1\nname = "${name}"\nkey = "${key}"\n`);
+      const config = { custodians: files, backupDirectory: dir, custodianThreshold: 2 };
+      const backupAfter = async (change: Change): Promise<string> => {
+        const backup = await defaultBackup(
+          config as never,
+          adopt(clusterWith(terms("abcd")), change),
+        );
+        return `${backup?.opening} of ${backup?.custodians.map(({ name }) => name).join("")}`;
+      };
+      expect(await backupAfter(terms("vwxyz"))).to.equal("3 of vwxyz");
+      expect(await backupAfter(terms("abcd", 3))).to.equal("3 of abc");
+    } finally {
+      await rm(dir, { recursive: true });
+    }
   });
 
   it("cannot be replaced through a new node's starting settings", () => {

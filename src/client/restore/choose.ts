@@ -2,6 +2,7 @@
 import {
   chooseByStates,
   currentBackup,
+  formerIdsOf,
   historyOf,
   preferNamed,
   type Choice,
@@ -20,6 +21,7 @@ export interface ChosenBackup extends Choice {
   readonly record: KeyRecord | undefined;
   /** @see historyOf */
   readonly states: readonly KeyState[];
+  readonly formerIds: readonly string[];
 }
 
 /**
@@ -51,7 +53,8 @@ export async function chooseBackups(
         ? { backup: currentBackup(backups, recorded, onRemark) }
         : chooseByStates({ ...all, backups }, named, onRemark);
     const { backup } = choice;
-    chosen.push({ ...choice, record: records.get(backup), states: historyOf(all, backup) });
+    const history = { states: historyOf(all, backup), formerIds: formerIdsOf(all, backup) };
+    chosen.push({ ...choice, ...history, record: records.get(backup) });
   }
   if (chosen.length === 0) throw fault;
   return chosen;

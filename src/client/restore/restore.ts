@@ -70,9 +70,8 @@ async function restore(
   if (isAsNew) {
     const keys = chosen.map((one) => {
       const found = protectionsOf(one, options);
-      const locked = found.locked || options.locked === true || wasLocked(context, one.backup);
-      const undestroyable = found.undestroyable || options.undestroyable === true;
-      return { backup: one.backup, protections: { ...found, locked, undestroyable } };
+      const locked = found.locked || wasLocked(context, one.backup);
+      return { backup: one.backup, protections: { ...found, locked } };
     });
     return await restoreAsNew(context, keys, options, signal);
   }
