@@ -139,13 +139,16 @@ needs(...machine).describe("the packages under systemd", function () {
   step("show each host's faults and the zone's keys in the operator's status", async () => {
     await hosts.on("n3", "systemctl stop thsm-node@node");
     await hosts.on("n2", "systemctl disable thsm-node@node");
+    await hosts.until("aud", "[ $(ls /var/lib/thsm-backup/*.backup | wc -l) = 2 ]");
     await hosts.on("ns", `rm $(ls ${backupDirectory}/*.backup | head -1)`);
-    await hosts.report(["n2", "n3", "ns"]);
+    await hosts.on("aud", "rm $(ls /var/lib/thsm-backup/*.backup | head -1)");
+    await hosts.report(["n2", "n3", "ns", "aud"]);
     const status = await hosts.asAdmin("thsm status || :");
     expect(status)
       .to.match(/^WARNING node n3 reported .* ago: node n3 is not running/m)
       .and.match(/^WARNING node n2 reported .* ago: thsm-node@node.service is disabled/m)
-      .and.match(/^WARNING key example.com [KZ]SK \d+ .*the backup is not in/m);
+      .and.match(/^WARNING key example.com [KZ]SK \d+ .*no machine reports the current backup/m)
+      .and.match(/^backup of key example.com [KZ]SK \d+ .*: 2 copies, on aud, ns$/m);
     expect(await hosts.on("n3", "thsm status || :")).to.include("node n2 reported");
     expect(await hosts.on("ns", "thsm key list")).to.match(/\(example.com KSK \d+\)/);
   });
