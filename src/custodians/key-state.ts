@@ -2,7 +2,7 @@
  * @module The file KEYID.state beside a key's backups. A backup never changes, so after a loss of THSM_KEY only this file
  * shows which backup is the current one, whether the key was destroyed, and how it was protected. It is neither secret nor signed.
  */
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { isFinished } from "../keys/backups.js";
 import { requiresRoundTags, wasActivated } from "../keys/dealing.js";
@@ -81,6 +81,10 @@ export function stateOf(record: KeyRecord): KeyState | undefined {
 
 export function stateFileOf(directory: string, keyId: string): string {
   return join(directory, `${keyId}.state`);
+}
+
+export function isStateFile(path: string): boolean {
+  return /^[0-9a-f]{32}\.state$/i.test(basename(path));
 }
 
 const fields = new Set(Object.keys(new KeyState()));

@@ -8,7 +8,7 @@ import { dnskeyOf } from "../keys/public-key.js";
 import { groupKeys } from "../util/key-groups.js";
 import { backupHash, publicKeyIn } from "./backup.js";
 import { readBackupFile, type BackupFile } from "./joint-backup.js";
-import { readKeyState, withEarlier, type KeyState } from "./key-state.js";
+import { isStateFile, readKeyState, withEarlier, type KeyState } from "./key-state.js";
 import { readSavedFile } from "./saved-file.js";
 
 export type OnRemark = ((text: string) => void) | undefined;
@@ -81,7 +81,7 @@ async function readStates(directories: Iterable<string>, onRemark: OnRemark): Pr
   const states: KeyState[] = [];
   for (const directory of directories) {
     const names = await readdir(directory).catch(() => []);
-    for (const name of names.filter((one) => /^[0-9a-f]{32}\.state$/i.test(one))) {
+    for (const name of names.filter(isStateFile)) {
       const path = join(directory, name);
       try {
         states.push(await readKeyState(path));

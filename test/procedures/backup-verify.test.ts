@@ -11,7 +11,7 @@ import { groupKeys } from "../../src/util/key-groups.js";
 import { custodiansOf, envelopeHashesOf, jointFileOf } from "../custodians/joint-files.js";
 import { generation, jointOf, run } from "../scheme/joint-parties.js";
 import { exposureLines } from "../../src/reports/key/attributes.js";
-import { classify as classifyByHash } from "../../src/procedures/key/backups.js";
+import { backupFiles, classify as classifyByHash } from "../../src/procedures/key/backups.js";
 
 function classify(path: string, recorded: readonly RecordedBackup[]) {
   return classifyByHash(path, new Map(groupKeys(recorded, ({ hash }) => hash)));
@@ -60,6 +60,13 @@ describe("thsm backup verify, for a backup of envelopes", function () {
       else expect(verdict.warning).to.equal(undefined);
     });
   }
+
+  it("takes no state file for a backup", async () => {
+    const { path } = await backupOf(2, 3);
+    const state = join(directory, `${otherKey}.state`);
+    await writeFile(state, "{}");
+    expect(await backupFiles([path, state])).to.deep.equal([path]);
+  });
 
   it("ignores another joint dealing that records the file's hash", async () => {
     const { path, own } = await backupOf(2, 3);

@@ -11,6 +11,7 @@ import {
   readBackupFile,
   type BackupFile,
 } from "../../custodians/joint-backup.js";
+import { isStateFile } from "../../custodians/key-state.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { custodianSetText } from "../../identity/custodian.js";
 import { groupKeys } from "../../util/key-groups.js";
@@ -23,7 +24,11 @@ import { inTokens } from "./select.js";
  */
 export async function backupFiles(paths: readonly string[]): Promise<string[]> {
   const found = await Promise.all(paths.map((path) => filesAt(path).catch(cannotRead(path))));
-  return found.flat().toSorted();
+  // A script may name DIRECTORY/*, which includes the state files.
+  return found
+    .flat()
+    .filter((path) => !isStateFile(path))
+    .toSorted();
 }
 
 async function filesAt(path: string): Promise<string[]> {

@@ -121,6 +121,13 @@ describe("the commands for guards", function () {
     return (await Promise.all([running, answer("eve"), answer("fay")]))[0];
   }
 
+  /** What a shell makes of DIRECTORY/*, which includes the key's state file. */
+  function filesIn(directory: string): string {
+    return readdirSync(cluster.path(directory))
+      .map((name) => `${directory}/${name}`)
+      .join(" ");
+  }
+
   async function expectLocked(): Promise<void> {
     await eventually("the lock", async () => (await currentKey(client, key)).isLocked);
     expect(
@@ -266,7 +273,7 @@ describe("the commands for guards", function () {
 
   step("lock a new key from a backup that is older than the guard", async () => {
     await client.destroyKey(key.keyId);
-    await restore("x2", `--as-new old/${readdirSync(cluster.path("old")).join()}`);
+    await restore("x2", `--as-new ${filesIn("old")}`);
     key = await eventually("the new key", async () => (await client.keys("dns"))[0]);
     await expectLocked();
   });
@@ -277,7 +284,7 @@ describe("the commands for guards", function () {
     expect(await thsm(2, "key restore --exchange x3 --as-new --locked plain")).to.include(
       "not a directory",
     );
-    await restore("x3", `--as-new --locked plain/${readdirSync(cluster.path("plain")).join()}`);
+    await restore("x3", `--as-new --locked ${filesIn("plain")}`);
     await thsm(0, `${first.replace("ksk", "plain")} --dir g4`);
     expect((await approve("g4")).statement).to.include({ born: "open" });
   });
