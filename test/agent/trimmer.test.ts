@@ -170,9 +170,12 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     );
   }
 
-  /** Runs an agent's trimmer for a whole pass. A limit that is set during one pass is removed in the next. */
+  /**
+   * Runs an agent's trimmer for a whole pass. The test must change no limit meanwhile, because NATS ends the removal
+   * of entries when a second update raises the limit.
+   */
   async function trim(retentionMs = 0): Promise<number[]> {
-    let restored = 0;
+    let [restored, trims] = [0, 0];
     const warnings: object[] = [];
     const log = {
       ...silentLogger,
@@ -185,20 +188,19 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
       connection,
       auditors: connection,
       name: "agent",
-      serverName: connection.info!.server_name,
+      // The trimmer reads this once for each stream of a pass.
+      get serverName() {
+        trims += 1;
+        return connection.info!.server_name;
+      },
       retentionMs: () => retentionMs,
       log,
     });
     await shrink(connection, "THSM_REQ", 1000);
     trimmer.start();
     try {
-      await eventually("the first pass", () => restored > 0);
-      // A trim also removes the limit.
-      await eventually("the second pass", async () => {
-        if (restored > 1) return true;
-        await shrink(connection, "THSM_REQ", 1000);
-        return false;
-      });
+      await eventually("the second pass", () => trims > rotatedStreams.length);
+      expect(restored).to.equal(1);
     } finally {
       await trimmer.stop();
     }
