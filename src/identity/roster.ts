@@ -292,8 +292,10 @@ export function hasMissedCustodians(
   { rosters }: { readonly rosters: readonly Roster[] },
   node: string,
 ): boolean {
-  const at = rosters.findLastIndex(({ change }) => change?.custodians !== undefined);
-  return [rosters[at - 1], rosters[at]].some((one) => one?.find("node", node)?.retired === true);
+  const last = rosters.findLastIndex(({ change }) => change?.custodians !== undefined);
+  return [rosters[last - 1], rosters[last]].some(
+    (one) => one?.find("node", node)?.retired === true,
+  );
 }
 
 function approvedBytes(proposal: string): Buffer {
