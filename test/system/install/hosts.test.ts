@@ -245,7 +245,9 @@ needs(...machine, slow, releasedBuild(previousRelease)).describe(
       await hosts.on("nats", "systemctl restart thsm-nats");
       await hosts.started();
       await hosts.sign();
-      await expectSilence();
+      // An upgraded cluster has not opted into these two.
+      const advice = /^note: .* thsm cluster change --(backup-copies|roster-custodians)$/;
+      expect(await hosts.complaints(advice)).to.deep.equal([]);
     });
   },
 );
