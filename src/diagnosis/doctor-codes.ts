@@ -200,6 +200,11 @@ export const doctorCodes = {
       "Knot is not running, has not loaded a signed zone, has stopped signing it, or needs a key that the token lacks.",
     advice: "Correct the other findings, and restart Knot.",
   },
+  ZONE: {
+    meaning:
+      "A zone that the token signs does not validate, or its RRSIGs are not being renewed. For Knot's zones, the code is `KNOT_ZONE`.",
+    advice: "Correct the other findings, and read the signer's log.",
+  },
   KNOT_KEYS: {
     meaning:
       "Knot needs a new RSA key within 60 days, has none left, and its client may not deal one.",

@@ -76,6 +76,9 @@ export const warningCodes = [
   "keys-run-out",
   "backup-for-other-custodians",
   "custodians-unapproved",
+  "zone-failing",
+  "zone-expiring",
+  "zone-unchecked",
 ] as const;
 
 /** The kind of a warning. Later releases may add codes. */
@@ -90,6 +93,8 @@ export interface StatusFinding {
   readonly node?: string;
   /** The ids of the affected keys. */
   readonly keys?: readonly string[];
+  /** The affected zones. */
+  readonly zones?: readonly string[];
   /** The affected streams. */
   readonly streams?: readonly string[];
   /** The member or NATS server that has reported this of its own host, or has stopped reporting. */

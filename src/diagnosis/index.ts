@@ -11,6 +11,7 @@ export type {
   StreamStatus,
 } from "./cluster/types.js";
 export { warningCodes, type StatusFinding, type WarningCode } from "./findings.js";
+export type { ZoneStatus } from "./cluster/zone-status.js";
 export type { ZoneApproval } from "./cluster/approvals.js";
 export type { GuardedKeyStatus } from "./cluster/guards.js";
 export type { KeyGuard } from "./cluster/backups.js";

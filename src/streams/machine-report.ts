@@ -42,6 +42,7 @@ export function copyMark(backup: string): string {
 
 export const zoneForm: RegExp =
   /^[\w./-]{1,254} (-|[\w-]{1,64})( [0-9a-f]{2,12}:(KSK|ZSK|CSK):\d{1,5}){0,32}$/;
+export const hostForm: RegExp = /^[\w.-]{1,64}$/;
 const timeForm = /^[a-z-]{1,40} \d{1,13} [!-~]{1,254}$/;
 
 export class MachineReport {
@@ -50,6 +51,7 @@ export class MachineReport {
   @IsIn([...roles, "server"]) readonly role!: Role | "server";
   @Matches(softwareForm) readonly software!: string;
   @IsTime() readonly time!: string;
+  @MayBeAbsent() @Matches(hostForm) readonly host?: string;
   /** Nobody needs to know if no further report follows. */
   @IsBoolean() readonly mayBeOffline!: boolean;
   /** `warning-code DOCTOR_CODE text`. There is no suggested command, because the reader must not trust one. */

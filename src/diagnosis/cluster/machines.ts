@@ -69,7 +69,7 @@ export function machinesOf(
   return machines.map(({ name, role }) => {
     const report = reports.all.find((one) => one.name === name);
     if (report === undefined) return { name, role, state: "unknown" };
-    const { time, software, mayBeOffline } = report;
+    const { time, software, mayBeOffline, host } = report;
     const isMissed = findings.some((one) => one.code === "report-missing" && one.machine === name);
     const late = isMissed ? "missing" : "awaited";
     const silent = mayBeOffline ? "offline" : late;
@@ -77,7 +77,7 @@ export function machinesOf(
       .map(timeIn)
       .map(({ subject: unit, time: succeeded }) => ({ unit, succeeded }));
     const state = ageOf(report, reports) > overdueMs ? silent : "reporting";
-    return { name, role, state, time, software, jobs };
+    return { name, role, state, ...(host !== undefined && { host }), time, software, jobs };
   });
 }
 

@@ -376,6 +376,7 @@ async function collectStatus(
   return {
     version: 1,
     standing,
+    cluster: cluster.name,
     time: new Date().toISOString(),
     seenBy: name,
     role,

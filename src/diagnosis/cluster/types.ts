@@ -7,6 +7,7 @@ import type { StatusFinding } from "../findings.js";
 import type { GuardedKeyStatus } from "./guards.js";
 import type { Standing } from "./health.js";
 import type { KeyMargin } from "../../client/keys/margins.js";
+import type { ZoneStatus } from "./zone-status.js";
 
 export interface NodeStatus {
   readonly node: string;
@@ -18,6 +19,8 @@ export interface NodeStatus {
   /** The number of inputs queued in the node. */
   readonly queued?: number;
   readonly activeKeys?: number;
+  /** Whether its secret is sealed. Absent if it does not say. */
+  readonly isSealed?: boolean;
   /** The node's software version. After release 0.3.0, it includes the commit. */
   readonly software?: string;
   /** The number of signature shares since the node started. `sharesPerSecond` is the rate during the check. */
@@ -95,6 +98,8 @@ export interface MachineStatus {
    * may be off. `unknown`: it has never reported.
    */
   readonly state: "reporting" | "missing" | "awaited" | "offline" | "unknown";
+  /** The name of its host, as that host reports it. Machines with the same name share a host. */
+  readonly host?: string;
   /** Of its latest report. */
   readonly time?: string;
   readonly software?: string;
@@ -126,6 +131,10 @@ export interface ClusterStatus {
   readonly version: 1;
   /** Whether signing works, and how many more failures it tolerates. */
   readonly standing: Standing;
+  /** The cluster's name. */
+  readonly cluster?: string;
+  /** The zones that the name servers watch, the most urgent first. Absent if there are none. */
+  readonly zones?: readonly ZoneStatus[];
   readonly time: string;
   readonly seenBy: string;
   /** `server`: the agent of a NATS server. */

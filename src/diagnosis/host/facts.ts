@@ -6,6 +6,7 @@ import { formatVersion } from "../../streams/wire/fields.js";
 import {
   backupDigits,
   copyMark,
+  hostForm,
   longestFinding,
   mostBackups,
   mostCopies,
@@ -17,6 +18,7 @@ import { oneLine } from "../../util/one-line.js";
 import type { DoctorCode } from "../doctor-codes.js";
 import { formatZone, type Zone } from "../key-names.js";
 import { existsSync } from "node:fs";
+import { hostname } from "node:os";
 import { join } from "node:path";
 import { installedConfig, layouts, reportTimer } from "../../deployment/layouts.js";
 import { bundleName } from "../../deployment/bundle.js";
@@ -96,6 +98,7 @@ export class HostFacts {
       role,
       software: softwareVersion,
       time: new Date().toISOString(),
+      ...(hostForm.test(hostname()) && { host: hostname() }),
       mayBeOffline: !isJoined || role === "operator" || (isClient && !this.hasApplication),
       findings: warnings
         .slice(0, mostFindings)

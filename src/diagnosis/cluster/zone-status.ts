@@ -1,0 +1,24 @@
+/** @module What `thsm status` shows of a zone. */
+
+/** A zone as one name server answers for it. Several name servers can have the same zone. */
+export interface ZoneStatus {
+  /** Without the final dot. */
+  readonly zone: string;
+  /** The client that has checked it. */
+  readonly machine: string;
+  /**
+   * `failing`: resolvers cannot validate it. `expiring`: it validates, but its RRSIGs are not being renewed. `unknown`:
+   * there is no recent check. `pending`: the signer has never served it, and is loading it or awaits its first SKR.
+   */
+  readonly state: "valid" | "expiring" | "failing" | "unknown" | "pending";
+  /** Why it is not valid, as a code and as words that follow the zone's name. */
+  readonly cause?: string;
+  readonly text?: string;
+  /** When the first of the RRSIGs that were seen expires. Absent if none was seen, or if the state is `unknown`. */
+  readonly expires?: string;
+  /** From then on, the renewal of that RRSIG counts as overdue. */
+  readonly renewBefore?: string;
+  readonly checked: string;
+  /** The zone's keys on the token, such as `KSK 12345`. */
+  readonly keys: readonly string[];
+}
