@@ -34,10 +34,9 @@ export function withOwn(
   const merged = own.map((fresh) => {
     const old = published.find(({ name }) => name === fresh.name);
     if (!isPartial || old === undefined || nowMs - Date.parse(old.time) > overdueMs) return fresh;
-    // Every user can check what stops all applications.
-    const kept = old.findings.filter(
-      (line) => !stoppingCodes.some((code) => line.startsWith(`${code} `)),
-    );
+    // Every user can check what stops all applications. A published finding has other words than a fresh one.
+    const seen = [...stoppingCodes, ...fresh.findings.map((line) => line.split(" ", 2).join(" "))];
+    const kept = old.findings.filter((line) => !seen.some((start) => line.startsWith(`${start} `)));
     return Object.assign({}, old, { findings: [...new Set([...fresh.findings, ...kept])] });
   });
   return [...published.filter(({ name }) => own.every((one) => one.name !== name)), ...merged];
