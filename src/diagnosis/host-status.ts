@@ -23,7 +23,10 @@ export function ownViewer(): string | undefined {
 }
 
 /** Checks the whole host if the packages use `configFile`, and otherwise only a client and the daemon beside it. */
-export async function checkOwnHost(configFile: string): Promise<MachineReport[]> {
+export async function checkOwnHost(
+  configFile: string,
+  staysHere = false,
+): Promise<MachineReport[]> {
   const file = resolve(configFile);
   const isInstalled = installedRoleOf(file) !== undefined;
   const beside = [join(dirname(file), "pkcs11d.toml")].filter((one) => existsSync(one));
@@ -45,7 +48,9 @@ export async function checkOwnHost(configFile: string): Promise<MachineReport[]>
   const own = isInstalled
     ? speakers
     : speakers.filter((one) => one.configFile === file && one.role === "client");
-  return own.map((resident, index) => run.facts.reportOf(resident, index === 0 ? warnings : []));
+  return own.map((resident, index) =>
+    run.facts.reportOf(resident, index === 0 ? warnings : [], staysHere),
+  );
 }
 
 /** @throws as `clusterStatus` and `userFor` */

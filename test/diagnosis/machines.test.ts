@@ -190,23 +190,13 @@ describe("a machine's report", () => {
   });
 
   it("stays within its limits, whatever the checks find", () => {
-    const warning = { warning: "machine-fault", code: "UNIT", text: "a\nb".repeat(1000) } as const;
-    const made = new HostFacts().reportOf(
-      resident,
-      Array.from({ length: 100 }, () => warning),
-    );
+    const warning = { warning: "machine-fault", code: "UNIT" } as const;
+    const many = Array.from({ length: 100 }, (_, i) => ({
+      ...warning,
+      text: `${i}\nb`.repeat(1000),
+    }));
+    const made = new HostFacts().reportOf(resident, many, true);
     expect(validated(MachineReport, made, "ERR_INVALID_MESSAGE").findings).to.have.lengthOf(32);
-  });
-
-  it("does not quote Knot's configuration", () => {
-    const warning = {
-      warning: "knot-fault",
-      code: "SETTING_WRONG",
-      text: "item 'secrte', value 'U0VD'",
-    } as const;
-    expect(new HostFacts().reportOf(resident, [warning]).findings.join())
-      .to.include("SETTING_WRONG")
-      .and.not.include("U0VD");
   });
 
   it("is not displaced by a replay, or kept for good because of a wrong clock", () => {

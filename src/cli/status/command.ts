@@ -94,7 +94,7 @@ async function showStatus(
   isQuick: boolean,
   metrics: string | undefined,
 ): Promise<void> {
-  const own = await checkOwnHost(file);
+  const own = await checkOwnHost(file, true);
   try {
     const status = await statusOnHost(file, own, isQuick);
     if (metrics !== undefined) await writeMetrics(metrics, statusMetrics(status));

@@ -32,6 +32,7 @@ import { findLockHolder } from "./processes.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { sandboxOf, type Service } from "./service.js";
 import { authorsOf, statOf } from "../../process/trust.js";
+import { publicly } from "./public-text.js";
 import { existsSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 
@@ -148,10 +149,10 @@ async function checkAttempts(
     asOwner(owner, () => run.attempt("PIN_LOCKED", unlock, count)),
   );
   if (state?.left === 0) {
-    const text = `the PIN is locked after ${state.wrong} wrong attempts; first find the application that tried them: its name is beside ERR_WRONG_PIN in the daemon's log`;
+    const text = publicly`the PIN is locked after ${state.wrong} wrong attempts; first find the application that tried them: its name is beside ERR_WRONG_PIN in the daemon's log`;
     run.reportAs("pin-locked", "PIN_LOCKED", text, unlock, "pin");
   } else if (state !== undefined && state.wrong > 0) {
-    const text = `${state.wrong} wrong PINs were tried since the last login, and ${state.left} more lock the PIN: look for ERR_WRONG_PIN in the daemon's log`;
+    const text = publicly`${state.wrong} wrong PINs were tried since the last login, and ${state.left} more lock the PIN: look for ERR_WRONG_PIN in the daemon's log`;
     run.note(text, { warning: "pin-wrong", code: "PIN_WRONG" });
   }
 }

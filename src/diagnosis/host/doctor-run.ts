@@ -15,6 +15,7 @@ import {
   effectOf,
   type Fix,
 } from "./fix-commands.js";
+import type { Wording } from "./public-text.js";
 
 export interface DoctorFinding {
   readonly code: DoctorCode;
@@ -22,6 +23,10 @@ export interface DoctorFinding {
   /** The suggested command. */
   readonly command: string;
 }
+
+/** A report has only the meaning of the finding's code, unless the text is tagged with `publicly`. */
+type Text = string | Wording;
+const wordingOf = (text: Text): Wording => (typeof text === "string" ? { text } : text);
 
 interface Entry extends HostWarning {
   readonly fix: Fix;
@@ -103,10 +108,11 @@ export class DoctorRun {
   }
 
   /** With `shownAs`, status warns of it. */
-  note(text: string, shownAs?: Omit<HostWarning, "text">): void {
-    if (this.notes.includes(text)) return;
-    this.notes.push(text);
-    if (shownAs !== undefined) this.#noted.push({ ...shownAs, text });
+  note(text: Text, shownAs?: Omit<HostWarning, "text">): void {
+    const wording = wordingOf(text);
+    if (this.notes.includes(wording.text)) return;
+    this.notes.push(wording.text);
+    if (shownAs !== undefined) this.#noted.push({ ...shownAs, ...wording });
   }
 
   remedy(name: RemedyName, fields?: Fields): string {
@@ -119,44 +125,38 @@ export class DoctorRun {
   }
 
   /** Findings with the same code and `subject` describe one fault, and the first one is kept. */
-  report(code: DoctorCode, text: string, fix: Fix, subject: string = text): void {
+  report(code: DoctorCode, text: Text, fix: Fix, subject?: string): void {
     this.reportWithRestart(code, text, fix, undefined, subject);
   }
 
   /** Like `report`, for a correction that takes effect only after `restart`. */
   reportWithRestart(
     code: DoctorCode,
-    text: string,
+    text: Text,
     fix: Fix,
     restart: Fix | undefined,
-    subject: string = text,
+    subject?: string,
   ): void {
     const isHarmless = code === "UNCHECKED" || hardeningCodes.has(code);
     const warning = warningsByCode[code] ?? (isHarmless ? this.#harmless : this.#warning);
-    this.#add(subject, { code, text, fix, warning, restart: restart || undefined });
+    this.#add({ code, ...wordingOf(text), fix, warning, restart: restart || undefined }, subject);
   }
 
   /** Like `report`, for a risk that keeps nothing from working. */
-  reportRisk(code: DoctorCode, text: string, fix: Fix, restart?: Fix): void {
-    this.#add(text, { code, text, fix, warning: this.#harmless, restart });
+  reportRisk(code: DoctorCode, text: Text, fix: Fix, restart?: Fix): void {
+    this.#add({ code, ...wordingOf(text), fix, warning: this.#harmless, restart });
   }
 
   /** Like `report`, with another warning than that of the surrounding checks. */
-  reportAs(
-    warning: WarningCode,
-    code: DoctorCode,
-    text: string,
-    fix: Fix,
-    subject: string = text,
-  ): void {
-    this.#add(subject, { code, text, fix, warning });
+  reportAs(warning: WarningCode, code: DoctorCode, text: Text, fix: Fix, subject?: string): void {
+    this.#add({ code, ...wordingOf(text), fix, warning }, subject);
   }
 
   get #harmless(): WarningCode {
     return this.#warning === "knot-fault" ? "knot-setup" : "machine-fault";
   }
 
-  #add(subject: string, entry: Entry): void {
+  #add(entry: Entry, subject: string = entry.text): void {
     this.#count += 1;
     if (!this.has(entry.code, subject)) this.#entries.set(`${entry.code} ${subject}`, entry);
   }

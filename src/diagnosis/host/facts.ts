@@ -23,12 +23,12 @@ import { join } from "node:path";
 import { installedConfig, layouts, reportTimer } from "../../deployment/layouts.js";
 import { bundleName } from "../../deployment/bundle.js";
 import type { WarningCode } from "../findings.js";
+import { publicText, type Wording } from "./public-text.js";
 
 /** A finding as `thsm status` shows it. */
-export interface HostWarning {
+export interface HostWarning extends Wording {
   readonly warning: WarningCode;
   readonly code: DoctorCode;
-  readonly text: string;
 }
 
 /** A member or NATS server that is configured on this host. */
@@ -72,6 +72,8 @@ export class HostFacts {
   readonly copies: Map<string, Listing> = new Map<string, Listing>();
   /** An application is set up to use the token, unlike on a ceremony host. */
   hasApplication = false;
+  /** Words that a published finding may have: states of units, and names that the cluster knows. */
+  readonly checked: Set<string> = new Set(["disabled", "masked"]);
 
   add(resident: Omit<Resident, "isJoined">): void {
     const { role, configFile } = resident;
@@ -88,7 +90,14 @@ export class HostFacts {
     return this.residents.toSorted((a, b) => speakers.indexOf(a.role) - speakers.indexOf(b.role));
   }
 
-  reportOf({ name, role, isJoined }: Resident, warnings: readonly HostWarning[]): MachineReport {
+  /** `staysHere`: only a user of this host sees the report, so it has the full texts. */
+  reportOf(resident: Resident, warnings: readonly HostWarning[], staysHere = false): MachineReport {
+    const { name, role, isJoined } = resident;
+    const checked = new Set([...this.checked, ...this.residents.map((one) => one.name)]);
+    const lineOf = (one: HostWarning): string =>
+      shortened(
+        `${one.warning} ${one.code} ${oneLine(staysHere ? one.text : publicText(one, checked))}`,
+      );
     const isClient = role === "client";
     const { zones, backups } = this;
     const oldestMs = zones.reduce((ms, { listedMs }) => Math.min(ms, listedMs), Date.now());
@@ -100,13 +109,7 @@ export class HostFacts {
       time: new Date().toISOString(),
       ...(hostForm.test(hostname()) && { host: hostname() }),
       mayBeOffline: !isJoined || role === "operator" || (isClient && !this.hasApplication),
-      findings: warnings
-        .slice(0, mostFindings)
-        .map(({ warning, code, text }) =>
-          shortened(
-            `${warning} ${code} ${oneLine(quotesSecret(warning, code) ? `the DNS software's configuration, or a file that it names, has a fault (${code})` : text)}`,
-          ),
-        ),
+      findings: [...new Set(warnings.map(lineOf))].slice(0, mostFindings),
       deadlines: linesOf(this.deadlines),
       jobs: linesOf(this.jobs),
       ...(isClient && {
@@ -131,18 +134,6 @@ function copiesIn(
   const marks = [...new Set(listing.copies.map(({ hash }) => copyMark(hash)))];
   const hasMoreCopies = !listing.isComplete || marks.length > most;
   return { copies: marks.slice(0, most).join(""), ...(hasMoreCopies && { hasMoreCopies }) };
-}
-
-/** Whether the text may quote a mistyped line of a file that has a PIN or a TSIG key. */
-function quotesSecret(warning: WarningCode, code: DoctorCode): boolean {
-  const quoting: readonly DoctorCode[] = [
-    "SETTING_WRONG",
-    "TOKEN_WRONG",
-    "FILE_MISSING",
-    "MODULE",
-    "UNCHECKED",
-  ];
-  return (warning === "knot-fault" || warning === "knot-setup") && quoting.includes(code);
 }
 
 function shortened(line: string): string {

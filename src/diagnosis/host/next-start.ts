@@ -3,6 +3,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { findProgram } from "../../process/find-program.js";
 import { authorsOf } from "../../process/trust.js";
+import { publicly } from "./public-text.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { shellQuote } from "./fix-commands.js";
 import { runProgram } from "./programs.js";
@@ -16,7 +17,7 @@ export async function checkNextStart(
   nowMs: number,
 ): Promise<void> {
   const fail = (fault: string, command: string): void =>
-    run.report("UNIT", `${name} could not start again, because ${fault}`, command);
+    run.report("UNIT", publicly`${name} could not start again, because ${fault}`, command);
   const [, program] =
     /path=(\/\S+\/(?:thsm-[\w-]+|nats-server)) /.exec(unit.get("ExecStart") ?? "") ?? [];
   if (program !== undefined && authorsOf(program).length === 0) {
@@ -50,7 +51,7 @@ export async function checkNextStart(
   const startedMs = Date.now() - nowMs + Number(unit.get("ActiveEnterTimestampMonotonic")) / 1000;
   const changed = await changedSince(await overridesOf(name, unit), startedMs);
   if (changed.length === 0) return;
-  const text = `${changed.join(", ")} changed after ${name} started, so nobody knows whether it can start again: restart it while you watch, and while the status has no other warning`;
+  const text = publicly`${changed.join(", ")} changed after ${name} started, so nobody knows whether it can start again: restart it while you watch, and while the status has no other warning`;
   run.report("UNIT", text, `systemctl daemon-reload && systemctl restart ${shellQuote(name)}`);
 }
 

@@ -52,6 +52,7 @@ export async function checkServers(
 ): Promise<Logins> {
   const { cluster: _, ...files } = login;
   const { isLight } = run;
+  for (const server of all) run.facts.checked.add(addressOf(server));
   const greeted = isLight ? [] : await greetings(all, responseTimeoutMs);
   for (const greeting of greeted) {
     run.recordCheck(`the NATS server ${addressOf(greeting.server)}`);

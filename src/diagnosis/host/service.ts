@@ -8,6 +8,7 @@ import type { DoctorCode } from "../doctor-codes.js";
 import { chain, lasting, runAs, shellQuote, type Fix } from "./fix-commands.js";
 import { asOwner, type Owner } from "../../process/users.js";
 import { checkMemory, ownProcesses, processesOf, readProc, type Running } from "./processes.js";
+import { publicly } from "./public-text.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { fatalLineOf, readLog } from "./service-log.js";
 import { resolvePath, statOf } from "../../process/trust.js";
@@ -160,7 +161,7 @@ export function reportDown(
 export function findFrozen(run: DoctorRun, { program, configFile, running }: Service): boolean {
   const frozen = running.find(({ isFrozen }) => isFrozen);
   if (frozen === undefined) return false;
-  const text = `${program} (process ${frozen.pid}) was stopped by a signal, and does nothing`;
+  const text = publicly`${program} (process ${frozen.pid}) was stopped by a signal, and does nothing`;
   run.report(codes[program], text, `kill -CONT ${frozen.pid}`, configFile);
   return true;
 }
@@ -207,12 +208,12 @@ export async function checkRunningService(run: DoctorRun, service: Service): Pro
     Number(new RegExp(`^Max ${name}\\s+(\\d+)`, "m").exec(limits)?.[1] ?? Infinity);
   const open = (await readdir(`/proc/${pid}/fd`).catch(() => [])).length;
   if (open >= 0.9 * limitOf("open files")) {
-    const text = `${program} (process ${pid}) has ${open} files open, and its limit is ${limitOf("open files")}`;
+    const text = publicly`${program} (process ${pid}) has ${open} files open, and its limit is ${limitOf("open files")}`;
     const raise = `prlimit --pid ${pid} --nofile=16384`;
     run.report(codes[program], text, lasting(raise, unit, "LimitNOFILE=16384"));
   }
   if (limitOf("file size") < minFileBytes) {
-    const text = `${program} (process ${pid}) may not write files larger than ${limitOf("file size")} bytes`;
+    const text = publicly`${program} (process ${pid}) may not write files larger than ${limitOf("file size")} bytes`;
     const raise = `prlimit --pid ${pid} --fsize=unlimited`;
     const restart = unit === undefined ? "" : `systemctl restart ${unit}`;
     run.report(codes[program], text, chain(lasting(raise, unit, "LimitFSIZE=infinity"), restart));

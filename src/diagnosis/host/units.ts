@@ -8,6 +8,7 @@ import type { DoctorRun } from "./doctor-run.js";
 import { shellQuote } from "./fix-commands.js";
 import { runProgram } from "./programs.js";
 import { checkNextStart } from "./next-start.js";
+import { publicly, type Wording } from "./public-text.js";
 import { statfs } from "node:fs/promises";
 import { failureLineOf } from "./service-log.js";
 
@@ -45,7 +46,7 @@ export async function checkUnits(run: DoctorRun): Promise<void> {
     if (watched.test(name) && state !== "inactive") await checkNextStart(run, name, unit, nowMs);
     if (state !== "failed" || watched.test(name)) continue;
     const line = await failureLineOf(unit.get("InvocationID") ?? "");
-    const text = `${name} has failed (${unit.get("Result")})${line ? `; it logged: ${line}` : ""}`;
+    const text = publicly`${name} has failed (${unit.get("Result")}); it logged: ${line || "nothing"}`;
     run.report(
       "UNIT",
       text,
@@ -57,13 +58,13 @@ export async function checkUnits(run: DoctorRun): Promise<void> {
 
 async function checkPersistence(run: DoctorRun, dir: string): Promise<void> {
   if ((await statfs(dir).catch(() => undefined))?.type !== tmpfsMagic) return;
-  const text = `${dir} is on a tmpfs, so its contents are lost at the next reboot: move them to a disk`;
+  const text = publicly`${dir} is on a tmpfs, so its contents are lost at the next reboot: move them to a disk`;
   run.report("UNIT", text, `findmnt -T ${dir}`);
 }
 
 function checkRenewedDirectory(run: DoctorRun, unit: string, dir: string): void {
   if (existsSync(join(dir, "plan.toml"))) return;
-  const text = `${unit} renews the certificates from ${dir}, which has no plan.toml: put the cluster's directory back, or enable the timer for its new path (docs/operate/credentials.md)`;
+  const text = publicly`${unit} renews the certificates from ${dir}, which has no plan.toml: put the cluster's directory back, or enable the timer for its new path (docs/operate/credentials.md)`;
   run.report(
     "UNIT",
     text,
@@ -89,24 +90,24 @@ export function parseUnits(text: string): Map<string, Unit> {
 export function judgeUnits(run: DoctorRun, units: ReadonlyMap<string, Unit>, nowMs: number): void {
   for (const [name, code] of run.facts.units) {
     const [unit, quoted] = [units.get(name), shellQuote(name)];
-    const report = (text: string, command: string): void =>
-      run.reportAs("unit-fault", code, `${name} ${text}`, command, name);
+    const report = (text: Wording, command: string): void =>
+      run.reportAs("unit-fault", code, text, command, name);
     const [boot, load] = [unit?.get("UnitFileState"), unit?.get("LoadState")];
     // The programs may run under another service manager.
     if (unit === undefined || load === "not-found") continue;
     if (boot === "disabled" || boot === "masked") {
       const now = name.endsWith(".service") ? "" : "--now ";
       report(
-        `is ${boot}, so it will not start after a reboot`,
+        publicly`${name} is ${boot}, so it will not start after a reboot`,
         `systemctl unmask ${quoted} && systemctl enable ${now}${quoted}`,
       );
     } else if (load !== "loaded") {
       report(
-        `cannot be loaded (${load}), so it will not start again`,
+        publicly`${name} cannot be loaded (${load}), so it will not start again`,
         `systemctl status ${quoted}; systemctl cat ${quoted}`,
       );
     } else if (!name.endsWith(".service") && unit.get("ActiveState") === "inactive") {
-      report("is stopped", `systemctl start ${quoted}`);
+      report(publicly`${name} is stopped`, `systemctl start ${quoted}`);
     } else if (name.endsWith(".timer") && name !== reportTimer) {
       judgeJob(run, unit, units.get(unit.get("Unit") ?? ""), nowMs);
     }

@@ -145,7 +145,7 @@ needs(...machine).describe("the packages under systemd", function () {
     await hosts.report(["n2", "n3", "ns", "aud"]);
     const status = await hosts.asAdmin("thsm status || :");
     expect(status)
-      .to.match(/^WARNING node n3 reported .* ago: node n3 is not running/m)
+      .to.match(/^WARNING node n3 reported .* ago: a node is not running/m)
       .and.match(/^WARNING node n2 reported .* ago: thsm-node@node.service is disabled/m)
       .and.match(/^WARNING key example.com [KZ]SK \d+ .*no machine reports the current backup/m)
       .and.match(/^backup of key example.com [KZ]SK \d+ .*: 2 copies, on aud, ns$/m);
@@ -191,7 +191,7 @@ needs(...machine).describe("the packages under systemd", function () {
       // The first segment may have no request. Its file then has 20 bytes, and gzip ignores added zeros.
       await hosts.on("aud", "truncate -s 10 /var/lib/thsm-archive/000001/THSM_REQ.ndjson.gz");
       await warns("dnssec-signing is off");
-      await warns("more.conf changed after");
+      await warns("changed after thsm-node@node.service");
       await warns("thsm-archive.service has failed");
     },
   );

@@ -1,0 +1,41 @@
+/** @module The text of a finding that may leave its host. A full text may quote a file, and so a misplaced PIN or TSIG key. */
+import { errorAdvice } from "../../error-advice.js";
+import { doctorCodes, type DoctorCode } from "../doctor-codes.js";
+
+/** A text whose constant parts are known. */
+export interface Wording {
+  readonly text: string;
+  readonly template?: { readonly parts: TemplateStringsArray; readonly values: readonly string[] };
+}
+
+/** Tags a finding's text, so that a report has its constant parts instead of the meaning of its code. */
+export function publicly(parts: TemplateStringsArray, ...given: unknown[]): Wording {
+  const values = given.map(String);
+  return { text: String.raw({ raw: parts }, ...values), template: { parts, values } };
+}
+
+/** Each alternative is a constant, so a match has no character of the host's choice. */
+const fixedNames =
+  /(?<![\w-])(thsm-(node@node|node@|renew@|node|pkcs11d|nats|agent|report|archive|monitor|knot-reload)(\.(service|socket|timer|path))?|nats-server|(knot|named)\.service|(client|node|auditor|operator|agent|cluster|plan|pkcs11d)\.toml|(pkcs11|knot|server|named)\.conf|(ca|cert|key)\.pem|(ca|server)\.crt|(server|identity|login)\.key|pinSource|pin-source|backupDirectory|dataDir)(?:(?<=@)|(?![\w-]))/g;
+
+function namesIn(text: string): string[] {
+  const errors = (text.match(/\bERR_\w+/g) ?? []).filter((code) =>
+    Object.hasOwn(errorAdvice, code),
+  );
+  return [...new Set([...(text.match(fixedNames) ?? []), ...errors])];
+}
+
+/** `checked` are words that the cluster knows already. Other values appear only as the fixed names in them. */
+export function publicText(
+  { code, text, template }: Wording & { readonly code: DoctorCode },
+  checked: ReadonlySet<string>,
+): string {
+  const shown = (value: string): string =>
+    checked.has(value) ? value : namesIn(value).join(", ") || "…";
+  if (template) return String.raw({ raw: template.parts }, ...template.values.map(shown));
+  // Status finds the address by these words.
+  const [server = "", address = ""] = /NATS server (\S+:\d+)/.exec(text) ?? [];
+  const names = [code, ...(checked.has(address) ? [server] : []), ...namesIn(text)];
+  const meaning = doctorCodes[code].meaning.replaceAll(/`|\.( .*)?$/g, "");
+  return `${meaning.replace(/^(?!Knot|NATS)./, (first) => first.toLowerCase())} (${names.join(", ")})`;
+}

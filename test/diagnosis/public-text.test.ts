@@ -1,0 +1,62 @@
+/** @module What a machine's report discloses of its findings. */
+import { expect } from "chai";
+import { withOwn } from "../../src/diagnosis/cluster/machines.js";
+import { doctorCodes, type DoctorCode } from "../../src/diagnosis/doctor-codes.js";
+import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
+import { publicly } from "../../src/diagnosis/host/public-text.js";
+import { currentUser } from "../../src/process/users.js";
+
+const pin = "48291673";
+const resident = {
+  name: "ns",
+  role: "client",
+  configFile: "",
+  owner: currentUser(),
+  isJoined: true,
+} as const;
+
+function reportAfter(checks: (run: DoctorRun) => void, staysHere = false) {
+  const run = new DoctorRun("report");
+  run.facts.add(resident);
+  run.facts.checked.add("nats.example:4222");
+  checks(run);
+  return run.facts.reportOf(resident, run.warnings, staysHere);
+}
+
+describe("a published finding", () => {
+  it("quotes nothing, whatever its code", () => {
+    const text = `/etc/thsm/${pin}, thsm-node@${pin}.service, ${pin}.toml, NATS server ${pin}:1`;
+    for (const code of Object.keys(doctorCodes) as DoctorCode[]) {
+      const found = (staysHere: boolean): string =>
+        reportAfter((run) => run.report(code, text, ""), staysHere).findings.join();
+      expect(found(false), code).not.to.include(pin);
+      if (code !== "SERVER_OLD") expect(found(true), code).to.include(pin);
+    }
+  });
+
+  it("names the cause, and our own files and units", () => {
+    const { findings } = reportAfter((run) => {
+      run.report("FILE_MISSING", `pinSource in /etc/thsm/client.toml names ${pin}`, "");
+      run.report("UNIT", publicly`${"thsm-archive.timer"} of ${"ns"} has logged ${pin}`, "");
+    });
+    expect(findings).to.deep.equal([
+      "machine-fault FILE_MISSING a file that a configuration names does not exist (FILE_MISSING, pinSource, client.toml)",
+      "unit-fault UNIT thsm-archive.timer of ns has logged …",
+    ]);
+  });
+
+  it("names a server of the roster as release 0.4.0 expects it", () => {
+    const text = "ns cannot connect to the NATS server nats.example:4222: it is silent";
+    const [line = ""] = reportAfter((run) => run.report("SERVER_REFUSES", text, "")).findings;
+    expect(/NATS server (\S+:\d+)/.exec(line)?.[1]).to.equal("nats.example:4222");
+  });
+
+  it("does not appear beside its full text on its own host", () => {
+    const [published, own] = [false, true].map((staysHere) =>
+      reportAfter((run) => run.report("PIN_WRONG", "wrong PIN in /etc/knot/pin", ""), staysHere),
+    );
+    expect(withOwn([published!], [own!], true, Date.now())[0]?.findings).to.deep.equal(
+      own!.findings,
+    );
+  });
+});
