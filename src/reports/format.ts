@@ -4,6 +4,8 @@
  * @module
  */
 
+import { roundedSpan } from "../util/durations.js";
+
 const whole = new Intl.NumberFormat("en-US");
 
 export function count(value: number): string {
@@ -26,6 +28,11 @@ export function percent(part: number, all: number): string {
 
 export function duration(ms: number): string {
   return ms < 1000 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(ms < 10_000 ? 2 : 1)} s`;
+}
+
+/** "40 s", "9 min", "3 days" */
+export function span(ms: number): string {
+  return roundedSpan(ms / 1000, { minute: "min", second: "s" });
 }
 
 export function bytes(value: number): string {

@@ -27,7 +27,7 @@ const status: ClusterStatus = {
   keys: { proposed: 0, active: 2, abandoned: 0, destroyed: 0 },
   margins: [],
   clusterDigest: "",
-  findings: [],
+  findings: [{ code: "stream-filling", text: "a\nwarning" }],
   olderShares: [],
   backups: [],
   streams: [
@@ -67,18 +67,19 @@ describe("the layout of thsm status", () => {
     expect(formatStatus(status, true).split("\n")).to.deep.equal([
       ...head,
       "",
+      "keys: 0 proposed, 2 active, 0 abandoned, 0 destroyed",
+      "",
+      "cluster:",
+      String.raw`  warning a\u{a}warning`,
+      "",
       "NODE      UPTIME  BOOT    VERSION  KEYS  QUEUED  SHARES/S  CLOCK   LAG",
       "n1        3 d     abcdef  0.2.0    2     120     75        -12 ms  0",
       "site-b-0  7 s     abcdef  0.2.0    2     0       -         3 ms    0",
       "n3        no heartbeat",
       "",
-      "keys: 0 proposed, 2 active, 0 abandoned, 0 destroyed",
-      "",
       "STREAM      MESSAGES  USED    FULL IN",
       "THSM_REQ    123456    25.0 %  30 days",
       "THSM_AUDIT  7         0.1 %   -",
-      "",
-      String.raw`WARNING a\u{a}warning`,
     ]);
   });
 
@@ -96,13 +97,14 @@ describe("the layout of thsm status", () => {
   it("keeps one labelled line for each node and stream for scripts", () => {
     expect(formatStatus(status, false).split("\n")).to.deep.equal([
       ...head,
+      "keys: 0 proposed, 2 active, 0 abandoned, 0 destroyed",
+      "cluster:",
+      String.raw`WARNING a\u{a}warning`,
       "n1  up 300000 s, boot abcdef, version 0.2.0, 2 keys, 120 queued, 75 shares/s, clock -12 ms, lag 0",
       "site-b-0  up 7 s, boot abcdef, version 0.2.0, 2 keys, 0 queued, clock 3 ms, lag 0",
       "n3  no heartbeat",
-      "keys: 0 proposed, 2 active, 0 abandoned, 0 destroyed",
       "THSM_REQ   123456 messages, 25.0 % full, full in 30 days",
       "THSM_AUDIT 7 messages, 0.1 % full",
-      String.raw`WARNING a\u{a}warning`,
     ]);
   });
 });

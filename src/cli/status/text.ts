@@ -1,4 +1,4 @@
-/** @module The output of `thsm status`: nodes and streams are tables on a terminal, and one labelled line each for scripts. */
+/** @module The output of `thsm status`: zones, nodes and streams are tables on a terminal, and one labelled line each for scripts. */
 import type { KeyMargin } from "../../client/index.js";
 import { groupKeys, keysText, listText, titleOf } from "../../util/key-groups.js";
 import { alignColumns } from "../../util/columns.js";
@@ -10,14 +10,19 @@ import {
   signersOf,
 } from "../../diagnosis/index.js";
 import { oneLine } from "../../util/one-line.js";
+import { warningLines, zoneLines } from "./overview.js";
 
 export function formatStatus(status: ClusterStatus, isTerminal: boolean): string {
   const { standing, nodes, blames, keys, backups, server, seenBy, role, time } = status;
-  const { agents = [], streams = [], warnings, notes, roster, dealers } = status;
+  const { agents = [], streams = [], notes, roster, dealers, cluster } = status;
   const counts = Object.entries(keys).map(([state, number]) => `${number} ${state}`);
   const titles = new Map(status.margins.map((one) => [one.label, titleOf(one)]));
+  const ofCluster = cluster === undefined ? "" : ` of cluster ${cluster}`;
   const sections = [
-    [standing.summary, `${time}, queried as ${role} ${seenBy}; nats-server ${server}`],
+    [standing.summary, `${time}, queried as ${role} ${seenBy}${ofCluster}; nats-server ${server}`],
+    zoneLines(status, isTerminal),
+    [`keys: ${counts.join(", ")}`, ...marginLines(status.margins)],
+    warningLines(status, isTerminal),
     isTerminal ? nodeTable(nodes) : nodes.map(nodeLine),
     agents.map((agent) => `agent of ${agent.server}: version ${agent.software}`),
     machineLines(status),
@@ -31,8 +36,6 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
         ? []
         : [`roster ${roster.version}, fingerprint ${roster.fingerprint}`]),
       ...(dealers === undefined ? [] : [`dealers: ${dealers.join(", ") || "none"}`]),
-      `keys: ${counts.join(", ")}`,
-      ...marginLines(status.margins),
       ...guardLines(status),
       ...backups.map(
         (one) =>
@@ -41,7 +44,7 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
       ...copyLines(status.margins),
     ],
     isTerminal ? streamTable(streams) : streams.map(streamLine),
-    [...notes.map((text) => `note: ${text}`), ...warnings.map((text) => `WARNING ${text}`)],
+    notes.map((text) => `note: ${text}`),
   ];
   return sections
     .filter((lines) => lines.length > 0)
@@ -104,7 +107,7 @@ function guardLines({ guardedKeys = [], approvals = [] }: ClusterStatus): string
 }
 
 function nodeLine({ node, alive, boot, beat, queued, activeKeys, ...rest }: NodeStatus): string {
-  const { clockMs, lag, latencyMs, software, sharesPerSecond } = rest;
+  const { clockMs, lag, latencyMs, software, sharesPerSecond, isSealed } = rest;
   if (!alive) return `${node}  no heartbeat`;
   const parts = [
     `up ${beat} s`,
@@ -116,6 +119,7 @@ function nodeLine({ node, alive, boot, beat, queued, activeKeys, ...rest }: Node
     `clock ${clockMs} ms`,
     ...(latencyMs === undefined ? [] : [`last answer ${latencyMs} ms`]),
     ...(lag === undefined ? [] : [`lag ${lag}`]),
+    ...(isSealed === true ? ["sealed"] : []),
   ];
   return `${node}  ${parts.join(", ")}`;
 }
@@ -132,6 +136,7 @@ const nodeColumns: readonly NodeColumn[] = [
   ["CLOCK", ({ clockMs }) => milliseconds(clockMs)],
   ["LATENCY", ({ latencyMs }) => milliseconds(latencyMs)],
   ["LAG", ({ lag }) => lag],
+  ["SEALED", ({ isSealed }) => (isSealed === undefined ? undefined : isSealed ? "yes" : "no")],
 ];
 
 /** Omits the columns that no node has a value for, such as those that the member's role cannot see. */

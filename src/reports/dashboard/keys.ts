@@ -49,7 +49,7 @@ function rowOf(first: KeyMargin, keys: readonly KeyMargin[], index: number): Con
     .map(({ node, cause }) =>
       cause === undefined
         ? markup`<span class="tag good">✓ ${node}</span> `
-        : markup`<span class="tag ${isLoss(cause) ? "bad" : "warn"}">✕ ${node}: ${cause}</span> `,
+        : markup`<span class="tag ${isLoss(cause) ? "bad" : "warn"}">✕ ${node}${cause === "unavailable" ? "" : `: ${cause}`}</span> `,
     );
   const [oldest, ...later] = new Set(
     keys.flatMap(({ backupTime }) => (backupTime ? day(backupTime) : [])).toSorted(),

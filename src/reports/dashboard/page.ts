@@ -5,14 +5,20 @@ import {
   type Reserve,
   type Standing,
   type StatusFinding,
+  type ZoneStatus,
 } from "../../diagnosis/index.js";
 import { sparkline } from "../html/charts.js";
 import { count, counted, duration } from "../format.js";
-import { Html, markup, untrusted, type Content } from "../html/markup.js";
-import { style as sharedStyle } from "../html/style.js";
+import { Html, markup, untrusted, type Content, type Tone } from "../html/markup.js";
+import { problemsOf } from "../status/problems.js";
+import { byZone, zoneStates } from "../status/zones.js";
+import { machinesSection } from "./machines.js";
+import { problemsSection } from "./problems.js";
+import { style } from "./style.js";
+import { zonesSection, zoneTones } from "./zones.js";
 import { keysSection } from "./keys.js";
 import { script } from "./script.js";
-import { approvalsSection, deadlinesSection, eventsSection, machinesSection } from "./sections.js";
+import { approvalsSection, deadlinesSection, eventsSection } from "./sections.js";
 import { pageHead, policyFor } from "../html/head.js";
 
 interface Sample {
@@ -35,13 +41,6 @@ export interface Snapshot {
 }
 
 const mostSamples = 100;
-const mostWarnings = 50;
-const style = `${sharedStyle}
-.stale { display: none; } .is-stale .stale { display: flex; } .is-stale main > :not(.stale) { opacity: .55; filter: grayscale(1); }
-.verdict p { max-width: none; } .tiles .spark { width: 100%; } td .tag { display: inline-block; margin-bottom: .15rem; }
-th details ul { max-height: 18rem; overflow-y: auto; margin: .3rem 0; font-weight: 400; font-size: .88rem; } th summary { color: inherit; }
-#warnings li { margin: .3rem 0; }
-`;
 export const contentPolicy: string = policyFor(style, script);
 
 export function withSample(next: Snapshot, { samples }: Snapshot): Snapshot {
@@ -52,10 +51,9 @@ export function withSample(next: Snapshot, { samples }: Snapshot): Snapshot {
 }
 
 function sampleOf({ nodes }: ClusterStatus): Sample {
-  const latencies = nodes
-    .flatMap(({ alive, latencyMs }) => (alive ? (latencyMs ?? []) : []))
-    .toSorted((a, b) => a - b);
-  const rate = Math.max(0, ...nodes.map(({ sharesPerSecond = 0 }) => sharesPerSecond));
+  const running = nodes.filter(({ alive }) => alive);
+  const latencies = running.flatMap(({ latencyMs }) => latencyMs ?? []).toSorted((a, b) => a - b);
+  const rate = Math.max(0, ...running.map(({ sharesPerSecond = 0 }) => sharesPerSecond));
   return { rate, latencyMs: latencies[Math.floor(latencies.length / 2)] };
 }
 
@@ -71,20 +69,25 @@ export function renderDashboard(snapshot: Snapshot): string {
     : standing.signing === "works" && findings.length === 0
       ? ["good", "✓"]
       : ["warn", "!"];
-  const title = `${verdict}${findings.length === 0 ? "" : `, ${counted(findings.length, "warning")}`}`;
+  const groups = problemsOf(findings, status);
+  const causes = groups.flatMap(({ problems }) => problems).length;
+  const title = `${verdict}${causes === 0 || isDown ? "" : `, ${counted(causes, "warning")}`}`;
+  const name = status?.cluster;
+  const fullTitle = name === undefined ? title : `${title} – ${name}`;
   const time = new Date(timeMs).toISOString().slice(0, 19).replace("T", " ");
-  return String(markup`${pageHead(title, style, contentPolicy)}
+  return String(markup`${pageHead(fullTitle, style, contentPolicy)}
 <body>
-<main data-time="${timeMs}" data-fresh="${Math.round(freshMs)}" data-title="${title}">
-<h1>Threshold HSM</h1>
-<p class="quiet">${status && markup`Seen by ${status.role} ${untrusted(status.seenBy)}. `}Checked <span class="age">once</span>, at ${time}. All times are UTC.</p>
+<main data-time="${timeMs}" data-fresh="${Math.round(freshMs)}" data-title="${fullTitle}">
+<header><h1>${name === undefined ? "Threshold HSM" : markup`${untrusted(name)} <span class="quiet">Threshold HSM</span>`}</h1>
+<p class="quiet">${status && markup`Seen by ${status.role} ${untrusted(status.seenBy)}. `}Checked <span class="age">once</span>, at ${time}. All times are UTC.</p></header>
 <section class="stale verdict warn" role="alert"><span class="sign" aria-hidden="true">?</span><div><strong>This page is stale</strong>
 <p>Its last check was <span class="age"></span>, so it does not show whether signing works now. Run <code>thsm status</code>.</p></div></section>
 <section id="verdict" class="verdict ${kind}" aria-label="Verdict"><span class="sign" aria-hidden="true">${sign}</span>
 <div><strong>${title}</strong><p>${untrusted(details.join("; "))}</p></div></section>
 ${status && tiles(status, snapshot.samples)}
-${warningsSection(findings)}
-${status && [keysSection(status.margins), machinesSection(status, timeMs), deadlinesSection(status, timeMs), approvalsSection(status), eventsSection(status)]}
+<div class="${status && causes > 0 ? "columns" : ""}">${status && zonesSection(status, timeMs)}
+${problemsSection(groups)}
+${status && markup`<div>${[keysSection(status.margins), machinesSection(status, groups, timeMs), deadlinesSection(status, timeMs), approvalsSection(status), eventsSection(status)]}</div>`}</div>
 </main>
 <script>${Html.constant(script)}</script>
 </body>
@@ -98,55 +101,70 @@ function withoutCode(finding: StatusFinding): StatusFinding {
   return { ...finding, text: finding.text.replaceAll(/ \b[0-9a-f]{12}\b/g, "") };
 }
 
-function tile(name: string, value: Content, remark: string, curve: readonly number[] = []): Html {
-  return markup`<div><dt>${name}</dt><dd>${value}<small>${remark}</small>${curve.length > 1 ? sparkline(curve) : ""}</dd></div>`;
+function tile(
+  name: string,
+  value: Content,
+  remark: string,
+  tone?: Tone,
+  curve: readonly number[] = [],
+): Html {
+  return markup`<div class="${tone}"><dt>${name}</dt><dd>${value}<small>${remark}</small>${curve.length > 1 ? sparkline(curve) : ""}</dd></div>`;
 }
 
 function reserveTile(name: string, { present, total, spare }: Reserve): Html {
-  const remark =
-    spare === undefined ? "" : spare < 0 ? `${-spare} more needed` : `${spare || "none"} may fail`;
-  return tile(name, `${present ?? "?"} of ${total}`, remark);
+  const value = `${present ?? "?"} of ${total}`;
+  if (spare === undefined) return tile(name, value, "");
+  if (spare < 0) return tile(name, value, `${-spare} more needed`, "bad");
+  return tile(name, value, `${spare || "none"} may fail`, spare === 0 ? "warn" : undefined);
+}
+
+function zonesTile(zones: readonly ZoneStatus[]): Content {
+  const states = byZone(zones).map(([worst]) => worst?.state);
+  const [worst] = states;
+  if (worst === undefined) return "";
+  const valid = states.filter((state) => state === "valid").length;
+  const faults = Object.entries(zoneStates).flatMap(([state, words]) => {
+    const many = states.filter((one) => one === state).length;
+    return many === 0 || state === "valid" ? [] : `${count(many)} ${words}`;
+  });
+  const value = `${count(valid)} of ${count(states.length)}`;
+  if (worst === "valid") return tile("Healthy zones", value, "valid and renewed");
+  return tile(
+    "Healthy zones",
+    value,
+    faults.join(", "),
+    worst === "pending" ? undefined : zoneTones[worst],
+  );
 }
 
 function tiles(status: ClusterStatus, samples: readonly Sample[]): Html {
-  const { standing, margins } = status;
+  const { standing, margins, zones = [] } = status;
   const { rate, latencyMs } = sampleOf(status);
   const failing = margins.filter(({ spare }) => spare < 0).length;
   return markup`<dl class="tiles">${[
+    zonesTile(zones),
+    failing === 0
+      ? tile(
+          "Keys",
+          count(margins.length),
+          `${count(margins.filter(isBackedUp).length)} with a backup`,
+        )
+      : tile("Keys", count(margins.length), `${count(failing)} without enough nodes`, "bad"),
     reserveTile("Nodes", standing.nodes),
     reserveTile("NATS servers", standing.servers),
-    tile(
-      "Keys",
-      count(margins.length),
-      failing === 0
-        ? `${count(margins.filter(isBackedUp).length)} with a backup`
-        : `${count(failing)} lack nodes`,
-    ),
     tile(
       "Signing rate",
       `${count(rate)}/s`,
       "on the busiest node",
+      undefined,
       samples.map((one) => one.rate),
     ),
     tile(
       "Latency",
       latencyMs === undefined ? "–" : duration(latencyMs),
       "of the latest answers",
+      undefined,
       samples.flatMap((one) => one.latencyMs ?? []),
     ),
   ]}</dl>`;
-}
-
-function warningsSection(findings: readonly StatusFinding[]): Content {
-  if (findings.length === 0) return "";
-  const items = findings
-    .slice(0, mostWarnings)
-    .map(
-      ({ code, text }) => markup`<li><span class="tag warn">${code}</span> ${untrusted(text)}</li>`,
-    );
-  const more =
-    findings.length > mostWarnings
-      ? markup`<li><code>thsm status</code> shows ${findings.length - mostWarnings} more.</li>`
-      : "";
-  return markup`<section id="warnings"><h2>Warnings</h2><ul>${items}${more}</ul></section>`;
 }

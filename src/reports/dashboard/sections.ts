@@ -1,15 +1,9 @@
-/** @module The dashboard's sections on machines, deadlines, approvals and events. */
-import type {
-  ClusterStatus,
-  Deadline,
-  MachineStatus,
-  NodeStatus,
-  WarningCode,
-} from "../../diagnosis/index.js";
-import { dayMs, roundedSpan } from "../../util/durations.js";
+/** @module The dashboard's sections on deadlines, approvals and events. */
+import type { ClusterStatus, Deadline, WarningCode } from "../../diagnosis/index.js";
+import { dayMs } from "../../util/durations.js";
 import { keyText } from "../../util/key-groups.js";
-import { counted, duration, minute } from "../format.js";
-import { markup, untrusted, type Content, type Html } from "../html/markup.js";
+import { minute, span } from "../format.js";
+import { markup, tag, untrusted, type Html } from "../html/markup.js";
 import { table } from "../html/table.js";
 
 const approvalCodes: ReadonlySet<WarningCode> = new Set([
@@ -28,69 +22,18 @@ const deadlineNames = new Map([
 ]);
 const mostPerKind = 3;
 
-function tag(kind: string, text: string): Html {
-  return markup`<span class="tag ${kind}">${text}</span>`;
-}
-
-/** A cluster without a roster has no reports, so only its nodes are known. */
-export function machinesSection(
-  { machines, nodes, findings, standing }: ClusterStatus,
-  nowMs: number,
-): Html {
-  const all =
-    machines ??
-    nodes.map(({ node: name }): MachineStatus => ({ name, role: "node", state: "unknown" }));
-  const rows = all.map(({ name, role, state, time, software, jobs = [] }) => {
-    const node = nodes.find((one) => one.node === name);
-    const warnings = findings.filter((one) => (one.machine ?? one.node) === name).length;
-    const isDown =
-      node?.alive === false || (role === "server" && standing.servers.away.includes(name));
-    const report = time === undefined ? "" : `${spanOf(nowMs - Date.parse(time))} ago`;
-    const done = jobs.map(
-      ({ unit, succeeded }) =>
-        `${unit.replace(/^thsm-|[@.].*/g, "")} succeeded ${spanOf(nowMs - Date.parse(succeeded))} ago`,
-    );
-    return [
-      untrusted(name),
-      role,
-      stateOf(isDown, warnings, node?.alive === true ? "reporting" : state),
-      report,
-      [...loadOf(node), ...done].join(", "),
-      node?.software ?? software,
-    ];
-  });
-  return markup`<section id="machines"><h2>Machines</h2>
-${table("Each host with the packages checks itself twice a minute.", ["Name", "Role", "State", "Last report", "Activity", "Version"], rows)}</section>`;
-}
-
-function stateOf(isDown: boolean, warnings: number, state: MachineStatus["state"]): Content {
-  if (isDown) return tag("bad", "down");
-  if (state === "missing") return tag("bad", "silent");
-  if (warnings > 0) return tag("warn", counted(warnings, "warning"));
-  return state === "reporting"
-    ? tag("good", "up")
-    : tag("quiet", state === "unknown" ? "no report" : state);
-}
-
-function loadOf({ sharesPerSecond, latencyMs, lag = 0 }: Partial<NodeStatus> = {}): string[] {
-  return [
-    ...(sharesPerSecond === undefined ? [] : [`${sharesPerSecond} shares/s`]),
-    ...(latencyMs === undefined ? [] : [`answered in ${duration(latencyMs)}`]),
-    ...(lag > 0 ? [`${lag} behind`] : []),
-  ];
-}
-
-function spanOf(ms: number): string {
-  return roundedSpan(ms / 1000, { minute: "min", second: "s" });
-}
-
-export function deadlinesSection({ deadlines = [] }: ClusterStatus, nowMs: number): Html {
+export function deadlinesSection(status: ClusterStatus, nowMs: number): Html {
+  // The section on zones has the expiry of their RRSIGs.
+  const zones = new Set(status.zones?.flatMap(({ zone }) => [zone, `${zone}.`]));
+  const deadlines = (status.deadlines ?? []).filter(
+    ({ kind, subject }) => kind !== "rrsig" || !zones.has(subject),
+  );
   const isShown = (one: Deadline): boolean =>
     (one.kind !== "stream" || Date.parse(one.time) - nowMs < 3650 * dayMs) &&
     deadlines.filter(({ kind }) => kind === one.kind).indexOf(one) < mostPerKind;
   const rows = deadlines.filter(isShown).map(({ kind, subject, time }) => {
     const leftMs = Date.parse(time) - nowMs;
-    const left = leftMs < 0 ? tag("bad", `${spanOf(-leftMs)} ago`) : spanOf(leftMs);
+    const left = leftMs < 0 ? tag("bad", `${span(-leftMs)} ago`) : span(leftMs);
     return [
       deadlineNames.get(kind) ?? kind,
       untrusted(subject),

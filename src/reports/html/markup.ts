@@ -37,6 +37,13 @@ export function untrusted(text: string): Html {
   return markup`<bdi>${text}</bdi>`;
 }
 
+export type Tone = "good" | "warn" | "bad" | "quiet";
+
+/** A state in a coloured frame. The text must tell the state without the colour. */
+export function tag(tone: Tone, text: Content): Html {
+  return markup`<span class="tag ${tone}">${text}</span>`;
+}
+
 function render(value: Content): string {
   if (value === undefined) return "";
   if (value instanceof Html) return value.toString();

@@ -27,6 +27,8 @@ p { margin: .4rem 0; max-width: 46rem; } .quiet, figcaption, caption { color: va
 .tiles div { background: var(--panel); border: 1px solid var(--line); border-radius: .5rem; padding: .55rem .8rem; }
 .tiles dt { color: var(--quiet); font-size: .85rem; } .tiles dd { margin: 0; font-size: 1.35rem; }
 .tiles small { display: block; color: var(--quiet); font-size: .8rem; }
+.tiles .warn { background: var(--warn-ground); border-color: var(--warn); } .tiles .bad { background: var(--bad-ground); border-color: var(--bad); }
+.tiles :is(.warn, .bad) :is(dt, small) { color: inherit; }
 .pair { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(20rem, 100%), 1fr)); gap: 0 2rem; }
 .pair svg text { font-size: 20px; } .pair .minor { display: none; }
 figure { margin: .5rem 0; } figure svg { width: 100%; height: auto; display: block; }
@@ -39,6 +41,7 @@ svg text { font-size: 12px; fill: var(--quiet); } svg .axis { text-anchor: end; 
 table { border-collapse: collapse; width: 100%; font-variant-numeric: tabular-nums; }
 th, td { text-align: left; vertical-align: top; padding: .3rem .8rem .3rem 0; border-top: 1px solid var(--line); }
 thead th { border-top: 0; color: var(--quiet); font-weight: 600; font-size: .85rem; white-space: nowrap; }
+@media screen and (min-width: 40.01rem) { .n + :not(.n) { padding-left: 1rem; } }
 tbody th { font-weight: 600; } .n { text-align: right; white-space: nowrap; }
 td, bdi, .hash { overflow-wrap: anywhere; } .n, .keep, code { overflow-wrap: normal; white-space: nowrap; }
 code { font: .85em/1.4 ui-monospace, "DejaVu Sans Mono", monospace; } .hash { white-space: normal; }

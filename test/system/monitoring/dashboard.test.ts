@@ -65,7 +65,7 @@ describe("thsm dashboard", function () {
           .and.include("✓ n2");
         await cluster.kill("n2");
         await sees("#keys", "✕ n2");
-        expect(await browser.text("#machines")).to.match(/n2\s+node\s+down/);
+        expect(await browser.text("#machines")).to.include("node n2 is down");
         expect(await browser.text("#verdict"))
           .to.include("Signing works")
           .and.include("none may fail");

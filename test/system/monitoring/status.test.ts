@@ -309,7 +309,7 @@ describe("thsm status", function () {
     await repair();
     expect(code, text).to.equal(3);
     expect(text).to.match(/n1 {2}up \d+ s.*version \d.*shares\/s/);
-    expect(text).to.match(/n3 {2}no heartbeat[^]*WARNING node n3 is down or unreachable/);
+    expect(text).to.match(/^WARNING node n3 is down or unreachable[^]*^n3 {2}no heartbeat/m);
   });
 
   it("ends with 2 when NATS or the configuration is not there; --watch outlives an outage", async () => {

@@ -1,0 +1,151 @@
+/** @module Groups the warnings by host, and puts those that follow from one cause below it. Pure. */
+import { doubtfulCodes, stoppingCodes } from "../../diagnosis/findings.js";
+import type { ClusterStatus, StatusFinding } from "../../diagnosis/index.js";
+import { roundedSpan } from "../../util/durations.js";
+import { groupKeys } from "../../util/key-groups.js";
+import { hostsOf, residentText, serverIn, type Host, type Resident } from "./hosts.js";
+
+export interface Problem {
+  readonly text: string;
+  /** It stops signing, or may do so, or a zone is at stake. */
+  readonly isUrgent: boolean;
+  /** The warnings that follow from it. */
+  readonly effects: readonly string[];
+  /** Of all warnings that it stands for. */
+  readonly codes: readonly string[];
+}
+
+export interface ProblemGroup {
+  /** Undefined for the problems of keys, streams and the cluster as a whole. */
+  readonly host: Host | undefined;
+  readonly isUrgent: boolean;
+  readonly problems: readonly Problem[];
+}
+
+interface Placed extends StatusFinding {
+  readonly resident: Resident | undefined;
+  readonly isUrgent: boolean;
+}
+
+/** Any other code can wait, including those of later releases. */
+const urgentCodes: ReadonlySet<string> = new Set([
+  ...stoppingCodes,
+  ...doubtfulCodes,
+  "no-signing",
+  "zone-failing",
+  "zone-expiring",
+  "key-needs-restore",
+  "key-without-quorum",
+  "key-without-client",
+  "key-destroyed",
+  "client-without-token",
+  "stream-missing",
+  "stream-leaderless",
+  "stream-full",
+]);
+/** These are urgent only if too few nodes or servers remain. */
+const nodeOutages = /^(node-(away|halted|disk-full|behind|stalled|blamed)|share-unusable)$/;
+const serverOutages = /^(server-(away|stopped)|replica-damaged)$/;
+const signsOfDeath = /^((node|server|daemon)-away|agent-down|report-missing|zone-unchecked)$/;
+
+/** The most urgent first. `status` is absent while NATS is unreachable. */
+export function problemsOf(
+  findings: readonly StatusFinding[],
+  status?: ClusterStatus,
+): ProblemGroup[] {
+  const hosts = status ? hostsOf(status) : [];
+  const residents = hosts.flatMap((host) => host.residents);
+  const placed = findings.map((one): Placed => ({
+    ...one,
+    resident: residentFor(one, residents),
+    isUrgent: cannotWait(one, status),
+  }));
+  const groups = [...hosts, undefined].map((host): ProblemGroup => {
+    const own = placed.filter(({ resident }) =>
+      resident ? host?.residents.includes(resident) === true : host === undefined,
+    );
+    const problems = groupKeys(own, (one) => causeOf(one, own, host))
+      .map(([cause, same]) =>
+        host && status && cause === "down" ? deathOf(host, same, status.time) : problemOf(same),
+      )
+      .toSorted((a, b) => Number(b.isUrgent) - Number(a.isUrgent));
+    return { host, isUrgent: problems.some((one) => one.isUrgent), problems };
+  });
+  return groups.filter(({ problems }) => problems.length > 0).toSorted((a, b) => rank(b) - rank(a));
+}
+
+/** "n2.example.net", or "node n2" if its host is unknown. */
+export function placeOf({ host }: ProblemGroup): string {
+  return host ? (host.name ?? host.residents.map(residentText).join(", ")) : "cluster";
+}
+
+function rank({ isUrgent, host }: ProblemGroup): number {
+  return 2 * Number(isUrgent) + Number(host?.residents.some(({ isUp }) => isUp === false) === true);
+}
+
+function cannotWait({ code }: StatusFinding, status: ClusterStatus | undefined): boolean {
+  const { nodes, servers } = status?.standing ?? {};
+  if (nodeOutages.test(code)) return (nodes?.spare ?? -1) < 0;
+  if (serverOutages.test(code)) return (servers?.spare ?? -1) < 0;
+  return urgentCodes.has(code);
+}
+
+function residentFor(finding: StatusFinding, all: readonly Resident[]): Resident | undefined {
+  const server = serverIn(finding);
+  const name = finding.machine ?? finding.node ?? server;
+  const named = all.find((one) => one.name === name);
+  if (named || server === undefined || finding.code !== "server-away") return named;
+  // An unreachable server is known by its address.
+  const down = all.filter(({ role, isUp }) => role === "server" && isUp === false);
+  const [label] = server.split(/[.:]/);
+  const likely = down.length === 1 ? down : down.filter((one) => one.host?.split(".")[0] === label);
+  return likely.length === 1 ? likely[0] : undefined;
+}
+
+/** The same text for the warnings of a host that have the same cause. */
+function causeOf(finding: Placed, all: readonly Placed[], host: Host | undefined): string {
+  const { code, text, machine, resident } = finding;
+  if (host?.isDown === true && signsOfDeath.test(code)) return "down";
+  // One timer makes the reports of all residents.
+  if (code === "report-missing") return code;
+  if (resident?.isUp === false && /^(node|server)-away$/.test(code)) return resident.name;
+  if (!isForOlderReaders(finding)) return text;
+  const ofZones = all.find((one) => one.machine === machine && one.code.startsWith("zone-"));
+  return ofZones?.text ?? text;
+}
+
+/** A name server also reports a zone's fault in the form that release 0.4.0 reads. */
+function isForOlderReaders({ code, cause }: StatusFinding): boolean {
+  return !code.startsWith("zone-") && (cause === "KNOT_ZONE" || cause === "ZONE");
+}
+
+function problemOf(same: readonly Placed[]): Problem {
+  const news = same.filter((one) => !isForOlderReaders(one));
+  // A host's own report knows why a program is down.
+  const [text = "", ...effects] = new Set(
+    (news.length > 0 ? news : same)
+      .toSorted((a, b) => Number(b.machine !== undefined) - Number(a.machine !== undefined))
+      .map((one) => one.text),
+  );
+  return {
+    text,
+    effects,
+    isUrgent: (news.length > 0 ? news : same).some((one) => one.isUrgent),
+    codes: [...new Set(same.map(({ code }) => code))],
+  };
+}
+
+function deathOf({ name, residents, time }: Host, same: readonly Placed[], now: string): Problem {
+  const all = new Intl.ListFormat("en").format(residents.map(residentText));
+  const age = roundedSpan((Date.parse(now) - Date.parse(time ?? now)) / 1000);
+  const fate =
+    name === undefined
+      ? `the host of ${all} is down or unreachable`
+      : `${name} is down or unreachable, with ${all}`;
+  return {
+    ...problemOf(same),
+    text: `${fate}. Its last report was ${age} ago`,
+    // Their advice is for a host that still runs.
+    effects: same.flatMap(({ code, text }) => (code === "report-missing" ? [] : text)),
+  };
+}

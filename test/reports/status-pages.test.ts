@@ -1,0 +1,158 @@
+/** @module How `thsm status` and the dashboard read during a fault. */
+import { expect } from "chai";
+import { formatStatus } from "../../src/cli/status/text.js";
+import type { ClusterStatus, StatusFinding } from "../../src/diagnosis/index.js";
+import { renderDashboard } from "../../src/reports/dashboard/page.js";
+import { hostsOf } from "../../src/reports/status/hosts.js";
+import { placeOf, problemsOf } from "../../src/reports/status/problems.js";
+import { zoneRows } from "../../src/reports/status/zones.js";
+import { nowMs, statusWith, zone } from "./status-fixture.js";
+
+const h2 = ["n2", "nats-2"];
+
+function pageOf(status: ClusterStatus): string {
+  const { standing, findings } = status;
+  return renderDashboard({ status, standing, findings, timeMs: nowMs, freshMs: 1, samples: [] });
+}
+
+function rowsOf(status: ClusterStatus): string[] {
+  const [section = ""] = /id="machines".*?<\/section>/s.exec(pageOf(status)) ?? [];
+  const rows = section.split("<tr>").slice(2);
+  return rows.map((row) => row.replaceAll(/(<[^>]*>|\s)+/g, " ").trim());
+}
+
+/** One line for each cause. */
+function causesOf(status: ClusterStatus): string[] {
+  return problemsOf(status.findings, status).flatMap((group) =>
+    group.problems.map(
+      ({ codes, isUrgent }) => `${placeOf(group)}${isUrgent ? "!" : ""} ${codes.join(" ")}`,
+    ),
+  );
+}
+
+function downOf(status: ClusterStatus): unknown[] {
+  return hostsOf(status).flatMap(({ name, isDown }) => (isDown ? name : []));
+}
+
+describe("the warnings of the status and the dashboard", () => {
+  it("show a dead machine as one cause, without live figures", () => {
+    const status = statusWith({ down: h2, overdue: h2 });
+    expect(status.findings).to.have.length(5);
+    const text = formatStatus(status, false);
+    expect(text.match(/^WARNING .*/gm)).to.deep.equal([
+      "WARNING h2.example.net is down or unreachable, with node n2 and NATS server nats-2. Its last report was 9 minutes ago",
+    ]);
+    expect(text).to.match(/^ +- NATS server h2.example.net:4222 is unreachable: no response$/m);
+    expect(pageOf(status)).to.include("<strong>Signing works, 1 warning</strong>");
+    expect(rowsOf(status))
+      .to.have.length(6)
+      .and.include.members([
+        "h1.example.net up node n1 sealed, 12 shares/s, answered in 31 ms NATS server nats-1 20 s ago 0.5.0",
+        "h2.example.net down node n2 is down NATS server nats-2 is down 9 min ago 0.5.0",
+      ]);
+  });
+
+  it("call a host down only if nothing on it shows life", () => {
+    const stopped = { code: "node-away", machine: "n2", text: "n2 is not running" } as const;
+    expect(downOf(statusWith({ down: h2 }))).to.deep.equal(["h2.example.net"]);
+    expect(downOf(statusWith({ down: ["n4"], overdue: ["n4"] }))).to.deep.equal(["h4.example.net"]);
+    expect(downOf(statusWith({ down: ["n4"] }))).to.deep.equal([]);
+    expect(downOf(statusWith({ down: ["n2"], overdue: h2 }))).to.deep.equal([]);
+    expect(downOf(statusWith({ down: h2, overdue: h2, host: "laptop" }))).to.deep.equal([]);
+    const status = statusWith({ down: h2, findings: [stopped] });
+    expect(downOf(status)).to.deep.equal([]);
+    expect(formatStatus(status, false)).to.match(
+      /^WARNING n2 is not running\n +- node n2 is down/m,
+    );
+  });
+
+  it("find the dead server's host for a client, which knows only its address", () => {
+    const status = statusWith({ down: h2, overdue: h2 });
+    const servers = { ...status.standing.servers, away: ["h2.example.net:4222"] };
+    const agents = ["nats-1", "nats-3"].map((server) => ({ server, software: "0.5.0" }));
+    const seen = { ...status, standing: { ...status.standing, servers }, agents };
+    expect(causesOf(seen)).to.deep.equal(["h2.example.net server-away node-away report-missing"]);
+  });
+
+  it("treat a server and a node with a stopped timer alike", () => {
+    const status = statusWith({ overdue: ["n3", "nats-3"] });
+    expect(causesOf(status)).to.deep.equal(["h3.example.net report-missing"]);
+    expect(rowsOf(status)[3]).to.match(
+      /^h3\S+ 1 warning node n3 report overdue.*nats-3 report overdue/,
+    );
+  });
+
+  it("put first what stops signing, and fold a zone's second warning", () => {
+    const findings = [
+      { code: "of-a-later-release", machine: "n1", text: "new" },
+      { code: "knot-fault", machine: "ns", cause: "KNOT_ZONE", text: "twice" },
+      { code: "zone-failing", machine: "ns", text: "zone fails" },
+    ] as StatusFinding[];
+    const status = statusWith({ findings });
+    expect(formatStatus(status, true))
+      .to.include(
+        "host ns1.example.net:\n  URGENT  zone fails\nhost h1.example.net:\n  warning new\n",
+      )
+      .and.not.include("twice");
+    expect(formatStatus(statusWith({ findings: findings.slice(0, 2) }), true)).to.include("twice");
+    expect(causesOf(statusWith({ down: ["n4"] }))).to.deep.equal(["h4.example.net node-away"]);
+    expect(causesOf(statusWith({ down: ["n3", "n4"] }))).to.include("h4.example.net! node-away");
+  });
+
+  it("colour a tile when nothing more may fail", () => {
+    const tones = [[], ["n4"], ["n3", "n4"]].map(
+      (down) => /class="(\w*)"><dt>Nodes/.exec(pageOf(statusWith({ down })))?.[1],
+    );
+    expect(tones).to.deep.equal(["", "warn", "bad"]);
+  });
+
+  it("escape all names and texts", () => {
+    const evil = '"><img>\u001B[2J';
+    const status = {
+      ...statusWith({
+        host: evil,
+        zones: [zone(evil, { state: "pending", machine: evil, text: evil, keys: [evil] })],
+        findings: [1, 2, 3].map((i) => ({ code: "unit-fault", machine: "ns", text: evil + i })),
+      }),
+      cluster: evil,
+    };
+    expect(pageOf(status)).to.include("&lt;img&gt;").and.not.include("<img");
+    for (const isTerminal of [true, false])
+      expect(formatStatus(status, isTerminal)).to.include("[2J").and.not.include("\u001B");
+  });
+});
+
+describe("the zones of the status and the dashboard", () => {
+  const many = (length: number, state: "valid" | "failing" = "valid") =>
+    Array.from({ length }, (_, i) => zone(`${state}${i}`, { state }));
+  const shown = (...zones: ReturnType<typeof zone>[]): string[] =>
+    zoneRows(zones).map(({ title, state, machines }) => `${title} ${state} ${machines.join(" ")}`);
+
+  it("come before the warnings", () => {
+    const status = statusWith({ down: ["n4"] });
+    expect(formatStatus(status, false).split("\n")[2]).to.equal(
+      "zone example.org on ns: valid, first RRSIG expiry 2026-03-13T12:00:00.000Z, KSK 19695, ZSK 22508",
+    );
+    expect(
+      pageOf(status)
+        .match(/(?<=<section id=")\w+/g)
+        ?.slice(1, 4),
+    ).to.deep.equal(["zones", "warnings", "keys"]);
+  });
+
+  it("are summarised, except for the first faulty ones", () => {
+    expect(shown(...many(20))).to.deep.equal(["20 zones valid ns"]);
+    expect(shown(...many(1993), ...many(7, "failing")).slice(4)).to.deep.equal([
+      "failing4 failing ns",
+      "2 other zones failing ns",
+      "1,993 other zones valid ns",
+    ]);
+  });
+
+  it("have one row for the name servers that agree", () => {
+    const second = { machine: "ns2" };
+    expect(
+      shown(zone("a"), zone("a", second), zone("b"), zone("b", { ...second, state: "failing" })),
+    ).to.deep.equal(["b failing ns2", "b valid ns", "a valid ns ns2"]);
+  });
+});
