@@ -41,7 +41,9 @@ import type {
 } from "./api.js";
 import { softwareVersion } from "../package.js";
 import { expiriesOf } from "../streams/certificates.js";
-import { isConnected, diagnoseConnection } from "../streams/connection.js";
+import { isConnected } from "../streams/connection.js";
+import { whyUnavailable } from "../streams/refusals.js";
+import { streamNames } from "../streams/wire/subjects.js";
 import { requireDealer } from "../keys/dealers.js";
 import type { KeyRecord } from "../keys/key-record.js";
 import { originsOf, type KeyOrigin } from "../keys/origin.js";
@@ -682,7 +684,7 @@ export class Client implements HsmClient {
 
   /** Explains why THSM_KEY could not be read to its end. */
   #whyUnread({ connection, keys }: Bus): string {
-    const reason = diagnoseConnection(connection);
+    const reason = whyUnavailable(connection, streamNames.keys);
     if (reason !== undefined) return reason;
     if (!isConnected(connection))
       return `NATS does not answer at ${this.#cluster.servers.join(", ")}`;

@@ -8,11 +8,12 @@ import { HsmError, type HsmErrorCode, withDetail, type ErrorDetail } from "../er
 import type { Cluster } from "../identity/cluster.js";
 import { readAck, type RefusedAck } from "./acks.js";
 import { paceOf } from "./budget.js";
-import { isConnected, diagnoseConnection, onPublishDenied } from "./connection.js";
+import { isConnected, onPublishDenied } from "./connection.js";
 import type { SignedMessage } from "./wire/envelope.js";
 import { enlargeKeys } from "./faults.js";
 import { hintFor } from "./hints.js";
 import { linkOf, type LeaderRequests } from "./link.js";
+import { noteRefusal, unacknowledgedText } from "./refusals.js";
 import type { StreamReader } from "./read.js";
 import { streamNames } from "./wire/subjects.js";
 import { messageHeaders } from "./headers.js";
@@ -215,6 +216,8 @@ export class Publisher {
     if (ack === undefined) return;
     const isOfLeader = !("refusal" in ack && /^(transient|in process)$/.test(ack.refusal));
     if (isOfLeader) this.#leaderRequests?.answered();
+    const isTransient = "refusal" in ack && ack.refusal === "transient";
+    noteRefusal(this.#connection, stream, isTransient ? reply : undefined);
     if ("refusal" in ack) {
       this.#refused(id, waiting, ack);
     } else if (ack.stream !== stream) {
@@ -350,9 +353,9 @@ export class Publisher {
         isDisk ? {} : { detail: { kind: "stream-full", stream } },
       );
     } else {
-      const diagnosis = diagnoseConnection(this.#connection);
-      const text = `no acknowledgement from ${stream} in time${detail}${diagnosis === undefined ? "" : `: ${diagnosis}`}`;
-      this.#fail(id, "ERR_BROKER_UNREACHABLE", text);
+      // The text has the cause of a transient refusal already.
+      const last = refusal?.refusal === "transient" ? "" : detail;
+      this.#fail(id, "ERR_BROKER_UNREACHABLE", unacknowledgedText(this.#connection, stream) + last);
     }
   }
 

@@ -2,9 +2,9 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { createInbox, type Msg, type NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
-import { oneLine } from "../util/one-line.js";
-import { inboxPrefixOf, diagnoseConnection, onPublishDenied } from "./connection.js";
+import { inboxPrefixOf, onPublishDenied } from "./connection.js";
 import { linkOf, type LeaderRequests } from "./link.js";
+import { noteRefusal, whyUnavailable } from "./refusals.js";
 import { isLeaderless, isTransient } from "./replies.js";
 
 const tryMs = 2000;
@@ -25,7 +25,10 @@ const maxElectionMs = 500;
 /** The server's permissions do not allow this login to send requests to the subject. */
 export class ReadDenied extends HsmError {
   constructor(subject: string) {
-    super("ERR_BROKER", `not permitted to read ${subject}`);
+    super(
+      "ERR_BROKER",
+      `not permitted to read ${subject}: run thsm doctor on the NATS servers, to check their server.conf`,
+    );
   }
 }
 
@@ -92,16 +95,20 @@ export class JetStreamRequests {
    */
   async request(subject: string, payload: string, leaderRequests?: LeaderRequests): Promise<Msg> {
     const deadline = performance.now() + deadlineMs;
+    const [stream = subject] = /THSM_[A-Z]+/.exec(subject) ?? [];
     for (let attempt = 1; ; attempt++) {
       leaderRequests?.sent();
       const reply = await this.#attempt(subject, payload);
       if (reply === "denied") throw new ReadDenied(subject);
       if (reply !== "silence" && !isTransient(reply)) {
+        noteRefusal(this.#connection, stream);
         if (leaderRequests !== undefined && !isLeaderless(reply)) leaderRequests.answered();
         return reply;
       }
+      if (reply !== "silence") noteRefusal(this.#connection, stream, reply);
       if (performance.now() >= deadline || this.#connection.isClosed()) {
-        const reason = diagnoseConnection(this.#connection) ?? refusalIn(reply);
+        const reason =
+          whyUnavailable(this.#connection, stream) ?? "NATS does not respond to read requests";
         throw new HsmError("ERR_BROKER_UNREACHABLE", `${reason} (${subject})`);
       }
       if (reply !== "silence") await delay(Math.min(maxElectionMs, electionMs * attempt));
@@ -121,7 +128,11 @@ export class JetStreamRequests {
         this.#open.delete(id);
         resolve(reply);
       };
-      const timer = setTimeout(() => settle("silence"), tryMs);
+      // As in `gather`, a reply that has arrived while this process was busy comes first.
+      const timer = setTimeout(
+        () => setImmediate(() => this.#open.get(id)?.settle("silence")),
+        tryMs,
+      );
       const send = (nextMs: number): void => {
         sentMs = performance.now();
         if (this.#send(id, subject, payload)) hedge = setTimeout(() => send(2 * nextMs), nextMs);
@@ -162,17 +173,4 @@ export class JetStreamRequests {
     });
     this.#isListening = true;
   }
-}
-
-/** A direct get has no responder both for a missing stream and for one without replicas. The JetStream API names its reason. */
-function refusalIn(reply: Msg | "silence"): string {
-  if (reply === "silence") return "NATS does not respond to read requests";
-  const [, reason] = /"description":"([^"]{1,200})"/.exec(reply.string()) ?? [];
-  if (reason === undefined) {
-    return "the stream does not exist or is electing a leader; on a new cluster, run `thsm cluster provision` first";
-  }
-  const advice = reason.includes("not enabled")
-    ? "check the server's disk and its server.conf"
-    : "JetStream has no leader until most NATS servers run and reach each other";
-  return `NATS reports "${oneLine(reason)}": ${advice}`;
 }

@@ -2,6 +2,7 @@
  * @module Writes a session's audit trail: its opening, its numbered requests, their outcomes, and its closing.
  */
 import { describeError, HsmError } from "../../errors.js";
+import { unacknowledgedText } from "../../streams/refusals.js";
 import { signMessage, type SignedMessage } from "../../streams/wire/envelope.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import { joinParts, mapParts, partOf, type NonEmpty } from "../../streams/wire/parts.js";
@@ -83,7 +84,7 @@ export class SessionRecord {
   async openedBy(deadlineMs: number): Promise<void> {
     if (this.#isOpened) return;
     const opened = Promise.race([this.#opening, this.#bus.outbox.refusal(streamNames.audit)]);
-    await within(opened, { deadlineMs, late: () => unacknowledged(streamNames.audit) });
+    await within(opened, { deadlineMs, late: () => unacknowledged(this.#bus, streamNames.audit) });
   }
 
   /** Publishes a request with the next number. @throws HsmError `ERR_NOT_LOGGED_IN` */
@@ -140,7 +141,7 @@ export class SessionRecord {
     if (this.#free.pop() === undefined) this.#requests = seq;
     const publication = this.#publish({ seq, message, parts }, deadlineMs);
     const { stored, isTaken } = publication;
-    const limits = { deadlineMs, late: () => unacknowledged(streamNames.requests) };
+    const limits = { deadlineMs, late: () => unacknowledged(this.#bus, streamNames.requests) };
     const leave = (silence: () => Promise<void>): void => {
       if (slot !== undefined) void leaveAfter(slot, publication, silence);
     };
@@ -282,8 +283,8 @@ async function leaveAfter(
   slot.leave();
 }
 
-function unacknowledged(stream: string): HsmError {
-  return new HsmError("ERR_BROKER_UNREACHABLE", `no acknowledgement from ${stream} in time`);
+function unacknowledged({ connection }: Pick<Bus, "connection">, stream: string): HsmError {
+  return new HsmError("ERR_BROKER_UNREACHABLE", unacknowledgedText(connection, stream));
 }
 
 /** Keeps a promise in a set until it settles. The caller remains responsible for its rejection. */

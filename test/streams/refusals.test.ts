@@ -1,0 +1,53 @@
+/** @module A call that fails because a stream is missing names that cause, even if its deadline passes first. */
+import { expect } from "chai";
+import { connect } from "../../src/client/index.js";
+import { silentLogger } from "../../src/log.js";
+import { Publisher } from "../../src/streams/publish.js";
+import { StreamReader } from "../../src/streams/read.js";
+import { whyUnavailable } from "../../src/streams/refusals.js";
+import { provision } from "../../src/streams/provision.js";
+import { provisioner } from "../../src/deployment/nats-permissions.js";
+import { startCluster, testLimits, type TestCluster } from "../support/cluster.js";
+import { failure } from "../support/errors.js";
+import { eventually } from "../support/eventually.js";
+import { request } from "./messages.js";
+
+describe("a NATS server without streams", () => {
+  const nodes = ["n1", "n2"];
+  let cluster: TestCluster;
+  beforeEach(async () => {
+    cluster = await startCluster({ isBare: true, nodes });
+  });
+  afterEach(() => cluster.stop());
+
+  it("is named by a client that is still trying to read the keys", async () => {
+    const configFile = await cluster.clientConfig("alice");
+    const client = await connect({ configFile, log: silentLogger });
+    try {
+      let message = "";
+      await eventually("the first answer of NATS", async () => {
+        const keys = client.keys("zones", { timeoutMs: 200 });
+        ({ message } = await failure(keys, "ERR_BROKER_UNREACHABLE"));
+        return message.includes("does not exist");
+      });
+      expect(message).to.match(/^the stream THSM_KEY does not exist: /);
+    } finally {
+      await client.close();
+    }
+  });
+
+  it("is named by a publisher, until the stream exists", async () => {
+    const connection = await cluster.connect("alice");
+    const publisher = new Publisher(connection, new StreamReader(connection), "alice");
+    try {
+      const refused = publisher.publish(request(cluster.key("alice")), { timeoutMs: 500 });
+      const { message } = await failure(refused, "ERR_BROKER_UNREACHABLE");
+      expect(message).to.include("the stream THSM_REQ does not exist: ").and.not.include("in time");
+      await provision(await cluster.connect(provisioner), testLimits, nodes, 1);
+      await publisher.publish(request(cluster.key("alice")));
+      expect(whyUnavailable(connection, "THSM_REQ")).to.equal(undefined);
+    } finally {
+      publisher.close();
+    }
+  });
+});
