@@ -76,6 +76,10 @@ export const warningCodes = [
   "keys-run-out",
   "backup-for-other-custodians",
   "custodians-unapproved",
+  "unchecked",
+  "restart-needed",
+  "cannot-unseal",
+  "sealing-mixed",
   "zone-failing",
   "zone-expiring",
   "zone-unchecked",
@@ -128,7 +132,15 @@ export const hostCodes: readonly WarningCode[] = [
   "node-away",
   "server-away",
   "agent-warning",
+  "unchecked",
+  "restart-needed",
+  "cannot-unseal",
 ];
+
+/** A check of the cluster that could not run or finish. `what` is its subject, and `why` is no guess. */
+export function unchecked(what: string, why: string = "NATS did not answer"): StatusFinding {
+  return { code: "unchecked", text: `could not check ${what}: ${why}` };
+}
 
 /** `textOf` returns what follows the names of the keys, or undefined for a key that is not affected. */
 export function findingsByKeys<T extends NamedKey>(

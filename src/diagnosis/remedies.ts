@@ -54,6 +54,7 @@ const remedies = {
   enableArchiving: "systemctl enable --now thsm-archive.timer    # on that auditor's host",
   startNode:
     "thsm doctor    # on its host, for the cause; if it was only stopped: systemctl start thsm-node@node",
+  checkSeal: "thsm node seal --check    # on {NODE}",
   stopCopy:
     "systemctl disable --now thsm-node@node    # on the copy's host; then replace the node before you restart the original, whose journal lacks the copy's messages (docs/operate/members.md, “Replace a node”)",
   audit: "thsm audit verify    # as the auditor; see docs/repair/incidents.md",
@@ -133,6 +134,8 @@ export function remedy(name: RemedyName, hasRoster: boolean, fields: Fields = {}
 export const remediesOfWarnings: Partial<
   Record<WarningCode | `${WarningCode} ${string}`, readonly [DoctorCode, RemedyName]>
 > = {
+  unchecked: ["UNCHECKED", "status"],
+  "cannot-unseal": ["NODE_DATA", "checkSeal"],
   "server-away": ["SERVER_AWAY", "onServers"],
   "server-stopped": ["JETSTREAM_OFF", "repairServer"],
   "server-stopped account": ["JETSTREAM_OFF", "editServers"],
@@ -141,7 +144,6 @@ export const remediesOfWarnings: Partial<
   "agent-behind": ["AGENT", "onServers"],
   "agent-warning": ["AGENT", "onServers"],
   "replica-damaged": ["AGENT", "repairReplica"],
-  "stream-missing": ["STREAM_MISSING", "findStore"],
   "stream-leaderless": ["JETSTREAM_OFF", "onServers"],
   "stream-full": ["STREAM_FILLS", "growStream"],
   "stream-filling": ["STREAM_FILLS", "growStream"],
@@ -153,7 +155,6 @@ export const remediesOfWarnings: Partial<
   "permission-denied": ["PERMISSION_MISSING", "onServers"],
   "node-away": ["NODE_AWAY", "startNode"],
   "node-twice": ["NODE_TWICE", "stopCopy"],
-  "node-halted": ["NODE_REFUSES", "audit"],
   "node-blamed": ["NODE_REFUSES", "clearNode"],
   "node-disk-full": ["DISK_FULL", "onItsHost"],
   "clock-off": ["CLOCK_OFF", "synchronise"],

@@ -163,6 +163,16 @@ describe("the standing of a cluster", () => {
       "NO SIGNING; nodes: state of all 3 unknown; NATS servers: 0 of 3 work, 2 needed, away: host0:4222 host1:4222 host2:4222",
     ],
     [
+      "keys that could not be read, although every stream answers",
+      { keys: undefined },
+      `CANNOT SEE WHETHER SIGNING WORKS; nodes: 3 of 3 work; ${threeServers}`,
+    ],
+    [
+      "a server without JetStream, of which no stream tells",
+      { greetings: [{ ...greet(1), hasJetStream: false }], streams: [copies(unled)] },
+      `NO SIGNING; ${threeNodes}; NATS servers: 0 of 1 work, 1 needed, storing nothing, as after a full disk: host1:4222, without a leader: THSM_REQ`,
+    ],
+    [
       "a member that is not let in",
       { isConnected: false, keys: undefined, streams: undefined },
       `CANNOT SEE WHETHER SIGNING WORKS; nodes: state of all 3 unknown; ${threeServers}`,

@@ -158,13 +158,14 @@ function signingOf(facts: Facts, servers: ServerReserve): Standing["signing"] {
   const isBlocked =
     facts.isExcluded === true ||
     leaderless.includes(streamNames.shares) ||
+    (keys === undefined && [...missing, ...leaderless].includes(streamNames.keys)) ||
     vital.some((one) => refusing.has(one) || leaderless.includes(one)) ||
     (refusing.has(streamNames.shares) && facts.areBacklogsKnown !== true);
   // A lagging server still votes. A leader may not have noticed yet that it has lost its majority.
   const { total, away, stopped } = servers;
   const isMinority = total - away.length - stopped.length < majorityOf(total);
-  if (isBlocked || isMinority || keys === undefined) return "fails";
-  if (facts.isDoubtful === true) return "unknown";
+  if (isBlocked || isMinority) return "fails";
+  if (keys === undefined || facts.isDoubtful === true) return "unknown";
   if (keys.length === 0) return nodes.some(isUsable) ? "works" : "fails";
   const usable = usableKeys(facts);
   if (usable === keys.length) return "works";
@@ -241,13 +242,17 @@ function serversOf({
     }
   }
   // Without a leader the server names are unknown, so use their addresses.
-  if (names.length === 0) away.push(...absent.map(({ server }) => addressOf(server)));
+  for (const { server, absence, hasJetStream } of names.length === 0 ? greetings : []) {
+    if (absence !== undefined) away.push(addressOf(server));
+    else if (hasJetStream === false) stopped.push(addressOf(server));
+  }
   const all =
     names.length === 0 ? greetings.map(({ server }) => addressOf(server)) : [...new Set(names)];
   const full = streams.filter(({ isFull }) => isFull).map(({ stream }) => stream);
   const missing = streams.filter(({ isMissing }) => isMissing).map(({ stream }) => stream);
   const misconfigured = streams.filter((one) => one.isMisconfigured).map(({ stream }) => stream);
-  const isExplained = away.length + full.length + missing.length + misconfigured.length > 0;
+  const isExplained =
+    away.length + stopped.length + full.length + missing.length + misconfigured.length > 0;
   // A standalone server has no leader to notice that it stores nothing, and still serves what it stored before.
   if (isUnheard && all.length === 1 && !isExplained) stopped.push(...all);
   const total = all.length;

@@ -17,7 +17,7 @@ import { Receipts } from "../../streams/receipts.js";
 import { overdueCertificate } from "../../streams/renewals.js";
 import { askForReports, type RelayOutcome } from "../../streams/report-relay.js";
 import { answeredSubject, streamNames } from "../../streams/wire/subjects.js";
-import type { StatusFinding } from "../findings.js";
+import { unchecked, type StatusFinding } from "../findings.js";
 import { observeAgents, type AgentsSeen } from "./agents.js";
 import { findingsOfArchives } from "./archives.js";
 import { listen, statusFromHeartbeats, type Heard } from "./heartbeats.js";
@@ -58,6 +58,8 @@ export interface Observed {
   readonly overdue: readonly string[];
   readonly retiredConsumers: readonly string[];
   readonly archives: readonly StatusFinding[];
+  /** What could not be read, unless another warning explains that. */
+  readonly unread: readonly StatusFinding[];
   /** Undefined if they could not be read. */
   readonly receipts: Receipts | undefined;
   readonly agents: AgentsSeen;
@@ -103,36 +105,30 @@ export async function observe(
     (role === "auditor"
       ? (await relayed).outcome === "answered"
       : (await relayed).outcome !== "denied");
-  const [
-    blames = [],
-    keys,
-    streams,
-    expiries,
-    overdue,
-    retiredConsumers,
-    archives,
-    agents,
-    machines,
-  ] = await Promise.all([
-    unlessUnreachable(blamesOf(viewer, reader)),
-    unlessUnreachable(readKeys(viewer, reader, stateDirectory)),
-    lookAtStreams(viewer, isEveryServerUp),
-    tls === undefined ? [] : Promise.all([fileExpiries(tls), serverExpiries(cluster.servers, tls)]),
-    tls === undefined || cluster.roster === undefined ? [] : overdueCertificate(tls.certFile),
-    notesOnRetiredConsumers(viewer),
-    unlessUnreachable(findingsOfArchives(cluster, reader, Date.now(), receipts)),
-    hearsAgents().then(async (hears) =>
-      hears ? await observeAgents(cluster, connection, greeted) : { findings: [] },
-    ),
-    relayed,
-    settled,
-  ]);
+  const [blames, keys, streams, expiries, overdue, retiredConsumers, archives, agents, machines] =
+    await Promise.all([
+      unlessUnreachable(blamesOf(viewer, reader)),
+      unlessUnreachable(readKeys(viewer, reader, stateDirectory)),
+      lookAtStreams(viewer, isEveryServerUp),
+      tls === undefined
+        ? []
+        : Promise.all([fileExpiries(tls), serverExpiries(cluster.servers, tls)]),
+      tls === undefined || cluster.roster === undefined ? [] : overdueCertificate(tls.certFile),
+      notesOnRetiredConsumers(viewer),
+      unlessUnreachable(findingsOfArchives(cluster, reader, Date.now(), receipts)),
+      hearsAgents().then(async (hears) =>
+        hears ? await observeAgents(cluster, connection, greeted) : { findings: [] },
+      ),
+      relayed,
+      settled,
+    ]);
   nameReplicas(
     streams.views.flatMap(({ info }) => info?.cluster ?? []),
     greeted,
   );
-  const isLed = (stream: string): boolean =>
-    keys !== undefined && streams.views.some((one) => one.stream === stream && one.isLed);
+  const answers = (stream: string): boolean =>
+    streams.views.some((one) => one.stream === stream && one.isLed);
+  const isLed = (stream: string): boolean => keys !== undefined && answers(stream);
   const reports = new Map(
     [...reportsOf(connection)].filter(([node, { boot }]) => heard.get(node)?.boots.has(boot)),
   );
@@ -158,13 +154,23 @@ export async function observe(
       return { status, findings: report === undefined ? (consumers?.findings ?? []) : [] };
     }),
   );
+  const isUnrelayed =
+    machines.outcome === "unanswered" && !agents.findings.some(({ code }) => code === "agent-down");
+  const unread = [
+    !keys && answers(streamNames.keys) && unchecked("the keys"),
+    !blames && answers(streamNames.audit) && unchecked("whether a node has misbehaved"),
+    !archives && keys && unchecked("the auditors' receipts"),
+    isUnrelayed &&
+      unchecked("the machines' reports", "no agent answered. Run thsm doctor on the NATS servers"),
+  ].flatMap((one) => one || []);
   return {
     greeted,
     isEveryServerUp,
+    unread,
     nodes: seen.map(({ status }) => status),
     reports,
     machines: machines.reports,
-    blames,
+    blames: blames ?? [],
     keys,
     streams,
     consumers: seen.flatMap(({ findings }) => findings),

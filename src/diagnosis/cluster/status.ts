@@ -238,6 +238,7 @@ function judge(
     // A node that has a share only in memory does not report whether anything else keeps it from signing.
     isDoubtful:
       observed.isLimited ||
+      (streams.hidden ?? []).length > 0 ||
       shares?.margins.some((one) => one.spare < 0 && signersOf(one).length >= one.threshold) ===
         true,
     keys: shares?.needs,
@@ -254,6 +255,7 @@ function judge(
     ...findingsOfReplicas(streams, cluster),
     ...observed.consumers,
     ...observed.archives,
+    ...observed.unread,
     ...observed.agents.findings,
     ...findingsOfMembers(nodes, view, requestMs),
     ...findingsOfClocks(
@@ -331,6 +333,7 @@ async function collectStatus(
       olderShares,
       standing: ofCluster,
       greetings: greeted,
+      isClient: role === "client",
       takesBundles: cluster.roster !== undefined && role !== "operator",
     }),
     ...judged,

@@ -30,7 +30,7 @@ export async function streamFindings(
     streams: copies,
   });
   // The caller has tried each server itself.
-  const standing = { ...rest, servers: { ...servers, behind: [], stopped: [] } };
+  const standing = { ...rest, servers: { ...servers, behind: [], stopped: [], spare: 0 } };
   // How much is archived is unknown here, but an archived stream has no forecast.
   const trimmed = cluster.roster?.archiving.length
     ? { unarchived: { messages: 0, fraction: 0 } }

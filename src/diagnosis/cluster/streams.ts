@@ -30,7 +30,8 @@ import { dayMs } from "../../util/durations.js";
 import type { Fault } from "../../streams/wire/fault-line.js";
 import { keysLastMs } from "./key-forecast.js";
 import type { StreamCopies } from "./health.js";
-import type { StatusFinding } from "../findings.js";
+import { unchecked, type StatusFinding } from "../findings.js";
+import { isStandalone } from "../../streams/refusals.js";
 import { withoutPlaceholder } from "./server-names.js";
 import type { StreamStatus } from "./types.js";
 import { keepsUp } from "../../streams/replicas.js";
@@ -69,8 +70,14 @@ export interface StreamsSeen {
   readonly views: readonly StreamView[];
   /** What NATS does not permit the asking client, although signing needs it. */
   readonly denied: readonly string[];
+  /** The streams about which NATS does not let this login ask, although its role may. They have no view. */
+  readonly hidden?: readonly string[];
   /** Of the account THSM, for the roles that may ask. */
-  readonly account?: { readonly bytes: number; readonly maxBytes: number } | "disabled" | undefined;
+  readonly account?:
+    | { readonly bytes: number; readonly maxBytes: number }
+    | "disabled"
+    | "unanswered"
+    | undefined;
 }
 
 /** `isEveryServerUp`: otherwise a client cannot tell a missing stream from one that has too few servers. */
@@ -83,7 +90,8 @@ export async function lookAtStreams(member: Asker, isEveryServerUp: boolean): Pr
     seesConsumers(member) ? accountOf(manager) : undefined,
     ...names.map((stream) => viewOf(member, manager, stream)),
   ]);
-  return { views, denied: [], account };
+  const hidden = names.filter((_, i) => views[i] === undefined);
+  return { views: views.filter((one) => one !== undefined), denied: [], hidden, account };
 }
 
 /** Whether this role may ask about the account, and about every node's consumers. */
@@ -95,7 +103,7 @@ async function viewOf(
   { connection }: Asker,
   manager: JetStreamManager,
   stream: string,
-): Promise<StreamView> {
+): Promise<StreamView | undefined> {
   try {
     const askedMs = Date.now();
     const info = await manager.streams.info(stream);
@@ -107,8 +115,13 @@ async function viewOf(
     const forecast = keysLastMs(new StreamReader(connection), info, Date.now());
     return { ...view, lastsMs: await forecast.catch(() => undefined) };
   } catch (error) {
+    if (isDenied(error)) return undefined;
     return { stream, isLed: false, isMissing: isApiError(error, JetStreamApiCodes.StreamNotFound) };
   }
+}
+
+function isDenied(error: unknown): boolean {
+  return error instanceof Error && error.cause instanceof PermissionViolationError;
 }
 
 function isApiError(error: unknown, code: number): boolean {
@@ -122,11 +135,11 @@ async function accountOf(manager: JetStreamManager): Promise<StreamsSeen["accoun
   } catch (error) {
     return isApiError(error, JetStreamApiCodes.JetStreamNotEnabledForAccount)
       ? "disabled"
-      : undefined;
+      : "unanswered";
   }
 }
 
-type ProbeOutcome = "answered" | "denied" | "unanswered";
+type ProbeOutcome = "answered" | "denied" | "no-responder" | "silence";
 
 async function tryStreams(member: Asker, isEveryServerUp: boolean): Promise<StreamsSeen> {
   const { connection, name } = member;
@@ -156,13 +169,14 @@ async function tryStreams(member: Asker, isEveryServerUp: boolean): Promise<Stre
       if (published === "denied") denied.push(`publish to ${subject.replace(/probe$/, ">")}`);
       // Any replica answers a read, but only the leader answers a publication.
       const outcome = published === undefined || published === "denied" ? read : published;
-      return { stream, read, isLed: outcome !== "unanswered" };
+      return { stream, read, isLed: outcome === "answered" || outcome === "denied" };
     }),
   );
   if (!answers.isClosed()) answers.unsubscribe();
-  const isConclusive = isEveryServerUp && tried.some(({ read }) => read === "answered");
+  const isConclusive =
+    isStandalone(connection) || (isEveryServerUp && tried.some(({ read }) => read === "answered"));
   const views = tried.map(({ stream, read, isLed }): StreamView => {
-    return { stream, isLed, isMissing: isConclusive && !isLed && read === "unanswered" };
+    return { stream, isLed, isMissing: isConclusive && !isLed && read === "no-responder" };
   });
   return { views, denied };
 }
@@ -172,17 +186,19 @@ async function ask(
   subject: string,
   headers?: MsgHdrs,
 ): Promise<ProbeOutcome> {
+  let outcome: ProbeOutcome = "silence";
   for (const timeout of attemptsMs) {
     try {
       await connection.request(subject, "", { timeout, ...(headers && { headers }) });
       return "answered";
     } catch (error) {
       if (!(error instanceof RequestError)) continue;
-      if (error.cause instanceof PermissionViolationError) return "denied";
+      if (isDenied(error)) return "denied";
+      if (error.isNoResponders()) outcome = "no-responder";
       await delay(retryMs);
     }
   }
-  return "unanswered";
+  return outcome;
 }
 
 export function copiesOf(view: StreamView, faults: readonly Fault[]): StreamCopies {
@@ -208,7 +224,7 @@ export function copiesOf(view: StreamView, faults: readonly Fault[]): StreamCopi
 
 /** `isEveryServerUp`: a server that does not even greet has its own warning. */
 export function findingsOfStreams(
-  { views, denied, account }: StreamsSeen,
+  { views, denied, hidden = [], account }: StreamsSeen,
   faults: readonly Fault[],
   isEveryServerUp: boolean,
 ): StatusFinding[] {
@@ -217,6 +233,14 @@ export function findingsOfStreams(
       const text = `NATS does not permit this client to ${what}: run thsm doctor on the NATS servers, to restore its permissions in server.conf`;
       return { code: "permission-denied", text };
     }),
+    ...(hidden.length === 0
+      ? []
+      : [
+          unchecked(
+            hidden.join(", "),
+            "NATS does not permit this login to ask. Run thsm doctor on the NATS servers",
+          ),
+        ]),
     // At 0, the nodes report the reserve.
     ...views.flatMap(({ lastsMs: leftMs = 0 }): StatusFinding[] => {
       const text = `THSM_KEY will refuse new keys in about ${Math.ceil(leftMs / dayMs)} days: ${enlargeKeys}`;
@@ -247,6 +271,9 @@ function findingsOfAccount(
       "NATS answers, but JetStream is not enabled for the account THSM: restore the generated server.conf on the servers";
     return [{ code: "server-stopped", cause: "account", text }];
   }
+  // A stream that does not answer either has its own warning.
+  if (account === "unanswered")
+    return views.every(({ isLed }) => isLed) ? [unchecked("the limits of the account THSM")] : [];
   const { bytes = 0, maxBytes = 0 } = account ?? {};
   const capacities = views.map(({ info }) =>
     info ? info.config.max_bytes * info.config.num_replicas : 0,
@@ -279,20 +306,23 @@ export interface ConsumersSeen {
 export async function lookAtConsumers({ connection }: Asker, node: string): Promise<ConsumersSeen> {
   const manager = await jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
   let lag: number | undefined;
+  let isAnswered = true;
   const faults = nodeConsumers(node).map(async ([stream]) => {
     try {
       const info = await manager.consumers.info(stream, nodeConsumer(node));
       if (stream === streamNames.requests) lag = info.num_pending + info.num_ack_pending;
       return consumerFaultsOf(node, stream, info);
     } catch (error) {
-      return isApiError(error, JetStreamApiCodes.ConsumerNotFound)
-        ? consumerFaultsOf(node, stream, "absent")
-        : [];
+      if (isApiError(error, JetStreamApiCodes.ConsumerNotFound))
+        return consumerFaultsOf(node, stream, "absent");
+      isAnswered &&= isApiError(error, JetStreamApiCodes.StreamNotFound);
+      return [];
     }
   });
-  const findings = (await Promise.all(faults)).flat().map(({ code, text }) => {
+  const findings = (await Promise.all(faults)).flat().map(({ code, text }): StatusFinding => {
     return { code, node, cause: "consumer", text: `node ${node}: ${text}` };
   });
+  if (!isAnswered) findings.push(unchecked(`the consumers of node ${node}`));
   return { lag, findings };
 }
 

@@ -26,6 +26,8 @@ interface ServerView {
   readonly greetings?: readonly Greeting[];
   /** This host has the servers' addresses from a bundle, which may be outdated. */
   readonly takesBundles?: boolean;
+  /** A client may not ask NATS about the streams. */
+  readonly isClient?: boolean;
 }
 
 export function movedAdvice(host: string): string {
@@ -41,6 +43,7 @@ export function findingsOf({
   standing,
   greetings = [],
   takesBundles = false,
+  isClient = false,
 }: Pick<ClusterStatus, "nodes" | "blames" | "streams"> &
   Partial<Pick<ClusterStatus, "olderShares">> &
   ServerView): StatusFinding[] {
@@ -57,13 +60,14 @@ export function findingsOf({
           : `NATS server ${addressOf(server)} is unreachable: ${absence}${advice}`,
       ),
     ),
-    ...(standing === undefined ? [] : findingsOfServers(standing.servers)),
+    ...(standing === undefined ? [] : findingsOfServers(standing.servers, isClient)),
     ...nodeChecks.flatMap(([code, textOf]) =>
       nodes.flatMap((one): StatusFinding[] => {
         const text = textOf(one);
         return text === false ? [] : [{ code, node: one.node, text }];
       }),
     ),
+    ...findingsOfSealing(nodes),
     ...blames.map(({ node, verdict, code }): StatusFinding => {
       return { code: "node-blamed", node, text: `node ${node} is a ${verdict} (${code})` };
     }),
@@ -89,6 +93,15 @@ export function findingsOf({
       ),
     ),
   ];
+}
+
+/** A replacement, a reverted disk or an emptied data directory gives a node a plain secret. */
+function findingsOfSealing(nodes: readonly NodeStatus[]): StatusFinding[] {
+  if (!nodes.some(({ isSealed }) => isSealed)) return [];
+  return nodes.flatMap(({ node, isSealed }) => {
+    const text = `node ${node} is not sealed, although other nodes are: run thsm node seal there, and then refresh the keys (docs/operate/sealing.md)`;
+    return isSealed === false ? { code: "sealing-mixed", node, text } : [];
+  });
 }
 
 function findingsOfUsage({
@@ -190,12 +203,14 @@ function warningsOfOlder({
   ];
 }
 
-function findingsOfServers({
-  behind,
-  stopped,
-  leaderless,
-  missing,
-}: Standing["servers"]): StatusFinding[] {
+function findingsOfServers(
+  { behind, stopped, leaderless, missing, spare = 0 }: Standing["servers"],
+  isClient: boolean,
+): StatusFinding[] {
+  const causes =
+    spare < 0
+      ? "too few NATS servers work"
+      : `the NATS servers are cut off from each other, their disks are full, or an election is in progress, which takes a few seconds${isClient ? ". A client cannot tell that from a missing stream, but an operator's thsm status can" : ""}`;
   return [
     ...coded(
       "server-stopped",
@@ -215,10 +230,7 @@ function findingsOfServers({
       : [{ code: "stream-missing", text: missingText(missing), streams: missing } as const]),
     ...coded(
       "stream-leaderless",
-      leaderless.map(
-        (stream) =>
-          `${stream} has no leader: too few NATS servers are running, their disks are full, or an election is in progress, which takes a few seconds`,
-      ),
+      leaderless.map((stream) => `${stream} has no leader: ${causes}`),
     ),
   ];
 }
