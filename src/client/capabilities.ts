@@ -4,7 +4,7 @@ import { HsmError } from "../errors.js";
 import type { NodeCapability } from "../streams/wire/capabilities.js";
 import type { NodeHealth } from "./signing/node-health.js";
 
-/** Nodes announce their capabilities every five seconds. */
+/** Nodes of release 0.4.0 announce their capabilities only every five seconds. */
 const longestWaitMs = 15_000;
 const pollMs = 100;
 

@@ -42,6 +42,7 @@ import { requireConfirmedRollback } from "./keys/state-confirmation.js";
 import { publishRecovery } from "./monitoring/recovery-event.js";
 import type { Custody } from "./keys/custody.js";
 import { Denials } from "./monitoring/denials.js";
+import { SealWatch } from "./monitoring/seal-watch.js";
 import { snapshotOf, type NodeSnapshot } from "./monitoring/snapshot.js";
 import { checkMs, Health } from "./monitoring/health.js";
 import { rememberedRequests } from "./storage/history-guard.js";
@@ -346,6 +347,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     ignored,
     snapshot,
     health,
+    isSealed: parts.vault.isSealed,
     now,
   });
   await announcements.publishStarted();
@@ -438,6 +440,7 @@ async function watchHealth(
     maxRequestLifetimeMs,
     shares,
     path,
+    seal: new SealWatch(vault, log),
     inventory: custody.inventory,
     guardFiles: custody.guardFiles,
     damageable: [parts.journal, parts.guard, parts.checkpoints, custody.inventory],

@@ -80,6 +80,20 @@ describe("the warnings of thsm status", () => {
       withSpareServers(1),
       ["NATS server nats-2 is down or unreachable"],
     ],
+    [
+      "a node with a plain secret beside a sealed one, but none that does not say",
+      {
+        nodes: [
+          { ...node, isSealed: true },
+          { ...node, node: "n2", isSealed: false },
+          { ...node, node: "n3" },
+        ],
+      },
+      [
+        "node n2 is not sealed, although other nodes are: run thsm node seal there, and then refresh the keys (docs/operate/sealing.md)",
+      ],
+    ],
+    ["none if no node is sealed", { nodes: [{ ...node, isSealed: false }] }, []],
     ["none for an old server", { server: "2.9.10" }, []],
   ];
   for (const [what, found, expected] of cases) {

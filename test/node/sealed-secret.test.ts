@@ -15,6 +15,8 @@ import { expect } from "chai";
 import { lockDirectory } from "../../src/identity/process-lock.js";
 import { newRecoveryCode } from "../../src/identity/recovery-code.js";
 import { Conversion, fetchSealingKey } from "../../src/node/index.js";
+import { silentLogger } from "../../src/log.js";
+import { SealWatch } from "../../src/node/monitoring/seal-watch.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";
 import { failure } from "../support/errors.js";
 import { HsmError } from "../../src/errors.js";
@@ -116,6 +118,24 @@ describe("a sealed node secret", () => {
       await expectShares();
     });
   }
+
+  it("is tested hourly by the running node, whose report quotes nothing", async () => {
+    await seal();
+    const watch = new SealWatch(await KeyStore.open(dataDir), silentLogger, 0);
+    const codesAt = async (minutes: number): Promise<string[]> => {
+      await watch.check(minutes * 60_000);
+      return watch.faults.map(({ code }) => code);
+    };
+    const key = readFileSync(keyFile);
+    rmSync(keyFile);
+    expect(await codesAt(59)).to.deep.equal([]);
+    expect(await codesAt(60)).to.deep.equal(["cannot-unseal"]);
+    expect(watch.faults[0]?.text).to.not.include(keyFile);
+    writeFileSync(keyFile, randomBytes(32));
+    expect(await codesAt(65), "another key").to.deep.equal(["cannot-unseal"]);
+    writeFileSync(keyFile, key);
+    expect(await codesAt(70)).to.deep.equal([]);
+  });
 
   it("is not replaced on a node without shares that cannot unseal it", async () => {
     rmSync(dataDir, { recursive: true });

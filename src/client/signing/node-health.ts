@@ -21,7 +21,7 @@ const silentAfter = 7;
 /** Every live node is heard within this many ticks of the first heartbeat. Until then, silence means nothing. */
 const firstBeats = 3;
 /**
- * Nodes announce their capabilities every five seconds, so all are known this many ticks after the first
+ * Nodes announce their capabilities at least every five seconds, so all are known this many ticks after the first
  * heartbeat.
  */
 const capabilitiesKnownAfter = 12;

@@ -1,6 +1,7 @@
 /** @module Listens to the nodes' heartbeats for `thsm status`. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Heartbeat } from "../../streams/wire/beats.js";
+import { secretMarks } from "../../streams/wire/capabilities.js";
 import { listenForHeartbeats } from "../../streams/heartbeats.js";
 import { statusProbeSubject } from "../../streams/wire/subjects.js";
 import type { NodeStatus } from "./types.js";
@@ -29,6 +30,8 @@ export interface Heard {
   readonly isTwice: boolean;
   /** Sent in an extra heartbeat, in addition to the regular ones or instead of them. */
   readonly lacks: Heartbeat["lacks"];
+  /** Undefined for release 0.4.0, which does not announce it. */
+  readonly isSealed?: boolean | undefined;
 }
 
 interface Beats {
@@ -55,10 +58,23 @@ export function listen(
       await delay(Math.max(0, restMs), undefined, { ref: false });
       if (cluster.parties.every(isSettled)) resolve();
     };
-    listenForHeartbeats(cluster, connection, (body) => {
-      heard.set(body.node, hear(body, heard.get(body.node)));
-      if (cluster.parties.every(isSettled)) void end();
-    });
+    const sealed = new Map<string, boolean>();
+    listenForHeartbeats(
+      cluster,
+      connection,
+      (body) => {
+        const { node, boot } = body;
+        heard.set(node, {
+          ...hear(body, heard.get(node)),
+          isSealed: sealed.get(`${node} ${boot}`),
+        });
+        if (cluster.parties.every(isSettled)) void end();
+      },
+      ({ node, boot, skills }) => {
+        const isSealed = skills.includes(secretMarks.sealed);
+        if (isSealed || skills.includes(secretMarks.plain)) sealed.set(`${node} ${boot}`, isSealed);
+      },
+    );
   });
   if (isCalling) connection.publish(statusProbeSubject);
   return { heard, settled: atMost(listenMs, [all]) };
@@ -91,6 +107,7 @@ export function statusFromHeartbeats({
   clockMs,
   isTwice,
   lacks,
+  isSealed,
 }: Heard): Partial<NodeStatus> {
   const { boot, beat, queued, activeKeys, software, signed, halted } = body;
   const rate = sharesPerSecond(first, body);
@@ -106,6 +123,7 @@ export function statusFromHeartbeats({
     ...(rate === undefined ? {} : { sharesPerSecond: rate }),
     ...(halted === undefined ? {} : { halted }),
     ...(lacks === undefined ? {} : { lacks }),
+    ...(isSealed === undefined ? {} : { isSealed }),
   };
 }
 

@@ -1,5 +1,6 @@
 /** @module Publishes a node's status: its start, its heartbeats, and the counts of ignored messages. */
 import type { NodeIgnored, NodeStarted } from "../../streams/wire/audit-events.js";
+import { secretMarks } from "../../streams/wire/capabilities.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import { formatSubject, statusProbeSubject, streamNames } from "../../streams/wire/subjects.js";
@@ -14,17 +15,15 @@ export interface AnnouncementOptions extends HeartbeatSenderOptions {
   readonly ignored: IgnoredMessages;
   readonly snapshot: () => NodeSnapshot;
   readonly health: Pick<Health, "report" | "check">;
+  readonly isSealed: boolean;
 }
 
-/** A new subscriber learns the node's capabilities within this many heartbeats. */
-const beatsPerCapabilities = 5;
 /** Status probes answered between two heartbeats. Further callers must wait for a regular heartbeat. */
 const maxProbes = 4;
 
 export class Announcements {
   readonly #options: AnnouncementOptions;
   readonly #heartbeats: HeartbeatSender;
-  #beats = 0;
   #probes = 0;
   #lastTwo: readonly SignedMessage[] = [];
 
@@ -53,15 +52,19 @@ export class Announcements {
 
   beat(): void {
     const snapshot = this.#options.snapshot();
-    const { cannotPublish, skills } = snapshot;
     // The report is published first, so that a subscriber has it when the heartbeat arrives.
     this.#heartbeats.report(this.#options.health.report);
     this.#lastTwo = [...this.#lastTwo.slice(-1), this.#heartbeats.beat(stateOf(snapshot))];
     this.#probes = 0;
     // Sent in addition to the normal heartbeat, because the node is still alive.
-    if (cannotPublish) this.#heartbeats.beat({ ...stateOf(snapshot), lacks: "streams" });
-    if (skills.length > 0 && this.#beats++ % beatsPerCapabilities === 0)
-      this.#heartbeats.sendCapabilities(skills);
+    if (snapshot.cannotPublish) this.#heartbeats.beat({ ...stateOf(snapshot), lacks: "streams" });
+    this.#sendCapabilities(snapshot);
+  }
+
+  /** Accompanies every heartbeat, because `thsm status` listens for only two. */
+  #sendCapabilities({ skills }: NodeSnapshot): void {
+    const mark = secretMarks[this.#options.isSealed ? "sealed" : "plain"];
+    this.#heartbeats.sendCapabilities([...skills, mark]);
   }
 
   /** If server.conf does not let nodes subscribe to probes, callers wait for regular heartbeats instead. */
@@ -78,6 +81,7 @@ export class Announcements {
     const [earlier] = this.#lastTwo;
     const snapshot = this.#options.snapshot();
     this.#heartbeats.report(this.#options.health.report);
+    this.#sendCapabilities(snapshot);
     if (earlier !== undefined) this.#heartbeats.send(earlier);
     if (snapshot.cannotPublish)
       this.#heartbeats.extraBeat({ ...stateOf(snapshot), lacks: "streams" });

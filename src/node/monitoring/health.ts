@@ -25,6 +25,7 @@ import { keysText } from "../../util/key-groups.js";
 import { confirmCommand } from "../../approvals/requests.js";
 import type { Denials } from "./denials.js";
 import type { PathWatch } from "./path-watch.js";
+import type { SealWatch } from "./seal-watch.js";
 
 /** How often the node checks itself. */
 export const checkMs = 5000;
@@ -38,6 +39,7 @@ export interface HealthParts extends ShareGapParts {
   readonly shares: ShareWatch;
   readonly path: PathWatch;
   readonly denials: Denials;
+  readonly seal: SealWatch;
   readonly outbox: Pick<NodeOutbox, "failures">;
   readonly keyLog: Pick<KeyLog, "writeFailure">;
   readonly rosterFiles: Pick<RosterKeeper, "failure">;
@@ -106,6 +108,7 @@ export class Health {
       ...outbox.failures.flatMap(faultsOfLane),
       ...this.#overdue.map((text): Fault => ({ code: "certificate-ends", stops: "nothing", text })),
       ...this.#arithmeticFaults,
+      ...this.#parts.seal.faults,
       ...files.map((text): Fault => ({ code: "node-files", stops: "nothing", text })),
     ];
   }
@@ -115,6 +118,8 @@ export class Health {
     const { shares, path, denials, cluster, certFile } = this.#parts;
     if (performance.now() - this.#checkedMs < minPauseMs) return false;
     this.#checkedMs = performance.now();
+    // A slow command must not delay the other checks.
+    void this.#parts.seal.check();
     await Promise.all([
       denials.probe(this.#hasRounds),
       shares.check(),

@@ -12,7 +12,6 @@ import type {
 import { signMessage, type SignedMessage } from "../../streams/wire/envelope.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import { formatSubject } from "../../streams/wire/subjects.js";
-import type { NodeCapability } from "../../streams/wire/capabilities.js";
 import { messageHeaders } from "../../streams/headers.js";
 
 export const beatMs = 1000;
@@ -51,7 +50,7 @@ export class HeartbeatSender {
     connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
   }
 
-  sendCapabilities(skills: readonly NodeCapability[]): void {
+  sendCapabilities(skills: readonly string[]): void {
     this.#signAndSend({ ...this.#head(), skills: [...skills] });
   }
 

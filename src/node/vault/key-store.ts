@@ -52,17 +52,20 @@ export class KeyStore {
   readonly #secret: Uint8Array;
   /** Of the secret's file. */
   readonly #hash: string | undefined;
+  /** The file as it was at the start, if the secret is sealed. */
+  readonly #sealed: SecretFile | undefined;
   readonly #present: Files;
 
   private constructor(
     directory: string,
     secret: Uint8Array,
-    hash: string | undefined,
+    file: SecretFile | undefined,
     present: Files,
   ) {
     this.#directory = directory;
     this.#secret = secret;
-    this.#hash = hash;
+    this.#hash = file?.hash;
+    this.#sealed = file?.seal === undefined ? undefined : file;
     this.#present = present;
   }
 
@@ -106,7 +109,7 @@ export class KeyStore {
     secret: Uint8Array = new Uint8Array(),
   ): Promise<KeyStore> {
     const [directory, path] = [join(dataDir, "keys"), join(dataDir, secretName)];
-    const store = new KeyStore(directory, secret, file?.hash, await sharesIn(directory));
+    const store = new KeyStore(directory, secret, file, await sharesIn(directory));
     if (file === undefined && store.#present.size > 0) throw secretLost(path, `${path} is missing`);
     // No other user may be able to read or replace a share.
     if (!(await stat(directory).then(() => false, isMissing)))
@@ -118,6 +121,18 @@ export class KeyStore {
   /** Whether this process lacks the secret that the directory has, so that it can decrypt no share. */
   get isLocked(): boolean {
     return this.#hash !== undefined && this.#secret.length === 0;
+  }
+
+  get isSealed(): boolean {
+    return this.#sealed !== undefined;
+  }
+
+  /**
+   * Fetches the sealing key again, as a restart would. It never runs a command that was put on the disk after the start.
+   * @throws as `SecretFile.unseal`
+   */
+  async tryUnsealing(): Promise<void> {
+    (await this.#sealed?.unseal())?.fill(0);
   }
 
   /** Why the secret on disk would not open the shares after a restart. Undefined if it would. */

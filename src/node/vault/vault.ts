@@ -78,6 +78,16 @@ export class Vault {
     return this.#store.secretFault();
   }
 
+  /** @see KeyStore.isSealed */
+  get isSealed(): boolean {
+    return this.#store.isSealed;
+  }
+
+  /** @see KeyStore.tryUnsealing */
+  tryUnsealing(): Promise<void> {
+    return this.#store.tryUnsealing();
+  }
+
   /** @see KeyStore.stampOf */
   stampOf(share: DealingId): Promise<string> {
     return this.#store.stampOf(share);

@@ -30,6 +30,9 @@ export const capabilities = [
 
 export type NodeCapability = (typeof capabilities)[number];
 
+/** Announced with the capabilities, because release 0.4.0 rejects a heartbeat with a further field. No dealing requires one. */
+export const secretMarks = { sealed: "sealed-secret", plain: "plain-secret" } as const;
+
 /** Why this release must not take, use or erase a share of a dealing with these requirements. Undefined if it may. */
 export function unmetRequirement(requires: readonly string[]): string | undefined {
   const unknown = requires.find((one) => !capabilities.some((known) => known === one));

@@ -13,6 +13,7 @@ export const faultCodes = [
   "stream-misconfigured",
   "server-away",
   "variable-time",
+  "cannot-unseal",
 ] as const;
 
 export type FaultCode = (typeof faultCodes)[number];

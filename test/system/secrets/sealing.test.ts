@@ -11,6 +11,7 @@ import {
 import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmClient } from "../../../src/client/index.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 import { waitForNode } from "../../../src/procedures/dev/cluster.js";
 import {
   decryptCredential,
@@ -129,6 +130,18 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
       expect((await cluster.thsm("doctor", join(cluster.dir, "nodes/n1"))).text).not.to.include(
         "NODE_DATA",
       );
+    });
+
+    step("is shown as sealed, beside nodes that are not", async () => {
+      for (const isQuick of [true, false]) {
+        const { nodes, findings } = await clusterStatus(
+          join(cluster.dir, "operator/operator.toml"),
+          { isQuick },
+        );
+        expect(nodes.map(({ isSealed }) => isSealed)).to.deep.equal([true, false, false]);
+        const mixed = findings.filter(({ code }) => code === "sealing-mixed");
+        expect(mixed.map(({ node }) => node)).to.deep.equal(["n2", "n3"]);
+      }
     });
 
     step("yields no share from a copy of its disk on another machine", async () => {
