@@ -10,7 +10,7 @@ export interface NamedKey {
 }
 
 /** Knot, OpenDNSSEC and others use a random id as the label. */
-const opaqueLabel = /^[0-9a-f]{24,}$/i;
+export const opaqueLabel: RegExp = /^[0-9a-f]{24,}$/i;
 
 /** The label, the name, or both if the label means something to people. */
 export function titleOf({ label, name }: Omit<NamedKey, "keyId">): string | undefined {

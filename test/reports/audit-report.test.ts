@@ -7,6 +7,8 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { collectReport, type CollectOptions } from "../../src/reports/audit-report/collect.js";
 import { renderPage } from "../../src/reports/audit-report/page.js";
+import { KeyNames } from "../../src/diagnosis/key-names.js";
+import { idDigits } from "../../src/streams/machine-report.js";
 import { memoryHistory } from "../audit/audited.js";
 import { HistoryBuilder } from "../audit/history.js";
 import { run } from "../support/run.js";
@@ -129,11 +131,34 @@ describe("thsm audit report", () => {
       reshare,
       ...Array.from({ length: 50 }, () => ({ ...reshare, kind: "destruction" }) as const),
     ];
-    const [top = ""] = renderPage({ ...report, operations }).split('<dl class="tiles"');
-    expect(top).to.include("1 restore, 1 other exposure, 50 destructions.");
+    const [top = ""] = renderPage({ ...report, operations }).split("<h2>Keys</h2>");
+    expect(top)
+      .to.include("1 restore, 1 redeal with a dealer, 50 destructions.")
+      .and.include("5 of the 52");
     expect(top.match(/(?<=<strong class="keep">)\w+/g)?.join(" ")).to.equal(
       "restore redeal destruction destruction destruction",
     );
+  }).timeout(60_000);
+
+  it("starts with names, and with figures that agree", async () => {
+    const label = "fcb100a783472d11c205e4f9b97e6054726a4197";
+    const history = new HistoryBuilder();
+    const session = history.openSession();
+    history.makeKey(session, { label });
+    for (let i = 0; i < 2; i++) history.signed(session);
+    const report = await collectReport(memoryHistory(history.streams), history.cluster);
+    const origin = { client: "knot", time: "2026-03-01T12:00:00Z", seq: 1, approvedBy: [] };
+    const imported = { ...origin, kind: "import", key: history.key, label, text: "" } as const;
+    const operations = [imported, imported, imported, imported];
+    const topWith = (names: KeyNames): string =>
+      renderPage({ ...report, operations, names }).split("<h2>Key operations")[0]!;
+    const top = topWith(new KeyNames([[label.slice(0, idDigits), "example.org KSK 1", "knot"]]));
+    expect(top).to.include("checked 2 signatures").and.include("Signatures</dt><dd>2 ");
+    expect(top).to.include("4 imports.").and.include("as reported by knot");
+    expect(top.match(/>import<.*example.org KSK 1/g)).to.have.length(4);
+    expect(top).not.to.include(label.slice(0, 8));
+    expect(topWith(new KeyNames())).to.include("fcb100a7…").and.not.include(label);
+    expect(page).not.to.match(/<th scope="col"[^>]*>THSM_/);
   }).timeout(60_000);
 
   it("claims no entries from after it was made", async () => {

@@ -8,22 +8,21 @@ import { type KeyStatistics, type NodeStatistics } from "../../audit/index.js";
 import { hourMs } from "../../util/durations.js";
 import { bar, columnChart, type Column } from "../html/charts.js";
 import { count, counted, day, duration, minute, percent } from "../format.js";
-import { untrusted, markup, type Content, type Html } from "../html/markup.js";
+import { untrusted, markup, tag, type Content, type Html } from "../html/markup.js";
 import { exposureLines } from "../key/attributes.js";
-import { type Report, labelIn } from "./report.js";
+import { type Report, keyIn } from "./report.js";
 import { table } from "../html/table.js";
 
+/** Each figure is the total of a table below. */
 export function tiles({ statistics }: Report): Html {
-  const { requests, signatures, decryptions, failed, open, latency, attempts } = statistics;
-  const escalated = requests - (attempts.get(1) ?? 0);
-  const refused = statistics.nodes.values().reduce((sum, node) => sum + node.refused, 0);
+  const { requests, signatures, decryptions, failed, open, latency } = statistics;
+  const keys = statistics.keys.values();
   const other = decryptions === 0 ? "" : ` and ${counted(decryptions, "decryption")}`;
   return markup`<dl class="tiles">
 ${tile("Signatures", count(signatures), `in ${counted(requests, "request")}${other}`)}
-${latency.count === 0 ? "" : tile("Median latency", duration(latency.percentileMs(0.5)), `99th percentile: ${duration(latency.percentileMs(0.99))}`)}
-${tile("Needed more nodes", percent(escalated, requests), counted(escalated, "request"))}
-${tile("Failed", count(failed), open === 0 ? "all others have a result" : `${count(open)} more without a recorded result`)}
-${tile("Refusals by nodes", count(refused), "answers without a share")}
+${tile("Failed requests", count(failed), open === 0 ? "all others have a result" : `${count(open)} more without a recorded result`)}
+${tile("Keys that signed", count(keys.filter((one) => one.signatures > 0).length), `of ${counted(keys.length, "key")}`)}
+${latency.count === 0 ? "" : tile("Median time to sign", duration(latency.percentileMs(0.5)), `99 % within ${duration(latency.percentileMs(0.99))}`)}
 </dl>`;
 }
 
@@ -139,15 +138,19 @@ export function keysSection(report: Report): Html {
   } = report;
   const all = keys.values().toSorted((one, other) => other.signatures - one.signatures);
   const most = all[0]?.signatures ?? 0;
+  const namers = new Set(all.flatMap(({ label }) => report.names?.get(label)?.by ?? []));
+  const source =
+    namers.size === 0
+      ? ""
+      : ` The zones, roles and key tags are as reported by ${[...namers].join(", ")}. The audit does not verify them.`;
   return markup`<section><h2>Keys</h2>
 ${table(
-  "Signatures by key",
-  ["Key", "Label", "Token", "Algorithm", "#Signatures", "Relative", "#Failed"],
+  `Signatures by key.${source}`,
+  ["Key", "Token", "Algorithm", "#Signatures", "Relative", "#Failed"],
   all.map((one) => [
-    markup`<code>${one.key.slice(0, 12)}</code>`,
-    labelIn(report, one.label),
+    keyIn(report, one),
     untrusted(one.token),
-    untrusted(`${kindOf(one)}, ${one.threshold} of ${one.parties.length}`),
+    markup`${untrusted(kindOf(one))}, <span class="keep">${one.threshold} of ${one.parties.length}</span>`,
     count(one.signatures),
     bar(one.signatures, most),
     count(one.failed),
@@ -155,19 +158,27 @@ ${table(
 )}
 ${table(
   "Machines that have held each whole key. Custodians can also open a backup without leaving a record.",
-  ["Key", "Label", "Occasions"],
+  ["Key", "Occasions"],
   all.flatMap(({ key, label }) => {
     const exposures = byKey[key];
     if (exposures === undefined) return [];
     const occasions = untrusted(exposureLines({ exposures }).join("; "));
-    return [[markup`<code>${key.slice(0, 12)}</code>`, labelIn(report, label), occasions]];
+    return [[keyIn(report, { key, label }), occasions]];
   }),
 )}
+</section>`;
+}
+
+export function livesSection(report: Report): Html {
+  const all = report.statistics.keys.values();
+  if (all.length === 0) return markup``;
+  return markup`<section><h2>Life cycle of the keys</h2>
 ${table(
-  "Recorded life cycle of each key: time, THSM_KEY entry and member",
-  ["Key", "Proposed", "Activated", "Relabelled", "Destroyed or abandoned", "Erased by"],
+  "The time of each step, its entry in the stream THSM_KEY, and the member",
+  ["Key", "Label", "Proposed", "Activated", "Relabelled", "Destroyed or abandoned", "Erased by"],
   all.map((one) => [
-    markup`<code>${one.key.slice(0, 12)}</code>`,
+    keyIn(report, one),
+    markup`<code class="hash">${untrusted(one.label)}</code>`,
     step(one, "proposed"),
     step(one, "activated"),
     step(one, "relabelled"),
@@ -210,10 +221,6 @@ ${table(
     count(one.failed),
   ]),
 )}</section>`;
-}
-
-function tag(kind: "good" | "warn" | "bad", text: string): Html {
-  return markup`<span class="tag ${kind}">${text}</span>`;
 }
 
 const widthsInHours = [1, 3, 6, 12, 24, 168, 720, 8760];

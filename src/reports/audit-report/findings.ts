@@ -9,16 +9,15 @@ import { untrusted, markup, type Content, type Html } from "../html/markup.js";
 import type { Report } from "./report.js";
 import { table } from "../html/table.js";
 
-export function verdict({ summary, isRecombined }: Report): Html {
-  const { findings, notes, notVerified, signaturesValid, signaturesRecombined } = summary;
-  const messages = Object.values(summary.streams).reduce((sum, one) => sum + one.messages, 0);
+export function verdict({ summary, statistics, isRecombined }: Report): Html {
+  const { findings, notVerified } = summary;
   const isClean = findings === 0;
   const title = isClean
     ? `No problems found${summary.byCode.AUDIT_ACKNOWLEDGED === undefined ? "" : " that are not acknowledged"}`
     : `${counted(findings, "finding")}: the audit log is not clean`;
   const made = isRecombined
-    ? `${count(signaturesRecombined)} of them were recombined from the recorded shares`
-    : "they were not recombined from their shares (--no-recombine)";
+    ? ""
+    : " Signatures were not recombined from their shares (--no-recombine).";
   const left = [
     ...(notVerified === 0 ? [] : [`${counted(notVerified, "input")} excluded by the filters`]),
     ...(summary.inFlight === 0
@@ -33,43 +32,37 @@ export function verdict({ summary, isRecombined }: Report): Html {
   return markup`<section class="verdict ${isClean ? "good" : "bad"}" aria-label="Verdict">
 <span class="sign" aria-hidden="true">${isClean ? "✓" : "✗"}</span>
 <div><strong>${title}</strong>
-<p>${counted(messages, "message")} were checked against their senders' keys and against each other. ${counted(signaturesValid, "signature")}
-verify under their public key, including the test signatures of new keys; ${made}.${notes === 0 ? "" : ` ${counted(notes, "note")}.`}</p>
+<p>The audit checked ${counted(statistics.signatures, "signature")}, the records of who requested them and which nodes took part, and the history of each key.${made}</p>
 ${left.length === 0 ? "" : markup`<p>Not verified: ${left.join(", ")}.</p>`}</div>
 </section>`;
 }
 
-export function findingsSection({ summary, findings }: Report): Html {
-  const codes = Object.keys(severities)
+export function findingsSection({ summary, findings }: Report, severity: "finding" | "note"): Html {
+  const kinds = Object.keys(severities)
     .filter(isCode)
     .map((code): [FindingCode, number] => [code, summary.byCode[code] ?? 0])
-    .filter(([, many]) => many > 0);
-  const of = (severity: "finding" | "note"): Html => {
-    const kinds = codes.filter(([code]) => severities[code] === severity);
-    const listed = findings.filter((one) => one.severity === severity);
-    const all = kinds.reduce((sum, [, many]) => sum + many, 0);
-    const what = severity === "finding" ? "Finding" : "Note";
-    return markup`${table(
-      severity === "finding"
-        ? "Findings by code"
-        : "Notes by code. A note is informational and does not fail the audit.",
-      [what, "#Count", "Meaning", "What to do"],
-      kinds
-        .toSorted(([, one], [, other]) => other - one)
-        .map(([code, many]) => {
-          const { meaning, advice } = adviceFor[code];
-          return [markup`<code>${code}</code>`, count(many), withCode(meaning), withCode(advice)];
-        }),
-    )}${table(
-      all > listed.length ? `The first ${listed.length} of ${count(all)}` : `All ${severity}s`,
-      ["Stream and entries", "Description", "Code"],
-      listed.map((one) => [where(one), untrusted(one.text), markup`<code>${one.code}</code>`]),
-    )}`;
-  };
-  if (codes.length === 0) return markup``;
-  return markup`<section><h2>${summary.findings > 0 ? "Findings" : "Notes"}</h2>
-${of("finding")}
-${summary.findings > 0 && summary.notes > 0 ? markup`<h2>Notes</h2>` : ""}${of("note")}</section>`;
+    .filter(([code, many]) => many > 0 && severities[code] === severity);
+  if (kinds.length === 0) return markup``;
+  const listed = findings.filter((one) => one.severity === severity);
+  const all = kinds.reduce((sum, [, many]) => sum + many, 0);
+  const what = severity === "finding" ? "Finding" : "Note";
+  return markup`<section><h2>${what}s</h2>
+${table(
+  severity === "finding"
+    ? "Findings by code"
+    : "Notes by code. A note is informational and does not fail the audit.",
+  [what, "#Count", "Meaning", "What to do"],
+  kinds
+    .toSorted(([, one], [, other]) => other - one)
+    .map(([code, many]) => {
+      const { meaning, advice } = adviceFor[code];
+      return [markup`<code>${code}</code>`, count(many), withCode(meaning), withCode(advice)];
+    }),
+)}${table(
+    all > listed.length ? `The first ${listed.length} of ${count(all)}` : `All ${severity}s`,
+    ["Stream and entries", "Description", "Code"],
+    listed.map((one) => [where(one), untrusted(one.text), markup`<code>${one.code}</code>`]),
+  )}</section>`;
 }
 
 /** The advice marks commands and names with backticks. */

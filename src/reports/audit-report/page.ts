@@ -1,6 +1,6 @@
 /**
  * Renders a report as one HTML page that loads nothing, runs no script, and escapes all text from the audit
- * log. The sections for auditors come first, followed by the statistics for operators and the transcripts.
+ * log. A summary for managers comes first, then the details for auditors, the statistics and the transcripts.
  *
  * @module
  */
@@ -10,7 +10,14 @@ import { ceremonySections } from "./ceremonies.js";
 import { counted, minute } from "../format.js";
 import { untrusted, markup } from "../html/markup.js";
 import { findingsSection, verdict } from "./findings.js";
-import { keysSection, latencySection, nodesSection, tiles, usersSection } from "./activity.js";
+import {
+  keysSection,
+  latencySection,
+  livesSection,
+  nodesSection,
+  tiles,
+  usersSection,
+} from "./activity.js";
 import { gravestSection, operationsSection } from "./operations.js";
 import { streamsSection, failuresSection, verifiedSection } from "./record.js";
 import type { Report } from "./report.js";
@@ -41,15 +48,17 @@ export function renderPage(report: Report): string {
 </header>
 <main>
 ${verdict(report)}
-${gravestSection(report)}
 ${tiles(report)}
-${findingsSection(report)}
+${gravestSection(report)}
+${findingsSection(report, "finding")}
+${keysSection(report)}
 ${operationsSection(report)}
+${livesSection(report)}
+${findingsSection(report, "note")}
 ${verifiedSection(report)}
 ${latencySection(report)}
 ${nodesSection(report)}
 ${failuresSection(report)}
-${keysSection(report)}
 ${usersSection(report)}
 ${streamsSection(report)}
 ${ceremonySections(report)}</main>

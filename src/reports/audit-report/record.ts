@@ -14,8 +14,8 @@ export function failuresSection({ statistics }: Report): Html {
   const { blames, refusals, failures, clearings } = statistics;
   const parts = [
     table(
-      "Misbehaviour reported by clients. A “culprit” is proven by signed messages, unless a finding contradicts the report.",
-      ["Node", "Verdict", "Code", "#Count", "Reported by", "Latest report", "THSM_AUDIT"],
+      "Misbehaviour reported by clients. A “culprit” is proven by signed messages, unless a finding contradicts the report. The entries are in the stream THSM_AUDIT.",
+      ["Node", "Verdict", "Code", "#Count", "Reported by", "Latest report", "Entries"],
       blames
         .values()
         .map((one) => [
@@ -29,8 +29,8 @@ export function failuresSection({ statistics }: Report): Html {
         ]),
     ),
     table(
-      "Nodes cleared by an operator",
-      ["Node", "Operator", "Time", "Reason", "THSM_AUDIT"],
+      "Nodes cleared by an operator. The entries are in the stream THSM_AUDIT.",
+      ["Node", "Operator", "Time", "Reason", "Entry"],
       clearings.map(({ node, operator, time, reason, seq }) => [
         untrusted(node),
         untrusted(operator),
@@ -40,13 +40,13 @@ export function failuresSection({ statistics }: Report): Html {
       ]),
     ),
     table(
-      "Refusals by nodes",
-      ["Code", "Node", "#Count", "Latest reason", "THSM_SHARE"],
+      "Refusals by nodes. The entries are in the stream THSM_SHARE.",
+      ["Code", "Node", "#Count", "Latest reason", "Entry"],
       codes(refusals),
     ),
     table(
-      "Failed requests",
-      ["Code", "Client", "#Count", "Latest reason", "THSM_AUDIT"],
+      "Failed requests. The entries are in the stream THSM_AUDIT.",
+      ["Code", "Client", "#Count", "Latest reason", "Entry"],
       codes(failures),
     ),
   ];
@@ -96,17 +96,20 @@ function sample(values: readonly number[]): number[] {
 }
 
 export function verifiedSection({ summary, statistics, isRecombined }: Report): Html {
-  const { keys, sessions, requests, results, chainHeads } = summary;
+  const { keys, sessions, requests, results, chainHeads, signaturesValid, signaturesRecombined } =
+    summary;
+  const messages = Object.values(summary.streams).reduce((sum, one) => sum + one.messages, 0);
   return markup`<section><h2>What was verified</h2>
 <p>The audit checked the following properties, and reports any violation as a finding.</p>
 <ul>
-<li>Every message is well formed, is on the correct subject, and is signed by the member that it names.</li>
+<li>${counted(messages, "message")}: every one is well formed, is on the correct subject, and is signed by the member that it names.</li>
 <li>Every stream's sequence numbers start at 1 and have no gaps.</li>
 <li>In the hash chain of every node and session, each message links to the previous one.</li>
 <li>${counted(keys, "key")}: every life-cycle event comes from an authorised member, and every activation has a test signature.</li>
 <li>${counted(sessions, "session")}, ${counted(requests, "request")}, ${counted(results, "result")},
 ${counted(statistics.tests, "key test")}, ${counted(statistics.explanations, "request")} for share proofs: every answer matches its request, and every result matches its answers.</li>
-<li>Every signature verifies under its public key${isRecombined ? " and can be recombined from the recorded shares" : ". Signatures were not recombined from their shares"}.</li>
+<li>Every signature verifies under its public key. Together with the test signatures of new keys, which the other figures omit, ${count(signaturesValid)} are valid.
+${isRecombined ? `${count(signaturesRecombined)} were recombined from the recorded shares` : "They were not recombined from their shares"}.</li>
 </ul>
 <p>An audit detects a truncated audit log only by comparing it with an earlier audit or a checkpoint.
 It cannot detect a signature that k colluding nodes produced without recording it.</p>

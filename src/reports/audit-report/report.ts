@@ -8,6 +8,7 @@ import type {
 } from "../../audit/index.js";
 import type { KeyExposure } from "../../client/index.js";
 import type { KeyNames } from "../../diagnosis/key-names.js";
+import { opaqueLabel, titleOf } from "../../util/key-groups.js";
 import { markup, untrusted, type Html } from "../html/markup.js";
 
 export interface Report {
@@ -34,10 +35,12 @@ export interface Report {
   >;
 }
 
-/** A key's label, after the name that a name server has reported for it. */
-export function labelIn({ names }: Report, label: string): Html {
-  const found = names?.get(label);
-  return found === undefined
-    ? untrusted(label)
-    : markup`${untrusted(found.name)} <span class="quiet">by ${untrusted(found.by)}: ${untrusted(label)}</span>`;
+/** A key's name or label, and the start of its id. */
+export function keyIn({ names }: Report, { key, label }: { key: string; label: string }): Html {
+  const title = titleOf({ label, name: names?.get(label)?.name }) ?? label;
+  return markup`${untrusted(shortened(title))} <code class="quiet">${key.slice(0, 12)}</code>`;
+}
+
+function shortened(label: string): string {
+  return opaqueLabel.test(label) ? `${label.slice(0, 8)}…` : label;
 }
