@@ -24,7 +24,7 @@ export function addDoctorCommand(program: Command): void {
     .description("diagnose problems on this machine and suggest a command for each")
     .argument(
       "[paths...]",
-      "configuration files, or directories that contain them (default: /etc/thsm, /etc/thsm-*, /etc/nats, and those of Knot and OpenDNSSEC)",
+      "configuration files, or directories that contain them (default: /etc/thsm, /etc/thsm-*, /etc/nats, and those of Knot, BIND and OpenDNSSEC)",
     )
     .option("--verbose", "also list the checks that were run")
     .option(
@@ -33,6 +33,10 @@ export function addDoctorCommand(program: Command): void {
     )
     .option("--sign <key>", "make a test signature with this key; it is recorded in the audit log")
     .option("--module <file>", "path of the PKCS#11 module (default: the installed one)")
+    .option(
+      "--forget-zone <zone>",
+      "stop watching a zone that you have removed or moved away, or accept its new keys",
+    )
     .option(
       "--report",
       "run the quick checks, and publish their findings for 'thsm status'; thsm-report.timer does this",
@@ -46,19 +50,20 @@ export function addDoctorCommand(program: Command): void {
       `
 Tries what each service on this machine has to do, as that service's user: read
 its files, write its directories, and log in to each NATS server. On a name
-server, it logs in to the token as Knot or OpenDNSSEC does, and asks Knot for
-its zones. If a service is not running, it shows the service's last error. For
-each server, it measures packet loss. For an unreachable one, it checks the
-name, the route and the firewall. On a NATS server, it compares server.conf with
-what the members need. Where a client, an operator or an auditor is configured,
-it also reports every warning of 'thsm status'.
+server, it logs in to the token as Knot or OpenDNSSEC does, queries the zones,
+and verifies their RRSIGs. If a service is not running, it shows the service's
+last error. For each server, it measures packet loss. For an unreachable one, it
+checks the name, the route and the firewall. On a NATS server, it compares
+server.conf with what the members need. Where a client, an operator or an
+auditor is configured, it also reports every warning of 'thsm status'.
 
 Each finding has a code, a description and a suggested command: see
 docs/reference/errors.md, “Doctor findings”. A note names a check that was
 skipped, or an unexplained error that a service logged in the last five minutes.
 
 Run it as root. It repairs nothing, and connects only to the cluster's own
-servers. A wrong PIN is not counted if the client's files are on this machine.
+servers, this host's DNS server, and those in zones.toml. A wrong PIN is not
+counted if the client's files are on this machine.
 A configuration that another user can modify is checked as that user.
 
 Examples:
@@ -74,6 +79,8 @@ Exit codes:
     .action(async (paths: string[], flags: DoctorFlags) => {
       const options = program.opts<GlobalOptions>();
       const named = options.config === undefined ? paths : [options.config, ...paths];
+      if (flags.report === true && flags.forgetZone !== undefined)
+        warnOfUnusedFlag("--forget-zone", "with --report");
       if (flags.report === true) return await report(options, named, flags.offline === true);
       if (flags.offline === true) warnOfUnusedFlag("--offline", "without --report");
       const run = await examine(named, flags);

@@ -83,6 +83,7 @@ export const warningCodes = [
   "zone-failing",
   "zone-expiring",
   "zone-unchecked",
+  "zone-foreign",
 ] as const;
 
 /** The kind of a warning. Later releases may add codes. */

@@ -1,7 +1,6 @@
 /** @module Checks this host, and publishes a report for each member and server on it. */
 import type { MachineReport } from "../streams/machine-report.js";
 import { examine } from "./host/examine.js";
-import { saveZones } from "./host/saved-zones.js";
 import { runJob } from "./jobs/run-job.js";
 
 export interface Publication {
@@ -16,12 +15,11 @@ export async function reportHost(
   mayBeOffline: boolean,
 ): Promise<Publication[]> {
   const run = await examine(named, {}, "report");
-  if (named.length === 0) await saveZones(run.facts.zones);
   const publications: Publication[] = [];
   for (const resident of run.facts.speakers) {
     const isCarrier = publications.every((one) => "error" in one);
     const found = run.facts.reportOf(resident, isCarrier && !mayBeOffline ? run.warnings : []);
-    const report = Object.assign(found, mayBeOffline && { mayBeOffline });
+    const report = Object.assign(found, mayBeOffline && { mayBeOffline, zoneStates: [] });
     try {
       await runJob(resident.owner, "publish", { configFile: resident.configFile, report });
       publications.push({ report });

@@ -124,6 +124,10 @@ export class KeyNames {
     return claims.length === 0 ? "" : ` (unverified: ${claims.join("; ")})`;
   }
 
+  get isEmpty(): boolean {
+    return this.#names.size === 0;
+  }
+
   get #rows(): Row[] {
     return [...this.#names].flatMap(([id, names]) =>
       [...names].map(([by, name]): Row => [id, name, by]),

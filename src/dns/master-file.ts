@@ -132,8 +132,11 @@ function rrsigInWire(data: Buffer, line: number): Omit<Rrsig, "line" | "owner"> 
 
 /** The key of a DNSKEY record; undefined for one of another algorithm. */
 export function zoneKeyOf(record: ZoneRecord): ZoneKey | undefined {
-  const { line, owner } = record;
-  const data = keyRdataOf(record);
+  return zoneKeyIn(record.owner, keyRdataOf(record), record.line);
+}
+
+/** The same for a DNSKEY's RDATA. @throws HsmError `ERR_INVALID_ARGUMENT` */
+export function zoneKeyIn(owner: string, data: Buffer, line: number): ZoneKey | undefined {
   if (data.length < 5) throw malformed(line, "the DNSKEY record is incomplete");
   const algorithm = data.readUInt8(3);
   if (!isSupportedAlgorithm(algorithm)) return undefined;

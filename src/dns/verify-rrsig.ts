@@ -1,5 +1,6 @@
 /** @module Determines whether a given DNSKEY made an RRSIG's signature. A key tag cannot show that: tags collide. */
 import { constants, createPublicKey, publicDecrypt, verify, type KeyObject } from "node:crypto";
+import { rsaHashes } from "./dnskey.js";
 import { curveWith, ecdsaJwk } from "./ecdsa-curves.js";
 import { rsaAlgorithms } from "./master-file.js";
 import { wireOf } from "./names.js";
@@ -42,7 +43,7 @@ export function isRsaSignatureBy(key: KeyObject, signature: Buffer): boolean {
 }
 
 /**
- * Verifies an ECDSA or Ed25519 signature over an RRset whose RDATA has no names (RFC 4034, section 3.1.8.1).
+ * Verifies a signature over an RRset whose RDATA is in canonical form (RFC 4034, section 3.1.8.1).
  * `head`: the RRSIG's RDATA without the signature.
  */
 export function isRrsetSignatureBy(
@@ -56,7 +57,9 @@ export function isRrsetSignatureBy(
   const records = rdatas
     .toSorted((one, other) => one.compare(other))
     .flatMap((rdata) => [prefix, uint16(rdata.length), rdata]);
-  const hash = curveWith("openssl", key.asymmetricKeyDetails?.namedCurve)?.hash ?? null;
+  const curve = curveWith("openssl", key.asymmetricKeyDetails?.namedCurve);
+  const hash =
+    curve?.hash ?? (key.asymmetricKeyType === "rsa" ? rsaHashes.get(head[2] ?? 0) : null);
   const data = Buffer.concat([head, ...records]);
   return verify(hash, data, { key, dsaEncoding: "ieee-p1363" }, signature);
 }

@@ -3,7 +3,7 @@ import { hash, type X509Certificate } from "node:crypto";
 import { HsmError } from "../errors.js";
 import { roles, type Cluster, type Role } from "../identity/cluster.js";
 import { parseJson, validated } from "../validation/validate.js";
-import { IsBoolean, IsIn, Matches } from "../validation/validators.js";
+import { IsBoolean, IsIn, IsInt, Matches, Min } from "../validation/validators.js";
 import { softwareForm } from "./wire/beats.js";
 import { readCertificates, type TlsFiles } from "./certificates.js";
 import {
@@ -42,6 +42,7 @@ export function copyMark(backup: string): string {
 
 export const zoneForm: RegExp =
   /^[\w./-]{1,254} (-|[\w-]{1,64})( [0-9a-f]{2,12}:(KSK|ZSK|CSK):\d{1,5}){0,32}$/;
+export const zoneStateForm: RegExp = /^[\w./-]{1,254} [a-z-]{1,40} \d{1,10} \d{1,10}$/;
 export const hostForm: RegExp = /^[\w.-]{1,64}$/;
 const timeForm = /^[a-z-]{1,40} \d{1,13} [!-~]{1,254}$/;
 
@@ -64,6 +65,10 @@ export class MachineReport {
   @MayBeAbsent() @IsList(/^[\w-]{1,64} \d{1,9}$/, 0, 255, 80) readonly latencies?: string[];
   /** Clients only: `zone token id:role:tag…`. The token is `-` unless the zone is known to be signed with one. */
   @MayBeAbsent() @IsList(zoneForm, 0, 20_000, 1200) readonly zones?: string[];
+  /** Clients only, the most urgent first: `zone cause expiry renewal`. The cause may be `ok`. The times are in seconds, or 0. */
+  @MayBeAbsent() @IsList(zoneStateForm, 0, 20_000, 320) readonly zoneStates?: string[];
+  /** How many zones it watches. `zoneStates` may lack the last ones. */
+  @MayBeAbsent() @IsInt() @Min(0) readonly zoneCount?: number;
   /** When the oldest entry of `zones` was read from the name server. */
   @MayBeAbsent() @IsTime() readonly zonesTime?: string;
   /** Clients only: the keys that have a file in `backupDirectory`, without separators. Absent if unknown. */
@@ -119,15 +124,26 @@ export async function signReport(
   return { payload, signature: await signAsServer(signedBytes(payload), tls.keyFile) };
 }
 
-function fitted({ zones, ...rest }: MachineReport): string {
-  let room = maxReportBytes - Buffer.byteLength(JSON.stringify({ ...rest, zones: [] }));
-  return JSON.stringify({
-    ...rest,
-    zones: zones?.filter((line) => (room -= line.length + '"",'.length) >= 0),
-  });
+/** The zones' states get at most half of the room, and their keys the rest. */
+function fitted({ zones, zoneStates, ...rest }: MachineReport): string {
+  const empty = { ...rest, zones: [], zoneStates: [] };
+  const half = (maxReportBytes - Buffer.byteLength(JSON.stringify(empty))) / 2;
+  let room = 0;
+  const within = (lines: string[] | undefined): string[] | undefined => {
+    room = Math.max(0, room) + half;
+    return lines?.filter((line) => (room -= line.length + '"",'.length) >= 0);
+  };
+  return JSON.stringify({ ...rest, zoneStates: within(zoneStates), zones: within(zones) });
 }
 
-const clientFields = new Set(["latencies", "zones", "zonesTime", "backups"]);
+const clientFields = new Set([
+  "latencies",
+  "zones",
+  "zonesTime",
+  "zoneStates",
+  "zoneCount",
+  "backups",
+]);
 const fields = new Set(Object.keys(new MachineReport()));
 
 /**

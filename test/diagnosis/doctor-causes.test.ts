@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { iptablesRules, nftRules, type Flow } from "../../src/diagnosis/host/firewall.js";
-import { privateKeysOf, stuckZones } from "../../src/diagnosis/host/knot-zones.js";
+import { privateKeysOf } from "../../src/diagnosis/host/knot-zones.js";
 import { checkStore } from "../../src/diagnosis/host/nats-store.js";
 import { explainPath, hostsEntries, type PathFacts } from "../../src/diagnosis/host/network.js";
 import { currentUser } from "../../src/process/users.js";
@@ -121,18 +121,6 @@ describe("the doctor's explanation of an unreachable server", () => {
 });
 
 describe("the doctor's reading of Knot's tools", () => {
-  it("names the signed zones that are not loaded or have no next signing", () => {
-    const status = [
-      "[good.] role: master | serial: 5 | re-sign: +13D21h59m57s",
-      "[unloaded.] role: master | serial: -",
-      "[stopped.] role: master | serial: 5",
-      "[loading.] role: master | serial: - | load: running",
-      "[unsigned.] role: master | serial: 5",
-    ].join("\n");
-    const zones = ["good.", "unloaded.", "stopped.", "loading."];
-    expect(stuckZones(status, zones)).to.deep.equal(["unloaded.", "stopped."]);
-  });
-
   it("expects only private keys on the token", () => {
     const list =
       "0a1b 12345 KSK ED25519 created=1 publish=1\n2c3d 23456 ZSK ED25519 public-only created=1\n";

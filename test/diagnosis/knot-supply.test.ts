@@ -74,14 +74,11 @@ describe("the supply of RSA keys", () => {
 
   it("is one warning for all zones with less than 60 days", () => {
     const run = new DoctorRun();
-    run.facts.zones = [61, 59, -1, 5].map((days, i) => ({
+    const zones = [61, 59, -1].map((days, i) => ({
       zone: `z${i}.`,
-      token: "dns",
-      keys: [],
-      listedMs: nowMs,
-      supplyEndMs: 1000 * day(days),
+      listing: { token: "dns", keys: [], listedMs: nowMs, supplyEndMs: 1000 * day(days) },
     }));
-    checkSupply(run, new Map(["z0.", "z1.", "z2."].map((zone) => [zone, new Map()])), nowMs);
+    checkSupply(run, zones, nowMs);
     expect(run.warnings.map(({ warning }) => warning)).to.deep.equal(["keys-run-out"]);
     expect(run.warnings[0]?.text.match(/z\d/g)).to.deep.equal(["z2", "z1"]);
     expect(run.facts.deadlines.map(({ subject }) => subject)).to.deep.equal(["z2", "z1", "z0"]);

@@ -1,18 +1,17 @@
-/** @module What status concludes from the machines' reports, their units, and Knot's signatures. */
+/** @module What status concludes from the machines' reports and their units. */
 import { expect } from "chai";
 import { renderDashboard } from "../../src/reports/dashboard/page.js";
 import type { KeyOverview } from "../../src/diagnosis/cluster/key-overview.js";
 import {
   findingsOfMachines,
-  findingsOfZones,
   isPendingStep,
   machinesOf,
   type Reports,
   findingsOfPulses,
 } from "../../src/diagnosis/cluster/machines.js";
+import { findingsOfZoneKeys } from "../../src/diagnosis/cluster/zones.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { HostFacts } from "../../src/diagnosis/host/facts.js";
-import { checkSignatures } from "../../src/diagnosis/host/knot-zones.js";
 import { judgeUnits, parseUnits } from "../../src/diagnosis/host/units.js";
 import { KeyNames } from "../../src/diagnosis/key-names.js";
 import { currentUser } from "../../src/process/users.js";
@@ -208,7 +207,7 @@ describe("a machine's report", () => {
 
   it("shows a destroyed key that a zone needs, but not one that Knot has deleted since", () => {
     const found = (overview: KeyOverview): string =>
-      findingsOfZones(reports({ zones }), overview)
+      findingsOfZoneKeys(reports({ zones }), overview)
         .map(({ text }) => text)
         .join();
     expect(found(keys("active", ago(60)))).to.equal("");
@@ -221,7 +220,7 @@ describe("a machine's report", () => {
   it("shows a zone's key that signs only for other clients", () => {
     const found = (clients: string[]) => {
       const overview = { ...keys("active", ago(60)), records: [{ keyId, proposal: { clients } }] };
-      return findingsOfZones(reports({ zones }), overview as unknown as KeyOverview);
+      return findingsOfZoneKeys(reports({ zones }), overview as unknown as KeyOverview);
     };
     expect(found(["ns", "other"])).to.deep.equal([]);
     expect(found(["other"])[0]?.text).to.include("--client");
@@ -259,13 +258,6 @@ function unitFaults(timer: string, service = "", atMs = 0): string {
   return run.warnings.map((one) => `${one.warning} ${one.text}`).join();
 }
 
-function signatureRun(day: number): DoctorRun {
-  const run = new DoctorRun();
-  const record = "[a.] a. 3600 RRSIG SOA 13 1 3600 20270115000000 20270101000000 1 a. c2ln";
-  checkSignatures(run, record, ["a."], Date.parse("2027-01-01") + day * dayMs);
-  return run;
-}
-
 describe("a recurring job", () => {
   it("is a finding if its timer is disabled or stopped, or does not start it", () => {
     expect(unitFaults("X=")).to.equal("");
@@ -279,14 +271,6 @@ describe("a recurring job", () => {
     expect(unitFaults("X=", `ExecMainExitTimestampMonotonic=${3000 * dayMs}`, 4 * dayMs)).to.equal(
       "",
     );
-  });
-
-  it("is a finding if Knot does not renew a zone's signatures", () => {
-    expect(signatureRun(12).findings).to.deep.equal([]);
-    expect(signatureRun(12).facts.deadlines).to.deep.equal([
-      { kind: "rrsig", subject: "a", timeMs: Date.parse("2027-01-15") },
-    ]);
-    expect(signatureRun(13.5).findings).to.have.lengthOf(1);
   });
 });
 

@@ -124,17 +124,6 @@ describe("the status of a name server", function () {
     }
   });
 
-  it("knows which of Knot's zones have an offline KSK", async () => {
-    const lines = [
-      'keystore:\n  - id: hsm\n    backend: pkcs11\n    config: "pkcs11:token=dns /absent/libthsm-pkcs11.so"',
-      "policy:\n  - id: a\n    keystore: hsm\n  - id: b\n    keystore: hsm\n    offline-ksk: on",
-      "zone:\n  - domain: a.test\n    dnssec-policy: a\n  - domain: b.test\n    dnssec-policy: b",
-    ];
-    await put("offline-knot.conf", lines.join("\n"));
-    const [knot] = await knotOf(new DoctorRun(), at("offline-knot.conf"), undefined);
-    expect(knot?.offline).to.deep.equal(["b.test."]);
-  });
-
   it("does not take SoftHSM for our module", async () => {
     const [soft, ours] = ["/absent/libsofthsm2.so", "/absent/libthsm-pkcs11.so"];
     const run = new DoctorRun();
@@ -144,7 +133,8 @@ describe("the status of a name server", function () {
           `  - id: s${id}\n    backend: pkcs11\n    config: "pkcs11:token=dns;pin-source=/etc/thsm/pin ${module}"\n`,
       );
       await put("two-knot.conf", `keystore:\n${stores.join("")}`);
-      return (await knotOf(run, at("two-knot.conf"), undefined)).map(({ module }) => module);
+      const knot = await knotOf(run, at("two-knot.conf"), undefined);
+      return [...knot!.keystores.values()].map((one) => one?.module);
     }
     expect(await modulesOf(soft)).to.deep.equal([]);
     expect(await modulesOf(soft, ours)).to.deep.equal([ours]);

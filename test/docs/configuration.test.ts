@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { AgentConfig } from "../../src/deployment/agent-config.js";
 import { ClientConfig } from "../../src/client/config.js";
+import { ZoneSettings } from "../../src/diagnosis/host/watched-zones.js";
 import { MemberConfig } from "../../src/members/member.js";
 import { ClusterFile } from "../../src/identity/cluster.js";
 import { NodeEntry, TokenEntry } from "../../src/identity/membership.js";
@@ -25,6 +26,7 @@ const module = "src/pkcs11-bridge/module";
 /** By the line in front of each table. */
 const tables: Readonly<Record<string, () => readonly SettingText[]>> = {
   "client.toml": () => settingsOf(ClientConfig),
+  "zones.toml": () => settingsOf(ZoneSettings),
   "node.toml": () => settingsOf(NodeFile),
   "pkcs11d.toml": () => settingsOf(DaemonConfig),
   "auditor.toml, operator.toml": () => settingsOf(MemberConfig),

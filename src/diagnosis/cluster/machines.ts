@@ -1,11 +1,9 @@
 /** @module What `thsm status` concludes from the reports that machines make of themselves. Pure. */
 import type { Cluster } from "../../identity/cluster.js";
-import { idDigits, type MachineReport } from "../../streams/machine-report.js";
+import type { MachineReport } from "../../streams/machine-report.js";
 import { doubtfulCodes, hostCodes, stoppingCodes, type StatusFinding } from "../findings.js";
-import { parseZone, zoneKeyName } from "../key-names.js";
 import { roundedSpan } from "../../util/durations.js";
 import { withVerdict, type Standing } from "./health.js";
-import type { KeyOverview } from "./key-overview.js";
 import { type Deadline, type MachineStatus, type NodeStatus } from "./types.js";
 import { movedAdvice } from "./warnings.js";
 import { listText } from "../../util/key-groups.js";
@@ -37,7 +35,16 @@ export function withOwn(
     // Every user can check what stops all applications. A published finding has other words than a fresh one.
     const seen = [...stoppingCodes, ...fresh.findings.map((line) => line.split(" ", 2).join(" "))];
     const kept = old.findings.filter((line) => !seen.some((start) => line.startsWith(`${start} `)));
-    return Object.assign({}, old, { findings: [...new Set([...fresh.findings, ...kept])] });
+    const { zones, zonesTime, zoneStates = [], zoneCount = 0 } = fresh;
+    const isWhole =
+      zoneCount >= (old.zoneCount ?? Infinity) && !zoneStates.join().includes("unchecked ");
+    const findings = [...new Set([...fresh.findings, ...kept])];
+    return Object.assign(
+      {},
+      old,
+      { findings },
+      isWhole && { zones, zonesTime, zoneStates, zoneCount },
+    );
   });
   return [...published.filter(({ name }) => own.every((one) => one.name !== name)), ...merged];
 }
@@ -221,70 +228,6 @@ export function findingsOfPulses(
     return { code: "daemon-away", machine: name, cause: "silent", text };
   });
 }
-
-/** The keys that a name server's zones need and its token lacks. */
-export function findingsOfZones(
-  reports: Reports,
-  { summaries, records, times }: KeyOverview,
-): StatusFinding[] {
-  const signers = new Map(records.map(({ keyId, proposal }) => [keyId, proposal.clients]));
-  const byId = new Map<string, typeof summaries>();
-  for (const key of summaries) {
-    const name = `${key.token} ${key.id.slice(0, idDigits)}`;
-    byId.set(name, [...(byId.get(name) ?? []), key]);
-  }
-  return currentOf(reports).flatMap((report) => {
-    const { name: machine, zones = [], zonesTime = "" } = report;
-    // A mistyped token lacks every key.
-    if (findingsIn(report).some(({ cause }) => cause === "TOKEN_WRONG")) return [];
-    const needed = zones
-      .map(parseZone)
-      .flatMap(({ zone, token, keys }) =>
-        token === undefined ? [] : keys.map((key) => ({ zone, token, key })),
-      );
-    const findings = needed.flatMap(({ zone, token, key }): StatusFinding[] => {
-      const same = byId.get(`${token} ${key.id}`) ?? [];
-      const present = same.filter(
-        ({ state, letGo }) => state === "active" && !letGo.includes(machine),
-      );
-      if (present.some(({ keyId }) => signers.get(keyId)?.includes(machine) !== false)) return [];
-      const start = `Knot on ${machine} needs the key ${zoneKeyName(zone, key)} (${key.id}), which`;
-      if (present[0] !== undefined) {
-        const { keyId } = present[0];
-        const text = `${start} signs only for other clients: run thsm key redeal ${keyId} with --client for every name server`;
-        return [{ code: "knot-fault", machine, text, keys: [keyId] }];
-      }
-      const deleted = same.findLast(({ state }) => state === "active" || state === "destroyed");
-      // Knot itself deletes a key at the end of a rollover.
-      if (deleted !== undefined && (times.deleted.get(deleted.keyId) ?? "") >= zonesTime) return [];
-      const text =
-        deleted === undefined
-          ? `${start} is not on the token ${token}. Knot cannot sign the zone while that key is active. If the token had it, see the other warnings first: NATS may have lost THSM_KEY. To change the keystore, see docs/guides/move.md`
-          : `${start} was destroyed: run thsm key keep ${deleted.keyId} there, and restart Knot. After the deletion delay, restore the key (docs/keys/backup.md), or roll it over`;
-      return [
-        {
-          code: "knot-fault",
-          machine,
-          cause: deleted ? "zone-key" : "foreign-key",
-          text,
-          ...(deleted && { keys: [deleted.keyId] }),
-        },
-      ];
-    });
-    const [first] = findings;
-    if (first === undefined || findings.length <= mostZones) return findings;
-    return [
-      ...findings.slice(0, mostZones),
-      {
-        ...first,
-        keys: [],
-        text: `Knot on ${machine} needs ${findings.length - mostZones} more keys that it cannot use`,
-      },
-    ];
-  });
-}
-
-const mostZones = 10;
 
 /**
  * The cluster's verdict, corrected by the faults of this host, and of all name servers of a token. Another host's report

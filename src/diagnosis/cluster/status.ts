@@ -40,7 +40,6 @@ import {
   currentOf,
   deadlinesOf,
   findingsOfMachines,
-  findingsOfZones,
   isPendingStep,
   machinesOf,
   notesOnSilence,
@@ -49,6 +48,14 @@ import {
   withOwn,
   findingsOfPulses,
 } from "./machines.js";
+import {
+  findingsOfZoneKeys,
+  findingsOfZones,
+  notesOnZones,
+  unrelayed,
+  withZoneFaults,
+  zonesOf,
+} from "./zones.js";
 import { KeyNames } from "../key-names.js";
 import type { MachineReport } from "../../streams/machine-report.js";
 import type { Expiry } from "../../streams/certificates.js";
@@ -310,9 +317,10 @@ async function collectStatus(
   const nowMs = Date.now() + (commonOffsetMs(nodes) ?? 0);
   const all = withOwn(observed.machines, viewpoint.own, viewpoint.isOwnPartial, nowMs);
   const reports = { all, own, nowMs };
+  const names = await KeyNames.of(all).update(dir);
   const lives =
     observed.keys &&
-    overviewOf(observed.keys, await KeyNames.of(all).update(dir), cluster, {
+    overviewOf(observed.keys, names, cluster, {
       reports: all,
       current: currentOf(reports),
     });
@@ -342,15 +350,24 @@ async function collectStatus(
     addresses: greeted.map((one) => addressOf(one.server)),
     unchangedMs: observed.agents.unchangedMs,
   });
+  const lost = lives ? findingsOfZoneKeys(reports, lives) : [];
+  const zones = zonesOf(reports, lost);
+  // Only reports give keys their names.
+  const isBlind = (await relayed).outcome === "unanswered" && zones.length === 0 && !names.isEmpty;
+  const ofZones = findingsOfZones(zones);
   const findings = [
+    ...ofZones.findings,
+    ...(isBlind ? [unrelayed] : []),
     ...direct,
     ...reported.filter((one) => !isPendingStep(one, reports)),
     ...findingsOfPulses(reports, (await relayed).silences),
-    ...(lives
-      ? [...findingsOfZones(reports, lives), ...findingsOfCopies(lives.records, lives.whereabouts)]
-      : []),
+    ...(lives ? [...lost, ...findingsOfCopies(lives.records, lives.whereabouts)] : []),
   ];
-  const standing = withHostFaults(ofCluster, cluster, reports, findings);
+  const standing = withZoneFaults(
+    withHostFaults(ofCluster, cluster, reports, findings),
+    zones,
+    isBlind,
+  );
   const machines = machinesOf(
     cluster,
     greeted.flatMap((one) => one.name ?? []),
@@ -373,6 +390,8 @@ async function collectStatus(
     ...(lives ? notesOnCopies(lives.records, lives.whereabouts, cluster) : []),
     ...notesOnCustodians(cluster),
     ...observed.retiredConsumers,
+    ...ofZones.notes,
+    ...notesOnZones(currentOf(reports)),
     ...notesOnSilence(machines, observed.machines),
     ...reported.flatMap((one) => (isPendingStep(one, reports) ? one.text : [])),
   ];
@@ -380,6 +399,7 @@ async function collectStatus(
     version: 1,
     standing,
     cluster: cluster.name,
+    ...(zones.length > 0 && { zones }),
     time: new Date().toISOString(),
     seenBy: name,
     role,

@@ -12,6 +12,7 @@ import { copy, shellQuote } from "./fix-commands.js";
 import { asOwner, currentUser } from "../../process/users.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { anybody, asAuthor, authorsOf } from "../../process/trust.js";
+import { installedKnotConfig } from "./knot-settings.js";
 import { bundleName } from "../../deployment/bundle.js";
 import { renewalTimers } from "../../deployment/layouts.js";
 
@@ -20,11 +21,19 @@ import { renewalTimers } from "../../deployment/layouts.js";
  * "module": pkcs11.conf.
  */
 export interface ConfigFile {
-  readonly kind: "member" | "daemon" | "server" | "module" | "plan" | "knot" | "opendnssec";
+  readonly kind:
+    | "member"
+    | "daemon"
+    | "server"
+    | "module"
+    | "plan"
+    | "knot"
+    | "bind"
+    | "opendnssec";
   readonly path: string;
 }
 
-const applications = ["/etc/knot/knot.conf", "/etc/opendnssec/conf.xml"];
+const applications = ["/etc/bind/named.conf", "/etc/opendnssec/conf.xml"];
 const variables = ["THSM_CONFIG", "THSM_OPERATOR_CONFIG", "THSM_AUDITOR_CONFIG"];
 /** A file with one of these names is checked even if it is empty, damaged or unreadable. */
 const usualNames: Readonly<Record<string, ConfigFile["kind"]>> = {
@@ -37,6 +46,8 @@ const usualNames: Readonly<Record<string, ConfigFile["kind"]>> = {
   "pkcs11.conf": "module",
   "server.conf": "server",
   "plan.toml": "plan",
+  "knot.conf": "knot",
+  "named.conf": "bind",
 };
 
 /**
@@ -66,7 +77,7 @@ export async function findConfigFiles(
 
 /** A service's user must not be able to add another program's configuration to its own directory. */
 function isExpected({ kind, path }: ConfigFile, root: string, isNamed: boolean): boolean {
-  if (kind === "knot" || kind === "opendnssec")
+  if (kind === "knot" || kind === "bind" || kind === "opendnssec")
     return path === root || (isNamed && basename(path) === "knot.conf");
   return isNamed || root !== "/etc/nats" || kind === "server";
 }
@@ -81,6 +92,7 @@ async function standardRoots(): Promise<string[]> {
     "/etc/nats",
     ...known,
     ...workstations,
+    await installedKnotConfig(),
     ...applications,
   ];
 }
@@ -89,13 +101,13 @@ async function standardRoots(): Promise<string[]> {
 async function filesIn(run: DoctorRun, path: string, depth: number): Promise<string[]> {
   let entries;
   try {
-    if (!(await stat(path)).isDirectory()) return [path];
+    if (!(await stat(path)).isDirectory() || isKnotDatabase(path)) return [path];
     entries = await readdir(path, { withFileTypes: true });
   } catch (error) {
     if (codeOf(error) === "ENOENT") return [];
     const text = `could not look for configuration files in ${path}: ${reasonOf(error)}`;
     // These directories may belong to other programs, so lack of access is only a note.
-    if (applications.includes(path) || depth < 2) run.note(text);
+    if (/^\/(etc|var\/lib)\/(knot|bind|opendnssec)\//.test(path) || depth < 2) run.note(text);
     else run.report("UNCHECKED", text, "sudo thsm doctor");
     return [];
   }
@@ -138,6 +150,10 @@ async function classifyFiles(run: DoctorRun, paths: readonly string[]): Promise<
       configFiles.push({ kind: "server", path: join(dirname(path), "server.conf") });
       continue;
     }
+    if (isKnotDatabase(path)) {
+      configFiles.push({ kind: "knot", path });
+      continue;
+    }
     const isFile = (await stat(path).catch(() => undefined))?.isFile() === true;
     const author = authorsOf(path).findLast((uid) => uid !== anybody);
     const reader = author === undefined ? currentUser() : asAuthor(author);
@@ -150,11 +166,15 @@ async function classifyFiles(run: DoctorRun, paths: readonly string[]): Promise<
   return configFiles;
 }
 
+function isKnotDatabase(path: string): boolean {
+  return existsSync(join(path, "data.mdb"));
+}
+
 function kindOf(path: string, text: string): ConfigFile["kind"] | undefined {
   if (path.endsWith(".xml")) return text.includes("libthsm-pkcs11") ? "opendnssec" : undefined;
   if (path.endsWith(".conf")) {
     if (/^jetstream \{/m.test(text)) return "server";
-    if (/^(keystore|include):/m.test(text) && /^(server|zone|keystore):/m.test(text)) return "knot";
+    if (/^(server|zone|keystore):/m.test(text)) return "knot";
     return /^[ \t]*socket[ \t]*=/im.test(text) ? "module" : undefined;
   }
   try {

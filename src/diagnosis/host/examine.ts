@@ -6,15 +6,9 @@
 import { existsSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { HsmError } from "../../errors.js";
-import {
-  knotConfig,
-  knotOf,
-  knotRestart,
-  openDnssecOf,
-  readerOf,
-  type Application,
-} from "./applications.js";
+import { knotOf, openDnssecOf, readerOf, type Application, type Knot } from "./applications.js";
 import { readerFor } from "./authors.js";
+import { bindOf } from "./bind-zones.js";
 import { checkClient } from "./client.js";
 import { edit } from "./fix-commands.js";
 import {
@@ -24,14 +18,16 @@ import {
   hasApplicationUsers,
   isDaemonExpected,
 } from "./daemon.js";
-import { checkSupply } from "./knot-supply.js";
-import { checkZones } from "./knot-zones.js";
+import { knotRestart, usualKnotConfig } from "./knot-settings.js";
+import { readZoneSettings, settingsFileOf, ZoneSettings } from "./watched-zones.js";
+import type { Signer } from "./zone-types.js";
+import { checkZones } from "./zones.js";
 import { checkApplication, type LocalComponents } from "./login.js";
 import { checkLogin, readMember, type Member } from "./member.js";
 import { moduleConfigPath, readModuleConfig } from "./module-config.js";
 import { checkNatsServer } from "./nats-server.js";
 import { checkNode } from "./node.js";
-import { asOwner, canBecome, currentUser, userNamed } from "../../process/users.js";
+import { asOwner, currentUser, userNamed, type Owner } from "../../process/users.js";
 import { isRightPin, readPin } from "./pin.js";
 import { findConfigFiles, type ConfigFile } from "./config-files.js";
 import { installedModule, loadModule, checkP11Kit, trySigning } from "./programs.js";
@@ -39,7 +35,6 @@ import { DoctorRun, hardeningCodes, type Purpose } from "./doctor-run.js";
 import { applyCommand, findService } from "./service.js";
 import { checkPlan } from "./workstation.js";
 import { forecastDisks } from "./disk-forecast.js";
-import { readSavedZones } from "./saved-zones.js";
 import { checkUnits } from "./units.js";
 import { clockLimitMs, reportWarnings } from "./cluster-view.js";
 import { runJob } from "../jobs/run-job.js";
@@ -48,6 +43,7 @@ export interface DoctorOptions {
   readonly pinFile?: string;
   readonly sign?: string;
   readonly module?: string;
+  readonly forgetZone?: string;
 }
 
 interface Examined {
@@ -60,15 +56,6 @@ interface Examined {
   readonly pin?: string | false | undefined;
 }
 
-/** With one of these findings, a program that uses the token would only wait and fail. */
-const loginCodes = new Set([
-  "DAEMON",
-  "PIN_LOCKED",
-  "SERVER_AWAY",
-  "SERVER_REFUSES",
-  "SOCKET_WRONG",
-]);
-
 /** @throws HsmError `ERR_INVALID_ARGUMENT` if there is nothing to check, or nothing that a flag could apply to */
 export async function examine(
   named: readonly string[],
@@ -76,11 +63,12 @@ export async function examine(
   purpose: Purpose = "doctor",
 ): Promise<DoctorRun> {
   const run = new DoctorRun(purpose);
-  if (named.length === 0) run.facts.zones = await readSavedZones();
   const configFiles = await findConfigFiles(run, named);
   const pathsOf = (kind: ConfigFile["kind"]): string[] =>
     configFiles.flatMap((configFile) => (configFile.kind === kind ? [configFile.path] : []));
-  const hasOurs = configFiles.some(({ kind }) => kind !== "knot" || named.length > 0);
+  const hasOurs = configFiles.some(
+    ({ kind }) => (kind !== "knot" && kind !== "bind") || named.length > 0,
+  );
   if (!hasOurs && run.findings.length === 0) {
     const text =
       "found no readable Threshold HSM configuration in /etc/thsm and /etc/nats: run this command as root, specify a file, or see docs/install/install.md";
@@ -116,7 +104,7 @@ export async function examine(
 
   const [daemon] = daemons;
   const client = clientOf(daemon);
-  const hasKnot = pathsOf("knot").includes(knotConfig);
+  const hasKnot = pathsOf("knot").includes(usualKnotConfig());
   const modules = purpose === "doctor" || daemon !== undefined ? pathsOf("module") : [];
   const moduleConfig = await run.about("module-config", () =>
     run.withRestart(hasKnot ? knotRestart : undefined, () =>
@@ -130,20 +118,35 @@ export async function examine(
     moduleConfig,
     module: options.module,
   };
-  const applications: Application[] = [];
   // Knot may also run on a node's host without using the token.
   const isRelevant = named.length > 0 || client !== undefined || moduleConfig !== undefined;
+  const signersOf = (kind: ConfigFile["kind"]): string[] => (isRelevant ? pathsOf(kind) : []);
+  const [applications, knots]: [Application[], Knot[]] = [[], []];
   const pin = await run.about("knot-fault", async () => {
+    const member = client?.member;
+    const settings = member ? await readZoneSettings(run, member) : new ZoneSettings();
+    const namerOf = (path: string): Owner | undefined =>
+      member && configFiles.every((one) => one.path !== path)
+        ? readerFor(run, settingsFileOf(member))
+        : undefined;
     await run.passes("the DNS software's configuration", async () => {
-      const allowsSha1 = daemon?.config?.allowSha1;
-      for (const path of isRelevant ? pathsOf("knot") : [])
-        applications.push(...(await knotOf(run, path, allowsSha1)));
-      for (const path of isRelevant ? pathsOf("opendnssec") : [])
+      for (const path of new Set([signersOf("knot"), settings.knot ?? []].flat())) {
+        const knot = await knotOf(run, path, daemon?.config?.allowSha1, namerOf(path));
+        if (knot !== undefined) knots.push(knot);
+        applications.push(...[...(knot?.keystores.values() ?? [])].flatMap((one) => one ?? []));
+      }
+      for (const path of signersOf("opendnssec"))
         applications.push(...(await openDnssecOf(run, path)));
     });
-    return await checkApplications(run, applications, components, options);
+    const found = await checkApplications(run, applications, components, options);
+    const others: Signer[] = [];
+    for (const path of new Set([signersOf("bind"), settings.bind ?? []].flat()))
+      others.push(...(await bindOf(run, path, namerOf(path))));
+    await checkZones(run, member, settings, { knots, others }, options.forgetZone);
+    return found;
   });
-  run.facts.hasApplication = applications.length > 0 || hasApplicationUsers();
+  run.facts.hasApplication =
+    applications.length + run.facts.zones.length > 0 || hasApplicationUsers();
   if (options.sign !== undefined) await sign(run, client, pin ?? client?.pin, options.sign);
   if (named.length === 0 || run.facts.units.size > 0)
     await run.passes("the systemd units", () => checkUnits(run));
@@ -162,7 +165,9 @@ async function viewCluster(run: DoctorRun, examined: readonly Examined[]): Promi
   const watcher = watchers.toSorted((a, b) => rank(a) - rank(b))[0]?.member;
   if (watcher === undefined) return;
   // The findings of this host are listed already.
-  const own = run.facts.residents.map((one) => run.facts.reportOf(one, []));
+  const own = run.facts.residents.map((one) =>
+    Object.assign(run.facts.reportOf(one, []), { zoneStates: [] }),
+  );
   run.recordCheck("the status of the cluster");
   await run.passes("the status of the cluster", async () => {
     const input = {
@@ -268,22 +273,12 @@ async function checkApplications(
   }
   let result: string | false | undefined = file === undefined ? undefined : false;
   for (const application of isKnown ? found : [...found, await readerOf(file)]) {
-    let isRight = false;
-    const isGood = await run.passes(`the login of ${application.name}`, async () => {
+    await run.passes(`the login of ${application.name}`, async () => {
       const pin = await run.withRestart(application.running && application.restart, () =>
         checkApplication(run, application, components),
       );
-      isRight = pin !== undefined;
       if (file === undefined || application.pin === file) result = pin?.text ?? result;
     });
-    if (!canBecome(application.user)) continue;
-    const canLogIn = isGood && isRight && run.findings.every(({ code }) => !loginCodes.has(code));
-    await run.passes(`the zones of ${application.name}`, () =>
-      checkZones(run, application, canLogIn),
-    );
-    const login = components.client?.login;
-    if (application.policies !== undefined && login?.cluster.mayDeal(login.name) === false)
-      checkSupply(run, application.policies);
   }
   return result;
 }

@@ -11,18 +11,20 @@ import {
   mostBackups,
   mostCopies,
   mostFindings,
-  zoneForm,
   type MachineReport,
 } from "../../streams/machine-report.js";
 import { oneLine } from "../../util/one-line.js";
 import type { DoctorCode } from "../doctor-codes.js";
-import { formatZone, type Zone } from "../key-names.js";
 import { existsSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { installedConfig, layouts, reportTimer } from "../../deployment/layouts.js";
 import { bundleName } from "../../deployment/bundle.js";
 import type { WarningCode } from "../findings.js";
+import { listText } from "../../util/key-groups.js";
+import { zoneKeyName } from "../key-names.js";
+import { plainZone, zoneFieldsOf } from "./zone-lines.js";
+import type { CheckedZone } from "./zone-types.js";
 import { publicText, type Wording } from "./public-text.js";
 
 /** A finding as `thsm status` shows it. */
@@ -46,12 +48,6 @@ interface Moment {
   readonly timeMs: number;
 }
 
-export interface ListedZone extends Zone {
-  readonly listedMs: number;
-  /** When Knot needs an RSA key that it does not have yet. */
-  readonly supplyEndMs?: number | undefined;
-}
-
 const mostMoments = 32;
 /** The first of these that a host has speaks for the whole host. */
 const speakers: readonly Resident["role"][] = ["client", "node", "auditor", "operator", "server"];
@@ -64,8 +60,8 @@ export class HostFacts {
   /** The mount points of the directories that services write. */
   readonly disks: Set<string> = new Set<string>();
   readonly jobs: Moment[] = [];
-  /** From an earlier run, until Knot has been asked. */
-  zones: readonly ListedZone[] = [];
+  /** The most urgent first. */
+  zones: readonly CheckedZone[] = [];
   /** The ids of the keys that have a file in `backupDirectory`. */
   backups: readonly string[] | undefined;
   /** By member: the backup files that it has read. */
@@ -85,6 +81,16 @@ export class HostFacts {
       if (!this.units.has(unit)) this.units.set(unit, "UNIT");
   }
 
+  /** A list of a signer's zones that a published finding may have. */
+  named(zones: readonly string[]): string {
+    const text = listText(
+      zones.map((zone) => zoneKeyName(plainZone(zone))),
+      10,
+    );
+    this.checked.add(text);
+    return text;
+  }
+
   /** The residents, in the order in which they should carry the host's findings. */
   get speakers(): Resident[] {
     return this.residents.toSorted((a, b) => speakers.indexOf(a.role) - speakers.indexOf(b.role));
@@ -100,7 +106,6 @@ export class HostFacts {
       );
     const isClient = role === "client";
     const { zones, backups } = this;
-    const oldestMs = zones.reduce((ms, { listedMs }) => Math.min(ms, listedMs), Date.now());
     return {
       version: formatVersion,
       name,
@@ -112,10 +117,7 @@ export class HostFacts {
       findings: [...new Set(warnings.map(lineOf))].slice(0, mostFindings),
       deadlines: linesOf(this.deadlines),
       jobs: linesOf(this.jobs),
-      ...(isClient && {
-        zones: zones.map(formatZone).filter((line) => zoneForm.test(line)),
-        zonesTime: new Date(oldestMs).toISOString(),
-      }),
+      ...(isClient && zoneFieldsOf(zones)),
       ...(isClient &&
         backups !== undefined &&
         backups.length <= mostBackups && {

@@ -3,20 +3,22 @@ import { dayMs } from "../../util/durations.js";
 import { groupKeys, listText } from "../../util/key-groups.js";
 import { secondsIn } from "../../util/time.js";
 import { zoneKeyName } from "../key-names.js";
-import { isOn, type KnotPolicy } from "./applications.js";
 import type { DoctorRun } from "./doctor-run.js";
+import { publicly } from "./public-text.js";
 import { chain, comment } from "./fix-commands.js";
+import type { WatchedZone } from "./zone-types.js";
+import type { KnotEntry } from "./knot-settings.js";
 
 /** Time to arrange a visit to the ceremony host. */
 const noticeMs = 60 * dayMs;
 const mostNamed = 5;
 
 /** When a rollover is due for which `keymgr list` shows no key. Undefined if the policy rolls no RSA key. */
-export function supplyEndOf(list: string, policy: KnotPolicy): number | undefined {
+export function supplyEndOf(list: string, policy: KnotEntry): number | undefined {
   const algorithm = policy.get("algorithm")?.toUpperCase().replaceAll("-", "_") ?? "";
   if (!algorithm.startsWith("RSA")) return undefined;
-  const isManual = isOn(policy.get("manual"));
-  const roles = isOn(policy.get("single-type-signing")) ? ["CSK"] : ["KSK", "ZSK"];
+  const isManual = policy.get("manual") === "on";
+  const roles = policy.get("single-type-signing") === "on" ? ["CSK"] : ["KSK", "ZSK"];
   const ends = roles.flatMap((role) => {
     const kind = role === "ZSK" ? "zsk" : "ksk";
     if (isManual && kind === "ksk") return [];
@@ -62,31 +64,33 @@ function timerOf(line: string, name: string): number | undefined {
   return Number(new RegExp(` ${name}=(\\d+)`).exec(line)?.[1]) || undefined;
 }
 
-/** For a name server that may not deal. `policies` are by zone. */
+/** For a name server that may not deal. */
 export function checkSupply(
   run: DoctorRun,
-  policies: ReadonlyMap<string, KnotPolicy>,
+  zones: readonly Pick<WatchedZone, "zone" | "listing">[],
   nowMs: number = Date.now(),
 ): void {
-  const ends = run.facts.zones
-    .flatMap(({ zone, supplyEndMs: timeMs }) =>
-      timeMs !== undefined && policies.has(zone) ? { zone, timeMs } : [],
+  const ends = zones
+    .flatMap(({ zone, listing: { supplyEndMs: timeMs, isManual } = {} }) =>
+      timeMs === undefined ? [] : { zone, timeMs, isManual },
     )
     .toSorted((a, b) => a.timeMs - b.timeMs);
   for (const { zone, timeMs } of ends.slice(0, mostNamed))
     run.facts.deadlines.push({ kind: "keys", subject: zoneKeyName(zone), timeMs });
   const due = groupKeys(
     ends.filter(({ timeMs }) => timeMs - nowMs < noticeMs),
-    ({ zone }) =>
-      isOn(policies.get(zone)?.get("manual"))
+    ({ isManual }) =>
+      isManual === true
         ? "If keymgr lists a retire time for the ZSK on that day, Knot then stops signing. Otherwise that key stays in use"
         : "Knot then stops signing, because this client may not deal, unless you set the policy's key lifetimes to 0",
   );
-  for (const [effect, zones] of due) {
-    const names = zones.map(
+  for (const [effect, same] of due) {
+    const names = same.map(
       ({ zone, timeMs }) => `${zoneKeyName(zone)} on ${new Date(timeMs).toJSON().slice(0, 10)}`,
     );
-    const text = `Knot has no RSA key for the rollover of ${listText(names, mostNamed)}. ${effect}. Deal more keys with thsm key pregenerate (docs/keys/rsa-in-advance.md)`;
+    // The report has these zones and dates anyway.
+    run.facts.checked.add(listText(names, mostNamed)).add(effect);
+    const text = publicly`Knot has no RSA key for the rollover of ${listText(names, mostNamed)}. ${effect}. Deal more keys with thsm key pregenerate (docs/keys/rsa-in-advance.md)`;
     const fix = chain("thsm key pregenerate --help", comment("on the ceremony host"));
     run.reportAs("keys-run-out", "KNOT_KEYS", text, fix);
   }

@@ -1,122 +1,211 @@
-/** @module The state of a running Knot's signed zones, their keys, and when their signatures expire. */
-import { join } from "node:path";
+/** @module Asks Knot for its zones, what it is doing with each, and their keys. */
+import { join, resolve } from "node:path";
+import { apexRecordsIn } from "../../dns/apex.js";
+import type { WireRecord } from "../../dns/query.js";
 import { codeOf } from "../../errors.js";
 import { open } from "../../process/files.js";
-import { type Application, knotConfig } from "./applications.js";
-import { chain, chown, comment, edit, runAs, shellQuote, restore } from "./fix-commands.js";
-import { asOwner, type Owner, canBecome } from "../../process/users.js";
-import { runProgram, type ProgramResult } from "./programs.js";
-import type { DoctorRun } from "./doctor-run.js";
-import { supplyEndOf } from "./knot-supply.js";
 import { statOf } from "../../process/trust.js";
-import { findProgram } from "../../process/find-program.js";
-import { zoneKeyName, type ZoneKey } from "../key-names.js";
+import { asOwner, type Owner } from "../../process/users.js";
 import { idDigits } from "../../streams/machine-report.js";
 import { dayMs } from "../../util/durations.js";
-import { listText } from "../../util/key-groups.js";
+import type { ZoneKey } from "../key-names.js";
+import type { Knot } from "./applications.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { publicly } from "./public-text.js";
+import { chain, chown, comment, restore, runAs, shellQuote } from "./fix-commands.js";
+import { knotc, runKnotTool, type KnotEntry } from "./knot-settings.js";
+import { supplyEndOf } from "./knot-supply.js";
+import type { Listing, SignedZone, Signer, WatchedZone } from "./zone-types.js";
 
 /** keymgr needs a process for each zone, so a run lists only those that were listed longest ago. */
 const mostListed = 20;
-const maxZonesNamed = 10;
 /** A report omits a zone with more keys. */
 const mostZoneKeys = 32;
-/** Knot 3.2 renews a signature even later unless `rrsig-refresh` is set, which leaves no time to repair a cluster. */
-const lateFraction = 0.05;
 const firstCeremonyMs = 14 * dayMs;
-const noSerial = /serial: (-|none)/;
 
-/** `canLogIn`: Knot's login has just worked. */
-export async function checkZones(
-  run: DoctorRun,
-  application: Application,
-  canLogIn: boolean,
-): Promise<void> {
-  const { configFile, user, running, zones = [], databases = [], restart = "" } = application;
-  if (configFile === undefined || databases.length === 0) return;
-  if (configFile === knotConfig && running !== undefined)
-    run.facts.units.set("knot.service", "UNIT");
-  if (zones.length === 0) return await listKeys(run, application, []);
-  const syntax = await runKnotTool(user, "knotc", ["-c", configFile, "conf-check"]);
-  if (syntax?.code === 1 && /^error: config/m.test(syntax.out + syntax.error)) {
-    const text = `Knot rejects ${configFile}: ${(syntax.out + syntax.error).split("\n")[0]}`;
-    run.reportWithRestart("SETTING_WRONG", text, edit(configFile), restart);
-    return;
-  }
-  // keymgr leaves files that Knot cannot open if it is run as root.
-  for (const path of databases) await checkDatabase(run, user, path, restart);
-  if (running === undefined) {
-    if (configFile.startsWith("/etc/"))
-      run.note(`Knot is not running; to start it, run: ${restart}`, {
-        warning: "knot-fault",
-        code: "KNOT_ZONE",
-      });
-    return await listKeys(run, application, []);
-  }
-  const mayHaveFailed = !canLogIn || run.logged.length > 0;
-  const isBlocked = run.findings.length > 0;
-  run.recordCheck("whether Knot has loaded and signed its zones");
-  const status = await runKnotTool(user, "knotc", ["-c", configFile, "-t", "5", "zone-status"]);
-  const stuck = stuckZones(status?.out ?? "", zones);
-  await listKeys(run, application, stuck);
-  const signatures = await runKnotTool(user, "knotc", [
-    "-c",
-    configFile,
-    "-t",
-    "5",
-    "zone-read",
-    "--",
-    "@",
-    "RRSIG",
-  ]);
-  const waiting = await zonesBeforeFirstSkr(application, stuck, status?.out ?? "");
-  const failed = stuck.filter((zone) => !waiting.includes(zone));
-  await reportWaiting(run, application, waiting);
-  if (failed.length === 0) checkSignatures(run, signatures?.out ?? "", zones);
-  const [database = ""] = databases;
-  if (
-    signatures?.out.includes(" RRSIG ") === true &&
-    canBecome(user) &&
-    application.hasIncludes !== true &&
-    statOf(join(database, "data.mdb")) === undefined
-  ) {
-    const text = `Knot's key database in ${database} is gone. Do not restart Knot, which would generate keys that match no DS record: put the directory back`;
-    run.report("KNOT_ZONE", text, restore(user, database));
-  }
-  if (failed.length > 0) {
-    const text = `these zones are not loaded in Knot, or are no longer being signed (${listText(failed, maxZonesNamed)}). Correct any other findings first. A zone that failed at Knot's start then loads within 30 s. One with an offline KSK also needs a current SKR. Otherwise restart Knot, and read its log`;
-    run.report("KNOT_ZONE", text, restart);
-  } else if (status?.code !== 0) {
-    const why =
-      status === undefined ? "knotc is not on the PATH" : `${status.error}${status.out}`.trim();
-    run.note(`could not ask Knot for its zones: ${why}`);
-  } else if (isBlocked && mayHaveFailed && !run.suggests(restart)) {
-    run.note(
-      `after you have corrected the findings, run knotc zone-sign, so that Knot repeats what has failed; if that fails, run: ${restart}`,
-    );
-  }
+interface KnotZone {
+  readonly name: string;
+  readonly policy: KnotEntry;
+  readonly isSigned: boolean;
+  /** Those of the policy that have our module. */
+  readonly keystores: readonly string[];
+  /** Its line of `knotc zone-status`. */
+  readonly state: string | undefined;
+  /** The policy has no other keystore. */
+  readonly isOnToken: boolean;
 }
 
-async function reportWaiting(
+export async function askKnot(
   run: DoctorRun,
-  { user, databases: [database = ""] = [] }: Application,
-  waiting: readonly string[],
-): Promise<void> {
-  const [begun, others]: [string[], string[]] = [[], []];
-  for (const zone of waiting) {
-    const list = await runKnotTool(user, "keymgr", ["-D", database, zone, "list"]);
-    (isFirstCeremony(list?.out ?? "") ? begun : others).push(zone);
-  }
-  const report = (code: "KNOT_NO_SKR" | "KNOT_ZONE", zones: string[], caveat: string): void => {
-    if (zones.length === 0) return;
-    const text = `Knot cannot load ${listText(zones, maxZonesNamed)} until you import an SKR for the offline KSK (docs/keys/ceremony.md)${caveat}`;
-    run.reportRisk(code, text, comment("keymgr ZONE import-skr FILE, as Knot's user"));
-  };
-  report("KNOT_NO_SKR", begun, "");
-  report(
-    "KNOT_ZONE",
-    others,
-    ". If Knot has signed that zone before, restore its key database instead",
+  knot: Knot,
+  saved: ReadonlyMap<string, WatchedZone>,
+): Promise<Signer> {
+  const { configFile, user, running, restart, settings, isInstalled } = knot;
+  const [database = "", journal = ""] = Object.entries({ kasp: "keys", journal: "journal" }).map(
+    ([kind, usual]) =>
+      resolve(
+        settings.get("database", "storage") ?? "/var/lib/knot",
+        settings.get("database", `${kind}-db`) ?? usual,
+      ),
   );
+  const status = running && (await knotc(user, configFile, "zone-status"));
+  const zones = zonesOf(knot, status?.out ?? "");
+  const ours = zones.filter(({ keystores }) => keystores.length > 0);
+  const signed = ours.filter(({ isSigned }) => isSigned);
+  // keymgr would create the database.
+  const hasKeys = statOf(join(database, "data.mdb")) !== undefined;
+  const keymgr = async (...args: string[]): Promise<string | undefined> => {
+    const result = hasKeys
+      ? await runKnotTool(user, "keymgr", ["-D", database, ...args])
+      : undefined;
+    return result?.code === 0 ? result.out : undefined;
+  };
+  if (signed.length > 0) {
+    // keymgr leaves files that Knot cannot open if it is run as root.
+    for (const path of [database, journal]) await checkDatabase(run, user, path, restart);
+    if (isInstalled && running !== undefined) run.facts.units.set("knot.service", "UNIT");
+    if (isInstalled && running === undefined) {
+      const text = publicly`Knot is not running; to start it, run: ${restart}`;
+      run.note(text, { warning: "knot-fault", code: "KNOT_ZONE" });
+    }
+    if (status !== undefined && status.code !== 0)
+      run.report("UNCHECKED", publicly`could not ask Knot for its zones: ${status.error}`, restart);
+    if (!hasKeys && signed.some(({ state = "" }) => /serial: \d/.test(state))) {
+      const text = publicly`Knot's key database in ${database} is gone. Do not restart Knot, which would generate keys that match no DS record: put the directory back`;
+      run.report("KNOT_ZONE", text, restore(user, database));
+    }
+  }
+  const listings = new Map([...saved].map(([name, { listing }]) => [name, listing]));
+  const ageOf = (zone: KnotZone): number =>
+    isStuck(zone) ? -1 : (listings.get(zone.name)?.listedMs ?? 0);
+  const waiting = new Map<string, "KNOT_NO_SKR" | "KNOT_ZONE">();
+  // Stuck zones come first, but must not keep the others from their turn.
+  const byAge = ours.toSorted((a, b) => ageOf(a) - ageOf(b));
+  const due = [byAge.filter(isStuck), byAge.filter((zone) => !isStuck(zone))];
+  for (const zone of due.flatMap((some) => some.slice(0, mostListed))) {
+    const { name, policy } = zone;
+    run.recordCheck(`the keys of ${name}`);
+    const [listedMs, list] = [Date.now(), await keymgr(name, "list")];
+    if (list === undefined) continue;
+    listings.set(name, { ...listingOf(knot, zone, list), listedMs });
+    const isNew = !isLoaded(zone) && (saved.get(name)?.keys.length ?? 0) === 0;
+    if (
+      isNew &&
+      zone.isSigned &&
+      policy.get("offline-ksk") === "on" &&
+      (await keymgr(name, "show-offline"))?.trim() === ""
+    )
+      waiting.set(name, isFirstCeremony(list) ? "KNOT_NO_SKR" : "KNOT_ZONE");
+  }
+  reportWaiting(run, waiting);
+  const idle = ours.filter(({ name, isSigned }) => !isSigned && listings.get(name)?.keys.length);
+  if (idle.length > 0) {
+    const text = publicly`Knot has keys for ${run.facts.named(idle.map(({ name }) => name))}, but dnssec-signing is off, so it renews no signature. If that is intended, remove the zone's dnssec-policy too`;
+    run.report("KNOT_ZONE", text, knot.change);
+  }
+  const told = zones.map((zone): [string, SignedZone] => {
+    const { name, policy, isSigned, keystores, isOnToken } = zone;
+    const listing = keystores.length > 0 ? listings.get(name) : undefined;
+    if (!isSigned) return [name, { listing }];
+    const keys = isOnToken ? "token" : keystores.length === 0 ? "elsewhere" : undefined;
+    const hint = waiting.has(name) ? "no-skr" : running === undefined ? "stopped" : hintOf(zone);
+    const isOffline = policy.get("offline-ksk") === "on";
+    return [name, { ...settings.marginOf(policy), keys, hint, isOffline, listing }];
+  });
+  return {
+    source: configFile,
+    isKnot: true,
+    isComplete: status?.code === 0,
+    server: settings.server,
+    zones: new Map(told),
+    read: () => readApexes(knot),
+    fix: `knotc zone-sign    # after correcting any other findings; Knot's log says why it fails. If a zone stays unloaded: ${restart}`,
+  };
+}
+
+/** `status` is the output of `knotc zone-status`, which adds the members of catalogs. */
+function zonesOf({ settings, keystores: ours }: Knot, status: string): KnotZone[] {
+  const lines = status.matchAll(/^\[(\S+)\] (role: .*)$/gm);
+  const states = new Map(Array.from(lines, ([, name = "", state = ""]) => [name, state]));
+  return [...new Set([...settings.section("zone").keys(), ...states.keys()])].flatMap((name) => {
+    const state = states.get(name);
+    const [, catalog, group = ""] = /catalog: (\S*?\.)(?:#(\S*))?(?: |$)/.exec(state ?? "") ?? [];
+    const isMember = catalog !== undefined && !settings.section("zone").has(name);
+    const entry = (isMember ? settings.member(catalog, group) : undefined) ?? settings.zone(name);
+    // Each query for such a zone would make signatures.
+    if (entry.get("module")?.includes("onlinesign") === true) return [];
+    const policy = settings.policyOf(entry);
+    const all = policy.get("keystore")?.split("\n") ?? [];
+    const keystores = all.filter((id) => ours.has(id));
+    const isOnToken = keystores.length > 0 && keystores.length === all.length;
+    return {
+      name,
+      policy,
+      isSigned: entry.get("dnssec-signing") === "on",
+      keystores,
+      isOnToken,
+      state,
+    };
+  });
+}
+
+function isLoaded({ state = "" }: KnotZone): boolean {
+  return /serial: \d/.test(state);
+}
+
+function isBusy({ state = "" }: KnotZone): boolean {
+  return /: (running|pending)/.test(state);
+}
+
+/** Knot runs, but has not loaded the zone, or does not mean to sign it again. */
+function isStuck(zone: KnotZone): boolean {
+  const { state, isSigned } = zone;
+  if (state === undefined || !isSigned) return false;
+  return (
+    /freeze: yes/.test(state) ||
+    (!isBusy(zone) && !(isLoaded(zone) && /re-sign: (?!-|not )/.test(state)))
+  );
+}
+
+/** Knot may not have read a new zone's settings yet, or have no control socket while it signs its first zones. */
+function hintOf(zone: KnotZone): SignedZone["hint"] {
+  if (isStuck(zone)) return "stalled";
+  return isLoaded(zone) ? undefined : "loading";
+}
+
+function listingOf(knot: Knot, zone: KnotZone, list: string): Omit<Listing, "listedMs"> {
+  const { policy, keystores, isSigned, isOnToken } = zone;
+  // With another keystore in the policy, only a failure to sign shows that a key is lost.
+  const isNeeded = isSigned && ((isOnToken && keystores.length === 1) || isStuck(zone));
+  return {
+    token: isNeeded ? knot.keystores.get(keystores[0] ?? "")?.token : undefined,
+    keys: privateKeysOf(list).slice(0, mostZoneKeys),
+    supplyEndMs: isSigned && isOnToken ? supplyEndOf(list, policy) : undefined,
+    isManual: policy.get("manual") === "on",
+  };
+}
+
+/** The command fails if a zone is not loaded, but prints the others. */
+async function readApexes({ user, configFile }: Knot): Promise<WireRecord[] | undefined> {
+  const { code, out, error } = await knotc(user, configFile, "zone-read", "--", "@");
+  if (code !== 0 && !/^error: [[(]/m.test(out + error)) return undefined;
+  return await apexRecordsIn(out.match(/(?<=^\[\S+\] )\S+ \d+ (SOA|DNSKEY|RRSIG) .*/gm) ?? []);
+}
+
+function reportWaiting(
+  run: DoctorRun,
+  waiting: ReadonlyMap<string, "KNOT_NO_SKR" | "KNOT_ZONE">,
+): void {
+  for (const code of new Set(waiting.values())) {
+    const zones = [...waiting].flatMap(([zone, one]) => (one === code ? zone : []));
+    const caveat =
+      code === "KNOT_ZONE"
+        ? ". If Knot has signed that zone before, restore its key database instead"
+        : "";
+    run.facts.checked.add(caveat);
+    const text = publicly`Knot cannot load ${run.facts.named(zones)} until you import an SKR for the offline KSK (docs/keys/ceremony.md)${caveat}`;
+    run.reportRisk(code, text, comment("keymgr ZONE import-skr FILE, as Knot's user"));
+  }
 }
 
 /**
@@ -130,35 +219,6 @@ export function isFirstCeremony(list: string, nowMs: number = Date.now()): boole
   );
   const isRecent = Math.abs(nowMs - Math.min(...starts)) < firstCeremonyMs;
   return isRecent && privateKeysOf(list, 0).every(({ role }) => role === "ZSK");
-}
-
-/**
- * Such a zone says nothing about the token. A zone whose SKR has run out still has its key sets, and one that has lost
- * them is still in the journal.
- */
-async function zonesBeforeFirstSkr(
-  { user, offline = [], databases: [database = "", journal = ""] = [] }: Application,
-  stuck: readonly string[],
-  status: string,
-): Promise<string[]> {
-  // keymgr would create the database.
-  if (statOf(join(database, "data.mdb")) === undefined) return [];
-  const withoutSerial = status.split("\n").filter((line) => noSerial.test(line));
-  const unloaded = stuckZones(withoutSerial.join("\n"), offline).filter((zone) =>
-    stuck.includes(zone),
-  );
-  const served =
-    unloaded.length === 0 || statOf(join(journal, "data.mdb")) === undefined
-      ? { code: 0, out: "" }
-      : await runKnotTool(user, "kjournalprint", ["-D", journal, "-z"]);
-  if (served?.code !== 0) return [];
-  const earlier = new Set(served.out.split("\n"));
-  const found = [];
-  for (const zone of unloaded.filter((one) => !earlier.has(one)).slice(0, mostListed)) {
-    const result = await runKnotTool(user, "keymgr", ["-D", database, zone, "show-offline"]);
-    if (result?.code === 0 && result.out.trim() === "") found.push(zone);
-  }
-  return found;
 }
 
 async function checkDatabase(
@@ -184,48 +244,6 @@ async function checkDatabase(
   }
 }
 
-/** Returns the idle zones for which `knotc zone-status` shows no serial or no next re-signing time. */
-export function stuckZones(status: string, zones: readonly string[]): string[] {
-  const signed = new Set(zones);
-  return status.split("\n").flatMap((line) => {
-    const [, zone = "", fields = ""] = /^\[(\S+)\] (role: .*)$/.exec(line) ?? [];
-    const isStuck = noSerial.test(fields) || !/re-sign: (?!-|not )/.test(fields);
-    const isBusy = /: (running|pending)/.test(fields);
-    return signed.has(zone) && isStuck && !isBusy ? [zone] : [];
-  });
-}
-
-/** `records` is the output of `knotc zone-read`. Only the apex is read, which has the signatures of both KSK and ZSK. */
-export function checkSignatures(
-  run: DoctorRun,
-  records: string,
-  zones: readonly string[],
-  nowMs: number = Date.now(),
-): void {
-  const [signed, late, ends] = [new Set(zones), new Set<string>(), new Map<string, number>()];
-  for (const [, zone = "", end = "", start = ""] of records.matchAll(
-    /^\[(\S+)\] \S+ \d+ RRSIG \S+ \d+ \d+ \d+ (\d{14}) (\d{14}) /gm,
-  )) {
-    if (!signed.has(zone)) continue;
-    const [endMs, lifetimeMs] = [timeOf(end), timeOf(end) - timeOf(start)];
-    ends.set(zone, Math.min(endMs, ends.get(zone) ?? Infinity));
-    if (endMs - nowMs < (lifetimeMs > dayMs ? lateFraction * lifetimeMs : 0)) late.add(zone);
-  }
-  for (const [zone, timeMs] of [...ends].toSorted((a, b) => a[1] - b[1]).slice(0, maxZonesNamed))
-    run.facts.deadlines.push({ kind: "rrsig", subject: zoneKeyName(zone), timeMs });
-  if (late.size === 0) return;
-  const text = `Knot has not renewed the signatures of ${listText([...late])}, which have expired or will soon. Check that its policy has an rrsig-refresh of several days`;
-  run.report(
-    "KNOT_ZONE",
-    text,
-    "knotc zone-sign    # after correcting any other findings; Knot's log says why it fails",
-  );
-}
-
-function timeOf(digits: string): number {
-  return Date.parse(digits.replace(/(....)(..)(..)(..)(..)(..)/, "$1-$2-$3T$4:$5:$6Z"));
-}
-
 /** The keys that `keymgr list` shows, except those whose private part is elsewhere, or that have left the zone. Future keys come last. */
 export function privateKeysOf(list: string, now: number = Date.now() / 1000): ZoneKey[] {
   const isRemoved = (line: string): boolean => Number(/ remove=([1-9]\d*)/.exec(line)?.[1]) <= now;
@@ -245,70 +263,4 @@ export function privateKeysOf(list: string, now: number = Date.now() / 1000): Zo
       ? []
       : { id: id.slice(0, idDigits), role, tag: Number(tag) };
   });
-}
-
-/** Reads Knot's database without its configuration, so keymgr does not log in. The status compares the keys with the token's. */
-async function listKeys(
-  run: DoctorRun,
-  {
-    configFile = "",
-    unsigned = [],
-    user,
-    token,
-    zones = [],
-    hasOtherKeystore,
-    policies,
-    databases: [database = ""] = [],
-  }: Application,
-  stuck: readonly string[],
-): Promise<void> {
-  // keymgr would create the database.
-  if (statOf(join(database, "data.mdb")) === undefined) return;
-  const keymgr = async (...args: string[]): Promise<string | undefined> => {
-    const result = await runKnotTool(user, "keymgr", ["-D", database, ...args]);
-    return result?.code === 0 ? result.out : undefined;
-  };
-  const ours = new Set(zones);
-  const others = run.facts.zones.filter((one) => one.token !== undefined && one.token !== token);
-  const known = new Map(run.facts.zones.map((one) => [one.zone, one]));
-  // Included files and catalogs have further zones, whose keystore is unknown here.
-  const all = new Set([...zones, ...((await keymgr("-l"))?.match(/^\w[\w./-]*$/gm) ?? [])]);
-  for (const { zone } of others) if (!ours.has(zone)) all.delete(zone);
-  const ageOf = (zone: string): number =>
-    stuck.includes(zone) ? -1 : (known.get(zone)?.listedMs ?? 0);
-  for (const zone of [...all].toSorted((a, b) => ageOf(a) - ageOf(b)).slice(0, mostListed)) {
-    run.recordCheck(`the keys of ${zone}`);
-    const listedMs = Date.now();
-    const list = await keymgr(zone, "list");
-    // With another keystore in the policy, only a failure to sign shows that a key is lost.
-    const isOnToken = ours.has(zone) && (hasOtherKeystore !== true || stuck.includes(zone));
-    const policy = policies?.get(zone);
-    if (list !== undefined)
-      known.set(zone, {
-        zone,
-        token: isOnToken ? token : undefined,
-        keys: privateKeysOf(list).slice(0, mostZoneKeys),
-        listedMs,
-        supplyEndMs: policy && supplyEndOf(list, policy),
-      });
-  }
-  const idle = unsigned.filter((zone) => all.has(zone) && known.get(zone)?.keys.length);
-  if (idle.length > 0) {
-    const text = `Knot has keys for ${listText(idle)}, but dnssec-signing is off, so it renews no signature. If that is intended, remove the zone's dnssec-policy too`;
-    run.report("KNOT_ZONE", text, edit(configFile));
-  }
-  run.facts.zones = [
-    ...others.filter(({ zone }) => !ours.has(zone)),
-    ...[...all].flatMap((zone) => known.get(zone) ?? []),
-  ];
-}
-
-/** Knot's tools load the modules that their configuration names, so they must run as Knot's user. */
-async function runKnotTool(
-  user: Owner,
-  tool: string,
-  args: readonly string[],
-): Promise<ProgramResult | undefined> {
-  const program = findProgram(tool);
-  return program === undefined ? undefined : await asOwner(user, () => runProgram(program, args));
 }

@@ -42,14 +42,13 @@ export async function checkApplication(
   application: Application,
   { client, isClientGood, daemon, moduleConfig, module: moduleFlag }: LocalComponents,
 ): Promise<Pin | undefined> {
-  const { name, user, module, configFile, running } = application;
+  const { name, user, module, configFile, change: correct, running } = application;
   if (!canBecome(user)) {
     run.note(`did not try the login of ${name} as ${user.name}: run thsm doctor as root`);
     await checkFromOutside(run, application, daemon, client);
     return undefined;
   }
   run.user = user;
-  const correct = configFile === undefined ? undefined : edit(configFile);
   if (module !== undefined) {
     const hint =
       module === packagedModule
@@ -123,7 +122,7 @@ export async function checkApplication(
 /** What another user can tell about the application's login. */
 async function checkFromOutside(
   run: DoctorRun,
-  { name, configFile = "", module, pin, token }: Application,
+  { name, configFile = "", change = "", module, pin, token }: Application,
   daemon: Daemon | undefined,
   client: Member | undefined,
 ): Promise<void> {
@@ -136,16 +135,12 @@ async function checkFromOutside(
     run.report(
       "TOKEN_WRONG",
       `${name} asks for the token ${token}, which this client may not use`,
-      edit(configFile),
+      change,
     );
   for (const file of [module, pin]) {
     if (typeof file !== "string" || !file.startsWith("/")) continue;
     if (codeOf(await stat(file).catch((error: unknown) => error)) === "ENOENT")
-      run.report(
-        "FILE_MISSING",
-        `${configFile} names ${file}, which does not exist`,
-        edit(configFile),
-      );
+      run.report("FILE_MISSING", `${configFile} names ${file}, which does not exist`, change);
   }
 }
 

@@ -25,8 +25,24 @@ export async function processesOf(
   configFile: string,
   defaultConfig?: string,
 ): Promise<Running[]> {
-  const wanted = await real(configFile);
-  const found: Running[] = [];
+  const [wanted, found]: [string, Running[]] = [await real(configFile), []];
+  for (const { pid, file = defaultConfig } of await commandsOf(program)) {
+    const one = file !== undefined && (await real(file)) === wanted && (await describe(pid));
+    if (one) found.push(one);
+  }
+  return found.toSorted((a, b) => a.startedMs - b.startedMs);
+}
+
+/** The configurations that the command lines of a user's processes name. */
+export async function configsOf(program: string, user: Owner | undefined): Promise<string[]> {
+  const found = [];
+  for (const { pid, file } of user === undefined ? [] : await commandsOf(program))
+    if (file !== undefined && (await describe(pid))?.user.uid === user?.uid) found.push(file);
+  return found;
+}
+
+async function commandsOf(program: string): Promise<{ pid: number; file: string | undefined }[]> {
+  const found = [];
   for (const pid of (await readdir("/proc")).filter((name) => /^\d+$/.test(name)).map(Number)) {
     const argv = (await readProc(pid, "cmdline")).split("\0");
     // Wrappers such as runuser have the program on their command line too.
@@ -36,14 +52,11 @@ export async function processesOf(
     const isProgram = name === program || (program === "nats-server" && name.startsWith(program));
     if (!isProgram || argv.some((one) => checkFlags.test(one))) continue;
     const parts = rest.flatMap((one) => one.split(/(?<=^--?\w+)=/));
-    const flag = parts.findIndex((one) => /^(-c|--?config)$/.test(one));
-    const file = flag < 0 ? defaultConfig : parts[flag + 1];
-    if (file === undefined) continue;
+    const flag = parts.findIndex((one) => /^(-c|--?config|-C|--confdb)$/.test(one));
     const directory = await readlink(`/proc/${pid}/cwd`).catch(() => "/");
-    const one = (await real(resolve(directory, file))) === wanted && (await describe(pid));
-    if (one) found.push(one);
+    found.push({ pid, file: flag < 0 ? undefined : resolve(directory, parts[flag + 1] ?? "") });
   }
-  return found.toSorted((a, b) => a.startedMs - b.startedMs);
+  return found;
 }
 
 function real(path: string): Promise<string> {

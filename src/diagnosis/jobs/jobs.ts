@@ -4,10 +4,12 @@ import type { Standing } from "../cluster/health.js";
 import { asHsmError, describeError, isDenial, type HsmError } from "../../errors.js";
 import { tryLogins } from "./logins.js";
 import { publishOwnReport } from "./publish.js";
+import { findZoneKeys } from "./zone-keys.js";
 
 interface Signatures {
   readonly logins: typeof tryLogins;
   readonly publish: typeof publishOwnReport;
+  readonly zoneKeys: typeof findZoneKeys;
   readonly status: (
     options: LocalStatusOptions & { readonly configFile: string },
   ) => ReturnType<typeof statusWith>;
@@ -20,6 +22,7 @@ export type JobResult<N extends JobName> = Awaited<ReturnType<Signatures[N]>>;
 export const jobs: { readonly [N in JobName]: (input: JobInput<N>) => Promise<JobResult<N>> } = {
   logins: tryLogins,
   publish: publishOwnReport,
+  zoneKeys: findZoneKeys,
   status: (options) => statusWith(options.configFile, options),
 };
 

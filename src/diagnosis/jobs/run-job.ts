@@ -11,6 +11,7 @@ import { jobs, type JobFailure, type JobInput, type JobName, type JobResult } fr
 const limitsMs: Readonly<Record<JobName, number>> = {
   logins: 90_000,
   publish: 30_000,
+  zoneKeys: 40_000,
   status: 1_800_000,
 };
 

@@ -1,15 +1,17 @@
 /** @module What the doctor and status make of a zone with an offline KSK that a real Knot cannot load. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { knotOf } from "../../../src/diagnosis/host/applications.js";
+import type { WatchedZone } from "../../../src/diagnosis/host/zone-types.js";
+import { watchZones } from "../../../src/diagnosis/host/zone-watch.js";
 import { DoctorRun } from "../../../src/diagnosis/host/doctor-run.js";
-import { checkZones, isFirstCeremony } from "../../../src/diagnosis/host/knot-zones.js";
+import { askKnot, isFirstCeremony } from "../../../src/diagnosis/host/knot-zones.js";
 import { processesOf } from "../../../src/diagnosis/host/processes.js";
 import { findProgram } from "../../../src/process/find-program.js";
-import { currentUser } from "../../../src/process/users.js";
 import { eventually } from "../../support/eventually.js";
 import { run, succeed } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
@@ -19,6 +21,7 @@ const zone = "example.com.";
 describe("a zone with an offline KSK that Knot has not loaded", () => {
   const step = procedure();
   let dir: string, knotd: ChildProcess;
+  let saved = new Map<string, WatchedZone>();
   const at = (name: string): string => join(dir, name);
   const keymgr = async (config: string, ...words: string[]): Promise<Buffer> =>
     (await succeed(findProgram("keymgr")!, ["-c", at(config), zone, ...words])).stdout;
@@ -47,22 +50,24 @@ zone:
 `,
     );
 
-  async function warnings(offline: string[]): Promise<string[]> {
+  async function warnings(): Promise<string[]> {
     const doctor = new DoctorRun("status");
-    const configFile = at("knot.conf");
-    const [running] = await processesOf("knotd", configFile);
-    const application = {
-      name: "Knot",
-      configFile,
-      user: currentUser(),
-      running,
-      zones: [zone],
-      offline,
-      databases: [at("keys"), at("journal")],
-      pin: undefined,
-    };
-    await doctor.about("knot-fault", () => checkZones(doctor, application, true));
+    const knot = await knotOf(doctor, at("doctor.conf"), undefined);
+    const [running] = await processesOf("knotd", at("knot.conf"));
+    await doctor.about("knot-fault", async () => {
+      const signer = await askKnot(doctor, { ...knot!, running }, saved);
+      const zones = await watchZones(doctor, undefined, {}, [signer], saved);
+      saved = new Map(zones.map((one) => [one.zone, one]));
+    });
     return doctor.warnings.map(({ warning, code, text }) => `${warning} ${code} ${text}`);
+  }
+
+  /** Knot keeps the keys in files, which is quicker. The doctor reads that it uses the token. */
+  async function pretend(offline: "on" | "off"): Promise<void> {
+    const keystore = `keystore:\n  - id: hsm\n    backend: pkcs11\n    config: "pkcs11:token=dns;pin-value=1 libthsm-pkcs11.so"\n`;
+    const text = await readFile(at("knot.conf"), "utf8");
+    const policy = `offline-ksk: ${offline}\n    keystore: hsm`;
+    await writeFile(at("doctor.conf"), keystore + text.replace("offline-ksk: on", policy));
   }
 
   async function start(state: RegExp): Promise<void> {
@@ -81,6 +86,7 @@ zone:
     dir = await mkdtemp(join(tmpdir(), "thsm-skr-"));
     await configure("knot.conf", "keys");
     await configure("ksk.conf", "ksk");
+    await pretend("on");
     await writeFile(at("zone"), "@ 3600 SOA ns.example.net. . 1 3600 600 86400 300\n");
     await start(/serial: -/);
   });
@@ -90,11 +96,11 @@ zone:
   });
 
   step("casts no doubt on signing before its first SKR", async () => {
-    expect((await warnings([zone])).join()).to.match(
+    expect((await warnings()).join()).to.match(
       /^knot-setup KNOT_ZONE .* until you import an SKR .*instead$/,
     );
     await keymgr("knot.conf", "pregenerate", "+30d");
-    expect((await warnings([zone])).join()).to.match(/^knot-setup KNOT_NO_SKR .*ceremony.md\)$/);
+    expect((await warnings()).join()).to.match(/^knot-setup KNOT_NO_SKR .*ceremony.md\)$/);
   });
 
   step("is a warning on every machine again after two weeks, or beside a KSK", async () => {
@@ -106,35 +112,43 @@ zone:
   });
 
   step("is a fault if its KSK is online", async () => {
-    expect((await warnings([])).join()).to.match(
-      /^knot-fault KNOT_ZONE these zones are not loaded/,
+    await pretend("off");
+    expect((await warnings()).join()).to.match(
+      /^knot-fault KNOT_ZONE the zone example.com answers SERVFAIL/,
     );
   });
 
   step("is a fault once it has had an SKR", async () => {
+    await pretend("on");
     await writeFile(at("ksr"), await keymgr("knot.conf", "generate-ksr", "+0", "+30d"));
     await writeFile(at("skr"), await keymgr("ksk.conf", "sign-ksr", at("ksr")));
     await keymgr("knot.conf", "import-skr", at("skr"));
-    expect((await warnings([zone])).join()).to.match(
-      /^knot-fault KNOT_ZONE these zones are not loaded/,
+    expect((await warnings()).join()).to.match(
+      /^knot-fault KNOT_ZONE the zone example.com answers SERVFAIL/,
     );
   });
 
   step("is a fault if Knot has signed it, and then lost the key database", async () => {
     await stop();
     await start(/serial: \d/);
+    expect(await warnings()).to.deep.equal([]);
     await stop();
     await rm(at("keys"), { recursive: true });
     await start(/serial: -/);
-    expect((await warnings([zone])).join()).to.match(
-      /^knot-fault KNOT_ZONE these zones are not loaded/,
+    expect((await warnings()).join()).to.match(
+      /^knot-fault KNOT_ZONE the zone example.com answers SERVFAIL/,
     );
   });
 
-  step("is still a warning on every machine if Knot has lost all its files", async () => {
-    await stop();
-    for (const name of ["keys", "journal", "timers"]) await rm(at(name), { recursive: true });
-    await start(/serial: -/);
-    expect((await warnings([zone])).join()).to.match(/^knot-setup KNOT_ZONE .*restore its key/);
-  });
+  step(
+    "is still a warning if Knot has lost all its files, and this host has never seen it",
+    async () => {
+      await stop();
+      for (const name of ["keys", "journal", "timers"]) await rm(at(name), { recursive: true });
+      await start(/serial: -/);
+      expect((await warnings()).join()).to.match(/^knot-fault KNOT_ZONE/);
+      saved.clear();
+      expect((await warnings()).join()).to.match(/^knot-setup KNOT_ZONE .*restore its key/);
+    },
+  );
 });

@@ -1,0 +1,209 @@
+/** @module What `thsm status` concludes from the zones in the name servers' reports. Pure. */
+import { idDigits, type MachineReport } from "../../streams/machine-report.js";
+import { groupKeys, listText } from "../../util/key-groups.js";
+import type { StatusFinding, WarningCode } from "../findings.js";
+import { parseZone, zoneKeyName } from "../key-names.js";
+import { isZoneCause, wordsOf, zoneCauses, zoneStates, type ZoneCause } from "../zone-causes.js";
+import { withVerdict, type Standing } from "./health.js";
+import type { KeyOverview } from "./key-overview.js";
+import { currentOf, findingsIn, overdueMs, type Reports } from "./machines.js";
+import type { ZoneStatus } from "./zone-status.js";
+
+const mostZones = 10;
+const warnings: Readonly<Partial<Record<ZoneStatus["state"], WarningCode>>> = {
+  failing: "zone-failing",
+  expiring: "zone-expiring",
+  unknown: "zone-unchecked",
+  valid: "zone-foreign",
+};
+
+const rankOf = ({ state, cause }: ZoneStatus): number =>
+  2 * zoneStates.indexOf(state) + Number(cause === undefined);
+
+/** `lost` are the results of `findingsOfZoneKeys`. */
+export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneStatus[] {
+  const current = currentOf(reports);
+  const zones = reports.all.flatMap((report) => {
+    const { name: machine, time: checked, zoneStates: lines = [], mayBeOffline } = report;
+    const isCurrent = current.includes(report);
+    if (!isCurrent && mayBeOffline) return [];
+    const keysOf = new Map(report.zones?.map(parseZone).map(({ zone, keys }) => [zone, keys]));
+    const lacking = new Set(lost.flatMap((one) => (one.machine === machine && one.zones) || []));
+    return lines.map((line): ZoneStatus => {
+      const [name = "", code = "", ...seconds] = line.split(" ");
+      const [zone, [endMs = 0, renewMs = 0]] = [
+        zoneKeyName(name),
+        seconds.map((s) => 1000 * Number(s)),
+      ];
+      const cause = isCurrent
+        ? causeOf(code, endMs, renewMs, lacking.has(zone), reports.nowMs)
+        : "no-report";
+      const state: ZoneStatus["state"] = cause === undefined ? "valid" : zoneCauses[cause][0];
+      const times = endMs > 0 &&
+        isCurrent && {
+          expires: new Date(endMs).toISOString(),
+          renewBefore: new Date(renewMs).toISOString(),
+        };
+      const keys = (keysOf.get(name) ?? []).map(({ role, tag }) => `${role} ${tag}`);
+      return Object.assign(
+        { zone, machine, state, checked, keys },
+        cause && { cause, text: wordsOf(cause) },
+        times,
+      );
+    });
+  });
+  return zones.toSorted(
+    (a, b) => rankOf(a) - rankOf(b) || (a.expires ?? "").localeCompare(b.expires ?? ""),
+  );
+}
+
+/** The name server's clock may be behind, so the times count too, once they cannot stem from before a renewal. */
+function causeOf(
+  code: string,
+  endMs: number,
+  renewMs: number,
+  lacksKey: boolean,
+  nowMs: number,
+): ZoneCause | undefined {
+  // A later release may know more causes.
+  const given = isZoneCause(code) ? code : code === "ok" ? undefined : "unchecked";
+  if (given !== undefined && ["failing", "pending"].includes(zoneCauses[given][0])) return given;
+  if (endMs > 0 && endMs < nowMs - overdueMs) return "expired";
+  if (lacksKey) return "key-lost";
+  return endMs > 0 && renewMs < nowMs - overdueMs ? "late" : given;
+}
+
+/** One for each name server and cause. A zone that has never been served is only a note. */
+export function findingsOfZones(zones: readonly ZoneStatus[]): {
+  findings: StatusFinding[];
+  notes: string[];
+} {
+  const [findings, notes]: [StatusFinding[], string[]] = [[], []];
+  for (const [, group] of groupKeys(
+    zones,
+    ({ cause, machine }) => cause && `${machine} ${cause}`,
+  )) {
+    const [first] = group;
+    if (first === undefined) continue;
+    const { machine, cause = "", state, text: words } = first;
+    const names = group.map(({ zone }) => zone);
+    const text = `on ${machine}, ${names.length === 1 ? "the zone" : "each of the zones"} ${listText(names, mostZones)} ${words}`;
+    const code = warnings[state];
+    if (code === undefined) notes.push(text);
+    else findings.push({ code, machine, cause, zones: names, text });
+  }
+  return { findings, notes };
+}
+
+/** The reports come through the agents. */
+export const unrelayed: StatusFinding = {
+  code: "zone-unchecked",
+  text: "no agent answers, so the name servers' checks of their zones are unknown: run thsm doctor on the NATS servers",
+};
+
+export function notesOnZones(reports: readonly MachineReport[]): string[] {
+  return reports.flatMap(({ name, mayBeOffline, zoneCount, zoneStates: { length } = [] }) => {
+    if (zoneCount === 0 && !mayBeOffline)
+      return `client ${name} watches no zone: list its zones in zones.toml (docs/operate/monitoring.md, “Zones”)`;
+    return length > 0 && length < (zoneCount ?? 0)
+      ? `the report of ${name} has room for only the ${length} most urgent of its ${zoneCount} zones`
+      : [];
+  });
+}
+
+/** The zones outrank what the cluster knows of itself, unless that explains why none can be signed. */
+export function withZoneFaults(
+  standing: Standing,
+  zones: readonly ZoneStatus[],
+  isBlind: boolean = false,
+): Standing {
+  const namesOf = (test: (one: ZoneStatus) => boolean): string[] => [
+    ...new Set(zones.filter(test).map(({ zone }) => zone)),
+  ];
+  const total = namesOf(() => true).length;
+  const verbs = {
+    failing: ["FAILS", "FAIL"],
+    expiring: ["IS NOT BEING RENEWED", "ARE NOT BEING RENEWED"],
+  };
+  for (const [state, [one, many]] of Object.entries(verbs)) {
+    const names = namesOf((zone) => zone.state === state);
+    if (names.length === 0 || standing.signing === "fails") continue;
+    const verdict =
+      names.length === 1 ? `ZONE ${names[0]} ${one}` : `${names.length} OF ${total} ZONES ${many}`;
+    const signing = zones.some((zone) => zone.state === "valid") ? "partly" : "fails";
+    return { ...standing, signing, summary: standing.summary.replace(/^[^;]*/, verdict) };
+  }
+  // A standby vouches for the zones of a name server that is down.
+  const known = new Set(namesOf(({ state }) => state !== "unknown"));
+  const unknown = namesOf(({ zone }) => !known.has(zone));
+  return (unknown.length === 0 && !isBlind) || standing.signing !== "works"
+    ? standing
+    : withVerdict(
+        standing,
+        "unknown",
+        `zones not checked: ${listText(unknown, 3) || "no agent answers"}`,
+      );
+}
+
+/** The keys that a name server's zones need and its token lacks. */
+export function findingsOfZoneKeys(
+  reports: Reports,
+  { summaries, records, times }: KeyOverview,
+): StatusFinding[] {
+  const signers = new Map(records.map(({ keyId, proposal }) => [keyId, proposal.clients]));
+  const byId = new Map<string, typeof summaries>();
+  for (const key of summaries) {
+    const name = `${key.token} ${key.id.slice(0, idDigits)}`;
+    byId.set(name, [...(byId.get(name) ?? []), key]);
+  }
+  return currentOf(reports).flatMap((report) => {
+    const { name: machine, zones = [], zonesTime = "" } = report;
+    // A mistyped token lacks every key.
+    if (findingsIn(report).some(({ cause }) => cause === "TOKEN_WRONG")) return [];
+    const needed = zones
+      .map(parseZone)
+      .flatMap(({ zone, token, keys }) =>
+        token === undefined ? [] : keys.map((key) => ({ zone, token, key })),
+      );
+    const findings = needed.flatMap(({ zone, token, key }): StatusFinding[] => {
+      const same = byId.get(`${token} ${key.id}`) ?? [];
+      const present = same.filter(
+        ({ state, letGo }) => state === "active" && !letGo.includes(machine),
+      );
+      if (present.some(({ keyId }) => signers.get(keyId)?.includes(machine) !== false)) return [];
+      const start = `the signer on ${machine} needs the key ${zoneKeyName(zone, key)} (${key.id}), which`;
+      const about = { code: "knot-fault", machine, zones: [zoneKeyName(zone)] } as const;
+      if (present[0] !== undefined) {
+        const { keyId } = present[0];
+        const text = `${start} signs only for other clients: run thsm key redeal ${keyId} with --client for every name server`;
+        return [{ ...about, text, keys: [keyId] }];
+      }
+      const deleted = same.findLast(({ state }) => state === "active" || state === "destroyed");
+      // Knot itself deletes a key at the end of a rollover.
+      if (deleted !== undefined && (times.deleted.get(deleted.keyId) ?? "") >= zonesTime) return [];
+      const text =
+        deleted === undefined
+          ? `${start} is not on the token ${token}. The zone cannot be signed while that key is active. If the token had it, see the other warnings first: NATS may have lost THSM_KEY. To change the keystore, see docs/guides/move.md`
+          : `${start} was destroyed: run thsm key keep ${deleted.keyId} there, and restart the signer. After the deletion delay, restore the key (docs/keys/backup.md), or roll it over`;
+      return [
+        {
+          ...about,
+          cause: deleted ? "zone-key" : "foreign-key",
+          text,
+          ...(deleted && { keys: [deleted.keyId] }),
+        },
+      ];
+    });
+    const [first] = findings;
+    if (first === undefined || findings.length <= mostZones) return findings;
+    return [
+      ...findings.slice(0, mostZones),
+      {
+        ...first,
+        keys: [],
+        zones: findings.slice(mostZones).flatMap((one) => one.zones ?? []),
+        text: `the signer on ${machine} needs ${findings.length - mostZones} more keys that it cannot use`,
+      },
+    ];
+  });
+}

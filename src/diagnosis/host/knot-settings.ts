@@ -1,0 +1,106 @@
+/** @module Asks Knot's own tools for its configuration, so that included files, catalogs and its database count as they do for Knot. */
+import { existsSync } from "node:fs";
+import { isServerAddress } from "../../dns/query.js";
+import { findProgram } from "../../process/find-program.js";
+import { statOf } from "../../process/trust.js";
+import { asOwner, userNamed, type Owner } from "../../process/users.js";
+import { configsOf } from "./processes.js";
+import { runProgram, type ProgramResult } from "./programs.js";
+
+/** An entry of a section. Knot has normalised the values, and omits the defaults. A list has a line for each value. */
+export type KnotEntry = ReadonlyMap<string, string>;
+
+export const knotRestart = "systemctl restart knot";
+
+/** Without an argument, knotd prefers its configuration database to the file. */
+export function usualKnotConfig(): string {
+  return existsSync("/var/lib/knot/confdb") ? "/var/lib/knot/confdb" : "/etc/knot/knot.conf";
+}
+
+/** What the packaged Knot runs with, or would start with. */
+export async function installedKnotConfig(): Promise<string> {
+  return (await configsOf("knotd", userNamed("knot")))[0] ?? usualKnotConfig();
+}
+
+export function configFlag(path: string): string {
+  return statOf(path)?.isDirectory() === true ? "-C" : "-c";
+}
+
+/** Knot's tools load the modules that their configuration names, so they must run as Knot's user. */
+export async function runKnotTool(
+  user: Owner,
+  tool: string,
+  args: readonly string[],
+): Promise<ProgramResult> {
+  const program = findProgram(tool);
+  if (program === undefined) return { code: null, out: "", error: `${tool} is not on the PATH` };
+  return await asOwner(user, () => runProgram(program, args));
+}
+
+export function knotc(user: Owner, path: string, ...command: string[]): Promise<ProgramResult> {
+  return runKnotTool(user, "knotc", [configFlag(path), path, "-t", "5", ...command]);
+}
+
+/** The output of `knotc conf-export`, which works while Knot is stopped. */
+export class KnotSettings {
+  readonly #sections = new Map<string, Map<string, KnotEntry>>();
+  readonly #hasLateDefault: boolean;
+
+  constructor(exported: string) {
+    const [, major = 0, minor = 0] = /\(Knot DNS (\d+)\.(\d+)/.exec(exported)?.map(Number) ?? [];
+    this.#hasLateDefault = major === 3 && minor < 4;
+    let [section, entry] = [new Map<string, KnotEntry>(), new Map<string, string>()];
+    const lines = exported.matchAll(/^(?:([\w-]+):|  ([ -]) ([\w-]+): (?:\[ )?"(.*)"(?: \])?)$/gm);
+    for (const [, name, dash, item = "", value = ""] of lines) {
+      if (name !== undefined) this.#sections.set(name, (section = new Map()));
+      else if (dash === "-" || section.size === 0)
+        section.set(dash === "-" ? value : "", (entry = new Map()));
+      if (name === undefined) entry.set(item, value.replaceAll('", "', "\n"));
+    }
+  }
+
+  /** By id. A section without ids has one entry, whose id is empty. */
+  section(name: string): ReadonlyMap<string, KnotEntry> {
+    return this.#sections.get(name) ?? new Map();
+  }
+
+  get(section: string, item: string, id: string = ""): string | undefined {
+    return this.section(section).get(id)?.get(item);
+  }
+
+  /** The first address at which Knot answers. */
+  get server(): string | undefined {
+    return this.get("server", "listen")
+      ?.split("\n")
+      .map((one) => one.replace(/^0\.0\.0\.0\b/, "127.0.0.1").replace(/^::(?=@|$)/, "::1"))
+      .find(isServerAddress);
+  }
+
+  /** The settings of a zone, with those of its template. */
+  zone(name: string): KnotEntry {
+    const own = this.section("zone").get(name) ?? new Map<string, string>();
+    return new Map([
+      ...(this.section("template").get(own.get("template") ?? "default") ?? []),
+      ...own,
+    ]);
+  }
+
+  /** A catalog's member has the template that is named like its group, or else the first. */
+  member(catalog: string, group: string): KnotEntry | undefined {
+    const templates = this.zone(catalog).get("catalog-template")?.split("\n") ?? [];
+    return this.section("template").get(templates.includes(group) ? group : (templates[0] ?? ""));
+  }
+
+  policyOf(zone: KnotEntry): KnotEntry {
+    return this.section("policy").get(zone.get("dnssec-policy") ?? "default") ?? new Map();
+  }
+
+  /** How long before its expiry Knot renews an RRSIG. */
+  marginOf(policy: KnotEntry): { refreshMs: number; addsTtl: boolean } {
+    const ms = (item: string, usual: number): number => 1000 * Number(policy.get(item) ?? usual);
+    const part = this.#hasLateDefault ? 0 : ms("rrsig-lifetime", 14 * 86_400) / 10;
+    const usualMs = part + ms("propagation-delay", 3600) + ms("zone-max-ttl", 0);
+    const addsTtl = !policy.has("rrsig-refresh") && !policy.has("zone-max-ttl");
+    return { refreshMs: ms("rrsig-refresh", usualMs / 1000), addsTtl };
+  }
+}

@@ -1,0 +1,222 @@
+/** @module Queries this host's DNS server for every watched zone, compares their keys with the cluster's, and reports the faults. */
+import { randomBytes } from "node:crypto";
+import { absolute } from "../../dns/names.js";
+import { askServer, type Question, type Reply, type WireRecord } from "../../dns/query.js";
+import { groupKeys } from "../../util/key-groups.js";
+import { secondsIn } from "../../util/time.js";
+import { runJob } from "../jobs/run-job.js";
+import type { OwnKey } from "../jobs/zone-keys.js";
+import { zoneKeyName } from "../key-names.js";
+import { urgencyOf, wordsOf, zoneCauses } from "../zone-causes.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { publicly } from "./public-text.js";
+import type { Member } from "./member.js";
+import type { ZoneSettings } from "./watched-zones.js";
+import type { SignedZone, Signer, Verdict, WatchedZone } from "./zone-types.js";
+import { judgeZone, type Answers } from "./zone-verdict.js";
+
+interface Entry {
+  watched: WatchedZone;
+  /** Undefined if no signer has named the zone in this run. */
+  readonly signer?: Signer;
+  readonly told?: SignedZone;
+  verdict: Verdict;
+}
+
+const [soa, txt, ds, dnskey] = [6, 16, 43, 48];
+const usualServer = "127.0.0.1";
+/** How often the cluster is asked about keys that it lacked, or about the keys of a zone that no signer has. */
+const compareMs = 600_000;
+const mostDeadlines = 10;
+
+/** Returns the zones to save. `signers` start with the one whose word counts most. */
+export async function watchZones(
+  run: DoctorRun,
+  client: Member | undefined,
+  settings: ZoneSettings,
+  signers: readonly Signer[],
+  saved: ReadonlyMap<string, WatchedZone>,
+): Promise<WatchedZone[]> {
+  const entries = entriesOf(settings, signers, saved);
+  if (entries.length > 0) run.recordCheck(`the RRSIGs of ${entries.length} zones`);
+  const groups = groupKeys(entries, ({ watched }) => watched.server ?? `of ${watched.source}`);
+  for (const [, group] of groups) await queryZones(group, settings);
+  const own = client?.login && (await compareKeys(run, client, entries));
+  const kept = entries.filter(({ watched: { source, keys, isOurs }, signer }) => {
+    if (signer !== undefined) return isOurs || keys.length > 0;
+    // Only evidence ends the watch: the signer has answered without the zone, and the cluster has destroyed its keys.
+    const isLive = keys.some((key) => key.id !== undefined && !own?.get(key.mark)?.isDestroyed);
+    return isOurs && (isLive || !signers.some((one) => one.source === source && one.isComplete));
+  });
+  const ours = kept
+    .filter(({ watched }) => watched.isOurs)
+    .toSorted(
+      ({ verdict: a }, { verdict: b }) =>
+        urgencyOf(a.cause) - urgencyOf(b.cause) || (a.renewMs ?? 0) - (b.renewMs ?? 0),
+    );
+  run.facts.zones = ours.map(({ watched, verdict }) => ({ ...verdict, watched }));
+  reportFaults(run, ours);
+  return kept.map(({ watched }) => watched);
+}
+
+function entriesOf(
+  settings: ZoneSettings,
+  signers: readonly Signer[],
+  saved: ReadonlyMap<string, WatchedZone>,
+): Entry[] {
+  const named = new Set(settings.zones?.map((zone) => absolute(zone, ".")));
+  const refreshMs = 1000 * (secondsIn(settings.refresh ?? "") ?? 0) || undefined;
+  const names = new Set([...saved.keys(), ...signers.flatMap(({ zones }) => [...zones.keys()])]);
+  return [...names].map((zone): Entry => {
+    const known = saved.get(zone);
+    const having = signers.filter(({ zones }) => zones.has(zone));
+    const signer = having.find(({ zones }) => zones.get(zone)?.keys === "token") ?? having[0];
+    const told = signer?.zones.get(zone);
+    const isKnot = signer === undefined ? known?.isKnot === true : signer.isKnot === true;
+    const usesToken = told?.keys === "token" || known?.usesToken === true;
+    // A zone that is no longer signed keeps the margin that it had.
+    const margin = told?.refreshMs === undefined ? known : told;
+    const watched: WatchedZone = {
+      keys: [],
+      ...known,
+      zone,
+      source: signer?.source ?? known?.source ?? "",
+      isKnot,
+      server:
+        settings.server ?? signer?.server ?? known?.server ?? (isKnot ? undefined : usualServer),
+      isOurs: usesToken || named.has(zone) || known?.isOurs === true,
+      usesToken,
+      refreshMs: told?.refreshMs ?? refreshMs ?? margin?.refreshMs,
+      addsTtl: margin?.addsTtl === true,
+      isOffline: margin?.isOffline === true,
+      listing: told === undefined ? known?.listing : told.listing,
+    };
+    return { watched, verdict: {}, ...(signer && told && { signer, told }) };
+  });
+}
+
+/** The zones have the same server. Any RRset may have the oldest RRSIG, so each run also samples the answer for a random name. */
+async function queryZones(entries: readonly Entry[], settings: ZoneSettings): Promise<void> {
+  const zones = entries.map(({ watched }) => watched);
+  const [address, { resolver }] = [zones[0]?.server, settings];
+  const label = `thsm-${randomBytes(6).toString("hex")}`;
+  const probeOf = ({ probe, zone }: WatchedZone): string =>
+    probe ?? (zone.length > 230 ? zone : absolute(label, zone));
+  const questions = zones.flatMap((one): Question[] => [
+    { name: one.zone, type: soa },
+    { name: one.zone, type: dnskey },
+    { name: probeOf(one), type: txt },
+  ]);
+  const ours = zones.flatMap(({ zone, isOurs }) => (isOurs ? zone : []));
+  const [replies, parents] = await Promise.all([
+    address === undefined
+      ? readInstead(entries)
+      : askServer({ address, mayBeRemote: address === settings.server }, questions),
+    askServer(
+      { address: resolver ?? "", mayBeRemote: true, isResolver: true },
+      resolver === undefined ? [] : ours.map((name) => ({ name, type: ds })),
+    ),
+  ]);
+  const byZone = new Map(parents.map((reply, i) => [ours[i], [reply] as const]));
+  for (const [i, entry] of entries.entries()) {
+    const { watched, told } = entry;
+    const parent = byZone.get(watched.zone);
+    const answers: Answers = {
+      apex: replies.slice(3 * i, 3 * i + 2),
+      sample: replies[3 * i + 2],
+      ...(parent && { parent }),
+    };
+    const verdict = judgeZone(watched, told?.hint, answers, Date.now());
+    const { keys = watched.keys, keepsProbe = false, expiresMs } = verdict;
+    const isNew = keys.some((key) => watched.keys.every(({ mark }) => mark !== key.mark));
+    entry.verdict = verdict;
+    entry.watched = {
+      ...watched,
+      keys,
+      comparedMs: isNew ? undefined : watched.comparedMs,
+      probe: keepsProbe ? (expiresMs === undefined ? watched.probe : probeOf(watched)) : undefined,
+    };
+  }
+}
+
+/** The replies that a signer without an address would give. */
+async function readInstead(entries: readonly Entry[]): Promise<(Reply | "silent" | undefined)[]> {
+  const read = entries.find(({ signer }) => signer?.read)?.signer?.read;
+  const all = await read?.();
+  const byZone = new Map<string, WireRecord[]>(groupKeys(all ?? [], ({ owner }) => owner));
+  return entries.flatMap(({ watched, signer }) => {
+    const records = byZone.get(watched.zone) ?? [];
+    const rcode = records.length === 0 && signer !== undefined ? 2 : 0;
+    const reply = all ? { rcode, isAuthoritative: true, records } : read && "silent";
+    return [reply, reply, reply];
+  });
+}
+
+const isSignedByUs = ({ keys }: WatchedZone): boolean =>
+  keys.some(({ id, signs }) => signs && id !== undefined);
+
+/** Asks the cluster only about keys that are new or in doubt. Returns what it has answered. */
+async function compareKeys(
+  run: DoctorRun,
+  { owner, path }: Member,
+  entries: readonly Entry[],
+): Promise<Map<string, OwnKey> | undefined> {
+  const due = entries.filter(({ watched, signer, verdict }) => {
+    const { keys, isOurs, comparedMs } = watched;
+    const isInDoubt = signer === undefined || !isSignedByUs(watched);
+    const isUrgent = isOurs && (verdict.cause !== undefined || !isSignedByUs(watched));
+    const isOld = !run.isLight || Math.abs(Date.now() - (comparedMs ?? 0)) > compareMs;
+    return keys.length > 0 && (comparedMs === undefined || (isInDoubt && (isUrgent || isOld)));
+  });
+  const marks = due.flatMap(({ watched }) => watched.keys.map(({ mark }) => mark));
+  const found = await (marks.length === 0
+    ? []
+    : runJob(owner, "zoneKeys", { configFile: path, marks }).catch(() => undefined));
+  const own = found && new Map(found.map((key) => [key.mark, key]));
+  for (const entry of own === undefined ? [] : due) {
+    // A key that the cluster has lost is still the zone's, and status must miss it.
+    const keys = entry.watched.keys.map((key) => {
+      const { id, token } = own?.get(key.mark) ?? key;
+      return { ...key, id, token };
+    });
+    const watched = { ...entry.watched, keys, comparedMs: Date.now() };
+    entry.watched = { ...watched, isOurs: watched.isOurs || isSignedByUs(watched) };
+  }
+  for (const { watched, told, verdict } of entries) {
+    const isOff = watched.usesToken && told?.keys === "elsewhere";
+    const lack = watched.comparedMs === undefined ? "keys-unchecked" : "foreign";
+    const cause = isSignedByUs(watched) ? (isOff ? "off-token" : undefined) : lack;
+    Object.assign(verdict, { cause: verdict.cause ?? cause });
+  }
+  return own;
+}
+
+function reportFaults(run: DoctorRun, entries: readonly Entry[]): void {
+  const ends = entries.flatMap(({ watched, verdict: { expiresMs: timeMs } }) =>
+    timeMs === undefined ? [] : { kind: "rrsig", subject: zoneKeyName(watched.zone), timeMs },
+  );
+  run.facts.deadlines.push(...ends.toSorted((a, b) => a.timeMs - b.timeMs).slice(0, mostDeadlines));
+  const groups = groupKeys(
+    entries,
+    ({ verdict: { cause }, watched }) => cause && `${cause} ${watched.source}`,
+  );
+  for (const [, group] of groups) {
+    const [first] = group;
+    const cause = first?.verdict.cause;
+    if (first === undefined || cause === undefined || zoneCauses[cause][0] === "pending") continue;
+    const { watched, signer } = first;
+    const [state] = zoneCauses[cause];
+    const names = run.facts.named(group.map((one) => one.watched.zone));
+    const [subject, words] = [
+      group.length === 1 ? "the zone" : "each of the zones",
+      wordsOf(cause),
+    ];
+    run.facts.checked.add(subject).add(words);
+    const text = publicly`${subject} ${names} ${words}`;
+    const code = state === "unknown" ? "UNCHECKED" : watched.isKnot ? "KNOT_ZONE" : "ZONE";
+    const fix = signer?.fix ?? "thsm doctor    # after reading the signer's log";
+    // A report has the zones' states too. Release 0.4.0 reads only its findings.
+    if (state === "failing" || state === "expiring") run.report(code, text, fix);
+    else if (!run.isLight) run.reportRisk(code, text, fix);
+  }
+}

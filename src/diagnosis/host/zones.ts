@@ -1,0 +1,48 @@
+/** @module The checks of a name server's zones, in order: ask the signers, query the zones, and remember them. */
+import { absolute } from "../../dns/names.js";
+import { HsmError } from "../../errors.js";
+import { canBecome } from "../../process/users.js";
+import type { Knot } from "./applications.js";
+import type { DoctorRun } from "./doctor-run.js";
+import { checkSupply } from "./knot-supply.js";
+import { askKnot } from "./knot-zones.js";
+import type { Member } from "./member.js";
+import { readWatchedZones, saveWatchedZones, settingsFileOf } from "./watched-zones.js";
+import type { ZoneSettings } from "./watched-zones.js";
+import type { Signer, WatchedZone } from "./zone-types.js";
+import { watchZones } from "./zone-watch.js";
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT` if `forgotten` is not a watched zone */
+export async function checkZones(
+  run: DoctorRun,
+  client: Member | undefined,
+  settings: ZoneSettings,
+  { knots, others }: { readonly knots: readonly Knot[]; readonly others: readonly Signer[] },
+  forgotten: string | undefined,
+): Promise<void> {
+  const read = client && (await readWatchedZones(run, client));
+  const saved = read ?? new Map<string, WatchedZone>();
+  if (forgotten !== undefined) {
+    if (client === undefined || !saved.delete(absolute(forgotten, "."))) {
+      const text = `this host has seen no zone ${forgotten}: run this command as root on the name server, with a name that thsm status shows`;
+      throw new HsmError("ERR_INVALID_ARGUMENT", text);
+    }
+    await saveWatchedZones(client, [...saved.values()]);
+    run.note(`forgot ${forgotten}; if its signer or zones.toml still has it, it is watched afresh`);
+  }
+  await run.passes("the zones", async () => {
+    const signers: Signer[] = [];
+    for (const knot of knots)
+      if (canBecome(knot.user)) signers.push(await askKnot(run, knot, saved));
+    signers.push(...others);
+    if (client !== undefined) {
+      const zones = new Map(settings.zones?.map((zone) => [absolute(zone, "."), {}]));
+      signers.push({ source: settingsFileOf(client), isComplete: true, server: undefined, zones });
+    }
+    const zones = await watchZones(run, client, settings, signers, saved);
+    if (client?.login?.cluster.mayDeal(client.login.name) === false) checkSupply(run, zones);
+    // The doctor changes nothing, and another user's view is partial.
+    if (client && read && run.isLight && canBecome(client.owner))
+      await saveWatchedZones(client, zones);
+  });
+}

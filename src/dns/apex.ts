@@ -1,0 +1,131 @@
+/** @module Validates a zone's SOA and DNSKEY RRsets as a resolver would (RFC 4035 §5.3), and tells which keys sign them. */
+import { createHash } from "node:crypto";
+import { unlessRefused } from "../errors.js";
+import {
+  keyRdataOf,
+  rrsigHeadOf,
+  rrsigOf,
+  zoneKeyIn,
+  zoneRecords,
+  type ZoneKey,
+} from "./master-file.js";
+import { nameInWire, typeNumber, typeOf, wireOf } from "./names.js";
+import type { WireRecord } from "./query.js";
+import { isRrsetSignatureBy, publicKeyIn } from "./verify-rrsig.js";
+
+/** The validity period of an RRSIG. */
+export interface Validity {
+  readonly covered: string;
+  readonly startMs: number;
+  readonly endMs: number;
+}
+
+export interface ApexKey extends ZoneKey {
+  readonly data: Buffer;
+  /** Its signatures that verify, whether or not they are current. */
+  readonly signed: Validity[];
+}
+
+export interface Apex {
+  readonly fault: "unsigned" | "bogus" | "expired" | "premature" | undefined;
+  /** Those with a supported algorithm. */
+  readonly keys: readonly ApexKey[];
+}
+
+const headBytes = 18;
+/** Colliding key tags would otherwise multiply the work. */
+const mostRecords = 32;
+const digests: ReadonlyMap<number, string> = new Map([
+  [1, "sha1"],
+  [2, "sha256"],
+  [4, "sha384"],
+]);
+
+/** `records` may include others, and duplicates. */
+export function validateApex(zone: string, records: readonly WireRecord[], nowMs: number): Apex {
+  const own = records.filter(({ owner }) => owner === zone);
+  const rrset = (wanted: string): Buffer[] => {
+    const all = own.flatMap(({ type, data }) => (type === wanted ? data : []));
+    return [...new Map(all.map((data) => [data.toString("latin1"), data])).values()];
+  };
+  const keys = rrset("DNSKEY")
+    .slice(0, mostRecords)
+    .flatMap((data): ApexKey[] => {
+      const key = unlessRefused(() => zoneKeyIn(zone, data, 0));
+      return key === undefined ? [] : [{ ...key, data, signed: [] }];
+    });
+  const faults = ["DNSKEY", "SOA"].map((type): Apex["fault"] => {
+    const rrsigs = rrset("RRSIG").flatMap((data) => {
+      const validity = validityIn(zone, data, nowMs);
+      return validity?.covered === type ? { validity, data } : [];
+    });
+    if (rrsigs.length === 0 || keys.length === 0) return "unsigned";
+    const verified = rrsigs.slice(0, mostRecords).flatMap(({ validity, data }) => {
+      const signer = keys.find((key) => isSignedBy(key, data, rrset(type)));
+      signer?.signed.push(validity);
+      return signer === undefined ? [] : validity;
+    });
+    if (verified.length === 0) return "bogus";
+    if (verified.every(({ endMs }) => endMs < nowMs)) return "expired";
+    return verified.some((one) => isCurrent(one, nowMs)) ? undefined : "premature";
+  });
+  return { fault: faults.find((one) => one !== undefined), keys };
+}
+
+export function isCurrent({ startMs, endMs }: Validity, nowMs: number): boolean {
+  return startMs <= nowMs && nowMs <= endMs;
+}
+
+/** Undefined unless `zone` has made the RRSIG. Its times are serial numbers (RFC 4034 §3.1.5). */
+export function validityIn(zone: string, rrsig: Buffer, nowMs: number): Validity | undefined {
+  if (nameInWire(rrsig, headBytes)?.name !== zone) return undefined;
+  const now = Math.floor(nowMs / 1000);
+  const timeAt = (at: number): number => 1000 * (now + ((rrsig.readUInt32BE(at) - now) | 0));
+  return { covered: typeOf(rrsig.readUInt16BE()), startMs: timeAt(12), endMs: timeAt(8) };
+}
+
+function isSignedBy(key: ApexKey, rrsig: Buffer, rdatas: readonly Buffer[]): boolean {
+  const { owner, algorithm, keyTag, data } = key;
+  if (rrsig[2] !== algorithm || rrsig.readUInt16BE(16) !== keyTag) return false;
+  const head = Buffer.concat([rrsig.subarray(0, headBytes), wireOf(owner)]);
+  const publicKey = publicKeyIn(data);
+  return (
+    publicKey !== undefined &&
+    isRrsetSignatureBy(publicKey, rrsig.subarray(head.length), { head, owner, rdatas })
+  );
+}
+
+/** Whether a resolver that has these DS records accepts one of the keys. Without a usable record, it does not validate. */
+export function isAnchored(keys: readonly ApexKey[], dsRecords: readonly Buffer[]): boolean {
+  const matches = dsRecords.flatMap((ds) => {
+    const hash = digests.get(ds[3] ?? 0);
+    if (hash === undefined) return [];
+    return keys.some(({ owner, data }) =>
+      createHash(hash).update(wireOf(owner)).update(data).digest().equals(ds.subarray(4)),
+    );
+  });
+  return matches.length === 0 || matches.includes(true);
+}
+
+/**
+ * The SOA, DNSKEY and RRSIG records among the lines of a master file, in which an SOA record's times are plain numbers.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
+export async function apexRecordsIn(lines: Iterable<string>): Promise<WireRecord[]> {
+  const records: WireRecord[] = [];
+  for await (const record of zoneRecords(lines)) {
+    const { owner, type, data } = record;
+    const add = (...parts: Buffer[]): unknown =>
+      records.push({ owner, type, data: Buffer.concat(parts) });
+    if (type === "DNSKEY") add(keyRdataOf(record));
+    if (type === "SOA") {
+      const numbers = data.slice(2).map((one) => Number(one).toString(16).padStart(8, "0"));
+      add(...data.slice(0, 2).map(wireOf), Buffer.from(numbers.join(""), "hex"));
+    }
+    if (type === "RRSIG") {
+      const { covered, signature } = rrsigOf(record);
+      add(rrsigHeadOf(record, typeNumber(covered) ?? 0), Buffer.from(signature, "base64url"));
+    }
+  }
+  return records;
+}

@@ -1,0 +1,182 @@
+/** @module Asks one DNS server many questions, over one TCP connection (RFC 7766), which no rate limit or truncation affects. */
+import { connect, isIP } from "node:net";
+import { nameInWire, typeOf, wireOf } from "./names.js";
+
+export interface Question {
+  readonly name: string;
+  readonly type: number;
+}
+
+export interface WireRecord {
+  /** Lower-case and absolute. */
+  readonly owner: string;
+  readonly type: string;
+  /** RDATA. That of an SOA record is in canonical form (RFC 4034 §6.2). */
+  readonly data: Buffer;
+}
+
+export interface Reply {
+  readonly rcode: number;
+  readonly isAuthoritative: boolean;
+  /** Those of the answer and authority sections. */
+  readonly records: readonly WireRecord[];
+}
+
+export interface Server {
+  /** `ADDRESS` or `ADDRESS@PORT`. */
+  readonly address: string;
+  /** The address may belong to another host. */
+  readonly mayBeRemote?: boolean;
+  readonly isResolver?: boolean;
+}
+
+export const rcodes = { noError: 0, servfail: 2, nxdomain: 3 } as const;
+
+const headerBytes = 12;
+/** BIND reads no further while it has 23 open queries. */
+const mostOpen = 20;
+const recursionDesired = 0x01_00;
+const checkingDisabled = 0x00_10;
+/** An OPT record with the flag DNSSEC OK. */
+const ednsRecord = Buffer.from("00002904d0000080000000", "hex");
+
+export function isServerAddress(text: string): boolean {
+  const [, host = "", port = "53"] = /^([^@]*)(?:@(\d{1,5}))?$/.exec(text) ?? [];
+  return isIP(host) !== 0 && Number(port) > 0 && Number(port) <= 0xff_ff;
+}
+
+/**
+ * The replies, in the order of the questions. `silent` stands for a question without a usable reply, and undefined for
+ * one that was not asked within `totalMs`.
+ */
+export async function askServer(
+  server: Server,
+  questions: readonly Question[],
+  { silenceMs = 5000, totalMs = 25_000 }: { silenceMs?: number; totalMs?: number } = {},
+): Promise<(Reply | "silent" | undefined)[]> {
+  const replies: (Reply | "silent" | undefined)[] = questions.map(() => undefined);
+  const endMs = performance.now() + totalMs;
+  // Some servers close a connection after a number of queries.
+  while (replies.includes(undefined) && performance.now() < endMs) {
+    if ((await exchange(server, questions, replies, silenceMs, endMs)) === 0)
+      return replies.map((one) => one ?? "silent");
+  }
+  return replies;
+}
+
+/** Uses one connection, and returns the number of replies. */
+function exchange(
+  { address, mayBeRemote = false, isResolver = false }: Server,
+  questions: readonly Question[],
+  replies: (Reply | "silent" | undefined)[],
+  silenceMs: number,
+  endMs: number,
+): Promise<number> {
+  if (!isServerAddress(address)) return Promise.resolve(0);
+  const [host = "", port = "53"] = address.split("@");
+  const waiting = [...replies.keys()].filter((index) => replies[index] === undefined).toReversed();
+  const open = new Map<number, number>();
+  let [count, unread] = [0, Buffer.alloc(0)];
+  // Only an address of this host can be the source of a connection.
+  const socket = connect({ host, port: Number(port), ...(!mayBeRemote && { localAddress: host }) });
+  const send = (): void => {
+    const queries = [];
+    while (open.size < mostOpen && performance.now() < endMs) {
+      const index = waiting.pop() ?? -1;
+      const question = questions[index];
+      if (question === undefined) break;
+      open.set(index & 0xff_ff, index);
+      queries.push(queryOf(index & 0xff_ff, question, isResolver));
+    }
+    if (open.size === 0) socket.destroy();
+    else if (queries.length > 0) socket.write(Buffer.concat(queries));
+  };
+  // Bytes that complete no reply do not extend the wait.
+  const timer = setTimeout(() => {
+    for (const index of open.values()) replies[index] = "silent";
+    socket.destroy();
+  }, silenceMs);
+  socket.setNoDelay().once("connect", send);
+  socket.on("data", (chunk: Buffer) => {
+    unread = Buffer.concat([unread, chunk]);
+    while (unread.length >= 2 && unread.length >= 2 + unread.readUInt16BE()) {
+      const message = unread.subarray(2, 2 + unread.readUInt16BE());
+      unread = unread.subarray(2 + message.length);
+      const id = message.length < headerBytes ? -1 : message.readUInt16BE();
+      const index = open.get(id);
+      if (index === undefined) continue;
+      open.delete(id);
+      replies[index] = replyIn(message) ?? "silent";
+      count += 1;
+      timer.refresh();
+    }
+    send();
+  });
+  return new Promise((resolve) => {
+    socket.on("error", () => undefined);
+    socket.once("close", () => {
+      clearTimeout(timer);
+      resolve(count);
+    });
+  });
+}
+
+function queryOf(id: number, { name, type }: Question, isRecursive: boolean): Buffer {
+  const question = Buffer.concat([wireOf(name), Buffer.of(type >> 8, type & 0xff, 0, 1)]);
+  const head = Buffer.alloc(2 + headerBytes);
+  const length = headerBytes + question.length + ednsRecord.length;
+  const flags = isRecursive ? recursionDesired | checkingDisabled : 0;
+  for (const [i, value] of [length, id, flags, 1, 0, 0, 1].entries())
+    head.writeUInt16BE(value, 2 * i);
+  return Buffer.concat([head, question, ednsRecord]);
+}
+
+/** Undefined if the message is malformed. */
+export function replyIn(message: Buffer): Reply | undefined {
+  try {
+    const records: WireRecord[] = [];
+    let at = headerBytes;
+    for (let left = message.readUInt16BE(4); left > 0; left--) at = expand(message, at).end + 4;
+    for (let left = message.readUInt16BE(6) + message.readUInt16BE(8); left > 0; left--) {
+      const { wire, end } = expand(message, at);
+      const [type, start] = [typeOf(message.readUInt16BE(end)), end + 10];
+      at = start + message.readUInt16BE(end + 8);
+      const owner = nameInWire(wire, 0)?.name;
+      if (owner === undefined || at > message.length) return undefined;
+      const data = type === "SOA" ? soaIn(message, start, at) : message.subarray(start, at);
+      records.push({ owner, type, data });
+    }
+    const flags = message.readUInt16BE(2);
+    return { rcode: flags & 0xf, isAuthoritative: (flags & 0x04_00) !== 0, records };
+  } catch (error) {
+    if (error instanceof RangeError) return undefined;
+    throw error;
+  }
+}
+
+function soaIn(message: Buffer, start: number, end: number): Buffer {
+  const server = expand(message, start);
+  const mailbox = expand(message, server.end);
+  return Buffer.concat([server.wire, mailbox.wire, message.subarray(mailbox.end, end)]);
+}
+
+/** A name in lower case and without compression (RFC 1035 §4.1.4). @throws RangeError */
+function expand(message: Buffer, start: number): { wire: Buffer; end: number } {
+  const bytes: number[] = [];
+  let [at, end] = [start, 0];
+  // A name has at most 128 labels, and a loop of pointers has no end.
+  for (let steps = 0; steps < 256; steps++) {
+    const length = message.readUInt8(at);
+    if (length >= 0xc0) {
+      end ||= at + 2;
+      at = message.readUInt16BE(at) & 0x3f_ff;
+      continue;
+    }
+    bytes.push(length);
+    if (length === 0) return { wire: Buffer.from(bytes), end: end || at + 1 };
+    for (const byte of message.subarray(at + 1, at + 1 + length))
+      bytes.push(byte >= 0x41 && byte <= 0x5a ? byte + 0x20 : byte);
+    at += 1 + length;
+  }
+  throw new RangeError("a name has no end");
+}

@@ -1,0 +1,265 @@
+/** @module What an operator's status says of the zones that a real Knot or BIND signs, after each report of the name server. */
+import { existsSync } from "node:fs";
+import { rename, rm, writeFile } from "node:fs/promises";
+import { expect } from "chai";
+import { clusterStatus, type ClusterStatus } from "../../../src/diagnosis/index.js";
+import { findProgram } from "../../../src/process/find-program.js";
+import { TestCluster } from "../../support/dev-cluster.js";
+import { need, needs } from "../../support/needs.js";
+import { reservePort } from "../../support/ports.js";
+import { run, succeed } from "../../support/run.js";
+import { thsmProgram } from "../../support/commands.js";
+import { bindFiles, SignerProcess, zoneText } from "../../support/signers.js";
+import { procedure } from "../../support/steps.js";
+import { until } from "../../support/until.js";
+
+const signed = (zone: string): string => `  - domain: ${zone}\n    template: signed\n`;
+const catalog = "  - domain: cat\n    catalog-role: interpret\n    catalog-template: signed\n";
+const members = (serial: number, ...zones: string[]): string =>
+  `@ 0 SOA . . ${serial} 9 9 9 0\n@ NS invalid.\nversion TXT "2"\n${zones.map((zone, i) => `m${i}.zones PTR ${zone}.\n`).join("")}`;
+
+describe("the zones of a name server", function () {
+  this.timeout(120_000);
+  let cluster: TestCluster, status: ClusterStatus;
+  const client = (name = ""): string => `${cluster.dir}/client/${name}`;
+  const configure = (text: string): Promise<void> => writeFile(client("zones.toml"), text);
+  const doctor = (...words: string[]) => cluster.thsm("doctor", ...words, client("client.toml"));
+
+  /** By zone: the cause, or else the state. */
+  async function report(PATH = process.env["PATH"]): Promise<Record<string, string>> {
+    const words = [thsmProgram, "doctor", "--report", client("client.toml")];
+    await succeed(process.execPath, words, { env: { ...cluster.env, PATH } });
+    const sentMs = Date.now();
+    // An agent takes at most two reports a second.
+    await until("the report has arrived", async () => {
+      const before = status?.machines?.find(({ role }) => role === "client")?.time;
+      status = await clusterStatus(cluster.env["THSM_OPERATOR_CONFIG"]!, { isQuick: true });
+      const { time } = status.machines!.find(({ role }) => role === "client")!;
+      return time !== before && sentMs > Date.parse(time!);
+    });
+    return Object.fromEntries(status.zones?.map((one) => [one.zone, one.cause ?? one.state]) ?? []);
+  }
+
+  const loaded = (
+    signer: SignerProcess,
+    count: number,
+    line = /\] loaded, serial/g,
+  ): Promise<void> =>
+    until(`${count} zones`, () => (signer.log.match(line)?.length ?? 0) >= count, 60_000);
+
+  async function destroyKeys(zone: string): Promise<void> {
+    for (const { keyId, name } of status.margins)
+      if (name?.startsWith(`${zone} `)) await cluster.thsmJson("key", "destroy", keyId);
+  }
+
+  before(async () => {
+    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+  });
+  after(() => cluster?.close());
+
+  describe("in Knot's included files and catalogs", () => {
+    const step = procedure();
+    const [both, policy] = [
+      signed("a.test") + catalog,
+      "rrsig-refresh: 7d\n    single-type-signing: on",
+    ];
+    const healthy = { "a.test": "valid", "m.test": "valid" };
+    let knot: SignerProcess, port: number;
+    const start = (): void => knot.start("knotd", "-c", knot.at("knot.conf"));
+
+    before(async () => {
+      [knot, port] = [new SignerProcess(cluster, "knot"), await reservePort()];
+      await knot.configureKnot(
+        port,
+        `${both}  - domain: disk.test\n    template: signed\n    dnssec-policy: disk\n`,
+        policy,
+      );
+      await knot.put("cat.zone", members(1, "m.test"));
+      await configure(`knot = "${knot.at("knot.conf")}"\n`);
+      start();
+      await loaded(knot, 4);
+    });
+    after(() => knot.stop());
+
+    step("are valid, and give the keys their names", async () => {
+      expect(await report()).to.deep.equal(healthy);
+      expect([status.standing.signing, status.findings.filter(({ zones }) => zones)]).to.deep.equal(
+        ["works", []],
+      );
+      expect(status.margins.map(({ name }) => name).join())
+        .to.match(/a\.test CSK \d/)
+        .and.match(/m\.test CSK \d/);
+      const [{ expires, renewBefore }] = status.zones as [Required<ClusterStatus>["zones"][0]];
+      expect(Date.parse(expires!) - Date.parse(renewBefore!)).to.equal(0.75 * 7 * 86_400_000);
+    });
+
+    step("are not being renewed while they are frozen", async () => {
+      await knot.knotc("-b", "zone-freeze", "m.test");
+      expect(await report()).to.deep.equal({ ...healthy, "m.test": "stalled" });
+      expect(status.standing.summary).to.match(/^ZONE m.test IS NOT BEING RENEWED;/);
+      await knot.knotc("-b", "zone-thaw", "m.test");
+    });
+
+    step("fail while Knot is stopped, and the doctor still reads its configuration", async () => {
+      await knot.stop();
+      expect(await report()).to.deep.equal({ "a.test": "no-answer", "m.test": "no-answer" });
+      expect(status.standing).to.include({ signing: "fails" });
+      expect(status.standing.summary).to.match(/^2 OF 2 ZONES FAIL;/);
+      await knot.configureKnot(port, both, "algorithm: ed448");
+      const { code, text } = await cluster.thsm("doctor", knot.at("knot.conf"));
+      expect([code, text]).to.match(/^3,SETTING_WRONG .* ed448/);
+      await knot.configureKnot(port, both, policy);
+    });
+
+    step(
+      "fail if Knot has lost its keys and generated others, until an operator accepts them",
+      async () => {
+        for (const name of ["keys", "journal"]) await rm(knot.at(name), { recursive: true });
+        start();
+        await loaded(knot, 3);
+        await report();
+        expect(await report()).to.deep.equal({
+          "a.test": "ksk-replaced",
+          "m.test": "ksk-replaced",
+        });
+        expect((await doctor("--forget-zone", "other.test")).text).to.include("has seen no zone");
+        for (const zone of ["A.test", "m.test."]) await doctor("--forget-zone", zone);
+        expect(await report()).to.deep.equal(healthy);
+      },
+    );
+
+    step("stay watched after Knot drops them, until their keys are destroyed", async () => {
+      await knot.put("cat.zone", members(2));
+      await knot.knotc("-b", "zone-reload", "cat");
+      await until(
+        "the member is gone",
+        async () => !(await knot.knotc("zone-status")).text.includes("m.test"),
+      );
+      expect(await report()).to.deep.equal({ ...healthy, "m.test": "refused" });
+      await destroyKeys("m.test");
+      expect(await report()).to.deep.equal({ "a.test": "valid" });
+    });
+
+    step("are reported if Knot signs them without the token", async () => {
+      await knot.configureKnot(port, `${signed("a.test")}    dnssec-policy: disk\n`, policy);
+      expect(await report()).to.deep.equal({ "a.test": "off-token" });
+      expect(status.findings.map(({ code }) => code)).to.include("zone-foreign");
+      await rm(client("zones.toml"));
+      await doctor("--forget-zone", "a.test");
+      expect(await report()).to.deep.equal({});
+    });
+  });
+
+  describe("in Knot's configuration database, without an address", () => {
+    const step = procedure();
+    let knot: SignerProcess;
+    const start = (): void => knot.start("knotd", "-C", knot.at("confdb"));
+
+    before(async () => {
+      knot = new SignerProcess(cluster, "db");
+      await knot.configureKnot(undefined, signed("b.test"));
+      await succeed(findProgram("knotc")!, [
+        "-C",
+        knot.at("confdb"),
+        "conf-import",
+        knot.at("knot.conf"),
+      ]);
+      await rename(knot.at("knot.conf"), knot.at("unused"));
+      await configure(`knot = "${knot.at("confdb")}"\n`);
+      start();
+      await loaded(knot, 1);
+      await until("the control socket", () => existsSync(knot.at("knot.sock")));
+    });
+    after(() => knot.stop());
+
+    step("stay valid during a rollover", async () => {
+      expect(await report()).to.deep.equal({ "b.test": "valid" });
+      const before = status.zones![0]!.keys.find((key) => key.startsWith("ZSK"));
+      await knot.knotc("zone-key-rollover", "b.test", "zsk");
+      await until(
+        "the ZSK is replaced",
+        async () => {
+          expect(await report()).to.deep.equal({ "b.test": "valid" });
+          return !status.zones![0]!.keys.includes(before!);
+        },
+        60_000,
+      );
+    });
+
+    step("are not being renewed without their keys, and fail after a restart", async () => {
+      await destroyKeys("b.test");
+      expect(await report()).to.deep.equal({ "b.test": "key-lost" });
+      await knot.stop();
+      start();
+      await loaded(
+        knot,
+        1,
+        /failed to load private keys[^]*control, binding|control, binding[^]*failed to load private keys/g,
+      );
+      expect(await report()).to.deep.equal({ "b.test": "servfail" });
+      const { code, text } = await run(process.execPath, [
+        thsmProgram,
+        "doctor",
+        knot.at("confdb"),
+      ]);
+      expect([code, text]).to.match(/^3,KNOT_ZONE +the zone b.test answers SERVFAIL/m);
+      await rm(client("zones.toml"));
+      await doctor("--forget-zone", "b.test");
+    });
+  });
+
+  needs(need(existsSync(bindFiles), "bin/setup --with-bind")).describe("in BIND", () => {
+    const step = procedure();
+    const zones = (policy: string): string =>
+      `zone "c.test" { type primary; file "z.zone"; dnssec-policy "${policy}"; };
+zone "disk.test" { type primary; file "d.zone"; dnssec-policy default; };\n`;
+    let bind: SignerProcess, port: number, path: string;
+
+    async function start(policy: string): Promise<void> {
+      path = await bind.configureBind(port, zones(policy), "signatures-refresh P4D;");
+      bind.start(`${bindFiles}/sbin/named`, "-g", "-c", bind.at("named.conf"));
+      await until(
+        "both zones are signed",
+        async () => {
+          const answers = ["c.test", "disk.test"].map((zone) =>
+            run("dig", ["@127.0.0.1", "-p", `${port}`, "+tcp", "+dnssec", zone, "SOA"]),
+          );
+          return (await Promise.all(answers)).every(({ text }) => text.includes("RRSIG"));
+        },
+        60_000,
+      );
+    }
+
+    before(async () => {
+      [bind, port] = [new SignerProcess(cluster, "bind"), await reservePort()];
+      await bind.put("d.zone", zoneText);
+      await configure(`bind = "${bind.at("named.conf")}"\n`);
+      await start("p");
+    });
+    after(() => bind.stop());
+
+    step("are those that our keys sign, and give those keys their names", async () => {
+      expect(await report(path)).to.deep.equal({ "c.test": "valid" });
+      expect(status.margins.map(({ name }) => name).join()).to.match(/c\.test CSK \d/);
+    });
+
+    step("are checked for foreign keys and against the parent if zones.toml says so", async () => {
+      const server = `"127.0.0.1@${port}"`;
+      await configure(`zones = ["disk.test", "absent.test"]\nserver = ${server}\n`);
+      expect(await report()).to.deep.equal({
+        "c.test": "valid",
+        "disk.test": "foreign",
+        "absent.test": "refused",
+      });
+      await configure(`resolver = "127.0.0.1@${await reservePort()}"\n`);
+      expect(await report()).to.include({ "c.test": "ds-unchecked" });
+      await rm(client("zones.toml"));
+    });
+
+    step("are not being renewed without their key", async () => {
+      await destroyKeys("c.test");
+      await configure(`zones = ["c.test"]\n`);
+      expect(await report()).to.include({ "c.test": "key-lost" });
+    });
+  });
+});
