@@ -5,6 +5,7 @@
  */
 
 import { roundedSpan } from "../util/durations.js";
+import { opaqueLabel } from "../util/key-groups.js";
 
 const whole = new Intl.NumberFormat("en-US");
 
@@ -33,6 +34,11 @@ export function duration(ms: number): string {
 /** "40 s", "9 min", "3 days" */
 export function span(ms: number): string {
   return roundedSpan(ms / 1000, { minute: "min", second: "s" });
+}
+
+/** Cuts a label that is only a random id. */
+export function shortened(label: string): string {
+  return opaqueLabel.test(label) ? `${label.slice(0, 8)}…` : label;
 }
 
 export function bytes(value: number): string {

@@ -82,16 +82,32 @@ describe("the warnings of the status and the dashboard", () => {
     );
   });
 
+  it("show once that a name server is silent, or that the streams have no leader", () => {
+    const findings: StatusFinding[] = [
+      { code: "zone-unchecked", machine: "ns", cause: "no-report", text: "unchecked" },
+      { code: "stream-leaderless", text: "THSM_REQ" },
+      { code: "stream-leaderless", text: "THSM_KEY" },
+    ];
+    expect(causesOf(statusWith({ overdue: ["ns"], findings }))).to.deep.equal([
+      "cluster! stream-leaderless",
+      "ns1.example.net report-missing zone-unchecked",
+    ]);
+  });
+
   it("put first what stops signing, and fold a zone's second warning", () => {
     const findings = [
       { code: "of-a-later-release", machine: "n1", text: "new" },
-      { code: "knot-fault", machine: "ns", cause: "KNOT_ZONE", text: "twice" },
+      { code: "knot-fault", machine: "ns", cause: "KNOT_ZONE", text: "twice: it has expired" },
+      { code: "knot-fault", machine: "ns", cause: "KNOT_ZONE", text: "the key database is gone" },
       { code: "zone-failing", machine: "ns", text: "zone fails" },
     ] as StatusFinding[];
-    const status = statusWith({ findings });
+    const status = statusWith({
+      findings,
+      zones: [zone("a", { state: "failing", text: "has expired" })],
+    });
     expect(formatStatus(status, true))
       .to.include(
-        "host ns1.example.net:\n  URGENT  zone fails\nhost h1.example.net:\n  warning new\n",
+        "host ns1.example.net:\n  URGENT  the key database is gone\n  URGENT  zone fails\nhost h1.example.net:\n  warning new\n",
       )
       .and.not.include("twice");
     expect(formatStatus(statusWith({ findings: findings.slice(0, 2) }), true)).to.include("twice");

@@ -8,7 +8,8 @@ import type {
 } from "../../audit/index.js";
 import type { KeyExposure } from "../../client/index.js";
 import type { KeyNames } from "../../diagnosis/key-names.js";
-import { opaqueLabel, titleOf } from "../../util/key-groups.js";
+import { titleOf } from "../../util/key-groups.js";
+import { shortened } from "../format.js";
 import { markup, untrusted, type Html } from "../html/markup.js";
 
 export interface Report {
@@ -39,8 +40,4 @@ export interface Report {
 export function keyIn({ names }: Report, { key, label }: { key: string; label: string }): Html {
   const title = titleOf({ label, name: names?.get(label)?.name }) ?? label;
   return markup`${untrusted(shortened(title))} <code class="quiet">${key.slice(0, 12)}</code>`;
-}
-
-function shortened(label: string): string {
-  return opaqueLabel.test(label) ? `${label.slice(0, 8)}…` : label;
 }

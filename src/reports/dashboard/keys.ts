@@ -1,7 +1,7 @@
 /** @module The dashboard's table of keys by nodes. */
 import type { KeyMargin } from "../../client/index.js";
 import { groupKeys, keyText, titleOf } from "../../util/key-groups.js";
-import { count, counted, day } from "../format.js";
+import { count, counted, day, shortened } from "../format.js";
 import { markup, untrusted, type Content, type Html } from "../html/markup.js";
 import { table } from "../html/table.js";
 import { isBackedUp, isLoss, signersOf } from "../../diagnosis/index.js";
@@ -59,7 +59,7 @@ function rowOf(first: KeyMargin, keys: readonly KeyMargin[], index: number): Con
     : markup`<span class="tag bad">✕ missing</span>`;
   return [
     keys.length === 1
-      ? markup`${untrusted(titleOf(first) ?? "")} <code class="quiet">${first.keyId.slice(0, 8)}</code>`
+      ? markup`${untrusted(shortened(titleOf(first) ?? ""))} <code class="quiet">${first.keyId.slice(0, 8)}</code>`
       : listOf(keys, index),
     nodes,
     threshold,

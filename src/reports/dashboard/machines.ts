@@ -22,20 +22,25 @@ export function machinesSection(
     markup`<ul class="roles">${residents.map((one) => roleOf(one, nowMs))}</ul>`,
     time && markup`<span class="keep">${span(nowMs - Date.parse(time))} ago</span>`,
     [...new Set(residents.flatMap((one) => one.figures?.software ?? one.software ?? []))].map(
-      (version) => markup`<span class="keep quiet">${untrusted(version)}</span> `,
+      (version) => markup`<div class="keep quiet">${untrusted(version)}</div>`,
     ),
   ];
-  // Members that make no reports, as in containers, share the last row.
+  // Members that make no reports, as in containers, share the last row. An operator's host need not report.
   const [known, unknown] = [hosts.filter(({ time }) => time), hosts.filter(({ time }) => !time)];
   const rows = known.map((host) => {
     const [first] = host.residents;
     const group = groups.find((one) => one.host?.residents[0]?.name === first?.name);
     return rowOf(untrusted(host.name ?? first?.name ?? ""), stateOf(host, group), host);
   });
-  if (unknown.length > 0) {
-    const residents = unknown.flatMap((host) => host.residents);
+  const silent = unknown
+    .flatMap((host) => host.residents)
+    .filter(({ role }) => role !== "operator");
+  if (silent.length > 0) {
     rows.push(
-      rowOf(markup`<span class="quiet">not reported</span>`, "", { residents, time: undefined }),
+      rowOf(markup`<span class="quiet">not reported</span>`, "", {
+        residents: silent,
+        time: undefined,
+      }),
     );
   }
   return markup`<section id="machines"><h2>Machines</h2>

@@ -115,7 +115,9 @@ function reserveTile(name: string, { present, total, spare }: Reserve): Html {
   const value = `${present ?? "?"} of ${total}`;
   if (spare === undefined) return tile(name, value, "");
   if (spare < 0) return tile(name, value, `${-spare} more needed`, "bad");
-  return tile(name, value, `${spare || "none"} may fail`, spare === 0 ? "warn" : undefined);
+  // A single server never has a reserve, and a permanent colour would distract from real faults.
+  const tone = spare === 0 && total > 1 ? "warn" : undefined;
+  return tile(name, value, `${spare || "none"} may fail`, tone);
 }
 
 function zonesTile(zones: readonly ZoneStatus[]): Content {

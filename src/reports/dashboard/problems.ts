@@ -30,7 +30,7 @@ function card(group: ProblemGroup): Html {
   const items = (some: readonly Problem[]): Html =>
     markup`<ul>${some.map((one) => item(one, `${place} ${problems.indexOf(one)}`))}</ul>`;
   const left = problems.length - mostListed;
-  return markup`<article class="${isUrgent ? "bad" : "warn"}"><h3>${host ? untrusted(place) : "Cluster"} ${isUrgent ? tag("bad", "urgent") : host?.isDown === true ? tag("bad", "down") : ""}</h3>
+  return markup`<article class="${isUrgent ? "bad" : "warn"}"><h3>${host?.name === undefined ? "" : markup`<span class="quiet">Host</span> `}${host ? untrusted(place) : "Cluster"} ${isUrgent ? tag("bad", "urgent") : host?.isDown === true ? tag("bad", "down") : ""}</h3>
 ${items(shown)}${rest.length === 0 ? "" : markup`<details id="more ${place}"><summary>${count(rest.length)} more</summary>${items(rest)}</details>`}
 ${left > 0 ? markup`<p><code>thsm status</code> shows ${count(left)} more.</p>` : ""}</article>`;
 }

@@ -30,6 +30,7 @@ const order = new Intl.Collator("en", { numeric: true });
 
 /** "node n1", "NATS server nats-1" */
 export function residentText({ role, name }: Pick<Resident, "role" | "name">): string {
+  if (name === role) return name;
   return `${role === "server" ? "NATS server" : role} ${name}`;
 }
 

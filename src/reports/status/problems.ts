@@ -55,16 +55,18 @@ export function problemsOf(
 ): ProblemGroup[] {
   const hosts = status ? hostsOf(status) : [];
   const residents = hosts.flatMap((host) => host.residents);
-  const placed = findings.map((one): Placed => ({
-    ...one,
-    resident: residentFor(one, residents),
-    isUrgent: cannotWait(one, status),
-  }));
+  const placed = findings
+    .filter((one) => !repeatsZone(one, status))
+    .map((one): Placed => ({
+      ...one,
+      resident: residentFor(one, residents),
+      isUrgent: cannotWait(one, status),
+    }));
   const groups = [...hosts, undefined].map((host): ProblemGroup => {
     const own = placed.filter(({ resident }) =>
       resident ? host?.residents.includes(resident) === true : host === undefined,
     );
-    const problems = groupKeys(own, (one) => causeOf(one, own, host))
+    const problems = groupKeys(own, (one) => causeOf(one, host))
       .map(([cause, same]) =>
         host && status && cause === "down" ? deathOf(host, same, status.time) : problemOf(same),
       )
@@ -103,34 +105,41 @@ function residentFor(finding: StatusFinding, all: readonly Resident[]): Resident
 }
 
 /** The same text for the warnings of a host that have the same cause. */
-function causeOf(finding: Placed, all: readonly Placed[], host: Host | undefined): string {
-  const { code, text, machine, resident } = finding;
+function causeOf(finding: Placed, host: Host | undefined): string {
+  const { code, cause, text, resident } = finding;
   if (host?.isDown === true && signsOfDeath.test(code)) return "down";
   // One timer makes the reports of all residents.
-  if (code === "report-missing") return code;
+  if (code === "report-missing" || cause === "no-report") return "report";
+  if (code === "stream-leaderless") return code;
   if (resident?.isUp === false && /^(node|server)-away$/.test(code)) return resident.name;
-  if (!isForOlderReaders(finding)) return text;
-  const ofZones = all.find((one) => one.machine === machine && one.code.startsWith("zone-"));
-  return ofZones?.text ?? text;
+  return text;
 }
 
-/** A name server also reports a zone's fault in the form that release 0.4.0 reads. */
-function isForOlderReaders({ code, cause }: StatusFinding): boolean {
-  return !code.startsWith("zone-") && (cause === "KNOT_ZONE" || cause === "ZONE");
+/**
+ * A name server also reports a zone's fault in the form that release 0.4.0 reads. Other findings have the same codes, and
+ * must stay, such as that of a lost key database.
+ */
+function repeatsZone(
+  { cause, machine, text }: StatusFinding,
+  { zones = [] }: Partial<ClusterStatus> = {},
+): boolean {
+  if (cause !== "KNOT_ZONE" && cause !== "ZONE") return false;
+  return zones.some(
+    (one) => one.machine === machine && one.text !== undefined && text.includes(one.text),
+  );
 }
 
 function problemOf(same: readonly Placed[]): Problem {
-  const news = same.filter((one) => !isForOlderReaders(one));
   // A host's own report knows why a program is down.
   const [text = "", ...effects] = new Set(
-    (news.length > 0 ? news : same)
+    same
       .toSorted((a, b) => Number(b.machine !== undefined) - Number(a.machine !== undefined))
       .map((one) => one.text),
   );
   return {
     text,
     effects,
-    isUrgent: (news.length > 0 ? news : same).some((one) => one.isUrgent),
+    isUrgent: same.some((one) => one.isUrgent),
     codes: [...new Set(same.map(({ code }) => code))],
   };
 }

@@ -10,7 +10,7 @@ export interface ZoneRow {
   readonly zones: readonly string[];
   readonly machines: readonly string[];
   readonly state: ZoneStatus["state"];
-  /** Absent if the zones have different reasons. */
+  /** The reason, without the advice that its warning has. Absent if the zones have different reasons. */
   readonly text: string | undefined;
   /** The earliest. */
   readonly expires: string | undefined;
@@ -60,7 +60,7 @@ function rowOf(checks: readonly ZoneStatus[], isRest: boolean): ZoneRow {
     zones,
     machines: distinct((one) => one.machine).toSorted(),
     state: checks[0]?.state ?? "unknown",
-    text: texts.length === 1 ? texts[0] : undefined,
+    text: texts.length === 1 ? texts[0]?.split(/[:.] /)[0] : undefined,
     expires: distinct<string>((one) => one.expires ?? []).toSorted()[0],
     keys: isOne ? distinct<string>((one) => one.keys) : [],
   };
