@@ -1,11 +1,65 @@
 # Prometheus alerting rules for Threshold HSM. Add this file to rule_files. docs/reference/metrics.md describes the metrics.
 # Severity "page": signing is about to stop, has stopped, or cannot be trusted. Severity "ticket": act within days.
+# A page that a reboot could cause waits at least three minutes. The rules are evaluated in order, and some read ALERTS, so
+# that one cause pages once.
 groups:
   - name: threshold-hsm
+    interval: 15s
     rules:
+      - alert: ThsmZoneFailing
+        # A report arrives every 80 s, so one bad report is not enough, and a lasting fault pages within five minutes.
+        expr: max by (machine) (thsm_cluster_zones{state="failing"}) > 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: >-
+            {{ $value }} zones on {{ $labels.machine }} do not validate{{ with printf "thsm_cluster_zone_state{state='failing',machine='%s'}" $labels.machine | query }}, such as {{ . | first | label "zone" }}{{ end }}
+          command: thsm status
+          manual: docs/operate/monitoring.md#alerts
+      - alert: ThsmZoneExpiring
+        expr: >
+          max by (machine) (thsm_cluster_zones{state="expiring"}) > 0
+          unless on (machine) ALERTS{alertname="ThsmZoneFailing", alertstate="firing"}
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: >-
+            The RRSIGs of {{ $value }} zones on {{ $labels.machine }} are not being renewed{{ with printf "thsm_cluster_zone_state{state='expiring',machine='%s'}" $labels.machine | query }}, such as {{ . | first | label "zone" }}{{ end }}
+          command: thsm status
+          manual: docs/operate/monitoring.md#alerts
+      - alert: ThsmZoneUnchecked
+        # A dead name server also fails the status check. Whichever alert fires first keeps the other silent.
+        expr: >
+          max by (machine) (thsm_cluster_zones{state="unknown"}) > 0
+          unless on (machine) ALERTS{alertname=~"ThsmZone(Failing|Expiring)", alertstate="firing"}
+          unless on () ALERTS{alertname="ThsmStatusFails", alertstate="firing"}
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: >-
+            {{ $value }} zones on {{ $labels.machine }} have no recent check{{ with printf "thsm_cluster_zone_state{state='unknown',machine='%s'}" $labels.machine | query }}, such as {{ . | first | label "zone" }}{{ end }}
+          command: thsm status
+          manual: docs/operate/monitoring.md#alerts
+      - alert: ThsmRolloverBlocked
+        # A new key may need every node, so this must outlast a reboot of all nodes in turn.
+        expr: max(thsm_cluster_warnings{code="rollover-blocked"}) > 0
+        for: 30m
+        labels: { severity: page }
+        annotations:
+          summary: "No key can be generated, so the next rollover will stop its zone"
+          command: thsm status
+          manual: docs/keys/keys.md#generate-a-key-while-nodes-are-down
+      - alert: ThsmKeysRunOut
+        expr: min by (machine) (thsm_cluster_zone_keys_end_timestamp_seconds) - time() < 14 * 86400
+        for: 15m
+        labels: { severity: page }
+        annotations:
+          summary: "Knot on {{ $labels.machine }} has no RSA key for a rollover that is due within 14 days"
+          command: thsm status
+          manual: docs/keys/rsa-in-advance.md
       - alert: ThsmCannotSign
-        expr: min by (instance) (thsm_client_spare_nodes) < 0
-        for: 1m
+        expr: min by (instance) (thsm_client_spare_nodes) < 0 unless on (instance) thsm_client_connected == 0
+        for: 3m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has too few nodes to sign with at least one key (spare nodes: {{ $value }})"
@@ -29,25 +83,32 @@ groups:
           command: thsm doctor
           manual: docs/reference/errors.md#error-codes
       - alert: ThsmStatusFails
-        expr: thsm_cluster_signing == 0
-        # A name server's restart can show in the next two checks.
-        for: 3m
+        # Covers what no more specific alert has paged for. A result that is too old is left to ThsmStatusStale.
+        expr: >
+          thsm_cluster_signing == 0
+          unless time() - thsm_cluster_status_timestamp_seconds > 240
+          unless on () ALERTS{alertname=~"Thsm(Zone.*|CannotSign)", alertstate="firing"}
+          unless on () (thsm_client_connected == 0 and on (instance) ALERTS{alertname="ThsmNatsLost", alertstate="firing"})
+        for: 4m
         labels: { severity: page }
         annotations:
           summary: "The last status check on {{ $labels.instance }} found that a key or a name server cannot sign, or could not confirm that signing works"
           command: thsm status
           manual: docs/operate/monitoring.md#status
       - alert: ThsmStatusStale
-        # Only the status check sees the faults of a name server. It must run every minute on at least one host.
-        expr: time() - max(thsm_cluster_status_timestamp_seconds) > 300 or absent(thsm_cluster_status_timestamp_seconds)
-        for: 10m
+        # Only the status check sees the faults of a name server. This pages five minutes after the last one,
+        # whether its target is down or the check hangs.
+        expr: >
+          time() - max(max_over_time(thsm_cluster_status_timestamp_seconds[10m])) > 240
+          or absent_over_time(thsm_cluster_status_timestamp_seconds[10m])
+        for: 1m
         labels: { severity: page }
         annotations:
-          summary: "No recent status check has written its metrics, so a name server could stop signing unnoticed"
-          command: thsm status
+          summary: "There is no recent status check, so a zone could fail unnoticed"
+          command: systemctl status thsm-monitor
           manual: docs/operate/monitoring.md#alerts
       - alert: ThsmStatusWarns
-        expr: max by (code) (thsm_cluster_warnings{code!~"archive-overdue|archive-behind|approvals-end"}) > 0
+        expr: max by (code) (thsm_cluster_warnings{code!~"archive-overdue|archive-behind|approvals-end|zone-.*"}) > 0
         for: 2h
         labels: { severity: ticket }
         annotations:
@@ -166,7 +227,7 @@ groups:
           manual: docs/repair/incidents.md#a-misbehaving-node
       - alert: ThsmNatsLost
         expr: thsm_client_connected == 0 or thsm_node_connected == 0
-        for: 2m
+        for: 3m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} cannot reach any NATS server"

@@ -1,6 +1,6 @@
 /**
- * Metrics of `thsm status` and `thsm audit verify`, written to a file for the textfile collector of Prometheus'
- * node_exporter. docs/reference/metrics.md is generated from these definitions.
+ * Metrics of `thsm status` and `thsm audit verify`. `thsm dashboard` serves them, and `--metrics` writes them to a file
+ * for the textfile collector of Prometheus' node_exporter. docs/reference/metrics.md is generated from these definitions.
  *
  * @module
  */
@@ -13,6 +13,7 @@ import {
   warningCodes,
   type ClusterStatus,
   type NodeStatus,
+  type Standing,
   type StreamStatus,
 } from "../diagnosis/index.js";
 
@@ -29,13 +30,69 @@ export async function writeMetrics(file: string, metrics: readonly Metric[]): Pr
   }
 }
 
-function zoneTime(zone: string, time: string | undefined): Sample {
-  return { labels: { zone }, value: time === undefined ? undefined : Date.parse(time) / 1000 };
+function timeSample(labels: Sample["labels"], time: string | undefined): Sample {
+  return { labels, value: time === undefined ? undefined : Date.parse(time) / 1000 };
 }
 
-/** Only `standing` is available while the member cannot connect to any NATS server. */
+const zoneStates = ["valid", "expiring", "failing", "unknown", "pending"] as const;
+
+/** The alerts use the counts, so that one fault of 2,000 zones is one alert. Each zone adds three series. */
+function zoneMetrics({
+  zones = [],
+  deadlines = [],
+}: Partial<Pick<ClusterStatus, "zones" | "deadlines">>): Metric[] {
+  return [
+    {
+      name: "thsm_cluster_zones",
+      type: "gauge",
+      help: "Number of the name server's zones in each state: valid, expiring, failing, unknown or pending.",
+      samples: [...new Set(zones.map(({ machine }) => machine))].flatMap((machine) =>
+        zoneStates.map((state) => ({
+          labels: { machine, state },
+          value: zones.filter((one) => one.machine === machine && one.state === state).length,
+        })),
+      ),
+    },
+    {
+      name: "thsm_cluster_zone_state",
+      type: "gauge",
+      help: "1 for the zone's present state on the name server. Its other states have no series.",
+      samples: zones.map(({ zone, machine, state }) => ({
+        labels: { zone, machine, state },
+        value: 1,
+      })),
+    },
+    {
+      name: "thsm_cluster_zone_expiry_timestamp_seconds",
+      type: "gauge",
+      help: "Time at which the first of the zone's checked RRSIGs expires, as a Unix timestamp.",
+      samples: zones.map(({ zone, machine, expires }) => timeSample({ zone, machine }, expires)),
+    },
+    {
+      name: "thsm_cluster_zone_renew_timestamp_seconds",
+      type: "gauge",
+      help: "Time from which the renewal of that RRSIG is overdue, as a Unix timestamp.",
+      samples: zones.map(({ zone, machine, renewBefore }) =>
+        timeSample({ zone, machine }, renewBefore),
+      ),
+    },
+    {
+      name: "thsm_cluster_zone_keys_end_timestamp_seconds",
+      type: "gauge",
+      help: "Time of the first rollover for which Knot has no pregenerated RSA key, as a Unix timestamp, for each name server's five most urgent zones.",
+      samples: deadlines.flatMap(({ kind, subject: zone, machine = "", time }) =>
+        kind === "keys" ? timeSample({ zone, machine }, time) : [],
+      ),
+    },
+  ];
+}
+
+/** Only `standing` is available while the member cannot connect to any NATS server, and only its verdict if the check fails. */
 export function statusMetrics(
-  status: Pick<ClusterStatus, "standing"> & Partial<ClusterStatus>,
+  status: Partial<Omit<ClusterStatus, "standing">> & {
+    readonly standing: Pick<Standing, "signing"> & Partial<Standing>;
+  },
+  timeMs: number = Date.now(),
 ): Metric[] {
   const { standing, nodes = [], streams = [], margins = [], findings } = status;
   const { guardedKeys = [], approvals = [] } = status;
@@ -48,15 +105,16 @@ export function statusMetrics(
     {
       name: "thsm_cluster_signing",
       type: "gauge",
-      help: "1 if every key can sign; 0 if one cannot, or if status cannot tell.",
+      help: "1 if every key can sign and no zone has a fault; 0 otherwise, or if status cannot tell.",
       // A fault of the name server makes the verdict of every other host "unknown".
       samples: Number(standing.signing === "works"),
     },
+    ...zoneMetrics(status),
     {
       name: "thsm_cluster_spare_nodes",
       type: "gauge",
       help: "How many more nodes may fail before some key cannot sign. A value of -1 means that one more node is needed.",
-      samples: standing.nodes.spare,
+      samples: standing.nodes?.spare,
     },
     {
       name: "thsm_cluster_key_spare_nodes",
@@ -80,13 +138,13 @@ export function statusMetrics(
       name: "thsm_cluster_approvals_end_timestamp_seconds",
       type: "gauge",
       help: "Time at which the signed key sets of the zone's guarded keys end, as a Unix timestamp.",
-      samples: approvals.map(({ zone, approvedUntil }) => zoneTime(zone, approvedUntil)),
+      samples: approvals.map(({ zone, approvedUntil }) => timeSample({ zone }, approvedUntil)),
     },
     {
       name: "thsm_cluster_approvals_renew_timestamp_seconds",
       type: "gauge",
       help: "Time before which the zone's name server needs the next SKR, as a Unix timestamp.",
-      samples: approvals.map(({ zone, renewBefore }) => zoneTime(zone, renewBefore)),
+      samples: approvals.map(({ zone, renewBefore }) => timeSample({ zone }, renewBefore)),
     },
     {
       name: "thsm_cluster_warnings",
@@ -101,13 +159,13 @@ export function statusMetrics(
       name: "thsm_cluster_servers_away",
       type: "gauge",
       help: "NATS servers that are down, unreachable or storing nothing.",
-      samples: standing.servers.away.length + standing.servers.stopped.length,
+      samples: standing.servers && standing.servers.away.length + standing.servers.stopped.length,
     },
     {
       name: "thsm_cluster_spare_servers",
       type: "gauge",
       help: "Number of additional NATS server failures that signing tolerates; if negative, the number of missing servers.",
-      samples: standing.servers.spare,
+      samples: standing.servers?.spare,
     },
     {
       name: "thsm_cluster_node_up",
@@ -138,13 +196,14 @@ export function statusMetrics(
       name: "thsm_cluster_status_timestamp_seconds",
       type: "gauge",
       help: "Time of the last status check, as a Unix timestamp.",
-      samples: Math.round(Date.now() / 1000),
+      samples: Math.round(timeMs / 1000),
     },
   ];
 }
 
 export function auditMetrics(
-  summary: Pick<AuditSummary, "findings" | "notes" | "signaturesValid">,
+  summary: Partial<Pick<AuditSummary, "findings" | "notes" | "signaturesValid">>,
+  timeMs: number = Date.now(),
 ): Metric[] {
   return [
     {
@@ -169,7 +228,7 @@ export function auditMetrics(
       name: "thsm_audit_end_timestamp_seconds",
       type: "gauge",
       help: "Time at which the last audit finished, as a Unix timestamp.",
-      samples: Math.round(Date.now() / 1000),
+      samples: Math.round(timeMs / 1000),
     },
   ];
 }

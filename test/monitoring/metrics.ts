@@ -102,6 +102,20 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
     streams: [stream],
     margins,
     findings: [],
+    zones: [
+      {
+        zone: "example.com",
+        machine: "ns1",
+        state: "valid",
+        expires: "2026-01-01T00:00:00Z",
+        renewBefore: "2025-12-28T00:00:00Z",
+        checked: "2025-12-20T00:00:00Z",
+        keys: [],
+      },
+    ],
+    deadlines: [
+      { kind: "keys", subject: "example.com", machine: "ns1", time: "2026-06-01T00:00:00Z" },
+    ],
     guardedKeys: [{ keyId: "0".repeat(32), label: "ksk", state: "locked" }],
     approvals: [
       {

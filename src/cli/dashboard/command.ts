@@ -1,52 +1,62 @@
-/** @module `thsm dashboard`: the status as one page, served on the loopback address or written to a file. */
-import { setTimeout as delay } from "node:timers/promises";
-import { Option, type Command } from "commander";
+/** @module `thsm dashboard`: the status as one page, served together with the cluster's metrics, or written to a file. */
+import { isIP } from "node:net";
+import { InvalidArgumentError, Option, type Command } from "commander";
+import { readLastAudit } from "../../audit/archive/archive-audit.js";
+import { installedRoleOf } from "../../deployment/layouts.js";
 import { UnseenStatusError } from "../../diagnosis/index.js";
 import { checkOwnHost, statusOnHost } from "../../diagnosis/host-status.js";
 import { findingsIn } from "../../diagnosis/cluster/machines.js";
-import { describeError } from "../../errors.js";
+import { codeOf, describeError } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { becomeUser } from "../../process/users.js";
 import type { MachineReport } from "../../streams/machine-report.js";
 import { print, type GlobalOptions } from "../context.js";
 import { integerBetween } from "../parse.js";
 import { viewerOf } from "../status/command.js";
-import { renderDashboard, withSample, type Snapshot } from "../../reports/dashboard/page.js";
-import { servePage } from "../../reports/dashboard/server.js";
-import { userFor } from "../../process/service-user.js";
+import { renderDashboard } from "../../reports/dashboard/page.js";
+import { serveDashboard } from "../../reports/dashboard/server.js";
+import { pathsIn, userFor } from "../../process/service-user.js";
+import { printMessage } from "../../process/terminal.js";
+import { Monitor, unknown, type Check } from "./monitor.js";
 
 interface DashboardFlags {
+  readonly listen: string;
   readonly port: number;
   readonly out?: string;
 }
 
-const pauseMs = 1000;
 /** The checks of this host cost more than the status. */
 const ownMs = 15_000;
-const liveMs = 15_000;
 /** Suits a file that is written every minute. */
 const fileMs = 180_000;
 
 export function addDashboardCommand(program: Command): void {
   program
     .command("dashboard")
-    .description("show the status as a live, read-only web page")
+    .description("show the status as a live, read-only web page, and serve its metrics")
+    .option("--listen <address>", "listen on this IP address", ipAddress, "127.0.0.1")
     .option(
       "--port <port>",
-      "listen on this port of 127.0.0.1; 0 chooses a free one",
+      "listen on this port; 0 chooses a free one",
       integerBetween(0, 65_535),
       8053,
     )
     .addOption(
-      new Option("--out <file>", "write the page to this file once, and exit").conflicts("port"),
+      new Option("--out <file>", "write the page to this file once, and exit").conflicts([
+        "port",
+        "listen",
+      ]),
     )
     .addHelpText(
       "after",
       `
 The page shows what 'thsm status' finds, and also deadlines, pending approvals
 and recent events. It has no secret and no approval code, but every user of this
-host can open it. To see it from elsewhere, forward the port with SSH. See
-docs/operate/monitoring.md, “Dashboard”.
+host can open it. To see it from elsewhere, forward the port with SSH. With
+--listen, anyone who can reach that address can open it.
+
+Prometheus finds the cluster's metrics at /metrics. thsm-monitor.service runs
+this command. See docs/operate/monitoring.md, “Dashboard”.
 
 Examples:
   thsm dashboard
@@ -55,72 +65,84 @@ Examples:
 
 Exit codes: 0 success, 1 usage error, 2 failure, 3 the file shows warnings.`,
     )
-    .action(async ({ port, out }: DashboardFlags) => {
+    .action(async ({ listen, port, out }: DashboardFlags) => {
       const options = program.opts<GlobalOptions>();
       const file = viewerOf(options, undefined);
-      if (out === undefined) return await serve(options, file, port);
-      const snapshot = await look(file, await checkOwnHost(file), fileMs);
+      if (out === undefined) return await serve(options, file, listen, port);
+      const snapshot = {
+        ...(await look(file, await checkOwnHost(file))),
+        freshMs: fileMs,
+        samples: [],
+      };
       await writeFileDurably(out, renderDashboard(snapshot), 0o644);
       print(options, { version: 1, file: out }, `wrote ${out}`);
       process.exitCode = snapshot.status?.findings.length === 0 ? 0 : 3;
     });
 }
 
-async function serve(options: GlobalOptions, file: string, port: number): Promise<never> {
+function ipAddress(text: string): string {
+  if (isIP(text) === 0) throw new InvalidArgumentError("expected an IP address, such as 10.0.0.5");
+  return text;
+}
+
+async function serve(
+  options: GlobalOptions,
+  file: string,
+  address: string,
+  port: number,
+): Promise<never> {
   // Root's checks of this host arrive with its reports.
   const user = userFor(file);
   if (user.uid !== process.geteuid?.()) becomeUser(user);
-  let [own, ownAtMs] = [await checkOwnHost(file), performance.now()];
-  let snapshot = await look(file, own, liveMs);
-  let page = renderDashboard(snapshot);
-  const url = await servePage(port, () => page);
+  const monitor = new Monitor(checksOf(file));
+  const url = await serveDashboard(address, port, monitor);
+  await monitor.update();
   print(options, { version: 1, url }, `the dashboard is at ${url}; press Ctrl-C to stop it`);
-  for (;;) {
-    await delay(pauseMs);
-    const startMs = performance.now();
-    if (startMs - ownAtMs > ownMs) [own, ownAtMs] = [await checkOwnHost(file), startMs];
-    const next = await look(file, own, liveMs).catch((error: unknown) =>
-      unseen(error, own, liveMs),
-    );
-    // A large cluster takes longer, and its page is not stale for that.
-    snapshot = withSample(
-      { ...next, freshMs: Math.max(liveMs, 3 * (performance.now() - startMs)) },
-      snapshot,
-    );
-    page = renderDashboard(snapshot);
-  }
+  return await monitor.repeat();
+}
+
+/** Only the first check throws, so that a mistake in the command ends it, and a later fault does not. */
+function checksOf(file: string): () => Promise<Check> {
+  // These roles sign nothing, and the sandbox of thsm-monitor.service would make other services look broken.
+  const isWatcher = ["auditor", "operator"].includes(installedRoleOf(file) ?? "");
+  let [own, ownAtMs]: [MachineReport[], number] = [[], -Infinity];
+  let logged: string | undefined;
+  const check = async (): Promise<Check> => {
+    if (!isWatcher && performance.now() - ownAtMs > ownMs)
+      [own, ownAtMs] = [await checkOwnHost(file), performance.now()];
+    const seen = await look(file, own);
+    const [archive] = pathsIn(file, "archive");
+    const audit =
+      archive === undefined ? undefined : await readLastAudit(archive).catch(() => undefined);
+    logged = "";
+    return { ...seen, audit };
+  };
+  return () =>
+    check().catch((error: unknown) => {
+      if (logged === undefined) throw error;
+      // The message may quote a file, so only the log has it.
+      if (logged !== describeError(error)) printMessage((logged = describeError(error)));
+      return unseen(
+        unknown,
+        `the check has failed with ${codeOf(error) || "an error"}: run thsm status on the dashboard's host`,
+        own,
+      );
+    });
 }
 
 /** @throws as `statusOnHost`, unless NATS is unreachable */
-async function look(
-  file: string,
-  own: readonly MachineReport[],
-  freshMs: number,
-): Promise<Snapshot> {
+async function look(file: string, own: readonly MachineReport[]): Promise<Check> {
   try {
     const status = await statusOnHost(file, own, false);
-    return {
-      status,
-      standing: status.standing,
-      findings: status.findings,
-      timeMs: Date.now(),
-      freshMs,
-      samples: [],
-    };
+    return { status, standing: status.standing, findings: status.findings, timeMs: Date.now() };
   } catch (error) {
-    if (error instanceof UnseenStatusError) return unseen(error, own, freshMs);
+    if (error instanceof UnseenStatusError)
+      return unseen(error.standing, describeError(error), own);
     throw error;
   }
 }
 
-function unseen(error: unknown, own: readonly MachineReport[], freshMs: number): Snapshot {
-  const standing =
-    error instanceof UnseenStatusError
-      ? error.standing
-      : ({ signing: "unknown", summary: "CANNOT SEE WHETHER SIGNING WORKS" } as const);
-  const findings = [
-    { code: "no-signing", text: describeError(error) } as const,
-    ...own.flatMap(findingsIn),
-  ];
-  return { standing, findings, timeMs: Date.now(), freshMs, samples: [] };
+function unseen(standing: Check["standing"], text: string, own: readonly MachineReport[]): Check {
+  const findings = [{ code: "no-signing", text } as const, ...own.flatMap(findingsIn)];
+  return { standing, findings, timeMs: Date.now() };
 }

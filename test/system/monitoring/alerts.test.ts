@@ -19,8 +19,72 @@ interface Case {
   readonly unit?: "h";
 }
 
+const zones = (state: string): string => `thsm_cluster_zones{machine="ns1",state="${state}"}`;
+const blocked = 'thsm_cluster_warnings{code="rollover-blocked"}';
+const signing = "thsm_cluster_signing";
+const checked = "thsm_cluster_status_timestamp_seconds";
+
+/** Four samples a minute for ten minutes, with trouble from the second minute on, and every page that it ever causes. */
+const stories: Readonly<Record<string, readonly [Record<string, string>, string[]]>> = {
+  "one bad report": [{ [zones("failing")]: "0x3 1x6 0x30", [signing]: "1x3 0x6 1x30" }, []],
+  "a name server's reboot": [
+    { [zones("unknown")]: "0x5 1x10 0x24", [signing]: "1x3 0x12 1x24" },
+    [],
+  ],
+  "a node's reboot": [{ [blocked]: "0x3 1x12 0x24" }, []],
+  "the reboot of the only NATS server": [
+    {
+      thsm_client_connected: "1x3 0x10 1x26",
+      thsm_client_spare_nodes: "1x3 -1x10 1x26",
+      [signing]: "1x3 0x12 1x24",
+    },
+    [],
+  ],
+  "the monitor's reboot": [
+    { [checked]: "0+15x3 stale _x12 0 270+15x22", [signing]: "1x3 stale _x12 0 1x22" },
+    [],
+  ],
+  "a failing zone": [
+    { [zones("failing")]: "0x3 1x36", [signing]: "1x3 0x36" },
+    ["ThsmZoneFailing"],
+  ],
+  "an expiring zone": [
+    { [zones("expiring")]: "0x3 1x36", [signing]: "1x3 0x36" },
+    ["ThsmZoneExpiring"],
+  ],
+  "a name server that dies before its report": [
+    { [zones("unknown")]: "0x5 1x34", [signing]: "1x3 0x36" },
+    ["ThsmZoneUnchecked"],
+  ],
+  "a name server that dies after its report": [
+    { [zones("unknown")]: "0x9 1x30", [signing]: "1x3 0x36" },
+    ["ThsmStatusFails"],
+  ],
+  "the loss of NATS": [
+    {
+      thsm_client_connected: "1x3 0x36",
+      thsm_client_spare_nodes: "1x3 -1x36",
+      [signing]: "1x3 0x36",
+    },
+    ["ThsmNatsLost"],
+  ],
+  "a dead monitor": [{ [checked]: "0+15x3 stale", [signing]: "1x3 stale" }, ["ThsmStatusStale"]],
+  "a check that hangs": [{ [checked]: "0+15x3 45x36", [signing]: "1x9 0x30" }, ["ThsmStatusStale"]],
+};
+
 const cases: Readonly<Record<string, Case>> = {
-  ThsmCannotSign: { series: { thsm_client_spare_nodes: "0x9 -1x30" }, at: 12, notAt: 9 },
+  ThsmZoneFailing: { series: { [zones("failing")]: "0x9 2000x9" }, at: 12, notAt: 11 },
+  ThsmZoneExpiring: { series: { [zones("expiring")]: "0x9 1x9" }, at: 13, notAt: 12 },
+  ThsmZoneUnchecked: { series: { [zones("unknown")]: "0x9 1x9" }, at: 13, notAt: 12 },
+  ThsmRolloverBlocked: { series: { [blocked]: "0x9 1x40" }, at: 40, notAt: 39 },
+  ThsmKeysRunOut: {
+    series: {
+      'thsm_cluster_zone_keys_end_timestamp_seconds{machine="ns1"}': `${14 * 86_400 + 300}x30`,
+    },
+    at: 21,
+    notAt: 19,
+  },
+  ThsmCannotSign: { series: { thsm_client_spare_nodes: "0x9 -1x30" }, at: 13, notAt: 12 },
   ThsmNoReserve: { series: { thsm_client_spare_nodes: "1x9 0x60" }, at: 40, notAt: 12 },
   ThsmCallsFail: {
     series: {
@@ -30,11 +94,11 @@ const cases: Readonly<Record<string, Case>> = {
     at: 20,
     notAt: 9,
   },
-  ThsmStatusFails: { series: { thsm_cluster_signing: "1x9 0x9" }, at: 13, notAt: 12 },
+  ThsmStatusFails: { series: { thsm_cluster_signing: "1x9 0x9" }, at: 14, notAt: 13 },
   ThsmStatusStale: {
     series: { thsm_cluster_status_timestamp_seconds: "0+60x30 1800x30" },
-    at: 46,
-    notAt: 44,
+    at: 36,
+    notAt: 34,
   },
   ThsmStatusWarns: {
     series: { 'thsm_cluster_warnings{code="redeal-unfinished"}': "0x9 1x150" },
@@ -194,6 +258,27 @@ describe("the alerts for Prometheus", function () {
       const content = { rule_files: [file], evaluation_interval: interval, tests };
       inFile(content, (path) => promtool("test", "rules", path));
     }
+  });
+
+  it("page once for a fault, and not for a reboot", () => {
+    const tests = Object.entries(stories).map(([name, [series, pages]]) => ({
+      name,
+      interval: "15s",
+      input_series: Object.entries({ [checked]: "0+15x40", ...series }).map(([one, values]) => ({
+        series: one,
+        values,
+      })),
+      promql_expr_test: [
+        {
+          expr: 'count by (alertname) (count_over_time(ALERTS{severity="page", alertstate="firing"}[10m]))',
+          eval_time: "10m",
+          exp_samples: pages.map((one) => ({ labels: `{alertname="${one}"}`, value: 1 })),
+        },
+      ],
+    }));
+    inFile({ rule_files: [file], evaluation_interval: "15s", tests }, (path) =>
+      promtool("test", "rules", path),
+    );
   });
 
   const health = healthOf({ nodes: [], greetings: [], isConnected: true });

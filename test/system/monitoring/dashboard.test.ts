@@ -1,7 +1,7 @@
 /** @module `thsm dashboard` on a running cluster, in a browser. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { readFile } from "node:fs/promises";
+import { readFile, writeFile } from "node:fs/promises";
 import { request, type IncomingMessage } from "node:http";
 import { expect } from "chai";
 import { Browser, chromium } from "../../support/browser.js";
@@ -42,6 +42,36 @@ describe("thsm dashboard", function () {
     expect(await statusOf("localhost", "POST")).to.equal(405);
     for (const host of ["rebound.test", "localhost.rebound.test", "127.0.0.1.rebound.test:80"])
       expect(await statusOf(host), host).to.equal(403);
+  });
+
+  step("serves the cluster's metrics, and quotes no damaged configuration", async () => {
+    const get = async (path: string): Promise<string> =>
+      await (await fetch(`${url}${path}`)).text();
+    const signs = (value: number): Promise<unknown> =>
+      eventually(
+        `thsm_cluster_signing ${value}`,
+        // A request for the page shortens the pause between checks.
+        async () =>
+          (await get("")) !== "" &&
+          (await get("metrics")).includes(`\nthsm_cluster_signing ${value}\n`),
+        60_000,
+      );
+    await signs(1);
+    const file = cluster.env["THSM_OPERATOR_CONFIG"]!;
+    const settings = await readFile(file, "utf8");
+    await writeFile(
+      file,
+      `pin48291673 = 1\n${settings}`.replace(/^cluster = .*/m, 'cluster = "48291673"'),
+    );
+    try {
+      await signs(0);
+      expect(await get(""))
+        .to.include("the check has failed")
+        .and.not.include("48291673");
+    } finally {
+      await writeFile(file, settings);
+    }
+    await signs(1);
   });
 
   step("writes the page to a file", async () => {

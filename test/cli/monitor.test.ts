@@ -1,0 +1,73 @@
+/** @module When the dashboard's server checks the cluster, and what a scrape gets meanwhile. */
+import { request, type IncomingMessage } from "node:http";
+import { once } from "node:events";
+import { expect } from "chai";
+import { Monitor, staleMs, type Check } from "../../src/cli/dashboard/monitor.js";
+import { serveDashboard } from "../../src/reports/dashboard/server.js";
+
+describe("the monitor", () => {
+  let nowMs: number, next: Check, monitor: Monitor;
+  const lines = (): string[] => monitor.metrics().split("\n");
+
+  beforeEach(() => {
+    nowMs = 0;
+    next = { standing: { signing: "works", summary: "SIGNING WORKS" }, findings: [], timeMs: 5000 };
+    monitor = new Monitor(
+      () => Promise.resolve(next),
+      () => nowMs,
+    );
+  });
+
+  it("is not healthy before its first check, or while a check hangs", async () => {
+    const stamp = "thsm_cluster_status_timestamp_seconds";
+    expect(lines()).to.include.members(["thsm_cluster_signing 0", `${stamp} 0`]);
+    await monitor.update();
+    expect(lines()).to.include.members(["thsm_cluster_signing 1", `${stamp} 5`]);
+    nowMs += staleMs + 1;
+    expect(lines()).to.include.members(["thsm_cluster_signing 0", `${stamp} 5`]);
+  });
+
+  it("checks every 15 s for scrapes, and at once for a viewer", async () => {
+    await monitor.update();
+    nowMs = 14_000;
+    monitor.metrics();
+    expect(monitor.isDue).to.equal(false);
+    monitor.page();
+    expect(monitor.isDue).to.equal(true);
+    await monitor.update();
+    nowMs = 28_000;
+    expect(monitor.isDue).to.equal(false);
+    nowMs = 29_000;
+    expect(monitor.isDue).to.equal(true);
+  });
+
+  it("keeps an audit's findings while the archive is audited again", async () => {
+    for (const audit of [{ findings: 2, time: new Date(7000).toISOString() }, undefined]) {
+      next = { ...next, audit };
+      await monitor.update();
+      expect(lines()).to.include.members([
+        "thsm_audit_findings 2",
+        "thsm_audit_end_timestamp_seconds 7",
+      ]);
+    }
+  });
+
+  it("answers to a host name only with metrics, and only beyond the loopback address", async () => {
+    const answers = [];
+    for (const address of ["127.0.0.1", "0.0.0.0"]) {
+      const { port } = new URL(await serveDashboard(address, 0, monitor));
+      for (const path of ["/", "/metrics"]) {
+        const options = {
+          host: "127.0.0.1",
+          port,
+          path,
+          agent: false,
+          headers: { host: "monitor.test" },
+        };
+        const [reply] = (await once(request(options).end(), "response")) as [IncomingMessage];
+        answers.push(reply.resume().statusCode);
+      }
+    }
+    expect(answers).to.deep.equal([403, 403, 403, 200]);
+  });
+});
