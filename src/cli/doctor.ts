@@ -10,6 +10,7 @@ import { print, type GlobalOptions, warnOfUnusedFlag } from "./context.js";
 import { examine, type DoctorOptions } from "../diagnosis/host/examine.js";
 import type { DoctorFinding } from "../diagnosis/host/doctor-run.js";
 import { codeOf, describeError } from "../errors.js";
+import { isUnsettled, reportSoon } from "./report-soon.js";
 import { reportHost } from "../diagnosis/host-report.js";
 
 interface DoctorFlags extends DoctorOptions {
@@ -105,6 +106,7 @@ async function report(
   isOffline: boolean,
 ): Promise<void> {
   const publications = await reportHost(named, isOffline);
+  if (named.length === 0 && isUnsettled(publications)) await reportSoon();
   const results = publications.map(({ report: { name, role, findings }, error }) => ({
     name,
     role,

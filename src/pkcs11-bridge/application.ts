@@ -274,7 +274,7 @@ function effectiveLimit(limit: number, own: number): number {
   return own === 0 ? limit : Math.ceil(limit * 0.75);
 }
 
-/** A timer runs the doctor twice a minute. Its logins would still be logged. */
+/** A timer runs the doctor every 80 seconds. Its logins would still be logged. */
 function isProbe({ program }: Hello): boolean {
   return program === "thsm-doctor";
 }

@@ -7,7 +7,6 @@ import { readCustodian } from "../../custodians/key-file.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import { HsmError, codeOf } from "../../errors.js";
 import { generationFault } from "../../identity/key-settings.js";
-import { majorityOf } from "../../util/threshold.js";
 import { defaultBackup } from "../../client/default-backup.js";
 import { custodianSetOf } from "../../client/changes/backup.js";
 import { custodianSetFault } from "../../keys/backups.js";
@@ -27,11 +26,11 @@ import { noteCopies } from "./backups.js";
 import { checkDirectory } from "./directories.js";
 import { checkSecret, checkSettings } from "./files.js";
 import type { Member } from "./member.js";
-import { asOwner, currentUser } from "../../process/users.js";
+import { asOwner, currentUser, type Owner } from "../../process/users.js";
 import { findLockHolder } from "./processes.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { sandboxOf, type Service } from "./service.js";
-import { authorsOf, statOf } from "../../process/trust.js";
+import { authorsOf } from "../../process/trust.js";
 import { publicly } from "./public-text.js";
 import { existsSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
@@ -75,36 +74,27 @@ export async function checkClient(
     const directory = { path: config.outboxDirectory, setting: "outboxDirectory", service };
     await checkDirectory(run, owner, directory);
   }
+  // Without either, the client's administrator keeps any backups elsewhere.
+  if (backupDirectory !== undefined || (login?.cluster.backupKeepers.length ?? 0) > 0)
+    await noteCopies(run, { name: config.name, owner }, servedBackupsOf(config));
+  const report = (text: string): void =>
+    run.report("SETTING_WRONG", `${path}: ${text}`, edit(path));
   let backup: CustodianSet | undefined;
   const hasCustodians = (config.custodians ?? login?.cluster.keys?.custodians ?? []).length > 0;
   if (backupDirectory !== undefined && hasCustodians) {
     const setting =
       "backupDirectory, without which no key can be generated, so a rollover stops its zone";
-    await checkDirectory(run, owner, {
-      path: backupDirectory,
-      setting,
-      isCreated: true,
-      service,
-    });
+    await checkDirectory(run, owner, { path: backupDirectory, setting, isCreated: true, service });
     await asOwner(owner, () => checkBackups(run, member, backupDirectory));
-    if (config.custodians !== undefined)
-      backup = await checkCustodians(run, member, config.custodians, config.custodianThreshold);
-    if (config.custodians === undefined || backup !== undefined) {
-      const report = (reason: string): void =>
-        run.report("SETTING_WRONG", `${path}: ${reason}`, edit(path));
-      // `checkCustodians` has reported a file that cannot be read.
-      const automatic = await asOwner(owner, () =>
-        defaultBackup(config, login?.cluster, report),
-      ).catch(() => undefined);
-      backup = automatic && custodianSetOf(automatic);
-      const fault = backup && custodianSetFault(backup);
-      if (fault)
-        run.report("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
-    }
+    for (const file of config.custodians ?? []) await checkCustodian(run, owner, file);
+    // `checkCustodian` has reported a file that cannot be read.
+    const automatic = await asOwner(owner, () =>
+      defaultBackup(config, login?.cluster, report),
+    ).catch(() => undefined);
+    backup = automatic && custodianSetOf(automatic);
+    const fault = backup && custodianSetFault(backup);
+    if (fault) report(`${fault}, so no key can be generated`);
   }
-  // Without either, the client's administrator keeps any backups elsewhere.
-  if (backupDirectory !== undefined || (login?.cluster.backupKeepers.length ?? 0) > 0)
-    await noteCopies(run, { name: config.name, owner }, servedBackupsOf(config));
   if (login === undefined) return undefined;
   const nodes = login.cluster.parties.length;
   for (const setting of ["threshold", "minimumAccepted"] as const) {
@@ -122,11 +112,8 @@ export async function checkClient(
     const text = `no token in ${login.clusterFile} lists the client ${login.name}, so it cannot use any key; if the admin workstation has a newer cluster.toml, copy that instead`;
     const [token] = login.cluster.tokens;
     const clients = [...(token?.clients ?? []), login.name].join(",");
-    run.report(
-      "TOKEN_WRONG",
-      text,
-      run.remedy("addClient", { TOKEN: `${token?.name}=${clients}` }),
-    );
+    const command = run.remedy("addClient", { TOKEN: `${token?.name}=${clients}` });
+    run.report("TOKEN_WRONG", text, command);
   }
   if (canCount) await checkAttempts(run, member, config);
   return config.pinSource && (await checkPinSource(run, member, config.pinSource));
@@ -158,7 +145,11 @@ async function checkAttempts(
 }
 
 /** Checks only each file's form. `thsm backup verify` also compares it with the key's record. */
-async function checkBackups(run: DoctorRun, { owner }: Member, directory: string): Promise<void> {
+async function checkBackups(
+  run: DoctorRun,
+  { owner, login }: Member,
+  directory: string,
+): Promise<void> {
   run.recordCheck(`the backups in ${directory}`);
   const entries = await readdir(directory, { withFileTypes: true }).catch((error: unknown) =>
     codeOf(error) === "ENOENT" ? [] : undefined,
@@ -168,10 +159,10 @@ async function checkBackups(run: DoctorRun, { owner }: Member, directory: string
     one.isFile() && one.name.endsWith(".backup") ? one.name : [],
   );
   run.facts.backups = names.flatMap((name) => /[0-9a-f]{32}/.exec(name) ?? []);
-  const files = names.map((name) => join(directory, name));
-  const changed = new Map(files.map((file) => [file, statOf(file)?.ctimeMs ?? 0]));
-  files.sort((a, b) => (changed.get(b) ?? 0) - (changed.get(a) ?? 0));
-  for (const file of run.isLight ? files.slice(0, newestBackups) : files) {
+  // `noteCopies` has just sorted the files.
+  const newest = run.facts.copies.get(login?.name ?? "")?.copies.slice(0, newestBackups);
+  for (const name of run.isLight ? (newest ?? []).map((one) => one.name) : names) {
+    const file = join(directory, name);
     try {
       readBackupFile(await readSavedFile(file, "backup"));
     } catch (error) {
@@ -183,34 +174,13 @@ async function checkBackups(run: DoctorRun, { owner }: Member, directory: string
   }
 }
 
-/** Returns the readable custodians, unless the set is invalid. */
-async function checkCustodians(
-  run: DoctorRun,
-  { path, owner }: Member,
-  files: readonly string[],
-  threshold: number | undefined,
-): Promise<CustodianSet | undefined> {
-  const custodians = [];
-  for (const file of files) {
-    const fetch = chain(
-      copy(owner, shellQuote(basename(file)), file),
-      comment("first get this public file from its custodian"),
-    );
-    if (!(await run.passes(file, () => checkSettings(run, owner, file, fetch)))) continue;
-    const custodian = await asOwner(owner, () =>
-      run.attempt("SETTING_WRONG", fetch, () => readCustodian(file)),
-    );
-    if (custodian !== undefined) custodians.push(custodian);
-  }
-  const isRepeated = new Set(custodians.map(({ key }) => key)).size < custodians.length;
-  if (!isRepeated && (threshold ?? 0) <= files.length) {
-    return { custodians, opening: threshold ?? majorityOf(files.length) };
-  }
-  const fault = isRepeated
-    ? "two custodians have the same key"
-    : "custodianThreshold exceeds the number of custodians";
-  run.report("SETTING_WRONG", `${path}: ${fault}, so no key can be generated`, edit(path));
-  return undefined;
+async function checkCustodian(run: DoctorRun, owner: Owner, file: string): Promise<void> {
+  const fetch = chain(
+    copy(owner, shellQuote(basename(file)), file),
+    comment("first get this public file from its custodian"),
+  );
+  if (await run.passes(file, () => checkSettings(run, owner, file, fetch)))
+    await asOwner(owner, () => run.attempt("SETTING_WRONG", fetch, () => readCustodian(file)));
 }
 
 /**

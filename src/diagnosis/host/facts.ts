@@ -100,10 +100,11 @@ export class HostFacts {
   reportOf(resident: Resident, warnings: readonly HostWarning[], staysHere = false): MachineReport {
     const { name, role, isJoined } = resident;
     const checked = new Set([...this.checked, ...this.residents.map((one) => one.name)]);
-    const lineOf = (one: HostWarning): string =>
-      shortened(
-        `${one.warning} ${one.code} ${oneLine(staysHere ? one.text : publicText(one, checked))}`,
-      );
+    const lineOf = (one: HostWarning): string => {
+      const text = oneLine(staysHere ? one.text : publicText(one, checked));
+      const line = `${one.warning} ${one.code} ${text}`;
+      return line.length > longestFinding ? `${line.slice(0, longestFinding - 1)}…` : line;
+    };
     const isClient = role === "client";
     const { zones, backups } = this;
     return {
@@ -136,10 +137,6 @@ function copiesIn(
   const marks = [...new Set(listing.copies.map(({ hash }) => copyMark(hash)))];
   const hasMoreCopies = !listing.isComplete || marks.length > most;
   return { copies: marks.slice(0, most).join(""), ...(hasMoreCopies && { hasMoreCopies }) };
-}
-
-function shortened(line: string): string {
-  return line.length > longestFinding ? `${line.slice(0, longestFinding - 1)}…` : line;
 }
 
 function linesOf(moments: readonly Moment[]): string[] {

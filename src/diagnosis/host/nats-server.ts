@@ -2,10 +2,8 @@
 import { isolates } from "../../deployment/nats-config.js";
 import { once } from "node:events";
 import { statfs } from "node:fs/promises";
-import { get } from "node:http";
 import { connect, isIP } from "node:net";
 import { dirname } from "node:path";
-import { json } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 import { storageIn } from "../../deployment/server-conf.js";
 import { readText } from "../../identity/settings-file.js";
@@ -377,11 +375,8 @@ async function closedRoute(route: string): Promise<string | undefined> {
 /** A page of the server's monitoring endpoint, which the generated configuration binds to the loopback address. */
 async function monitor(port: string, page: string): Promise<Record<string, unknown> | undefined> {
   const signal = AbortSignal.timeout(responseTimeoutMs);
-  const body = await new Promise((done, fail) => {
-    get(`http://127.0.0.1:${port}/${page}`, { signal }, (reply) => done(json(reply))).on(
-      "error",
-      fail,
-    );
-  }).catch(() => undefined);
+  const body = await fetch(`http://127.0.0.1:${port}/${page}`, { signal, redirect: "error" })
+    .then((reply) => reply.json())
+    .catch(() => undefined);
   return body instanceof Object ? Object.fromEntries(Object.entries(body)) : undefined;
 }

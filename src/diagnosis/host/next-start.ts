@@ -1,4 +1,5 @@
 /** @module Whether a systemd service could start again: its program, its user, and its unit's overrides. */
+import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { findProgram } from "../../process/find-program.js";
@@ -20,7 +21,9 @@ export async function checkNextStart(
     run.report("UNIT", publicly`${name} could not start again, because ${fault}`, command);
   const [, program] =
     /path=(\/\S+\/(?:thsm-[\w-]+|nats-server)) /.exec(unit.get("ExecStart") ?? "") ?? [];
-  if (program !== undefined && authorsOf(program).length === 0) {
+  // A light run has just started from the same package and Node.js.
+  const isTried = run.isLight && program?.includes("/thsm-") === true && existsSync(program);
+  if (program !== undefined && !isTried && authorsOf(program).length === 0) {
     const { code, error } = await runProgram(program, ["--version"]);
     const owner = program.endsWith("nats-server") ? "threshold-hsm-nats" : "threshold-hsm";
     if (code !== 0)

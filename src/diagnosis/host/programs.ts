@@ -201,7 +201,9 @@ export async function loadModule(
   run: DoctorRun,
   file: string = installedModule(),
 ): Promise<boolean> {
-  run.recordCheck(`whether applications can load ${file}`);
+  const check = `whether applications can load ${file}`;
+  if (run.isLight && run.looked.includes(check)) return true;
+  run.recordCheck(check);
   const script =
     "try { process.dlopen({ exports: {} }, process.argv[1]) } catch (error) { console.log(error.message) }";
   const { code, out } = await runProgram(process.execPath, ["-e", script, file]);

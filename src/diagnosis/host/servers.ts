@@ -160,38 +160,23 @@ function reportRefusal(
     run.hasRoster
       ? run.remedy("onAgents")
       : `${on(server, reload)}    # after copying that server's ${file} from ./cluster on the admin workstation to its /etc/nats`;
+  const renew = `thsm cluster renew --dir ./cluster    # on the admin workstation; then copy the server's tls/server.crt to its /etc/nats/tls, and run: ${on(server, reload)}`;
   if (kind === "login") {
     const why = `${login.loginFile} matches ${login.clusterFile}, so the server has not loaded a server.conf with this member, or the member was retired and this cluster.toml is outdated`;
     run.report("SERVER_REFUSES", `${start}; ${why}`, after("server.conf"));
   } else if (kind === "server-certificate-dates") {
-    run.report(
-      "CERTIFICATE_ENDS",
-      text,
-      run.hasRoster
-        ? run.remedy("renew")
-        : `thsm cluster renew --dir ./cluster    # on the admin workstation; then copy the server's tls/server.crt to its /etc/nats/tls, and run: ${on(server, reload)}`,
-      server,
-    );
+    run.report("CERTIFICATE_ENDS", text, run.hasRoster ? run.remedy("renew") : renew, server);
   } else if (kind === "server-certificate-name") {
-    run.report(
-      "CERTIFICATE_WRONG",
-      text,
-      `${after("tls/server.crt")}; if the name is wrong instead: ${commandOf(edit(login.clusterFile))}`,
-      server,
-    );
+    const command = `${after("tls/server.crt")}; if the name is wrong instead: ${commandOf(edit(login.clusterFile))}`;
+    run.report("CERTIFICATE_WRONG", text, command, server);
   } else if (kind === "server-certificate-ca" || kind === "own-certificate") {
     const command = `${after("tls/server.crt and tls/ca.crt")}; thsm doctor there names the wrong file`;
     run.report("CERTIFICATE_CA", text, command, server);
   } else {
-    run.report("SERVER_REFUSES", text, on(server, "thsm doctor"));
+    const code = "SERVER_REFUSES";
+    run.report(code, text, on(server, "thsm doctor"));
     if (kind === "silent")
-      unreachable.push({
-        server,
-        failure: "stalled",
-        code: "SERVER_REFUSES",
-        subject: text,
-        start,
-      });
+      unreachable.push({ server, failure: "stalled", code, subject: text, start });
   }
 }
 

@@ -74,12 +74,8 @@ export async function tryLogins(trial: LoginTrial): Promise<Logins> {
     if (asker === undefined || isLight || (role !== "node" && role !== "provisioner"))
       return { outcomes, isConnected };
     const view = await streamFindings(asker, trial.clockLimitMs);
-    return {
-      outcomes,
-      isConnected,
-      view,
-      published: role === "node" ? await newestNumber(asker) : 0,
-    };
+    const published = role === "node" ? await newestNumber(asker) : 0;
+    return { outcomes, isConnected, view, published };
   } finally {
     await Promise.all(opened.map((connection) => connection.close()));
   }

@@ -1,5 +1,5 @@
 /** @module Runs a job with a user's rights. Root uses a child process, so that it never parses what NATS or that user sends. */
-import { fork } from "node:child_process";
+import { fork, type ChildProcess } from "node:child_process";
 import { join } from "node:path";
 import { HsmError } from "../../errors.js";
 import { packageFolder } from "../../package.js";
@@ -15,6 +15,10 @@ const limitsMs: Readonly<Record<JobName, number>> = {
   status: 1_800_000,
 };
 
+const program = join(packageFolder, "dist/programs/diagnosis-child.js");
+/** A start costs more than a job, so the process that has tried a user's logins also runs their next job. It ends with ours. */
+const idle = new Map<string, ChildProcess>();
+
 /** @throws what the job throws; HsmError `ERR_DEADLINE` if its process gives no answer */
 export async function runJob<N extends JobName>(
   owner: Owner,
@@ -22,15 +26,20 @@ export async function runJob<N extends JobName>(
   input: JobInput<N>,
 ): Promise<JobResult<N>> {
   if (process.geteuid?.() !== 0 || owner.uid === 0) return await jobs[name](input);
-  const child = fork(join(packageFolder, "dist/programs/diagnosis-child.js"), {
-    execArgv: [],
-    env: harmlessEnvironment(),
-    stdio: ["ignore", "ignore", "ignore", "ipc"],
-    // The user must not reach root's terminal.
-    detached: true,
-    timeout: limitsMs[name],
-    killSignal: "SIGKILL",
-  });
+  const user = JSON.stringify(owner);
+  const spare = idle.get(user);
+  idle.delete(user);
+  const child =
+    spare?.connected === true
+      ? spare
+      : fork(program, {
+          execArgv: [],
+          env: harmlessEnvironment(),
+          stdio: ["ignore", "ignore", "ignore", "ipc"],
+          // The user must not reach root's terminal.
+          detached: true,
+        });
+  const limit = setTimeout(() => child.kill("SIGKILL"), limitsMs[name]);
   try {
     return await new Promise((resolve, reject) => {
       child.once("message", ({ result, failure }: { result: JobResult<N>; failure?: JobFailure }) =>
@@ -44,7 +53,10 @@ export async function runJob<N extends JobName>(
       child.send({ owner, name, input });
     });
   } finally {
-    child.kill("SIGKILL");
+    clearTimeout(limit);
+    for (const handle of [child, child.channel]) handle?.unref();
+    if (name === "logins") idle.set(user, child);
+    else child.kill("SIGKILL");
   }
 }
 

@@ -44,7 +44,7 @@ export function machinesSection(
     );
   }
   return markup`<section id="machines"><h2>Machines</h2>
-${table("Each host with the packages checks itself twice a minute.", ["Host", "State", "Roles", "Last report", "Version"], rows)}</section>`;
+${table("Each host with the packages checks itself every 80 seconds.", ["Host", "State", "Roles", "Last report", "Version"], rows)}</section>`;
 }
 
 function stateOf({ isDown, residents }: Host, group: ProblemGroup | undefined): Html {

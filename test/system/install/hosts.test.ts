@@ -153,8 +153,18 @@ needs(...machine).describe("the packages under systemd", function () {
     expect(await hosts.on("ns", "thsm key list")).to.match(/\(example.com KSK \d+\)/);
   });
 
+  step("serve the cluster's metrics from the auditor", async () => {
+    await hosts.on("aud", "systemctl start thsm-monitor");
+    await hosts.until(
+      "aud",
+      `exec 3<>/dev/tcp/127.0.0.1/8053 && printf 'GET /metrics HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n' >&3 &&
+      grep -x 'thsm_cluster_node_up{node="n1"} 1' <&3`,
+    );
+    await hosts.on("aud", "systemctl stop thsm-monitor");
+  });
+
   step("show no fault that thsm join has just corrected", async () => {
-    // The timer then waits ten seconds from its new start.
+    // The timer then waits 20 seconds from its new start.
     await hosts.on("n2", "systemctl stop thsm-report.timer");
     await hosts.on("n2", "thsm join /etc/thsm/cluster.bundle; systemctl stop thsm-report.timer");
     expect(await hosts.asAdmin("thsm status || :")).not.to.include("node n2 reported");

@@ -1,0 +1,23 @@
+/** @module When a host reports again before its usual period has passed. */
+import { readFileSync } from "node:fs";
+import { expect } from "chai";
+import { isUnsettled } from "../../src/cli/report-soon.js";
+import { MachineReport } from "../../src/streams/machine-report.js";
+
+const sent = (...findings: string[]) => ({
+  report: Object.assign(new MachineReport(), { findings }),
+});
+
+describe("the next machine report", () => {
+  it("comes early after a boot, a failed publication, or a finding that affects signing", () => {
+    expect(isUnsettled([sent()], 30)).to.equal(true);
+    expect(isUnsettled([{ ...sent(), error: new Error("away") }], 3600)).to.equal(true);
+    expect(isUnsettled([sent(), sent("pin-wrong PIN_WRONG x")], 3600)).to.equal(true);
+    expect(isUnsettled([sent(), sent("machine-fault SWAP x")], 3600)).to.equal(false);
+  });
+
+  it("otherwise comes before release 0.4.0 misses it, even if a login times out", () => {
+    const timer = readFileSync("packaging/systemd/thsm-report.timer", "utf8");
+    expect(Number(/^OnUnitActiveSec=(\d+)s$/m.exec(timer)?.[1]) + 15).to.be.below(100);
+  });
+});
