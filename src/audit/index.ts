@@ -115,3 +115,4 @@ export {
 export { compareSkr, type SkrComparison } from "./ceremonies/skr.js";
 export type { Transcript } from "./ceremonies/transcript.js";
 export { Transcripts } from "./ceremonies/transcripts.js";
+export { readLastAudit } from "./archive/archive-audit.js";

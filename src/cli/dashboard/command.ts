@@ -1,7 +1,7 @@
 /** @module `thsm dashboard`: the status as one page, served together with the cluster's metrics, or written to a file. */
 import { isIP } from "node:net";
 import { InvalidArgumentError, Option, type Command } from "commander";
-import { readLastAudit } from "../../audit/archive/archive-audit.js";
+import { readLastAudit } from "../../audit/index.js";
 import { installedRoleOf } from "../../deployment/layouts.js";
 import { UnseenStatusError } from "../../diagnosis/index.js";
 import { checkOwnHost, statusOnHost } from "../../diagnosis/host-status.js";

@@ -69,8 +69,7 @@ export async function tryLogins(trial: LoginTrial): Promise<Logins> {
   };
   try {
     const outcomes = await Promise.all(trial.servers.map(tryOne));
-    const [asker] = good;
-    const isConnected = asker !== undefined;
+    const [asker, isConnected] = [good[0], good.length > 0];
     if (asker === undefined || isLight || (role !== "node" && role !== "provisioner"))
       return { outcomes, isConnected };
     const view = await streamFindings(asker, trial.clockLimitMs);
