@@ -216,3 +216,9 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
       "Read the log of the process that failed. Report a bug with that log, or with the output of `thsm --debug`.",
   },
 };
+
+/** The advice, without backticks, for the first error code that a message has in parentheses. */
+export function adviceFor(message: string): string | undefined {
+  const found = Object.entries(errorAdvice).find(([code]) => message.includes(`(${code})`));
+  return found?.[1].advice.replaceAll("`", "");
+}

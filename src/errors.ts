@@ -136,6 +136,14 @@ export function codeOf(error: unknown): string {
   return error instanceof Error && "code" in error ? String(error.code) : "";
 }
 
+/** Whether this process or machine lacked memory, processes or file descriptors, which says nothing about the task's input. */
+export function isExhaustion(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  return (
+    ["EAGAIN", "EMFILE", "ENFILE", "ENOMEM"].includes(codeOf(error)) || isExhaustion(error.cause)
+  );
+}
+
 /** The action's result, or undefined if it throws an `HsmError`. */
 export function unlessRefused<T>(action: () => T): T | undefined {
   try {

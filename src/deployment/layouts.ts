@@ -86,6 +86,11 @@ export function hasAgent(serverConf: string): boolean {
   return existsSync(join(dirname(serverConf), agentFiles.config));
 }
 
+/** The sealing key of the node that `thsm-node@INSTANCE` runs, which only the TPM decrypts. */
+export function sealCredential(instance: string): string {
+  return `/etc/credstore.encrypted/thsm-seal.${instance}`;
+}
+
 /** Makes a node's unit load the credential that `thsm node seal` has created. */
 export function sealDropIn(unit: string): string {
   return `/etc/systemd/system/${unit}.d/seal.conf`;

@@ -35,7 +35,8 @@ export const doctorCodes = {
       "If the member is a node, replace it: see docs/operate/members.md, “Replace a node”. For any other member, restore the file from a backup, or replace the member.",
   },
   RESTART_NEEDED: {
-    meaning: "A service still uses files or groups that have changed since it started.",
+    meaning:
+      "A service still uses a program, a library, files or groups that have changed since it started.",
     advice: "Restart or reload it. Restart nodes one at a time.",
   },
   DISK_FULL: {
@@ -229,8 +230,9 @@ export const doctorCodes = {
     advice: "Follow the warning: see docs/operate/monitoring.md.",
   },
   UNCHECKED: {
-    meaning: "The doctor could not make a check.",
-    advice: "Run it as root, on the machine that has the files.",
+    meaning: "A check could not run or finish, so its result is unknown.",
+    advice:
+      "Run `thsm doctor` as root, on the machine that has the files. If that machine is overloaded, try again later.",
   },
 } as const;
 

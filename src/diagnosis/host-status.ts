@@ -4,10 +4,13 @@ import { basename, dirname, join, resolve } from "node:path";
 import { installedConfig, installedRoleOf, viewerRoles } from "../deployment/layouts.js";
 import type { MachineReport } from "../streams/machine-report.js";
 import { userFor } from "../process/service-user.js";
+import { codeOf, reasonOf } from "../errors.js";
+import { currentUser } from "../process/users.js";
 import { statOf } from "../process/trust.js";
 import type { ClusterStatus } from "./cluster/types.js";
 import { doubtfulCodes, stoppingCodes } from "./findings.js";
 import { examine } from "./host/examine.js";
+import { HostFacts } from "./host/facts.js";
 import { runJob } from "./jobs/run-job.js";
 import { ownOperator } from "../deployment/find-workstation.js";
 
@@ -26,6 +29,7 @@ export function ownViewer(): string | undefined {
 export async function checkOwnHost(
   configFile: string,
   staysHere = false,
+  check: typeof examine = examine,
 ): Promise<MachineReport[]> {
   const file = resolve(configFile);
   const isInstalled = installedRoleOf(file) !== undefined;
@@ -35,15 +39,35 @@ export async function checkOwnHost(
     (/^(operator|auditor|node|agent)\.toml$/.test(basename(file)) || !existsSync(file))
   )
     return [];
-  const run = await examine(isInstalled ? [] : [file, ...beside], {}, "status").catch(
-    () => undefined,
-  );
-  if (run === undefined) return [];
+  const isRoot = process.geteuid?.() === 0;
+  let run;
+  try {
+    run = await check(isInstalled ? [] : [file, ...beside], {}, "status");
+  } catch (error) {
+    // This user can read no configuration.
+    if (codeOf(error) === "ERR_INVALID_ARGUMENT") return [];
+    // The member's name is unknown, so the report that this host has published stays in force.
+    const text = `could not check this host: ${reasonOf(error)}`;
+    const host = {
+      name: "localhost",
+      role: installedRoleOf(file) ?? "client",
+      configFile: file,
+      owner: currentUser(),
+      isJoined: false,
+    };
+    return [
+      new HostFacts().reportOf(
+        host,
+        [{ warning: "unchecked", code: "UNCHECKED", text }],
+        staysHere,
+      ),
+    ];
+  }
   const { speakers } = run.facts;
   // A host that was set up by hand may differ from the packages on purpose, and another user cannot check it.
-  const isThorough = speakers.some(({ isJoined }) => isJoined) && process.geteuid?.() === 0;
+  const isThorough = speakers.some(({ isJoined }) => isJoined) && isRoot;
   const warnings = run.warnings.filter(
-    ({ warning, code }) => isThorough || (signingCodes.has(warning) && code !== "UNCHECKED"),
+    ({ warning }) => isThorough || signingCodes.has(warning) || (isRoot && warning === "unchecked"),
   );
   const own = isInstalled
     ? speakers

@@ -1,9 +1,8 @@
-/** @module How the doctor finds causes outside its own files: the network, the firewall, Knot's zones and the NATS store. */
+/** @module How the doctor finds causes outside its own files: the network, Knot's zones and the NATS store. */
 import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { iptablesRules, nftRules, type Flow } from "../../src/diagnosis/host/firewall.js";
 import { privateKeysOf } from "../../src/diagnosis/host/knot-zones.js";
 import { checkStore } from "../../src/diagnosis/host/nats-store.js";
 import { explainPath, hostsEntries, type PathFacts } from "../../src/diagnosis/host/network.js";
@@ -11,61 +10,6 @@ import { currentUser } from "../../src/process/users.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { keptStreams } from "../../src/streams/wire/subjects.js";
 import { reportHalted, reportWarnings } from "../../src/diagnosis/host/cluster-view.js";
-
-describe("the doctor's reading of a firewall", () => {
-  const flow: Flow = { addresses: ["192.0.2.7"], port: 4222 };
-
-  function nft(rule: string, of = flow, policy = "accept"): string[] {
-    const ruleset = `table inet fw { # handle 1\n\tchain out { # handle 1\n\t\ttype filter hook output priority 0; policy ${policy};\n\t\t${rule} # handle 5\n\t}\n}\n`;
-    return nftRules(ruleset, of).map(({ command }) => command);
-  }
-
-  it("names the nft rules that match the server's address or port", () => {
-    for (const rule of [
-      "ip daddr 192.0.2.7 tcp dport 4222 drop",
-      "ip daddr 192.0.2.0/24 reject with icmp 3",
-      "tcp dport { 22, 4000-5000 } counter packets 0 bytes 0 drop",
-    ])
-      expect(nft(rule), rule).to.deep.equal(["nft delete rule inet fw out handle 5"]);
-  });
-
-  it("ignores the nft rules for other traffic", () => {
-    for (const rule of [
-      "ip daddr 192.0.2.8 tcp dport 4222 drop",
-      "ip daddr 192.0.2.7 tcp dport 42220 drop",
-      "ip daddr != 192.0.2.7 drop",
-      "ip6 daddr 2001:db8::/32 drop",
-      "udp dport 4222 drop",
-      'tcp dport 4222 accept comment "do not drop"',
-      "ct state 0x1 drop",
-    ])
-      expect(nft(rule), rule).to.deep.equal([]);
-  });
-
-  it("names a dropping policy, and for a stalled connection only a limit on length", () => {
-    const stalled = { ...flow, isStalled: true };
-    expect(nft("tcp dport 22 accept", flow, "drop")).to.deep.equal([
-      "nft insert rule inet fw out tcp dport 4222 accept",
-    ]);
-    expect(nft("tcp dport 4222 drop", stalled, "drop")).to.deep.equal([]);
-    expect(nft("meta length > 1200 drop", stalled)).to.have.length(1);
-  });
-
-  it("names an iptables rule, and quotes its comment in the command", () => {
-    const saved = [
-      "*filter",
-      ":OUTPUT ACCEPT [0:0]",
-      "-A OUTPUT -d 192.0.2.8/32 -j DROP",
-      '-A OUTPUT -p tcp -m tcp --dport 4000:5000 -m comment --comment "a; b" -j DROP',
-      "COMMIT",
-    ].join("\n");
-    expect(iptablesRules(saved, flow, "iptables").map(({ command }) => command)).to.deep.equal([
-      "iptables -t filter -D OUTPUT -p tcp -m tcp --dport 4000:5000 -m comment --comment 'a; b' -j DROP",
-    ]);
-    const [policy] = iptablesRules("*filter\n:OUTPUT DROP [0:0]\n", flow, "iptables");
-    expect(policy?.command).to.equal("iptables -t filter -I OUTPUT -p tcp --dport 4222 -j ACCEPT");
-  });
-});
 
 describe("the doctor's explanation of an unreachable server", () => {
   function explain(facts: Partial<PathFacts>): string {
@@ -78,7 +22,6 @@ describe("the doctor's explanation of an unreachable server", () => {
         inDns: [],
         connected: [],
         route: { text: "192.0.2.7 dev eth0 src 192.0.2.1", exists: true },
-        rules: [],
         ...facts,
       },
       "unreachable",
@@ -103,13 +46,9 @@ describe("the doctor's explanation of an unreachable server", () => {
     expect(explain({ inDns: ["192.0.2.7"], connected: ["192.0.2.7"] })).to.not.include("EDITOR");
   });
 
-  it("names a local firewall rule or a missing route", () => {
-    const rules = [{ text: "tcp dport 4222 drop", command: "delete it" }];
-    expect(explain({ rules })).to.include("blocks it (tcp dport 4222 drop) → delete it");
-    expect(explain({ rules: [...rules, ...rules] })).to.include("→ delete it && delete it");
+  it("names a missing route", () => {
     const route = { text: "Network is unreachable", exists: false };
     expect(explain({ route })).to.include("no route to 192.0.2.7");
-    expect(explain({ rules: undefined })).to.include("firewall could not be listed");
   });
 
   it("suspects the MTU only if the connection stalls after the greeting", () => {

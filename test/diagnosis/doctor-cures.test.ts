@@ -45,7 +45,6 @@ describe("the doctor's reading of server.conf", () => {
       [],
     );
     expect(faults("0.0.0.0", "127.0.0.1", ["localhost", "127.0.0.1"])).to.deep.equal([]);
-    expect(new ServerConfig("server.conf", generated).additions).to.deep.equal([]);
   });
 
   it("names each setting that stops the members", () => {
@@ -95,8 +94,10 @@ describe("the doctor's judgement of a link", () => {
         () => (count < 13 ? 0 : stallMs),
       );
     };
-    expect(await faultAfter(1000)).to.equal(undefined);
-    expect((await faultAfter(0))?.text).to.include("loses packets: 8 of 20");
+    expect(await faultAfter(1000)).to.equal("unchecked");
+    expect(await faultAfter(0))
+      .to.have.property("text")
+      .that.includes("loses packets: 8 of 20");
   });
 });
 

@@ -6,6 +6,7 @@ import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { HsmError } from "../../src/errors.js";
 import { healthOf } from "../../src/diagnosis/cluster/health.js";
 import { knotOf, openDnssecOf } from "../../src/diagnosis/host/applications.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
@@ -82,6 +83,15 @@ describe("the status of a name server", function () {
     await rm(at("state"), { recursive: true, force: true });
   });
   after(() => rm(root, { recursive: true }));
+
+  it("says so if the host's checks fail, unless the user can read no configuration", async () => {
+    const after = async (failure: Error): Promise<string[]> => {
+      const own = await checkOwnHost(at("client/client.toml"), true, () => Promise.reject(failure));
+      return own.flatMap(findingsIn).map(({ code }) => code);
+    };
+    expect(await after(new Error("EMFILE"))).to.deep.equal(["unchecked"]);
+    expect(await after(new HsmError("ERR_INVALID_ARGUMENT", "none"))).to.deep.equal([]);
+  });
 
   it("has no finding when all is well, without a daemon, or for an operator", async () => {
     expect(await codes()).to.deep.equal([]);

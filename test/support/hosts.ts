@@ -156,7 +156,7 @@ export class Hosts {
       mkdir -p /var/lib/test-tpm /etc/systemd/system.conf.d
       systemd-run swtpm socket --tpm2 --tpmstate dir=/var/lib/test-tpm --flags not-need-init,startup-clear \\
         --server type=unixio,path=${tpmSocket} --ctrl type=unixio,path=${tpmSocket}.ctrl
-      printf '[Manager]\\nManagerEnvironment=SYSTEMD_TPM2_DEVICE=${tpmDevice}\\n' >/etc/systemd/system.conf.d/tpm.conf
+      printf '[Manager]\\nManagerEnvironment=SYSTEMD_TPM2_DEVICE=${tpmDevice}\\nDefaultEnvironment=SYSTEMD_TPM2_DEVICE=${tpmDevice} TPM2TOOLS_TCTI=${tpmDevice}\\n' >/etc/systemd/system.conf.d/tpm.conf
       systemctl daemon-reexec`,
     );
     await this.until(host, `test -S ${tpmSocket}`);

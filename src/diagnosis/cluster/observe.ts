@@ -99,12 +99,6 @@ export async function observe(
   const isEveryServerUp = greeted.every(({ absence }) => absence === undefined);
   const { heard, settled } = listen(viewer, isQuick && role !== "auditor");
   const receipts = await Receipts.withSnapshot(viewer, reader, { stateDirectory });
-  // NATS lets an auditor subscribe even to what a server.conf of release 0.3.0 does not pass to its account.
-  const hearsAgents = async (): Promise<boolean> =>
-    role === "operator" ||
-    (role === "auditor"
-      ? (await relayed).outcome === "answered"
-      : (await relayed).outcome !== "denied");
   const [blames, keys, streams, expiries, overdue, retiredConsumers, archives, agents, machines] =
     await Promise.all([
       unlessUnreachable(blamesOf(viewer, reader)),
@@ -116,8 +110,10 @@ export async function observe(
       tls === undefined || cluster.roster === undefined ? [] : overdueCertificate(tls.certFile),
       notesOnRetiredConsumers(viewer),
       unlessUnreachable(findingsOfArchives(cluster, reader, Date.now(), receipts)),
-      hearsAgents().then(async (hears) =>
-        hears ? await observeAgents(cluster, connection, greeted) : { findings: [] },
+      relayed.then(async ({ outcome }) =>
+        outcome === "denied" && role !== "operator"
+          ? { findings: [] }
+          : await observeAgents(cluster, connection, greeted),
       ),
       relayed,
       settled,

@@ -11,6 +11,7 @@ import { checkSecret } from "./files.js";
 import { edit, folderOf, runAs, shellQuote } from "./fix-commands.js";
 import { asOwner, type Owner } from "../../process/users.js";
 import { processesOf } from "./processes.js";
+import { checkReplaced } from "./replaced-files.js";
 
 /** `owner` is the server's user. */
 export async function checkAgent(
@@ -44,16 +45,18 @@ export async function checkAgent(
     await asOwner(owner, () => checkCertificates(run, files, `${folderOf(config.name)}/tls`, path));
   }
   const state = await asOwner(owner, () => readAgentState(dir));
-  const isFrozen = (await processesOf("thsm-agent", path)).some(
-    (one) => one.isFrozen && one.user.uid === owner.uid,
+  const running = (await processesOf("thsm-agent", path)).filter(
+    ({ user }) => user.uid === owner.uid,
   );
+  const isFrozen = running.some((one) => one.isFrozen);
+  const restart = hasUnits
+    ? "systemctl restart thsm-agent    # if it stops again: journalctl -u thsm-agent"
+    : `${runAs(owner)}thsm-agent --config ${shellQuote(path)}`;
   if (state === undefined || isFrozen) {
     const text = `thsm-agent is ${isFrozen ? "frozen" : "not running"}. Signing continues, but this server admits no new member, keeps admitting retired ones, and gets no new certificates`;
-    const start = hasUnits
-      ? "systemctl restart thsm-agent    # if it stops again: journalctl -u thsm-agent"
-      : `${runAs(owner)}thsm-agent --config ${shellQuote(path)}`;
-    run.report("AGENT", text, start);
+    run.report("AGENT", text, restart);
   }
+  for (const one of running) await checkReplaced(run, { ...one, name: "thsm-agent", restart });
   // The agent sends its warnings to the status itself.
   for (const text of run.isLight ? [] : (state?.warnings ?? []))
     run.report(

@@ -1,6 +1,7 @@
 /** @module Whether a certificate, its key and its CA belong together, and are valid now. */
 import { createPrivateKey, type KeyObject } from "node:crypto";
 import { basename, dirname } from "node:path";
+import { isExhaustion } from "../../errors.js";
 import { readSmallFile } from "../../util/small-file.js";
 import {
   readCertificates,
@@ -106,7 +107,8 @@ async function readKey(run: DoctorRun, keyFile: string): Promise<KeyObject | und
   try {
     bytes = await readSmallFile(keyFile, maxKeyBytes);
     return createPrivateKey(bytes);
-  } catch {
+  } catch (error) {
+    if (isExhaustion(error)) throw error;
     const text = `${keyFile} does not contain a complete, unencrypted PEM private key`;
     run.report("CERTIFICATE_WRONG", text, restore(run.user, keyFile));
     return undefined;

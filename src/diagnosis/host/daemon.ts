@@ -1,7 +1,7 @@
 /** @module The PKCS#11 daemon: its configuration, whether it answers on its socket, and why it does not. */
 import { lstat } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
-import { codeOf, reasonOf } from "../../errors.js";
+import { codeOf, isExhaustion, reasonOf } from "../../errors.js";
 import { readConfig } from "../../identity/settings-file.js";
 import { IsBoolean, IsString, IsOptional } from "../../validation/validators.js";
 import { readerFor } from "./authors.js";
@@ -101,6 +101,7 @@ export async function checkDaemon(
     undefined,
   );
   if (!(probe instanceof DaemonProbe)) {
+    if (isExhaustion(probe)) throw probe;
     // Applications may have access even though the user of the status does not.
     const isClosed = ["EACCES", "ERR_REFUSED_BY_POLICY"].includes(codeOf(probe));
     if (run.isLight && isClosed && process.geteuid?.() !== 0) return;
@@ -128,7 +129,7 @@ export async function checkDaemon(
   }
   const [first] = service.running;
   if (first === undefined) return;
-  await checkRunningService(run, service);
+  await checkRunningService(run, service, owner);
   const lines = run.isLight ? [] : await readLog(service.unit, first.pid);
   noteProblems(run, service.program, eventsOf(lines, first.startedMs));
   if (client === undefined) return;

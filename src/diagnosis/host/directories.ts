@@ -4,7 +4,7 @@ import { existsSync, type Stats } from "node:fs";
 import { lstat, readdir, realpath, stat, statfs } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { formatBytes } from "../../util/byte-sizes.js";
-import { codeOf, reasonOf } from "../../errors.js";
+import { codeOf, isExhaustion, reasonOf } from "../../errors.js";
 import { open, unlink } from "../../process/files.js";
 import { findForeignLink } from "./authors.js";
 import { chmod, chown, makeDirectory, runAs, unlessUntrusted, shellQuote } from "./fix-commands.js";
@@ -42,6 +42,7 @@ export async function checkDirectory(
   const what = `${owner.name} cannot write to ${path} (${setting})`;
   const create = makeDirectory(owner, path);
   const error: unknown = await asOwner(owner, () => tryWriting(place)).catch((cause) => cause);
+  if (isExhaustion(error)) throw error;
   const code = codeOf(error);
   if (code === "ENOENT" || (code === "EACCES" && place !== path && canBecome(owner))) {
     run.report("FILE_MISSING", `${what}, because the directory does not exist`, create, path);

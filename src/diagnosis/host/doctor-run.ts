@@ -1,5 +1,5 @@
 /** @module One run of a host's checks: the checks that ran, the findings, and notes on what was seen or skipped. */
-import { detailOf, reasonOf } from "../../errors.js";
+import { detailOf, isExhaustion, reasonOf } from "../../errors.js";
 import { currentUser, type Owner } from "../../process/users.js";
 import type { DoctorCode } from "../doctor-codes.js";
 import type { WarningCode } from "../findings.js";
@@ -51,6 +51,7 @@ const warningsByCode: Partial<Record<DoctorCode, WarningCode>> = {
   AGENT: "agent-warning",
   CERTIFICATE_ENDS: "certificate-ends",
   SOCKET_CLOSED: "socket-closed",
+  UNCHECKED: "unchecked",
   UNIT: "unit-fault",
 };
 
@@ -137,7 +138,7 @@ export class DoctorRun {
     restart: Fix | undefined,
     subject?: string,
   ): void {
-    const isHarmless = code === "UNCHECKED" || hardeningCodes.has(code);
+    const isHarmless = hardeningCodes.has(code);
     const warning = warningsByCode[code] ?? (isHarmless ? this.#harmless : this.#warning);
     this.#add({ code, ...wordingOf(text), fix, warning, restart: restart || undefined }, subject);
   }
@@ -213,7 +214,9 @@ export class DoctorRun {
   /** Reports an error from the product's code. `fix` applies unless the error is about a file's mode or owner. */
   reportError(code: DoctorCode, error: unknown, fix: Fix): void {
     const [detail, text] = [detailOf(error), reasonOf(error)];
-    if (detail?.kind === "file-owner")
+    if (isExhaustion(error))
+      this.report("UNCHECKED", `a check could not run: ${text}`, "thsm doctor");
+    else if (detail?.kind === "file-owner")
       this.report("FILE_OWNER", detail.fault, chown(this.user, detail.path));
     else if (detail?.kind === "file-mode")
       this.report("FILE_MODE", detail.fault, chmod(this.user, detail.path, detail.change));

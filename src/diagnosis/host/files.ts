@@ -2,7 +2,7 @@
 import { constants } from "node:fs";
 import { lstat, readlink, stat } from "node:fs/promises";
 import { dirname } from "node:path";
-import { codeOf, reasonOf } from "../../errors.js";
+import { codeOf, isExhaustion, reasonOf } from "../../errors.js";
 import { requireSecretFiles } from "../../identity/secret-file.js";
 import { readSettings } from "../../identity/settings-file.js";
 import { open } from "../../process/files.js";
@@ -35,6 +35,7 @@ export async function canRead(
     });
     return true;
   } catch (error) {
+    if (isExhaustion(error)) throw error;
     if (codeOf(error) === "EACCES") await explainDenial(run, owner, path, kind);
     else if (codeOf(error) !== "ENOENT") {
       const text = `${owner.name} cannot read ${path}: ${reasonOf(error)}`;

@@ -3,7 +3,6 @@ import { addressOf, endpointOf } from "../../streams/greetings.js";
 import { isLoopback } from "../../identity/names.js";
 import { shellQuote } from "./fix-commands.js";
 import type { DoctorRun } from "./doctor-run.js";
-import { blockingRules } from "./firewall.js";
 import { addressesOf, connectTimeMs, routeOf } from "./network.js";
 import { responseTimeoutMs } from "./servers.js";
 
@@ -35,11 +34,11 @@ export function linkFault(timesMs: readonly number[]): LinkFault | undefined {
   return { text: `is slow: a round trip takes ${Math.round(fastestMs)} ms`, isUnusable: false };
 }
 
-/** Finds nothing if this process has had to wait for a processor, because that delays handshakes like a lost packet. */
+/** Gives no verdict on a slow link if this process has had to wait for a processor, which looks like lost packets. */
 export async function probeLink(
   handshakeMs: () => Promise<number>,
   clock: () => number = () => performance.now(),
-): Promise<LinkFault | undefined> {
+): Promise<LinkFault | "unchecked" | undefined> {
   let [lastMs, stalledMs] = [clock(), 0];
   const tick = (): void => {
     const nowMs = clock();
@@ -51,30 +50,27 @@ export async function probeLink(
     clearInterval(timer),
   );
   tick();
-  return stalledMs > toleratedStallMs ? undefined : linkFault(times);
+  const fault = linkFault(times);
+  return fault && stalledMs > toleratedStallMs ? "unchecked" : fault;
 }
 
-/** Returns whether the link is good enough for other checks. Must not run inside `asOwner`: see `checkPath`. */
+/** Returns whether the link is good enough for other checks. */
 export async function checkLink(run: DoctorRun, server: string): Promise<boolean> {
   const { host, port } = endpointOf(server);
   const [address] = isLoopback(host) ? [] : await addressesOf(host);
   if (address === undefined) return true;
   run.recordCheck(`packet loss and delay on the way to ${addressOf(server)}`);
   const fault = await probeLink(() => connectTimeMs(address, port, responseTimeoutMs));
-  if (fault === undefined) return true;
-  const rules = (await blockingRules({ addresses: [address], port })) ?? [];
+  if (fault === "unchecked")
+    run.report(
+      "UNCHECKED",
+      `could not measure the network to ${addressOf(server)}: this machine is too busy`,
+      "thsm doctor",
+    );
+  if (typeof fault !== "object") return true;
   const device = shellQuote(/\bdev (\S+)/.exec((await routeOf(address))?.text ?? "")?.[1] ?? "DEV");
-  const [cause, command] =
-    rules.length > 0
-      ? [
-          `This machine's firewall drops packets (${rules.map(({ text }) => text).join("; ")})`,
-          `${rules.map((one) => one.command).join(" && ")}    # also correct the firewall's saved configuration`,
-        ]
-      : [
-          "If other members have no such finding, the fault is on this machine's side",
-          `ping -c 20 ${address}; ip -s link show ${device}; tc qdisc show dev ${device}    # repair the link, or remove what shapes its traffic: tc qdisc del dev ${device} root`,
-        ];
-  const text = `the network between this machine and the NATS server ${addressOf(server)} ${fault.text}. ${cause}`;
+  const text = `the network between this machine and the NATS server ${addressOf(server)} ${fault.text}. If other members have no such finding, the fault is on this machine's side`;
+  const command = `ping -c 20 ${address}; ip -s link show ${device}; tc qdisc show dev ${device}; nft list ruleset    # repair the link, or remove what shapes or drops its traffic`;
   run.report("SERVER_AWAY", text, command, addressOf(server));
   return !fault.isUnusable;
 }

@@ -105,13 +105,12 @@ export async function readMember(
   });
   const login = isReadable ? await readLoginOf(run, member) : undefined;
   const { archive } = file;
-  // The first run of the timer creates the directory.
-  if (archive !== undefined)
-    await asOwner(owner, () => checkSpace(run, archive)).catch(() => undefined);
-  if (archive !== undefined && login?.role === "auditor") {
-    const directory = keptBackupsOf(file, archive);
-    await asOwner(owner, () => checkSpace(run, directory)).catch(() => undefined);
-    await noteCopies(run, { name: login.name, owner }, directory);
+  if (archive !== undefined) {
+    const kept = login?.role === "auditor" ? keptBackupsOf(file, archive) : undefined;
+    // The first run of the timer creates the directories.
+    for (const directory of [archive, kept ?? []].flat().filter((one) => existsSync(one)))
+      await run.passes(directory, () => asOwner(owner, () => checkSpace(run, directory)));
+    if (login && kept) await noteCopies(run, { name: login.name, owner }, kept);
   }
   // A member with a fault in its files may still be able to report it.
   const role =

@@ -1,23 +1,19 @@
 /** @module The machine of a NATS server: its configuration, certificates and disk, its process, and its routes. */
 import { isolates } from "../../deployment/nats-config.js";
-import { once } from "node:events";
 import { statfs } from "node:fs/promises";
-import { connect, isIP } from "node:net";
+import { isIP } from "node:net";
 import { dirname } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import { storageIn } from "../../deployment/server-conf.js";
 import { readText } from "../../identity/settings-file.js";
 import { readCertificates } from "../../streams/certificates.js";
-import { explainFailure } from "../../streams/connect-failure.js";
-import { greetings } from "../../streams/greetings.js";
-import { codeOf } from "../../errors.js";
+import { addressOf, endpointOf, greetings } from "../../streams/greetings.js";
 import { checkAgent } from "./agent.js";
 import { readerFor } from "./authors.js";
 import { checkCertificates } from "./certificates.js";
-import { chain, edit, runAs, shellQuote, comment } from "./fix-commands.js";
+import { chain, edit, shellQuote, comment } from "./fix-commands.js";
 import { checkDirectory, checkContents, roughly } from "./directories.js";
 import { canRead, checkSharedSecret } from "./files.js";
-import { blockingRules } from "./firewall.js";
+import { connectTimeMs } from "./network.js";
 import { ServerConfig, settingFaults } from "./nats-settings.js";
 import { checkStore, checkSyncing, reservedBytes } from "./nats-store.js";
 import { asOwner, packagedUser, type Owner } from "../../process/users.js";
@@ -40,9 +36,6 @@ import {
 } from "./service.js";
 import { ownerOf } from "../../process/trust.js";
 import { hasAgent } from "../../deployment/layouts.js";
-
-/** Members reconnect within this time after the server's start. */
-const reconnectMs = 12_000;
 
 export async function checkNatsServer(run: DoctorRun, path: string): Promise<void> {
   const reader = readerFor(run, path);
@@ -83,7 +76,6 @@ export async function checkNatsServer(run: DoctorRun, path: string): Promise<voi
     return;
   }
   const address = `${["", "0.0.0.0", "[::]"].includes(host) ? "127.0.0.1" : host}:${port}`;
-  if (!run.isLight) await noteFirewall(run, Number(port));
   await run.about("server-away", () =>
     checkProcess(run, config, service, owner, { address, port, isValid, hasStore }),
   );
@@ -104,7 +96,7 @@ async function checkProcess(
   if (findFrozen(run, service)) return;
   // The status greets the server, and sees its routes and streams.
   if (run.isLight && service.running.length > 0) {
-    await run.about("machine-fault", () => checkRunningService(run, service));
+    await run.about("machine-fault", () => checkRunningService(run, service, owner));
     return;
   }
   run.recordCheck(`the NATS server ${address}`);
@@ -131,15 +123,6 @@ async function checkProcess(
         ? "nats-server is not running"
         : `nats-server (process ${first.pid}) does not answer on ${address}: ${greeting?.absence}`;
     reportDown(run, service, owner, state, await lastFailureOf(service, owner), !isValid);
-  }
-}
-
-/** A note and not a finding, because a rule that admits only the members is good practice. */
-async function noteFirewall(run: DoctorRun, port: number): Promise<void> {
-  for (const { text, command } of (await blockingRules({ addresses: [], port })) ?? []) {
-    run.note(
-      `this machine's firewall may block port ${port} (${text}); if a member cannot connect, run: ${command}`,
-    );
   }
 }
 
@@ -253,7 +236,7 @@ async function checkRunning(
   }: { readonly isValid: boolean; readonly hasJetStream: boolean | undefined },
 ): Promise<void> {
   const { path } = config;
-  await checkRunningService(run, service);
+  await checkRunningService(run, service, owner);
   const lines = await readLog(service.unit, service.running[0]?.pid);
   const start = lines.findLastIndex((line) => line.includes("Starting nats-server"));
   // The doctor's own probes close their connections before the TLS handshake.
@@ -273,15 +256,14 @@ async function checkRunning(
   }
   const [, port] = /(\d+)$/.exec(config.values("http")[0] ?? "") ?? [];
   run.recordCheck(`the health, routes and connections of the NATS server`);
-  const varz = port === undefined ? undefined : await monitor(port, "varz");
-  if (port === undefined || varz === undefined) {
-    if (port !== undefined || config.text.includes("nats-route:")) {
+  if (port === undefined) {
+    if (config.text.includes("nats-route:"))
       run.note(
-        `did not check the health and routes of the NATS server: its monitoring port (http in ${path}) does not answer`,
+        `did not check the health and routes of the NATS server: ${path} has no http setting`,
       );
-    }
     return;
   }
+  const varz = await monitor(port, "varz");
   const files = [
     path,
     ...["cert_file", "key_file", "ca_file"].flatMap((name) => config.paths(name)),
@@ -304,9 +286,7 @@ async function checkRunning(
     ([, one]) => `nats://${one}`,
   );
   if (Number(varz["remotes"]) < routes.length) {
-    const unreachable = (await Promise.all(routes.map(closedRoute))).filter(
-      (one) => one !== undefined,
-    );
+    const unreachable = (await Promise.all(routes.map(closedRoute))).flat();
     const why =
       unreachable.join("; ") ||
       `their route ports answer, so compare tls/route.crt, tls/route-ca.crt and the cluster name on all servers${logged(/route|TLS/i)}`;
@@ -315,68 +295,28 @@ async function checkRunning(
     return;
   }
   const health = await monitor(port, "healthz");
-  if (health !== undefined && health["status"] !== "ok" && hasJetStream !== false) {
+  if (health["status"] !== "ok" && hasJetStream !== false) {
     const text = `nats-server reports that it is not healthy: ${String(health["error"])}${logged(/./)}. A server that is catching up recovers by itself`;
     run.report("JETSTREAM_OFF", text, restart, path);
   }
-  // With several servers, the nodes may all be connected to the others.
-  if (routes.length > 0 || !isValid || changed.length > 0) return;
-  const absent = await absentNodes(config, port, Date.parse(String(varz["start"])));
-  if (absent.length === 0) return;
-  if (absent.length < config.nodes.length) {
-    const text = `these nodes are not connected to nats-server: ${absent.join(", ")}`;
-    run.report("NODE_AWAY", text, "thsm doctor    # on each of those nodes");
-    return;
-  }
-  const hosts = await asOwner(owner, () => hostsOf(config));
-  const { additions, folder } = config;
-  const facts = [
-    `The server listens on ${String(varz["host"])}:${String(varz["port"])}`,
-    ...(hosts.length > 0 ? [`its certificate is for ${hosts.join(", ")}`] : []),
-    ...(additions.length > 0 ? [`${path} has the added settings ${additions.join(", ")}`] : []),
-  ];
-  const text = `no node is connected to nats-server. ${facts.join(", and ")}. If the nodes are running, compare this with servers in their cluster.toml (the default port is 4222), and check the firewall${logged(/./)}`;
-  const compare = chain(
-    edit(path),
-    comment(
-      `only if it differs from ${folder}/server.conf on the admin workstation; otherwise run thsm doctor on a node`,
-    ),
-  );
-  const check = `${runAs(owner)}nats-server -t -c ${shellQuote(path)}`;
-  if (hasAgent(path)) run.report("NODE_AWAY", text, "thsm doctor    # on each node");
-  else run.reportWithRestart("SERVER_REFUSES", text, compare, chain(check, restart));
 }
 
-/** Shortly after the server's start, waits for the nodes to reconnect. */
-async function absentNodes(config: ServerConfig, port: string, startMs: number): Promise<string[]> {
-  const waitMs = Math.min(reconnectMs, startMs + reconnectMs - Date.now());
-  for (const endMs = performance.now() + waitMs; ; await delay(250)) {
-    const page = await monitor(port, "connz");
-    const names = JSON.stringify(page ?? "");
-    const absent = config.nodes.filter((node) => page && !names.includes(`"thsm ${node}"`));
-    if (absent.length === 0 || !(performance.now() < endMs)) return absent;
-  }
-}
-
-/** Returns why a route port is unreachable. The port starts with TLS, not a greeting, so only TCP is tested. */
-async function closedRoute(route: string): Promise<string | undefined> {
-  const { host, hostname, port } = new URL(route);
-  const socket = connect({ host: hostname.replaceAll(/[[\]]/g, ""), port: Number(port) });
-  try {
-    await once(socket, "connect", { signal: AbortSignal.timeout(responseTimeoutMs) });
-    return undefined;
-  } catch (error) {
-    return `${host}: ${codeOf(error) === "ABORT_ERR" ? "no response" : explainFailure(error).cause}`;
-  } finally {
-    socket.destroy();
-  }
+/** A route port starts with TLS, not a greeting, so only TCP is tested. */
+async function closedRoute(route: string): Promise<string[]> {
+  const { host, port } = endpointOf(route);
+  const isOpen = (await connectTimeMs(host, port, responseTimeoutMs)) < Infinity;
+  return isOpen ? [] : [`${addressOf(route)} accepts no connection`];
 }
 
 /** A page of the server's monitoring endpoint, which the generated configuration binds to the loopback address. */
-async function monitor(port: string, page: string): Promise<Record<string, unknown> | undefined> {
-  const signal = AbortSignal.timeout(responseTimeoutMs);
-  const body = await fetch(`http://127.0.0.1:${port}/${page}`, { signal, redirect: "error" })
+async function monitor(port: string, page: string): Promise<Record<string, unknown>> {
+  const url = `http://127.0.0.1:${port}/${page}`;
+  const body = await fetch(url, {
+    signal: AbortSignal.timeout(responseTimeoutMs),
+    redirect: "error",
+  })
     .then((reply) => reply.json())
     .catch(() => undefined);
-  return body instanceof Object ? Object.fromEntries(Object.entries(body)) : undefined;
+  if (!(body instanceof Object)) throw new Error(`nats-server does not answer at ${url}`);
+  return Object.fromEntries(Object.entries(body));
 }

@@ -54,15 +54,8 @@ export class ServerConfig {
     // An agent's permissions also name retired and blocked nodes, but not with INFO.
     return [...new Set(this.text.match(/(?<=\.INFO\.THSM_REQ\.node-)[\w-]+/g))];
   }
-
-  /** The top-level settings that `thsm` never writes. */
-  get additions(): string[] {
-    return (this.text.match(/^\w+/gm) ?? []).filter((name) => !generated.test(name));
-  }
 }
 
-const generated =
-  /^(server_name|listen|http|ports_file_dir|pid_file|max_payload|max_connections|tls|cluster|jetstream|system_account|accounts)$/;
 const seconds: Readonly<Record<string, number>> = { ns: 1e-9, us: 1e-6, ms: 1e-3, s: 1 };
 
 /** Converts a size to bytes, and a duration to seconds. K is 1000, and KB is 1024. */

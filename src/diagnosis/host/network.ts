@@ -1,11 +1,10 @@
-/** @module Why a NATS server is unreachable from this machine: its name, the route, the firewall, and the stage that fails. */
+/** @module Why a NATS server is unreachable from this machine: its name, the route, and the stage that fails. */
 import { lookup, Resolver } from "node:dns/promises";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { connect, isIP } from "node:net";
 import { addressOf, endpointOf } from "../../streams/greetings.js";
 import { editor, shellQuote } from "./fix-commands.js";
-import { blockingRules, type Rule } from "./firewall.js";
 import { asOwner, type Owner } from "../../process/users.js";
 import { runProgram } from "./programs.js";
 import type { DoctorFinding, DoctorRun } from "./doctor-run.js";
@@ -24,8 +23,6 @@ export interface PathFacts {
   readonly connected: readonly string[];
   /** The output of `ip route get`, and whether a route exists. */
   readonly route?: { readonly text: string; readonly exists: boolean } | undefined;
-  /** Undefined if the firewall could not be listed. */
-  readonly rules: readonly Rule[] | undefined;
 }
 
 const stages: Record<PathFacts["stage"], string> = {
@@ -35,7 +32,7 @@ const stages: Record<PathFacts["stage"], string> = {
   stalled: "the server's greeting arrives, but the TLS handshake or the login stalls",
 };
 
-/** Completes the finding on a server. Must not run inside `asOwner`, because the firewall is visible only to root. */
+/** Completes the finding on a server. */
 export async function checkPath(
   run: DoctorRun,
   owner: Owner,
@@ -43,7 +40,7 @@ export async function checkPath(
   servers: readonly string[],
   pid: number | undefined,
 ): Promise<void> {
-  run.recordCheck(`the name, route and firewall rules for ${addressOf(server)}`);
+  run.recordCheck(`the name and route of ${addressOf(server)}`);
   const { host, port } = endpointOf(server);
   const addresses = await addressesOf(host);
   const [address] = addresses;
@@ -55,13 +52,6 @@ export async function checkPath(
     .filter((one) => one !== server)
     .map((one) => addressesOf(endpointOf(one).host));
   const elsewhere = new Set((await Promise.all(others)).flat());
-  const route = await routeOf(address);
-  const source = /\bsrc (\S+)/.exec(route?.text ?? "")?.[1] ?? [];
-  const flow = {
-    addresses: addresses.concat(source),
-    port,
-    isStalled: isOpen || stage === "stalled",
-  };
   const facts: PathFacts = {
     server,
     stage,
@@ -69,8 +59,7 @@ export async function checkPath(
     inHosts: hostsEntries(await readFile("/etc/hosts", "utf8").catch(() => ""), host),
     inDns: await dnsAddressesOf(host),
     connected: (await peersOf(pid, port)).filter((one) => !elsewhere.has(one)),
-    route,
-    rules: await blockingRules(flow),
+    route: await routeOf(address),
   };
   run.amend(code, subject, (found) => explainPath(facts, start, found));
 }
@@ -81,7 +70,7 @@ export function explainPath(
   start: string,
   found: DoctorFinding,
 ): Omit<DoctorFinding, "code"> {
-  const { server, stage, addresses, inHosts, inDns, connected, route, rules } = facts;
+  const { server, stage, addresses, inHosts, inDns, connected, route } = facts;
   const { host, port } = endpointOf(server);
   const [address = host] = addresses;
   const isNew = (one: string): boolean => !addresses.includes(one);
@@ -99,11 +88,6 @@ export function explainPath(
     const cause = `The running service is still connected to ${working}, so the name probably has a wrong address now: do not restart the service before you correct it`;
     return finding(cause, correct(working));
   }
-  if (rules !== undefined && rules.length > 0) {
-    const commands = rules.map(({ command }) => command).join(" && ");
-    const cause = `This machine's firewall ${stage === "stalled" ? "drops large packets, as a wrong MTU does" : "blocks it"} (${rules.map(({ text }) => text).join("; ")})`;
-    return finding(cause, `${commands}    # also correct the firewall's saved configuration`);
-  }
   if (route?.exists === false) {
     const cause = `This machine has no route to ${address} (${route.text}): bring the interface up, add the route, or delete the one that blocks it`;
     return finding(cause, `ip -br address; ip route show table all match ${address}; ip rule`);
@@ -119,21 +103,17 @@ export function explainPath(
     return { ...found, text: `${found.text}${name && `; ${name.slice(0, -2)}`}` };
   const remote = on(server, "thsm doctor");
   if (stage === "mute") return finding("Check that host", remote);
-  const firewall =
-    rules === undefined
-      ? "The local firewall could not be listed"
-      : "No local firewall rule names it";
-  const seen = `${firewall}${route === undefined ? "" : `, and the route is: ${route.text}`}`;
+  const seen = route === undefined ? "" : `. The route is: ${route.text}`;
   if (stage === "stalled") {
     const device = shellQuote(/\bdev (\S+)/.exec(route?.text ?? "")?.[1] ?? "DEVICE");
-    const cause = `Small packets pass and large ones do not, which points to the path's MTU, unless the server is overloaded. ${seen}`;
+    const cause = `Small packets pass and large ones do not, which points to the path's MTU, unless the server is overloaded${seen}`;
     const command = `ping -c 3 -M do -s 1400 ${address}    # if only smaller sizes pass, repair the path or lower the MTU: ip link set ${device} mtu SIZE; otherwise: ${remote}`;
     return finding(cause, command);
   }
   const cause =
     connected.length > 0
-      ? `The running service's older connection is still open, so a firewall drops new ones: do not restart the service. ${seen}`
-      : `The address or port is wrong, the host is down, or a firewall there or on the way drops the packets. ${seen}`;
+      ? `The running service's older connection is still open, so a firewall drops new ones: do not restart the service${seen}`
+      : `The address or port is wrong, the host is down, or a firewall here, there or on the way drops the packets${seen}`;
   const command = `ping -c 3 ${address}; nft list ruleset    # if that is the server's address, allow TCP port ${port} from this machine on the way; then: ${remote}`;
   return finding(cause, command);
 }

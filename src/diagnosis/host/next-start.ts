@@ -7,15 +7,15 @@ import { authorsOf } from "../../process/trust.js";
 import { publicly } from "./public-text.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { shellQuote } from "./fix-commands.js";
-import { runProgram } from "./programs.js";
+import { runToEnd } from "./programs.js";
 import { changedSince } from "./service.js";
 
-/** `unit` has the properties from `systemctl show`. `nowMs` is by the monotonic clock. */
+/** `unit` has the properties from `systemctl show`. */
 export async function checkNextStart(
   run: DoctorRun,
   name: string,
   unit: ReadonlyMap<string, string>,
-  nowMs: number,
+  startedMs: number,
 ): Promise<void> {
   const fail = (fault: string, command: string): void =>
     run.report("UNIT", publicly`${name} could not start again, because ${fault}`, command);
@@ -24,7 +24,7 @@ export async function checkNextStart(
   // A light run has just started from the same package and Node.js.
   const isTried = run.isLight && program?.includes("/thsm-") === true && existsSync(program);
   if (program !== undefined && !isTried && authorsOf(program).length === 0) {
-    const { code, error } = await runProgram(program, ["--version"]);
+    const { code, error } = await runToEnd(program, ["--version"]);
     const owner = program.endsWith("nats-server") ? "threshold-hsm-nats" : "threshold-hsm";
     if (code !== 0)
       fail(
@@ -38,11 +38,7 @@ export async function checkNextStart(
     ["Group", "group"],
   ] as const) {
     const wanted = unit.get(kind);
-    if (
-      !wanted ||
-      getent === undefined ||
-      (await runProgram(getent, [database, wanted])).code !== 2
-    )
+    if (!wanted || getent === undefined || (await runToEnd(getent, [database, wanted])).code !== 2)
       continue;
     fail(
       `${wanted} is no longer in the ${database} database`,
@@ -51,7 +47,6 @@ export async function checkNextStart(
   }
   if (unit.get("ActiveState") !== "active") return;
   // Only a start shows whether a service can run with settings that are not the package's.
-  const startedMs = Date.now() - nowMs + Number(unit.get("ActiveEnterTimestampMonotonic")) / 1000;
   const changed = await changedSince(await overridesOf(name, unit), startedMs);
   if (changed.length === 0) return;
   const text = publicly`${changed.join(", ")} changed after ${name} started, so nobody knows whether it can start again: restart it while you watch, and while the status has no other warning`;

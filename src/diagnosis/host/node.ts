@@ -104,7 +104,7 @@ async function checkProcess(
   const [first, ...others] = service.running;
   if (first === undefined) return;
   const { pid, startedMs } = first;
-  await checkRunningService(run, service);
+  await checkRunningService(run, service, owner);
   for (const other of others) {
     const text = `processes ${pid} and ${other.pid} both run as node ${file.name}, which must never happen`;
     run.report("NODE_TWICE", text, `kill ${other.pid}`);

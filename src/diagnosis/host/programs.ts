@@ -6,9 +6,9 @@
  */
 import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
-import { join } from "node:path";
-import { errorAdvice } from "../../error-advice.js";
-import { describeError, unlessRefused } from "../../errors.js";
+import { basename, join } from "node:path";
+import { adviceFor } from "../../error-advice.js";
+import { describeError, HsmError, isExhaustion, unlessRefused } from "../../errors.js";
 import { packageFolder } from "../../package.js";
 import { validated, parseJson } from "../../validation/validate.js";
 import { packagedServer } from "../../deployment/agent-config.js";
@@ -33,6 +33,8 @@ export interface ProgramResult {
   readonly code: number | null;
   readonly out: string;
   readonly error: string;
+  /** Why the program gave no verdict: it was too slow, was killed, or this machine lacked the resources to start it. */
+  readonly unfinished?: string | undefined;
 }
 
 /** With `verifiesJournal`, also verifies the journal and returns the number of its last message. */
@@ -46,12 +48,9 @@ export async function runNodeCheck(
   run.recordCheck(`thsm-node ${flag} on ${configFile}`);
   if (!(await canRead(run, "thsm-node.js"))) return undefined;
   const args = [join(programs, "thsm-node.js"), flag, "--json", "--config", configFile];
-  const { code: status, out, error } = await runProgram(process.execPath, args);
-  if (status === null) {
-    run.note(`thsm-node ${flag} did not finish within ${childMs / 1000} s: run it by hand`);
-    return undefined;
-  }
-  const plain = unlessRefused(() => parseJson(Buffer.from(out))) ?? {};
+  const { code: status, out, error } = await runToEnd(process.execPath, args);
+  const plain = unlessRefused(() => parseJson(Buffer.from(out)));
+  if (plain === undefined) throw noVerdict(`thsm-node ${flag}`, error);
   const {
     journalEnd,
     code,
@@ -84,6 +83,13 @@ export async function runNodeCheck(
     reportFromProgram(run, "SETTING_WRONG", message, cause, edit(configFile));
   }
   return undefined;
+}
+
+function noVerdict(command: string, error: string): HsmError {
+  return new HsmError(
+    "ERR_INTERNAL",
+    `${command} printed no result: ${error.trim() || "it crashed"}`,
+  );
 }
 
 /** Only the doctor's own checks suggest a change of a file's mode or owner, because they know who controls its path. */
@@ -124,16 +130,10 @@ export async function runDaemonCheck(run: DoctorRun, configFile: string): Promis
   run.recordCheck(`thsm-pkcs11d --check on ${configFile}`);
   if (!(await canRead(run, "thsm-pkcs11d.js"))) return;
   const args = [join(programs, "thsm-pkcs11d.js"), "--check", "--json", "--config", configFile];
-  const { out, error } = await runProgram(process.execPath, args);
-  let findings: DaemonFinding[];
-  try {
-    const plain: unknown = JSON.parse(out);
-    if (!Array.isArray(plain)) throw new Error("no list");
-    findings = plain.map((one) => validated(DaemonFinding, one, "ERR_INVALID_MESSAGE"));
-  } catch {
-    run.report("DAEMON", `thsm-pkcs11d --check failed: ${error.trim()}`, "thsm-pkcs11d --check");
-    return;
-  }
+  const { out, error } = await runToEnd(process.execPath, args);
+  const plain = unlessRefused(() => parseJson(Buffer.from(out)));
+  if (!Array.isArray(plain)) throw noVerdict("thsm-pkcs11d --check", error);
+  const findings = plain.map((one) => validated(DaemonFinding, one, "ERR_INVALID_MESSAGE"));
   // The module's configuration has its own check, as each application's user.
   for (const { what, text, cause } of findings.filter(
     (one) => !one.isGood && one.what !== "module",
@@ -156,16 +156,16 @@ export async function trySigning(
   const args = ["--config", configFile, "sign", "--key", key, "-o", "/dev/null", configFile];
   const given = pin ?? process.env["THSM_PIN"];
   const env = given === undefined ? {} : { THSM_PIN: given };
-  const { code, error } = await runProgram(
+  const { code, error, unfinished } = await runProgram(
     process.execPath,
     [join(programs, "thsm.js"), ...args],
     env,
   );
   if (code === 0) return;
-  const message = error.trim().replace(/^thsm: /, "") || `no signature within ${childMs / 1000} s`;
-  const advice = Object.entries(errorAdvice).find(([one]) => message.endsWith(`(${one})`));
-  const text =
-    advice === undefined ? message : `${message}. ${advice[1].advice.replaceAll("`", "")}`;
+  if (unfinished !== undefined)
+    return run.report("UNCHECKED", `made no test signature: ${unfinished}`, "thsm status");
+  const message = error.trim().replace(/^thsm: /, "");
+  const text = [message, adviceFor(message) ?? []].flat().join(". ");
   const isPolicy = /ERR_REFUSED_BY_POLICY|ERR_RATE_LIMITED/.test(message);
   run.report("SIGNING", text, isPolicy ? `thsm key show ${shellQuote(key)}` : "thsm status");
 }
@@ -185,7 +185,7 @@ export async function runNatsServerCheck(
     return;
   }
   run.recordCheck(`nats-server -t on ${configFile}`);
-  const { code, out, error } = await runProgram(program, ["-t", "-c", configFile]);
+  const { code, out, error } = await runToEnd(program, ["-t", "-c", configFile]);
   if (code === 0) return;
   if (code === null || code >= 126) {
     const text = `${program} crashes or cannot be executed, so the program itself is damaged: install it again (docs/install/install.md)`;
@@ -206,7 +206,7 @@ export async function loadModule(
   run.recordCheck(check);
   const script =
     "try { process.dlopen({ exports: {} }, process.argv[1]) } catch (error) { console.log(error.message) }";
-  const { code, out } = await runProgram(process.execPath, ["-e", script, file]);
+  const { code, out } = await runToEnd(process.execPath, ["-e", script, file]);
   const isLoaded = code === 0 && (out === "" || out.includes("did not self-register"));
   const why =
     out.trim() ||
@@ -225,7 +225,7 @@ export async function checkP11Kit(run: DoctorRun): Promise<void> {
   const p11Kit = findProgram("p11-kit");
   if (p11Kit === undefined || !existsSync(p11KitEntry)) return;
   run.recordCheck("p11-kit list-modules");
-  const modules = await runProgram(p11Kit, ["list-modules"]);
+  const modules = await runToEnd(p11Kit, ["list-modules"]);
   if (!modules.out.includes("libthsm-pkcs11.so")) {
     run.report(
       "MODULE",
@@ -246,6 +246,13 @@ async function canRead(run: DoctorRun, program: string): Promise<boolean> {
     run.report("PROGRAM_UNREADABLE", text, `namei -l ${file}`);
     return false;
   }
+}
+
+/** As `runProgram`, for a check inside `DoctorRun.passes`. @throws HsmError `ERR_DEADLINE` if the program gave no verdict */
+export async function runToEnd(program: string, args: readonly string[]): Promise<ProgramResult> {
+  const result = await runProgram(program, args);
+  if (result.unfinished !== undefined) throw new HsmError("ERR_DEADLINE", result.unfinished);
+  return result;
 }
 
 /**
@@ -279,7 +286,20 @@ export function runProgram(
     let [out, error] = ["", ""];
     child.stdout.on("data", (text: Buffer) => (out += text.toString("utf8")));
     child.stderr.on("data", (text: Buffer) => (error += text.toString("utf8")));
-    child.once("error", (cause) => resolve({ code: null, out, error: cause.message }));
-    child.once("close", (code) => resolve({ code, out, error }));
+    const end = (code: number | null, how: string | false): void =>
+      resolve({ code, out, error, unfinished: how ? `${basename(program)} ${how}` : undefined });
+    child.once("error", (cause) => {
+      error = cause.message;
+      end(null, isExhaustion(cause) && `could not start (${error})`);
+    });
+    // Other signals are crashes, and so faults of the program.
+    child.once("close", (code, signal) =>
+      end(
+        code,
+        child.killed
+          ? `did not finish within ${childMs / 1000} s`
+          : /^SIG(KILL|TERM|INT|HUP)$/.test(signal ?? "") && `was ended by ${signal}`,
+      ),
+    );
   });
 }

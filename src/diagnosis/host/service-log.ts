@@ -1,6 +1,6 @@
 /** @module The end of a service's own log, from systemd's journal or from the file that its stderr goes to. */
 import { constants } from "node:fs";
-import { errorAdvice } from "../../error-advice.js";
+import { adviceFor } from "../../error-advice.js";
 import { open } from "../../process/files.js";
 import { readProc } from "./processes.js";
 import { runProgram } from "./programs.js";
@@ -23,27 +23,19 @@ export async function readLog(
   pid: number | undefined,
 ): Promise<string[]> {
   const lines = pid === undefined ? undefined : await readStderr(pid).catch(() => undefined);
-  if (lines !== undefined) return lines;
+  return lines ?? (unit === undefined ? [] : await readJournal(`--unit=${unit}`));
+}
+
+async function readJournal(match: string): Promise<string[]> {
   const journalctl = findProgram("journalctl");
-  if (unit === undefined || journalctl === undefined) return [];
-  const args = ["-u", unit, "-n", String(maxLines), "-o", "cat", "--no-pager", "-q"];
-  return (await runProgram(journalctl, args)).out.split("\n");
+  if (journalctl === undefined) return [];
+  const args = [match, "-n", String(maxLines), "-o", "cat", "--no-pager", "-q"];
+  return (await runProgram(journalctl, args)).out.trim().split("\n");
 }
 
 /** The first line of one run of a unit that has an error code or an audit finding, or else its last line. */
 export async function failureLineOf(invocation: string): Promise<string | undefined> {
-  const journalctl = findProgram("journalctl");
-  if (journalctl === undefined || invocation === "") return undefined;
-  const args = [
-    `_SYSTEMD_INVOCATION_ID=${invocation}`,
-    "-n",
-    String(maxLines),
-    "-o",
-    "cat",
-    "--no-pager",
-    "-q",
-  ];
-  const lines = (await runProgram(journalctl, args)).out.trim().split("\n");
+  const lines = invocation === "" ? [] : await readJournal(`_SYSTEMD_INVOCATION_ID=${invocation}`);
   return lines.find((line) => /\b(ERR|AUDIT)_[A-Z]/.test(line)) ?? lines.at(-1);
 }
 
@@ -145,8 +137,8 @@ export function noteProblems(run: DoctorRun, program: string, events: readonly L
     latest.set(kind, one);
   }
   for (const { timeMs, event, text } of [...latest.values()].slice(-maxNotes)) {
-    const advice = Object.entries(errorAdvice).find(([code]) => text.includes(`(${code})`));
-    const remedy = advice === undefined ? "" : `. ${advice[1].advice.replaceAll("`", "")}`;
+    const advice = adviceFor(text);
+    const remedy = advice === undefined ? "" : `. ${advice}`;
     const time = new Date(timeMs).toISOString();
     run.logged.push(`${program} logged ${event} at ${time}: ${text.slice(0, 1000)}${remedy}`);
   }

@@ -1,7 +1,7 @@
 /** @module A node, daemon or NATS server as a service of this machine: whether it runs, and why it last exited. */
 import { readdir, stat } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
-import { errorAdvice } from "../../error-advice.js";
+import { adviceFor } from "../../error-advice.js";
 import { failureFileOf, recoveredMs } from "../../process/last-failure.js";
 import { readSmallFile } from "../../util/small-file.js";
 import type { DoctorCode } from "../doctor-codes.js";
@@ -10,6 +10,7 @@ import { asOwner, type Owner } from "../../process/users.js";
 import { checkMemory, ownProcesses, processesOf, readProc, type Running } from "./processes.js";
 import { publicly } from "./public-text.js";
 import type { DoctorRun } from "./doctor-run.js";
+import { checkReplaced, startMarginMs } from "./replaced-files.js";
 import { fatalLineOf, readLog } from "./service-log.js";
 import { resolvePath, statOf } from "../../process/trust.js";
 import { findProgram } from "../../process/find-program.js";
@@ -29,8 +30,6 @@ const codes: Record<Service["program"], DoctorCode> = {
   "thsm-pkcs11d": "DAEMON",
   "nats-server": "SERVER_AWAY",
 };
-/** /proc gives a start time to about a second. */
-const startMarginMs = 2000;
 const minFileBytes = 2 ** 30;
 
 export async function findService(
@@ -146,13 +145,12 @@ export function reportDown(
   isExplained: boolean,
   subject: string = service.configFile,
 ): void {
-  const [, code] = /\((ERR_\w+)\)$/.exec(failure ?? "") ?? [];
-  const advice = Object.entries(errorAdvice).find(([one]) => one === code)?.[1].advice;
+  const advice = adviceFor(failure ?? "");
   const text = [
     state,
     ...(failure === undefined ? [] : [`its last error was: ${failure}`]),
     ...(isExplained ? ["correct the findings above before you start it"] : []),
-    ...(advice === undefined || isExplained ? [] : [advice.replaceAll("`", "")]),
+    ...(advice === undefined || isExplained ? [] : [advice]),
   ].join("; ");
   run.report(codes[service.program], text, startCommand(service, owner), subject);
 }
@@ -194,7 +192,11 @@ export async function checkChangedFiles(
 }
 
 /** Checks that a running service can keep running, and will start again after a reboot. */
-export async function checkRunningService(run: DoctorRun, service: Service): Promise<void> {
+export async function checkRunningService(
+  run: DoctorRun,
+  service: Service,
+  owner: Owner,
+): Promise<void> {
   const {
     program,
     unit,
@@ -202,6 +204,11 @@ export async function checkRunningService(run: DoctorRun, service: Service): Pro
   } = service;
   if (first === undefined) return;
   const { pid } = first;
+  await checkReplaced(run, {
+    ...first,
+    name: program,
+    restart: applyCommand(service, owner) ?? "",
+  });
   if (program !== "nats-server") await checkMemory(run, program, pid, unit);
   const limits = await readProc(pid, "limits");
   const limitOf = (name: string): number =>

@@ -6,7 +6,9 @@ import { findProgram } from "../../process/find-program.js";
 import { dayMs } from "../../util/durations.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { shellQuote } from "./fix-commands.js";
-import { runProgram } from "./programs.js";
+import { checkReplaced } from "./replaced-files.js";
+import { checkSeal } from "./seal-check.js";
+import { runToEnd } from "./programs.js";
 import { checkNextStart } from "./next-start.js";
 import { publicly, type Wording } from "./public-text.js";
 import { statfs } from "node:fs/promises";
@@ -15,12 +17,14 @@ import { failureLineOf } from "./service-log.js";
 export type Unit = ReadonlyMap<string, string>;
 
 const properties =
-  "Id,InvocationID,ExecStart,User,Group,NextElapseUSecRealtime,DropInPaths,FragmentPath,LoadState,ActiveState,UnitFileState,Result,Unit,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic";
+  "Id,InvocationID,MainPID,ExecMainStatus,ExecStart,User,Group,NextElapseUSecRealtime,DropInPaths,FragmentPath,LoadState,ActiveState,UnitFileState,Result,Unit,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic";
 /** The longest period of a timer is a day. */
 const overdueMs = 3 * dayMs;
 const tmpfsMagic = 0x01_02_19_94;
 /** Other checks find out why these are down. */
 const watched = /^thsm-(node@.*|pkcs11d|nats|agent|report)\.service$/;
+/** These load the PKCS#11 module. */
+const signers = ["knot.service", "named.service"];
 
 export async function checkUnits(run: DoctorRun): Promise<void> {
   const systemctl = findProgram("systemctl");
@@ -35,22 +39,51 @@ export async function checkUnits(run: DoctorRun): Promise<void> {
   for (const { role, isJoined } of run.facts.residents)
     if (isJoined) await checkPersistence(run, layouts[role].state);
   run.recordCheck("the systemd units");
-  const args = ["show", "--all", "-p", properties, "--", "thsm-*", ...run.facts.units.keys()];
-  const { code, out, error } = await runProgram(systemctl, args);
-  if (code !== 0) return run.note(`did not check the systemd units: ${error.trim()}`);
+  const args = [
+    "show",
+    "--all",
+    "-p",
+    properties,
+    "--",
+    "thsm-*",
+    ...signers,
+    ...run.facts.units.keys(),
+  ];
+  const { code, out, error } = await runToEnd(systemctl, args);
+  if (code !== 0) throw new Error(`systemctl show failed: ${error.trim()}`);
   const units = parseUnits(out);
   const nowMs = Number(process.hrtime.bigint() / 1_000_000n);
   judgeUnits(run, units, nowMs);
+  await checkServices(run, units, nowMs);
+}
+
+/** `nowMs` is by the monotonic clock. */
+export async function checkServices(
+  run: DoctorRun,
+  units: ReadonlyMap<string, Unit>,
+  nowMs: number,
+): Promise<void> {
   for (const [name, unit] of units) {
-    const state = unit.get("ActiveState");
-    if (watched.test(name) && state !== "inactive") await checkNextStart(run, name, unit, nowMs);
-    if (state !== "failed" || watched.test(name)) continue;
+    const [state, pid] = [unit.get("ActiveState"), Number(unit.get("MainPID") ?? 0)];
+    const startedMs = Date.now() - nowMs + Number(unit.get("ActiveEnterTimestampMonotonic")) / 1000;
+    const [, instance] = /^thsm-node@([\w-]+)\.service$/.exec(name) ?? [];
+    if (instance !== undefined && state === "active" && process.geteuid?.() === 0)
+      checkSeal(run, units, { instance, startedMs });
+    if (watched.test(name)) {
+      if (state !== "inactive")
+        await run.passes(name, () => checkNextStart(run, name, unit, startedMs));
+      continue;
+    }
+    const [isForeign, restart] = [signers.includes(name), `systemctl restart ${shellQuote(name)}`];
+    if (state === "active" && pid > 0)
+      await checkReplaced(run, { name, pid, startedMs, restart, isForeign });
+    if (state !== "failed" || isForeign || name.startsWith("thsm-seal-check@")) continue;
     const line = await failureLineOf(unit.get("InvocationID") ?? "");
     const text = publicly`${name} has failed (${unit.get("Result")}); it logged: ${line || "nothing"}`;
     run.report(
       "UNIT",
       text,
-      `journalctl -e -u ${shellQuote(name)}    # correct the cause, then: systemctl restart ${shellQuote(name)}`,
+      `journalctl -e -u ${shellQuote(name)}    # correct the cause, then: ${restart}`,
       name,
     );
   }

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { layouts, sealDropIn } from "../../deployment/layouts.js";
+import { layouts, sealCredential, sealDropIn } from "../../deployment/layouts.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { credentialName } from "../../node/index.js";
@@ -21,7 +21,7 @@ export class NodeUnit {
 
   private constructor(instance: string) {
     this.name = `thsm-node@${instance}.service`;
-    this.credential = `/etc/credstore.encrypted/${credentialName}.${instance}`;
+    this.credential = sealCredential(instance);
     this.#dropIn = sealDropIn(this.name);
   }
 

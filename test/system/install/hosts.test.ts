@@ -109,8 +109,12 @@ needs(...machine).describe("the packages under systemd", function () {
     expect(await seal("--recovery-out /dev/shm/first")).to.include("sealed by its credential");
     await hosts.started();
     await seal("--check");
-    await expectSilence();
-    await hosts.onTpmHost("n2", "tpm2_clear; ! systemctl restart thsm-node@node");
+    await hosts.on("n2", "systemctl start thsm-seal-check@node");
+    expect(await hosts.on("n2", "thsm doctor")).to.equal("");
+    expect(await hosts.on("ns", "thsm status || true")).to.include("node n1 is not sealed");
+    await hosts.onTpmHost("n2", "tpm2_clear; ! systemctl start thsm-seal-check@node");
+    expect(await hosts.on("n2", "thsm doctor || true")).to.include("the TPM does not decrypt");
+    await hosts.on("n2", "! systemctl restart thsm-node@node");
     await seal("--recovery-source /dev/shm/first --recovery-out /dev/shm/second");
     await hosts.started();
     await seal("--off");
@@ -248,6 +252,9 @@ needs(...machine, slow, releasedBuild(previousRelease)).describe(
       await hosts.sign();
       await hosts.install("/packages");
       await hosts.sign();
+      for (const host of ["n1", "nats", "ns"])
+        expect(await hosts.on(host, "thsm doctor || true"), host).to.include("RESTART_NEEDED");
+      await hosts.on("ns", "systemctl restart knot");
       for (const node of nodes) {
         await hosts.on(node, "systemctl restart thsm-node@node");
         await hosts.started();

@@ -12,6 +12,8 @@ import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmClient } from "../../../src/client/index.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { sealCredential } from "../../../src/deployment/layouts.js";
+import { packageFolder } from "../../../src/package.js";
 import { waitForNode } from "../../../src/procedures/dev/cluster.js";
 import {
   decryptCredential,
@@ -183,7 +185,16 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
     });
 
     step("returns with its recovery passphrase after the TPM was cleared", async () => {
+      const unit = readFileSync(
+        join(packageFolder, "packaging/systemd/thsm-seal-check@.service"),
+        "utf8",
+      );
+      const [, line = ""] = /^ExecStart=(.*)$/m.exec(unit) ?? [];
+      const hourlyTest = () =>
+        cluster.run("sh", "-c", line.replace(sealCredential("%i"), credential));
+      expect(await hourlyTest()).to.include({ code: 0, text: "" });
       expect((await cluster.run("tpm2_clear")).code).to.equal(0);
+      expect((await hourlyTest()).code).to.equal(1);
       await cluster.processes.stop("n1");
       expect((await check()).text).to.include("The shares are intact");
       expect((await cluster.thsm("doctor", join(cluster.dir, "nodes/n1"))).text).to.include(

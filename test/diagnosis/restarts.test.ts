@@ -1,0 +1,135 @@
+/** @module Processes that run replaced code, nodes that could not unseal again, and checks that give no verdict. */
+import { spawn, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { copyFileSync, mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { expect } from "chai";
+import { sealCredential, sealDropIn } from "../../src/deployment/layouts.js";
+import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
+import { runNatsServerCheck } from "../../src/diagnosis/host/programs.js";
+import { checkReplaced } from "../../src/diagnosis/host/replaced-files.js";
+import { checkSeal } from "../../src/diagnosis/host/seal-check.js";
+import { checkServices, parseUnits } from "../../src/diagnosis/host/units.js";
+
+const warningsOf = (run: DoctorRun): string[] =>
+  run.warnings.map(({ warning, code }) => `${warning} ${code}`);
+
+describe("the doctor's look at services", () => {
+  let root: string;
+  let child: ChildProcess | undefined;
+  const natsServer = process.env["THSM_NATS_SERVER"];
+  beforeEach(() => {
+    root = mkdtempSync(join(tmpdir(), "thsm-restarts-"));
+  });
+  afterEach(() => {
+    child?.kill();
+    if (natsServer === undefined) delete process.env["THSM_NATS_SERVER"];
+    else process.env["THSM_NATS_SERVER"] = natsServer;
+    rmSync(root, { recursive: true });
+  });
+
+  function put(path: string, text = ""): string {
+    mkdirSync(dirname(join(root, path)), { recursive: true });
+    writeFileSync(join(root, path), text, { mode: 0o755 });
+    return join(root, path);
+  }
+
+  /** Resolves when the program has printed something, and so is loaded. */
+  async function start(program: string, ...args: string[]): Promise<number> {
+    const started = spawn(program, args);
+    child = started;
+    started.stdin.write("\n");
+    await once(started.stdout, "data");
+    return started.pid!;
+  }
+
+  async function unitsNeedingRestart(pid: number): Promise<string[]> {
+    const found = [];
+    for (const name of ["thsm-monitor.service", "knot.service"]) {
+      const run = new DoctorRun("report");
+      const unit = `Id=${name}\nActiveState=active\nMainPID=${pid}\nActiveEnterTimestampMonotonic=0`;
+      await checkServices(run, parseUnits(unit), 0);
+      found.push(...warningsOf(run).map((one) => `${name} ${one}`));
+    }
+    return found;
+  }
+
+  for (const [file, units] of [
+    ["cat", ["thsm-monitor.service"]],
+    ["libthsm-pkcs11.so", ["thsm-monitor.service", "knot.service"]],
+  ] as const) {
+    it(`asks ${units.join(" and ")} to restart once the mapped file ${file} is replaced`, async () => {
+      copyFileSync("/bin/cat", join(root, file));
+      const pid = await start(join(root, file));
+      expect(await unitsNeedingRestart(pid)).to.deep.equal([]);
+      rmSync(join(root, file));
+      copyFileSync("/bin/cat", join(root, file));
+      expect(await unitsNeedingRestart(pid)).to.deep.equal(
+        units.map((name) => `${name} restart-needed RESTART_NEEDED`),
+      );
+    });
+  }
+
+  it("asks for a restart if the script is newer than the process, but not to explain a failure", async () => {
+    const pid = await start(
+      process.execPath,
+      put("thsm-node.js", "process.stdin.pipe(process.stdout)"),
+    );
+    const after = async (startedMs: number, run = new DoctorRun()): Promise<string[]> => {
+      await checkReplaced(run, { name: "thsm-node", pid, startedMs, restart: "restart" });
+      return warningsOf(run);
+    };
+    expect(await after(Date.now())).to.deep.equal([]);
+    expect(await after(Date.now() - 60_000)).to.deep.equal(["restart-needed RESTART_NEEDED"]);
+    expect(await after(Date.now() - 60_000, new DoctorRun("failure"))).to.deep.equal([]);
+  });
+
+  it("tells whether the TPM would unseal a node, or that this is unknown", () => {
+    const timer = "Id=thsm-seal-check@node.timer\nActiveState=active\n\n";
+    const failed = (result: string, status: number): string =>
+      `${timer}Id=thsm-seal-check@node.service\nActiveState=failed\nResult=${result}\nExecMainStatus=${status}`;
+    const verdict = (units: string): string => {
+      const run = new DoctorRun("report");
+      checkSeal(run, parseUnits(units), { instance: "node", startedMs: Date.now() }, root);
+      return warningsOf(run).join();
+    };
+    const [fails, unknown] = ["cannot-unseal NODE_DATA", "unchecked UNCHECKED"];
+    expect(verdict(failed("exit-code", 1)), "no longer sealed").to.equal("");
+    put("/run/credentials/thsm-node@node.service/thsm-seal");
+    const credential = put(sealCredential("node"));
+    expect(verdict(timer), "without the drop-in").to.equal(fails);
+    put(sealDropIn("thsm-node@node.service"));
+    expect(verdict(timer)).to.equal("");
+    expect(verdict(failed("exit-code", 1))).to.equal(fails);
+    expect(verdict(failed("exit-code", 203))).to.equal(unknown);
+    expect(verdict(failed("timeout", 15))).to.equal(unknown);
+    expect(verdict(""), "without the timer").to.equal(unknown);
+    utimesSync(credential, new Date(), new Date(Date.now() + 60_000));
+    expect(verdict(timer), "another credential").to.equal(unknown);
+    rmSync(credential);
+    expect(verdict(timer), "no credential").to.equal(fails);
+  });
+
+  it("blames a program that crashes, but not one that is killed", async () => {
+    const after = async (signal: string): Promise<string[]> => {
+      process.env["THSM_NATS_SERVER"] = put(signal, `#!/bin/sh\nulimit -c 0\nkill -${signal} $$`);
+      const run = new DoctorRun();
+      await run.passes("it", () => runNatsServerCheck(run, join(root, "server.conf"), "edit"));
+      return warningsOf(run);
+    };
+    expect(await after("SEGV")).to.deep.equal(["machine-fault PROGRAM_UNREADABLE"]);
+    expect(await after("KILL")).to.deep.equal(["unchecked UNCHECKED"]);
+  });
+
+  it("does not take a lack of file descriptors for a wrong setting", async () => {
+    const run = new DoctorRun();
+    const cause = Object.assign(new Error("too many open files"), { code: "EMFILE" });
+    await run.about("login-impossible", () =>
+      run.attempt("SETTING_WRONG", "edit", () =>
+        Promise.reject(new Error("cannot read", { cause })),
+      ),
+    );
+    expect(warningsOf(run)).to.deep.equal(["unchecked UNCHECKED"]);
+  });
+});
