@@ -38,8 +38,9 @@ export function bindZonesIn(printed: string): Pick<Signer, "server" | "zones"> {
     if (!/\btype (primary|master|secondary|slave);/.test(body)) continue;
     const [, policy = "none"] = /\bdnssec-policy "(.*)";/.exec(`${body}${options}`) ?? [];
     const [, refresh] = /\bsignatures-refresh (\w+);/.exec(policies.get(policy) ?? "") ?? [];
+    const isOffline = policies.get(policy)?.includes("offline-ksk yes;") === true;
     const refreshMs = refresh === undefined ? usualRefreshMs : 1000 * secondsOf(refresh);
-    zones.set(absolute(name, "."), policy === "none" ? {} : { refreshMs });
+    zones.set(absolute(name, "."), policy === "none" ? {} : { refreshMs, isOffline });
   }
   const [, usual = "53"] = /^\tport (\d+);/m.exec(options ?? "") ?? [];
   const lists = [

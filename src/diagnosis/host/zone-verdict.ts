@@ -87,7 +87,7 @@ function lackIn(zone: string, apex: readonly Answer[], replies: Reply[]): ZoneCa
 
 /** Without a DS record to compare with, a KSK is trusted only if the zone has published it before. */
 function chainFault(
-  { zone, keys: known }: WatchedZone,
+  { zone, keys: known, isOffline }: WatchedZone,
   keys: readonly ApexKey[],
   parent: Answers["parent"],
   nowMs: number,
@@ -102,7 +102,10 @@ function chainFault(
     return isAnchored(anchors, dsRecords) ? undefined : "ds-mismatch";
   }
   const ksks = anchors.some(isKsk) ? anchors.filter(isKsk) : anchors;
-  const isKnown = ksks.some((key) => known.some(({ mark }) => mark === markOf(key.publicKey)));
+  // A ceremony replaces a KSK at once (double-DS rollover), but keeps the ZSKs.
+  const isKnown = (isOffline === true ? keys : ksks).some((key) =>
+    known.some(({ mark }) => mark === markOf(key.publicKey)),
+  );
   if (known.length > 0 && !isKnown) return "ksk-replaced";
   return parent === undefined ? undefined : "ds-unchecked";
 }

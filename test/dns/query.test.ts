@@ -1,0 +1,97 @@
+/** @module The DNS client against servers that close, stall, reorder and garble. */
+import { once } from "node:events";
+import { createServer, type AddressInfo, type Server, type Socket } from "node:net";
+import { expect } from "chai";
+import fc from "fast-check";
+import { wireOf } from "../../src/dns/names.js";
+import { askServer, isServerAddress, replyIn } from "../../src/dns/query.js";
+
+const questions = (count: number) =>
+  Array.from({ length: count }, (_, i) => ({ name: `z${i}.test.`, type: 6 }));
+
+/** An authoritative answer whose SOA record points at the question, in its owner and in both of its names. */
+function answerTo(query: Buffer): Buffer {
+  const question = query.subarray(12, -11);
+  const head = Buffer.concat([query.subarray(0, 2), Buffer.from("84000001000100000000", "hex")]);
+  const soa = Buffer.from(`c00c0006000100000001001b024e53c00cc00c${"00".repeat(20)}`, "hex");
+  return Buffer.concat([head, question, soa]);
+}
+
+function framed(message: Buffer): Buffer {
+  return Buffer.concat([Buffer.of(message.length >> 8, message.length & 0xff), message]);
+}
+
+describe("a DNS query", () => {
+  let server: Server | undefined;
+  afterEach(() => void server?.close());
+
+  async function serve(handle: (queries: Buffer[], socket: Socket) => void): Promise<string> {
+    server = createServer((socket) => {
+      socket.on("error", () => undefined);
+      socket.on("data", (data) => {
+        const queries = [];
+        for (let at = 0; at < data.length; at += 2 + data.readUInt16BE(at))
+          queries.push(data.subarray(at + 2, at + 2 + data.readUInt16BE(at)));
+        handle(queries, socket);
+      });
+    });
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    return `127.0.0.1@${(server.address() as AddressInfo).port}`;
+  }
+
+  const owners = (replies: Awaited<ReturnType<typeof askServer>>): unknown[] =>
+    replies.map((one) => (one instanceof Object ? one.records[0]?.owner : one));
+
+  it("gets every answer from a server that reorders them and closes after a few", async () => {
+    const address = await serve((queries, socket) =>
+      socket.end(Buffer.concat(queries.slice(0, 7).toReversed().map(answerTo).map(framed))),
+    );
+    const asked = questions(100);
+    expect(owners(await askServer({ address }, asked))).to.deep.equal(asked.map((one) => one.name));
+  });
+
+  it("blames only the question that is never answered", async () => {
+    const address = await serve((queries, socket) => {
+      for (const query of queries)
+        if (!query.includes(wireOf("z1.test."))) socket.write(framed(answerTo(query)));
+    });
+    const replies = await askServer({ address }, questions(3), { silenceMs: 300 });
+    expect(owners(replies)).to.deep.equal(["z0.test.", "silent", "z2.test."]);
+  });
+
+  it("ends if the server sends only noise, and tells that from a lack of time", async () => {
+    const address = await serve((_, socket) => socket.write(framed(Buffer.alloc(12, 0xff))));
+    expect(new Set(await askServer({ address }, questions(50), { silenceMs: 100 }))).to.have.keys(
+      "silent",
+    );
+    expect(await askServer({ address }, questions(1), { totalMs: 0 })).to.deep.equal([undefined]);
+  });
+
+  it("expands an SOA record to its canonical form", () => {
+    const query = Buffer.concat([Buffer.alloc(12), wireOf("a."), Buffer.alloc(15)]);
+    expect(replyIn(answerTo(query))?.records[0]?.data).to.deep.equal(
+      Buffer.concat([wireOf("ns.a."), wireOf("a."), Buffer.alloc(20)]),
+    );
+  });
+
+  it("survives any damage to a message, such as a loop of pointers", () => {
+    const good = answerTo(Buffer.concat([Buffer.alloc(12), wireOf("a."), Buffer.alloc(15)]));
+    expect(replyIn(Buffer.from(good).fill(Buffer.of(0xc0, 12), 12, 14))).to.equal(undefined);
+    fc.assert(
+      fc.property(fc.nat(good.length - 1), fc.nat(255), fc.nat(good.length), (at, byte, end) => {
+        const reply = replyIn(
+          Buffer.from(good)
+            .fill(byte, at, at + 1)
+            .subarray(0, end),
+        );
+        return reply === undefined || reply.records.length <= 1;
+      }),
+      { seed: 1 },
+    );
+  });
+
+  it("takes only numeric addresses", () => {
+    const texts = ["::1", "192.0.2.1@5353", "localhost", "192.0.2.1:53", "::1@0", "/run/socket"];
+    expect(texts.filter(isServerAddress)).to.deep.equal(["::1", "192.0.2.1@5353"]);
+  });
+});
