@@ -1,5 +1,5 @@
 /** @module Validates a zone's SOA and DNSKEY RRsets as a resolver would (RFC 4035 §5.3), and tells which keys sign them. */
-import { createHash } from "node:crypto";
+import { createHash, hash } from "node:crypto";
 import { unlessRefused } from "../errors.js";
 import {
   keyRdataOf,
@@ -30,6 +30,8 @@ export interface Apex {
   readonly fault: "unsigned" | "bogus" | "expired" | "premature" | undefined;
   /** Those with a supported algorithm. */
   readonly keys: readonly ApexKey[];
+  /** A hash of each signature that verifies, with its key and its RRset. */
+  readonly proofs: readonly string[];
 }
 
 const headBytes = 18;
@@ -41,12 +43,18 @@ const digests: ReadonlyMap<number, string> = new Map([
   [4, "sha384"],
 ]);
 
-/** `records` may include others, and duplicates. */
-export function validateApex(zone: string, records: readonly WireRecord[], nowMs: number): Apex {
+/** `records` may include others, and duplicates. `proven` are the `proofs` of an earlier call, which save the arithmetic. */
+export function validateApex(
+  zone: string,
+  records: readonly WireRecord[],
+  nowMs: number,
+  proven: readonly string[] = [],
+): Apex {
+  const proofs: string[] = [];
   const own = records.filter(({ owner }) => owner === zone);
   const rrset = (wanted: string): Buffer[] => {
-    const all = own.flatMap(({ type, data }) => (type === wanted ? data : []));
-    return [...new Map(all.map((data) => [data.toString("latin1"), data])).values()];
+    const found = own.flatMap(({ type, data }) => (type === wanted ? data : []));
+    return [...new Map(found.map((data) => [data.toString("latin1"), data])).values()];
   };
   const keys = rrset("DNSKEY")
     .slice(0, mostRecords)
@@ -54,14 +62,20 @@ export function validateApex(zone: string, records: readonly WireRecord[], nowMs
       const key = unlessRefused(() => zoneKeyIn(zone, data, 0));
       return key === undefined ? [] : [{ ...key, data, signed: [] }];
     });
+  const all = rrset("RRSIG").flatMap((data) => {
+    const validity = validityIn(zone, data, nowMs);
+    return validity === undefined ? [] : { validity, data };
+  });
   const faults = ["DNSKEY", "SOA"].map((type): Apex["fault"] => {
-    const rrsigs = rrset("RRSIG").flatMap((data) => {
-      const validity = validityIn(zone, data, nowMs);
-      return validity?.covered === type ? { validity, data } : [];
-    });
+    const [rrsigs, rdatas] = [all.filter(({ validity }) => validity.covered === type), rrset(type)];
     if (rrsigs.length === 0 || keys.length === 0) return "unsigned";
     const verified = rrsigs.slice(0, mostRecords).flatMap(({ validity, data }) => {
-      const signer = keys.find((key) => isSignedBy(key, data, rrset(type)));
+      const signer = keys.find((key) => {
+        if (data[2] !== key.algorithm || data.readUInt16BE(16) !== key.keyTag) return false;
+        const parts = [key.data, data, ...rdatas].map((one) => one.toString("base64"));
+        const proof = hash("sha256", parts.join(), "base64url").slice(0, 22);
+        return (proven.includes(proof) || isSignedBy(key, data, rdatas)) && proofs.push(proof) > 0;
+      });
       signer?.signed.push(validity);
       return signer === undefined ? [] : validity;
     });
@@ -69,7 +83,7 @@ export function validateApex(zone: string, records: readonly WireRecord[], nowMs
     if (verified.every(({ endMs }) => endMs < nowMs)) return "expired";
     return verified.some((one) => isCurrent(one, nowMs)) ? undefined : "premature";
   });
-  return { fault: faults.find((one) => one !== undefined), keys };
+  return { fault: faults.find((one) => one !== undefined), keys, proofs };
 }
 
 export function isCurrent({ startMs, endMs }: Validity, nowMs: number): boolean {
@@ -85,8 +99,7 @@ export function validityIn(zone: string, rrsig: Buffer, nowMs: number): Validity
 }
 
 function isSignedBy(key: ApexKey, rrsig: Buffer, rdatas: readonly Buffer[]): boolean {
-  const { owner, algorithm, keyTag, data } = key;
-  if (rrsig[2] !== algorithm || rrsig.readUInt16BE(16) !== keyTag) return false;
+  const { owner, data } = key;
   const head = Buffer.concat([rrsig.subarray(0, headBytes), wireOf(owner)]);
   const publicKey = publicKeyIn(data);
   return (
@@ -98,10 +111,10 @@ function isSignedBy(key: ApexKey, rrsig: Buffer, rdatas: readonly Buffer[]): boo
 /** Whether a resolver that has these DS records accepts one of the keys. Without a usable record, it does not validate. */
 export function isAnchored(keys: readonly ApexKey[], dsRecords: readonly Buffer[]): boolean {
   const matches = dsRecords.flatMap((ds) => {
-    const hash = digests.get(ds[3] ?? 0);
-    if (hash === undefined) return [];
+    const digest = digests.get(ds[3] ?? 0);
+    if (digest === undefined) return [];
     return keys.some(({ owner, data }) =>
-      createHash(hash).update(wireOf(owner)).update(data).digest().equals(ds.subarray(4)),
+      createHash(digest).update(wireOf(owner)).update(data).digest().equals(ds.subarray(4)),
     );
   });
   return matches.length === 0 || matches.includes(true);

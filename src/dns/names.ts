@@ -18,7 +18,11 @@ export function absolute(name: string, origin: string): string {
   return origin === "." ? `${text}.` : `${text}.${origin}`;
 }
 
+/** Almost every name has only these characters, which need no escaping. */
+const plainName = /^[a-z\d_.-]*$/;
+
 function labelsOf(name: string): string[] {
+  if (plainName.test(name)) return name.split(".");
   const labels = [""];
   const token = /\\(\d{3})|\\([^])|([^])/gu;
   for (const [, code, escaped, plain] of name.matchAll(token)) {
@@ -51,10 +55,8 @@ export function nameInWire(data: Buffer, at: number): { name: string; end: numbe
   if (end === undefined || end - at > maxNameBytes) return undefined;
   let name = "";
   for (let next = at; next < end - 1; next += 1 + (data[next] ?? 0)) {
-    const label = Array.from(data.subarray(next + 1, next + 1 + (data[next] ?? 0)), (byte) =>
-      labelText(String.fromCharCode(byte)),
-    );
-    name += `${label.join("")}.`;
+    const label = data.toString("latin1", next + 1, next + 1 + (data[next] ?? 0));
+    name += `${label.replaceAll(/[^a-z\d-]/g, labelText)}.`;
   }
   return { name: name === "" ? "." : name, end };
 }

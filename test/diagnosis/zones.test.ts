@@ -125,6 +125,8 @@ describe("a name server's verdict on a zone", () => {
   it("names what keeps a resolver from validating", () => {
     const [soaReply, keys] = apex as [Reply, Reply];
     const changed = [{ ...soaReply.records[0]!, data: Buffer.alloc(22, 1) }, soaReply.records[1]!];
+    const proofs = judge(1).proofs!;
+    expect(proofs).to.have.lengthOf(2);
     const rows: [Answers["apex"], string][] = [
       [[reply(changed), keys], "bogus"],
       [[reply(signed("SOA", [soa], [next])), keys], "bogus"],
@@ -135,7 +137,7 @@ describe("a name server's verdict on a zone", () => {
       [["silent", keys], "no-answer"],
       [[soaReply, undefined], "unchecked"],
     ];
-    expect(rows.map(([one]) => judge(1, { apex: one }).cause)).to.deep.equal(
+    expect(rows.map(([one]) => judge(1, { apex: one }, { proofs }).cause)).to.deep.equal(
       rows.map((row) => row[1]),
     );
   });

@@ -63,6 +63,8 @@ export interface WatchedZone extends Omit<SignedZone, "keys" | "hint"> {
   readonly usesToken: boolean;
   /** The last DNSKEY RRset that validated. Empty if there was none. */
   readonly keys: readonly SeenKey[];
+  /** Of the signatures that verified then. */
+  readonly proofs?: readonly string[] | undefined;
   /** When the keys were compared with the cluster's. */
   readonly comparedMs?: number | undefined;
   /** A name whose answer had an overdue RRSIG. */

@@ -20,6 +20,7 @@ export interface Answers {
 export interface Judgement extends Verdict {
   /** The DNSKEY RRset, if later ones must continue it. */
   readonly keys?: readonly SeenKey[];
+  readonly proofs?: readonly string[];
   /** The same name must be asked for again. */
   readonly keepsProbe?: boolean;
 }
@@ -41,7 +42,7 @@ export function judgeZone(
   const records = replies.flatMap((one) => one.records);
   const lack = lackIn(zone, apex, replies);
   if (lack !== undefined) return { cause: isNew ? hint : lack, keepsProbe: true };
-  const { fault, keys } = validateApex(zone, records, nowMs);
+  const { fault, keys, proofs } = validateApex(zone, records, nowMs, watched.proofs);
   const others = (sample instanceof Object ? sample.records : []).flatMap(({ type, data }) =>
     type === "RRSIG" ? (validityIn(zone, data, nowMs) ?? []) : [],
   );
@@ -70,7 +71,7 @@ export function judgeZone(
   if (fault !== undefined) return { ...times, cause: fault };
   const chain = chainFault(watched, keys, parent, nowMs);
   if (chain === "ds-mismatch" || chain === "ksk-replaced") return { ...times, cause: chain };
-  const seen = { ...times, keys: keys.map((key) => seenKeyOf(key, watched)) };
+  const seen = { ...times, proofs, keys: keys.map((key) => seenKeyOf(key, watched)) };
   if (times.expiresMs < nowMs) return { ...seen, cause: "expired" };
   if (times.renewMs < nowMs) return { ...seen, cause: "late" };
   return { ...seen, cause: hint === "stalled" ? hint : chain };

@@ -133,6 +133,7 @@ async function queryZones(entries: readonly Entry[], settings: ZoneSettings): Pr
     entry.watched = {
       ...watched,
       keys,
+      proofs: verdict.proofs,
       comparedMs: isNew ? undefined : watched.comparedMs,
       probe: keepsProbe ? (expiresMs === undefined ? watched.probe : probeOf(watched)) : undefined,
     };
