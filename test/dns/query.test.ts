@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { createServer, type AddressInfo, type Server, type Socket } from "node:net";
 import { expect } from "chai";
-import fc from "fast-check";
+import { assert, nat, property } from "fast-check";
 import { wireOf } from "../../src/dns/names.js";
 import { askServer, isServerAddress, replyIn } from "../../src/dns/query.js";
 
@@ -77,8 +77,8 @@ describe("a DNS query", () => {
   it("survives any damage to a message, such as a loop of pointers", () => {
     const good = answerTo(Buffer.concat([Buffer.alloc(12), wireOf("a."), Buffer.alloc(15)]));
     expect(replyIn(Buffer.from(good).fill(Buffer.of(0xc0, 12), 12, 14))).to.equal(undefined);
-    fc.assert(
-      fc.property(fc.nat(good.length - 1), fc.nat(255), fc.nat(good.length), (at, byte, end) => {
+    assert(
+      property(nat(good.length - 1), nat(255), nat(good.length), (at, byte, end) => {
         const reply = replyIn(
           Buffer.from(good)
             .fill(byte, at, at + 1)

@@ -117,7 +117,8 @@ export async function knotOf(
   const ours = stores.filter(([, one]) =>
     isOurKeystore(one.get("config") ?? "", stores.length === 1),
   );
-  if (ours.length === 0)
+  // The packages' Knot may have nothing to do with the token.
+  if (ours.length === 0 && (stores.length > 0 || !isInstalled))
     run.note(`did not try Knot's login: ${configFile} has no keystore with libthsm-pkcs11.so`);
   const find = (problem: string): void =>
     run.reportWithRestart("SETTING_WRONG", `${configFile}: ${problem}`, change, restart);
