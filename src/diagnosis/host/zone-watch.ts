@@ -1,7 +1,7 @@
 /** @module Queries this host's DNS server for every watched zone, compares their keys with the cluster's, and reports the faults. */
 import { randomBytes } from "node:crypto";
 import { absolute } from "../../dns/names.js";
-import { askServer, type Question, type Reply, type WireRecord } from "../../dns/query.js";
+import { askServer, rcodes, type Question, type Reply, type WireRecord } from "../../dns/query.js";
 import { groupKeys } from "../../util/key-groups.js";
 import { secondsIn } from "../../util/time.js";
 import { runJob } from "../jobs/run-job.js";
@@ -40,12 +40,14 @@ export async function watchZones(
   const entries = entriesOf(settings, signers, saved);
   if (entries.length > 0) run.recordCheck(`the RRSIGs of ${entries.length} zones`);
   const groups = groupKeys(entries, ({ watched }) => watched.server ?? `of ${watched.source}`);
-  for (const [, group] of groups) await queryZones(group, settings);
+  for (const [, group] of groups) await queryZones(group, settings, signers);
   const own = client?.login && (await compareKeys(run, client, entries));
-  const kept = entries.filter(({ watched: { source, keys, isOurs }, signer }) => {
+  const kept = entries.filter(({ watched: { source, keys, isOurs, comparedMs }, signer }) => {
     if (signer !== undefined) return isOurs || keys.length > 0;
     // Only evidence ends the watch: the signer has answered without the zone, and the cluster has destroyed its keys.
-    const isLive = keys.some((key) => key.id !== undefined && !own?.get(key.mark)?.isDestroyed);
+    const isLive = keys.some(({ id, mark }) =>
+      id === undefined ? comparedMs === undefined : !own?.get(mark)?.isDestroyed,
+    );
     return isOurs && (isLive || !signers.some((one) => one.source === source && one.isComplete));
   });
   const ours = kept
@@ -82,8 +84,9 @@ function entriesOf(
       zone,
       source: signer?.source ?? known?.source ?? "",
       isKnot,
+      // A Knot that has stopped listening must fail.
       server:
-        settings.server ?? signer?.server ?? known?.server ?? (isKnot ? undefined : usualServer),
+        settings.server ?? signer?.server ?? (signer && !isKnot ? usualServer : known?.server),
       isOurs: usesToken || named.has(zone) || known?.isOurs === true,
       usesToken,
       refreshMs: told?.refreshMs ?? refreshMs ?? margin?.refreshMs,
@@ -96,7 +99,11 @@ function entriesOf(
 }
 
 /** The zones have the same server. Any RRset may have the oldest RRSIG, so each run also samples the answer for a random name. */
-async function queryZones(entries: readonly Entry[], settings: ZoneSettings): Promise<void> {
+async function queryZones(
+  entries: readonly Entry[],
+  settings: ZoneSettings,
+  signers: readonly Signer[],
+): Promise<void> {
   const zones = entries.map(({ watched }) => watched);
   const [address, { resolver }] = [zones[0]?.server, settings];
   const label = `thsm-${randomBytes(6).toString("hex")}`;
@@ -110,7 +117,7 @@ async function queryZones(entries: readonly Entry[], settings: ZoneSettings): Pr
   const ours = zones.flatMap(({ zone, isOurs }) => (isOurs ? zone : []));
   const [replies, parents] = await Promise.all([
     address === undefined
-      ? readInstead(entries)
+      ? readInstead(entries, signers.find(({ source }) => source === zones[0]?.source)?.read)
       : askServer({ address, mayBeRemote: address === settings.server }, questions),
     askServer(
       { address: resolver ?? "", mayBeRemote: true, isResolver: true },
@@ -141,13 +148,15 @@ async function queryZones(entries: readonly Entry[], settings: ZoneSettings): Pr
 }
 
 /** The replies that a signer without an address would give. */
-async function readInstead(entries: readonly Entry[]): Promise<(Reply | "silent" | undefined)[]> {
-  const read = entries.find(({ signer }) => signer?.read)?.signer?.read;
+async function readInstead(
+  entries: readonly Entry[],
+  read: Signer["read"],
+): Promise<(Reply | "silent" | undefined)[]> {
   const all = await read?.();
   const byZone = new Map<string, WireRecord[]>(groupKeys(all ?? [], ({ owner }) => owner));
   return entries.flatMap(({ watched, signer }) => {
     const records = byZone.get(watched.zone) ?? [];
-    const rcode = records.length === 0 && signer !== undefined ? 2 : 0;
+    const rcode = records.length === 0 && signer !== undefined ? rcodes.servfail : rcodes.noError;
     const reply = all ? { rcode, isAuthoritative: true, records } : read && "silent";
     return [reply, reply, reply];
   });
