@@ -162,12 +162,6 @@ export class DoctorRun {
     if (!this.has(entry.code, subject)) this.#entries.set(`${entry.code} ${subject}`, entry);
   }
 
-  suggests(restart: Fix): boolean {
-    return [...this.#entries.values()].some(
-      (one) => one.restart === restart || one.fix === restart,
-    );
-  }
-
   has(code: DoctorCode, subject: string): boolean {
     return this.#entries.has(`${code} ${subject}`);
   }
