@@ -26,17 +26,19 @@ function split<T extends { readonly isUrgent: boolean }>(
 function card(group: ProblemGroup): Html {
   const { host, isUrgent, problems } = group;
   const place = placeOf(group);
+  // The script keeps a list open by its id.
+  const id = place.replaceAll(" ", "-");
   const [shown, rest] = split(problems.slice(0, mostListed), mostPerCard);
   const items = (some: readonly Problem[]): Html =>
-    markup`<ul>${some.map((one) => item(one, `${place} ${problems.indexOf(one)}`))}</ul>`;
+    markup`<ul>${some.map((one) => item(one, `${id}-${problems.indexOf(one)}`))}</ul>`;
   const left = problems.length - mostListed;
   return markup`<article class="${isUrgent ? "bad" : "warn"}"><h3>${host?.name === undefined ? "" : markup`<span class="quiet">Host</span> `}${host ? untrusted(place) : "Cluster"} ${isUrgent ? tag("bad", "urgent") : host?.isDown === true ? tag("bad", "down") : ""}</h3>
-${items(shown)}${rest.length === 0 ? "" : markup`<details id="more ${place}"><summary>${count(rest.length)} more</summary>${items(rest)}</details>`}
+${items(shown)}${rest.length === 0 ? "" : markup`<details id="more-of-${id}"><summary>${count(rest.length)} more</summary>${items(rest)}</details>`}
 ${left > 0 ? markup`<p><code>thsm status</code> shows ${count(left)} more.</p>` : ""}</article>`;
 }
 
 function item({ text, effects, codes, isUrgent }: Problem, id: string): Html {
   const names = markup`<code class="quiet">${codes.join(" ")}</code>`;
-  const rest = markup`<details id="effects ${id}"><summary>${counted(effects.length, "related warning")}</summary><ul>${effects.map((one) => markup`<li>${untrusted(one)}</li>`)}<li>${names}</li></ul></details>`;
+  const rest = markup`<details id="effects-${id}"><summary>${counted(effects.length, "related warning")}</summary><ul>${effects.map((one) => markup`<li>${untrusted(one)}</li>`)}<li>${names}</li></ul></details>`;
   return markup`<li class="${isUrgent ? "urgent" : ""}">${untrusted(text)} ${effects.length === 0 ? names : rest}</li>`;
 }
