@@ -19,7 +19,7 @@ article h3 { margin: 0; font-size: 1rem; color: var(--text); } article h3 .quiet
 article ul { list-style: none; margin: 0; padding: 0; color: var(--text); } article li { margin-top: .2rem; }
 article li + li { margin-top: .4rem; padding-top: .4rem; border-top: 1px solid var(--line); }
 article.bad > ul > :not(.urgent), article li li { color: var(--quiet); } article li ul { padding-left: 1rem; } article summary { font-size: .85rem; }
-@media screen and (min-width: 75rem) { .columns { display: grid; grid-template: auto 1fr / minmax(0, 1fr) 23rem; gap: 0 2rem; }
+@media screen and (min-width: 75rem) { .columns { display: grid; grid-template: auto 1fr / minmax(0, 1fr) 21rem; gap: 0 2rem; }
   .columns #keys code { display: block; font-weight: 400; } .columns #keys thead .n { white-space: normal; width: 4.6rem; } thead th { vertical-align: bottom; } .columns > #warnings { grid-area: 1 / 2 / 3; } }
 @media screen and (max-width: 40rem) { .tiles { grid-template-columns: repeat(3, 1fr); gap: .4rem; } .tiles div { padding: .4rem .5rem; }
   .tiles dd { font-size: 1.05rem; } .tiles dt, .tiles small { font-size: .75rem; } }

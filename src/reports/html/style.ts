@@ -37,7 +37,7 @@ svg text { font-size: 12px; fill: var(--quiet); } svg .axis { text-anchor: end; 
 .column { fill: var(--mark); } .rest { fill: var(--line); } .area { fill: var(--area); }
 .line { fill: none; stroke: var(--mark); stroke-width: 1.5; vector-effect: non-scaling-stroke; }
 .bar { width: 6rem; height: .6rem; } .spark { width: 9rem; height: 2rem; display: block; }
-.scroll { overflow-x: auto; margin: .5rem 0; }
+.scroll { overflow-x: auto; margin: .5rem 0; } .scroll + .scroll { margin-top: 1.3rem; }
 table { border-collapse: collapse; width: 100%; font-variant-numeric: tabular-nums; }
 th, td { text-align: left; vertical-align: top; padding: .3rem .8rem .3rem 0; border-top: 1px solid var(--line); }
 thead th { border-top: 0; color: var(--quiet); font-weight: 600; font-size: .85rem; white-space: nowrap; }

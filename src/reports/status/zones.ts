@@ -62,6 +62,6 @@ function rowOf(checks: readonly ZoneStatus[], isRest: boolean): ZoneRow {
     state: checks[0]?.state ?? "unknown",
     text: texts.length === 1 ? texts[0]?.split(/[:.] /)[0] : undefined,
     expires: distinct<string>((one) => one.expires ?? []).toSorted()[0],
-    keys: isOne ? distinct<string>((one) => one.keys) : [],
+    keys: isOne ? distinct<string>((one) => one.keys).toSorted() : [],
   };
 }
