@@ -110,7 +110,7 @@ function causeOf(finding: Placed, host: Host | undefined): string {
   if (host?.isDown === true && signsOfDeath.test(code)) return "down";
   // One timer makes the reports of all residents.
   if (code === "report-missing" || cause === "no-report") return "report";
-  if (code === "stream-leaderless") return code;
+  if (code === "stream-leaderless" || code === "restart-needed") return code;
   if (resident?.isUp === false && /^(node|server)-away$/.test(code)) return resident.name;
   return text;
 }
