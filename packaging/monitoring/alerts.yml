@@ -108,7 +108,7 @@ groups:
           command: systemctl status thsm-monitor
           manual: docs/operate/monitoring.md#alerts
       - alert: ThsmStatusWarns
-        expr: max by (code) (thsm_cluster_warnings{code!~"archive-overdue|archive-behind|approvals-end|zone-.*"}) > 0
+        expr: max by (code) (thsm_cluster_warnings{code!~"archive-overdue|archive-behind|approvals-end|zone-(failing|expiring|unchecked)"}) > 0
         for: 2h
         labels: { severity: ticket }
         annotations:

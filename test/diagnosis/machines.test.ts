@@ -73,9 +73,9 @@ describe("a machine's report", () => {
   it("is missed when it is overdue, unless the host may be offline", () => {
     const findings = ["unit-fault UNIT it has failed"];
     expect(codesOf({ findings })).to.deep.equal(["unit-fault"]);
-    expect(codesOf({ findings, time: ago(101) })).to.deep.equal(["report-missing"]);
+    expect(codesOf({ findings, time: ago(121) })).to.deep.equal(["report-missing"]);
     expect(codesOf({ findings, time: ago(-86_400) })).to.deep.equal(["report-missing"]);
-    expect(codesOf({ findings, time: ago(101), mayBeOffline: true })).to.deep.equal([]);
+    expect(codesOf({ findings, time: ago(121), mayBeOffline: true })).to.deep.equal([]);
   });
 
   it("is not missed in the first minute after its machine or most nodes have booted", () => {

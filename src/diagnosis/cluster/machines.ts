@@ -8,8 +8,8 @@ import { type Deadline, type MachineStatus, type NodeStatus } from "./types.js";
 import { movedAdvice } from "./warnings.js";
 import { listText } from "../../util/key-groups.js";
 
-/** A timer reports every 30 seconds, and a check can take longer than that. */
-export const overdueMs = 100_000;
+/** A timer reports every 80 seconds, and a check can wait for a silent server. */
+export const overdueMs = 120_000;
 const firstReportMs = 60_000;
 /** A report can describe a connection that failed this long before it. */
 const checkMs = 15_000;
