@@ -11,6 +11,7 @@ import {
 } from "../../src/diagnosis/cluster/zones.js";
 import { bindZonesIn } from "../../src/diagnosis/host/bind-zones.js";
 import { KnotSettings } from "../../src/diagnosis/host/knot-settings.js";
+import { zoneFieldsOf } from "../../src/diagnosis/host/zone-lines.js";
 import type { WatchedZone } from "../../src/diagnosis/host/zone-types.js";
 import { judgeZone, type Answers } from "../../src/diagnosis/host/zone-verdict.js";
 import { dataOf, keyTagOfData, rsaKeyData } from "../../src/dns/dnskey.js";
@@ -169,6 +170,13 @@ describe("a name server's verdict on a zone", () => {
       "ds-mismatch",
     ]);
     expect(judge(1, { parent: [reply([], 2)] }).cause).to.equal("ds-unchecked");
+  });
+
+  it("names only a token that the cluster has, because the name may be a misplaced PIN", () => {
+    const zones = ["dns", "12345678"].map((token) => ({
+      watched: { ...watched, listing: { token, keys: [], listedMs: 1 } },
+    }));
+    expect(zoneFieldsOf(zones, new Set(["dns"])).zones).to.deep.equal(["a.test. dns", "a.test. -"]);
   });
 
   it("excuses only a zone that was never served", () => {

@@ -5,6 +5,7 @@ import { asOwner, packagedUser, type Owner } from "../../process/users.js";
 import { dayMs } from "../../util/durations.js";
 import { readerFor } from "./authors.js";
 import type { DoctorRun } from "./doctor-run.js";
+import { shellQuote } from "./fix-commands.js";
 import { runProgram } from "./programs.js";
 import type { SignedZone, Signer } from "./zone-types.js";
 
@@ -20,9 +21,8 @@ export async function bindOf(run: DoctorRun, file: string, namer?: Owner): Promi
   const user = (reader.isAuthor ? undefined : packagedUser("bind", file, "/etc/bind")) ?? reader;
   run.recordCheck(`the zones in ${file}`);
   const { code, out } = await asOwner(user, () => runProgram(program, ["-px", file]));
-  if (code === 0) return [{ source: file, isComplete: true, ...bindZonesIn(out) }];
-  run.note(`did not ask BIND for new zones, because named-checkconf fails on ${file}`);
-  return [];
+  const fix = `named-checkconf ${shellQuote(file)}    # then read named's log`;
+  return [{ source: file, isComplete: code === 0, fix, ...bindZonesIn(code === 0 ? out : "") }];
 }
 
 /** `printed` is the output of `named-checkconf -p`, which has every included file, and one statement on each line. */

@@ -118,7 +118,7 @@ export class HostFacts {
       findings: [...new Set(warnings.map(lineOf))].slice(0, mostFindings),
       deadlines: linesOf(this.deadlines),
       jobs: linesOf(this.jobs),
-      ...(isClient && zoneFieldsOf(zones)),
+      ...(isClient && zoneFieldsOf(zones, checked)),
       ...(isClient &&
         backups !== undefined &&
         backups.length <= mostBackups && {

@@ -58,7 +58,10 @@ export async function askKnot(
     const result = hasKeys
       ? await runKnotTool(user, "keymgr", ["-D", database, ...args])
       : undefined;
-    return result?.code === 0 ? result.out : undefined;
+    if (result === undefined || result.code === 0) return result?.out;
+    const text = publicly`could not read Knot's keys with keymgr: ${result.unfinished ?? result.error}`;
+    run.report("UNCHECKED", text, `${runAs(user)}keymgr -l`, database);
+    return undefined;
   };
   if (signed.length > 0) {
     // keymgr leaves files that Knot cannot open if it is run as root.

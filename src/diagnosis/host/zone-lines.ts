@@ -11,6 +11,7 @@ export function plainZone(zone: string): string {
 
 export function zoneFieldsOf(
   zones: readonly CheckedZone[],
+  checked: ReadonlySet<string>,
 ): Pick<MachineReport, "zones" | "zonesTime" | "zoneStates" | "zoneCount"> {
   const states = zones.map(
     ({ watched: { zone }, cause = "ok", expiresMs, renewMs }) =>
@@ -19,7 +20,7 @@ export function zoneFieldsOf(
   const times = zones.map(({ watched }) => watched.listing?.listedMs ?? Infinity);
   return {
     zones: zones
-      .map(({ watched }) => formatZone(keysOf(watched)))
+      .map(({ watched }) => formatZone(keysOf(watched, checked)))
       .filter((one) => zoneForm.test(one)),
     zonesTime: new Date(times.reduce((a, b) => Math.min(a, b), Date.now())).toISOString(),
     zoneStates: states.filter((one) => zoneStateForm.test(one)),
@@ -28,8 +29,14 @@ export function zoneFieldsOf(
 }
 
 /** Knot also knows the keys that a zone will need. Of other signers, only those that sign are known to be needed. */
-function keysOf({ zone, listing, keys }: WatchedZone): Zone {
-  if (listing !== undefined) return { zone, ...listing };
+function keysOf({ zone, listing, keys }: WatchedZone, checked: ReadonlySet<string>): Zone {
+  // What knot.conf has in place of a token's name may be a PIN.
+  if (listing !== undefined)
+    return {
+      zone,
+      ...listing,
+      token: checked.has(listing.token ?? "") ? listing.token : undefined,
+    };
   const token = keys.find((key) => key.signs && key.token !== undefined)?.token;
   const needed = keys.filter((key) => key.signs && key.token === token);
   return {

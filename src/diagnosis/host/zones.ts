@@ -6,6 +6,7 @@ import type { Knot } from "./applications.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { checkSupply } from "./knot-supply.js";
 import { askKnot } from "./knot-zones.js";
+import { publicly } from "./public-text.js";
 import type { Member } from "./member.js";
 import { readWatchedZones, saveWatchedZones, settingsFileOf } from "./watched-zones.js";
 import type { ZoneSettings } from "./watched-zones.js";
@@ -35,6 +36,14 @@ export async function checkZones(
     for (const knot of knots)
       if (canBecome(knot.user)) signers.push(await askKnot(run, knot, saved));
     signers.push(...others);
+    for (const { source, isComplete, fix = "" } of others) {
+      const text = publicly`could not ask BIND for its zones: named-checkconf fails on ${source}`;
+      // A BIND that has none of our zones may be this host's resolver.
+      const matters = [...saved.values()].some((one) => one.isOurs && one.source === source);
+      if (isComplete === false && matters) run.report("UNCHECKED", text, fix);
+      else if (isComplete === false) run.note(text);
+    }
+    for (const { name } of client?.login?.cluster.tokens ?? []) run.facts.checked.add(name);
     if (client !== undefined) {
       const zones = new Map(settings.zones?.map((zone) => [absolute(zone, "."), {}]));
       signers.push({ source: settingsFileOf(client), isComplete: true, server: undefined, zones });
