@@ -1,45 +1,39 @@
 # Prometheus alerting rules for Threshold HSM. Add this file to rule_files. docs/reference/metrics.md describes the metrics.
 # Severity "page": signing is about to stop, has stopped, or cannot be trusted. Severity "ticket": act within days.
-# A page that a reboot could cause waits at least three minutes. The rules are evaluated in order, and some read ALERTS, so
-# that one cause pages once.
+# A page that a reboot could cause waits at least three minutes. No rule yields to another, because a silenced alert
+# would then hide new faults. Let Alertmanager group the pages.
 groups:
   - name: threshold-hsm
     interval: 15s
     rules:
       - alert: ThsmZoneFailing
         # A report arrives every 80 s, so one bad report is not enough, and a lasting fault pages within five minutes.
-        expr: max by (machine) (thsm_cluster_zones{state="failing"}) > 0
+        expr: max by (zone, machine) (thsm_cluster_zone_state{state="failing"}) > 0
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: >-
-            {{ $value }} zones on {{ $labels.machine }} do not validate{{ with printf "thsm_cluster_zone_state{state='failing',machine='%s'}" $labels.machine | query }}, such as {{ . | first | label "zone" }}{{ end }}
+          summary: "The zone {{ $labels.zone }} on {{ $labels.machine }} does not validate"
           command: thsm status
-          manual: docs/operate/monitoring.md#alerts
+          manual: docs/reference/status.md#zones
       - alert: ThsmZoneExpiring
-        expr: >
-          max by (machine) (thsm_cluster_zones{state="expiring"}) > 0
-          unless on (machine) ALERTS{alertname="ThsmZoneFailing", alertstate="firing"}
+        expr: max by (zone, machine) (thsm_cluster_zone_state{state="expiring"}) > 0
         for: 3m
         labels: { severity: page }
         annotations:
-          summary: >-
-            The RRSIGs of {{ $value }} zones on {{ $labels.machine }} are not being renewed{{ with printf "thsm_cluster_zone_state{state='expiring',machine='%s'}" $labels.machine | query }}, such as {{ . | first | label "zone" }}{{ end }}
+          summary: "The RRSIGs of {{ $labels.zone }} on {{ $labels.machine }} are not being renewed"
           command: thsm status
-          manual: docs/operate/monitoring.md#alerts
+          manual: docs/reference/status.md#zones
       - alert: ThsmZoneUnchecked
-        # A dead name server also fails the status check. Whichever alert fires first keeps the other silent.
+        # A check that fails as a whole cannot name its zones.
         expr: >
           max by (machine) (thsm_cluster_zones{state="unknown"}) > 0
-          unless on (machine) ALERTS{alertname=~"ThsmZone(Failing|Expiring)", alertstate="firing"}
-          unless on () ALERTS{alertname="ThsmStatusFails", alertstate="firing"}
+          or (max(thsm_cluster_warnings{code="zone-unchecked"}) > 0 unless max(thsm_cluster_zones{state="unknown"}) > 0)
         for: 3m
         labels: { severity: page }
         annotations:
-          summary: >-
-            {{ $value }} zones on {{ $labels.machine }} have no recent check{{ with printf "thsm_cluster_zone_state{state='unknown',machine='%s'}" $labels.machine | query }}, such as {{ . | first | label "zone" }}{{ end }}
+          summary: 'Zones on {{ or $labels.machine "a name server" }} have no recent check, and could fail unnoticed'
           command: thsm status
-          manual: docs/operate/monitoring.md#alerts
+          manual: docs/reference/status.md#zones
       - alert: ThsmRolloverBlocked
         # A new key may need every node, so this must outlast a reboot of all nodes in turn.
         expr: max(thsm_cluster_warnings{code="rollover-blocked"}) > 0
@@ -83,12 +77,8 @@ groups:
           command: thsm doctor
           manual: docs/reference/errors.md#error-codes
       - alert: ThsmStatusFails
-        # Covers what no more specific alert has paged for. A result that is too old is left to ThsmStatusStale.
-        expr: >
-          thsm_cluster_signing == 0
-          unless time() - thsm_cluster_status_timestamp_seconds > 240
-          unless on () ALERTS{alertname=~"Thsm(Zone.*|CannotSign)", alertstate="firing"}
-          unless on () (thsm_client_connected == 0 and on (instance) ALERTS{alertname="ThsmNatsLost", alertstate="firing"})
+        # A result that is too old is left to ThsmStatusStale.
+        expr: thsm_cluster_signing == 0 unless time() - thsm_cluster_status_timestamp_seconds > 240
         for: 4m
         labels: { severity: page }
         annotations:

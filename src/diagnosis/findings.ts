@@ -120,6 +120,7 @@ export const doubtfulCodes: readonly WarningCode[] = [
   "module-config",
   "socket-closed",
   "knot-fault",
+  "zone-unchecked",
 ];
 /** The codes that a machine may give its own findings. */
 export const hostCodes: readonly WarningCode[] = [

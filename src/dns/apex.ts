@@ -4,6 +4,7 @@ import { unlessRefused } from "../errors.js";
 import {
   keyRdataOf,
   rrsigHeadOf,
+  rsaAlgorithms,
   rrsigOf,
   zoneKeyIn,
   zoneRecords,
@@ -35,8 +36,10 @@ export interface Apex {
 }
 
 const headBytes = 18;
-/** Colliding key tags would otherwise multiply the work. */
 const mostRecords = 32;
+/** A secondary zone is another party's, and colliding key tags or long exponents would let it use up a report's time. */
+const mostVerifications = 16;
+const mostExponentBytes = 8;
 const digests: ReadonlyMap<number, string> = new Map([
   [1, "sha1"],
   [2, "sha256"],
@@ -51,6 +54,7 @@ export function validateApex(
   proven: readonly string[] = [],
 ): Apex {
   const proofs: string[] = [];
+  let left = mostVerifications;
   const own = records.filter(({ owner }) => owner === zone);
   const rrset = (wanted: string): Buffer[] => {
     const found = own.flatMap(({ type, data }) => (type === wanted ? data : []));
@@ -74,7 +78,10 @@ export function validateApex(
         if (data[2] !== key.algorithm || data.readUInt16BE(16) !== key.keyTag) return false;
         const parts = [key.data, data, ...rdatas].map((one) => one.toString("base64"));
         const proof = hash("sha256", parts.join(), "base64url").slice(0, 22);
-        return (proven.includes(proof) || isSignedBy(key, data, rdatas)) && proofs.push(proof) > 0;
+        return (
+          (proven.includes(proof) || (left-- > 0 && isSignedBy(key, data, rdatas))) &&
+          proofs.push(proof) > 0
+        );
       });
       signer?.signed.push(validity);
       return signer === undefined ? [] : validity;
@@ -99,7 +106,8 @@ export function validityIn(zone: string, rrsig: Buffer, nowMs: number): Validity
 }
 
 function isSignedBy(key: ApexKey, rrsig: Buffer, rdatas: readonly Buffer[]): boolean {
-  const { owner, data } = key;
+  const { owner, algorithm, data } = key;
+  if (rsaAlgorithms.has(algorithm) && (data[4] || Infinity) > mostExponentBytes) return false;
   const head = Buffer.concat([rrsig.subarray(0, headBytes), wireOf(owner)]);
   const publicKey = publicKeyIn(data);
   return (

@@ -6,13 +6,14 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
+import { knotOf } from "../../src/diagnosis/host/applications.js";
 import { edit, commandOf } from "../../src/diagnosis/host/fix-commands.js";
 import { examine, type DoctorOptions } from "../../src/diagnosis/host/examine.js";
-import { asOwner, userWith } from "../../src/process/users.js";
+import { asOwner, userNamed, userWith } from "../../src/process/users.js";
 import { runProgram } from "../../src/diagnosis/host/programs.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { readLog } from "../../src/diagnosis/host/service-log.js";
-import { otherUsers, skipWithout } from "../support/needs.js";
+import { need, otherUsers, skipWithout } from "../support/needs.js";
 import { statusOnHost } from "../../src/diagnosis/host-status.js";
 import { remedy, remediesOfWarnings } from "../../src/diagnosis/remedies.js";
 import { wrongMode } from "../../src/identity/secret-file.js";
@@ -125,6 +126,15 @@ describe("the doctor among untrusted users", function () {
     expect(wished).not.to.include("did not load");
     const roots = await report([put("knot.conf", knotText("pin-value=1", ours)), module]);
     expect(roots).to.include(`MODULE applications cannot load ${ours}`);
+  });
+
+  it("lets no included file choose root as the user of Knot's tools", async function () {
+    const knot = userNamed("knot");
+    skipWithout(this, need(knot !== undefined, "the user knot"));
+    const { uid, gid } = knot!;
+    const conf = put("knot.conf", `include: ${put("part", "server:\n  user: root\n", uid)}\n`);
+    await start(["--config", conf], { argv0: "knotd", uid, gid });
+    expect((await knotOf(new DoctorRun(), conf, undefined))?.user.uid).to.equal(uid);
   });
 
   it("suggests editing a user's file as that user", () => {

@@ -143,6 +143,17 @@ describe("a name server's verdict on a zone", () => {
     );
   });
 
+  it("verifies only a few signatures, because a zone may be another party's", () => {
+    const behind = (count: number): unknown => {
+      const wrong = Array.from(
+        { length: count },
+        (_, i) => signed("SOA", [Buffer.of(i)], [zsk])[1]!,
+      );
+      return judge(1, { apex: [reply([...wrong, ...apex[0]!.records]), apex[1]] }).cause;
+    };
+    expect([10, 20].map(behind)).to.deep.equal([undefined, "bogus"]);
+  });
+
   it("follows a KSK rollover, but not a replacement", () => {
     const first = judge(1).keys!;
     expect(first.map(({ role }) => role)).to.deep.equal(["ZSK", "KSK"]);
@@ -169,7 +180,15 @@ describe("a name server's verdict on a zone", () => {
       "ds-mismatch",
       "ds-mismatch",
     ]);
-    expect(judge(1, { parent: [reply([], 2)] }).cause).to.equal("ds-unchecked");
+    const denialBy = (owner: string): [Reply] => [reply([{ owner, type: "SOA", data: soa }])];
+    const lacking: [Reply][] = [denialBy("test."), denialBy(zone), [reply([])], [reply([], 2)]];
+    expect(lacking.map((parent) => judge(1, { parent }).cause)).to.deep.equal([
+      undefined,
+      "ds-unchecked",
+      "ds-unchecked",
+      "ds-unchecked",
+    ]);
+    expect(new Set(lacking.map(causeWith))).to.have.keys("ksk-replaced");
   });
 
   it("names only a token that the cluster has, because the name may be a misplaced PIN", () => {

@@ -134,7 +134,8 @@ describe("a sealed node secret", () => {
     writeFileSync(keyFile, randomBytes(32));
     expect(await codesAt(65), "another key").to.deep.equal(["cannot-unseal"]);
     writeFileSync(keyFile, key);
-    expect(await codesAt(70)).to.deep.equal([]);
+    expect(await codesAt(70), "a longer pause").to.deep.equal(["cannot-unseal"]);
+    expect(await codesAt(75)).to.deep.equal([]);
   });
 
   it("is not replaced on a node without shares that cannot unseal it", async () => {

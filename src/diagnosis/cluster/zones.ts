@@ -28,7 +28,9 @@ export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneS
     const isCurrent = current.includes(report);
     if (!isCurrent && mayBeOffline) return [];
     const keysOf = new Map(report.zones?.map(parseZone).map(({ zone, keys }) => [zone, keys]));
-    const lacking = new Set(lost.flatMap((one) => (one.machine === machine && one.zones) || []));
+    // A key that the token never had may only be prepared for a move to another keystore.
+    const own = lost.filter((one) => one.machine === machine && one.cause !== "foreign-key");
+    const lacking = new Set(own.flatMap((one) => one.zones ?? []));
     return lines.map((line): ZoneStatus => {
       const [name = "", code = "", ...seconds] = line.split(" ");
       const [zone, [endMs = 0, renewMs = 0]] = [

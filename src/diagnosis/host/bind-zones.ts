@@ -20,7 +20,8 @@ export async function bindOf(run: DoctorRun, file: string, namer?: Owner): Promi
   if (reader === undefined || program === undefined) return [];
   const user = (reader.isAuthor ? undefined : packagedUser("bind", file, "/etc/bind")) ?? reader;
   run.recordCheck(`the zones in ${file}`);
-  const { code, out } = await asOwner(user, () => runProgram(program, ["-px", file]));
+  // With -c, it loads no plugin.
+  const { code, out } = await asOwner(user, () => runProgram(program, ["-cpx", file]));
   const fix = `named-checkconf ${shellQuote(file)}    # then read named's log`;
   return [{ source: file, isComplete: code === 0, fix, ...bindZonesIn(code === 0 ? out : "") }];
 }

@@ -1,6 +1,7 @@
 /** @module Which zones a name server watches: those that its signers or zones.toml name, and those that it has seen before. */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { absolute } from "../../dns/names.js";
 import { isServerAddress } from "../../dns/query.js";
 import { isMissing, writeFileDurably } from "../../identity/secret-file.js";
 import { IsPath, readConfig } from "../../identity/settings-file.js";
@@ -92,11 +93,11 @@ export async function readWatchedZones(
   try {
     const text = await asOwner(client.owner, () => readSmallFile(file, mostBytes));
     const zones: WatchedZone[] = JSON.parse(text.toString());
-    return new Map(zones.map((one) => [one.zone, { ...one, keys: [...one.keys] }]));
+    return new Map(zones.map((one) => [absolute(one.zone, "."), { ...one, keys: [...one.keys] }]));
   } catch (error) {
     if (isMissing(error)) return new Map();
     const text = publicly`could not check the zones that were seen earlier, because ${file} is unreadable or damaged: correct its mode, or delete it`;
-    run.report("UNCHECKED", text, `ls -l ${shellQuote(file)}`);
+    run.reportAs("zone-unchecked", "UNCHECKED", text, `ls -l ${shellQuote(file)}`);
     return undefined;
   }
 }

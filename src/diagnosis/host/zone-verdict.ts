@@ -97,18 +97,24 @@ function chainFault(
     signed.some((one) => one.covered === "DNSKEY" && isCurrent(one, nowMs)),
   );
   const [reply] = parent ?? [];
-  if (reply instanceof Object && [rcodes.noError, rcodes.nxdomain].some((c) => c === reply.rcode)) {
-    const ds = reply.records.filter(({ owner, type }) => owner === zone && type === "DS");
-    const dsRecords = ds.map(({ data }) => data);
-    return isAnchored(anchors, dsRecords) ? undefined : "ds-mismatch";
-  }
+  const isAnswer =
+    reply instanceof Object && [rcodes.noError, rcodes.nxdomain].some((c) => c === reply.rcode);
+  const records = isAnswer ? reply.records : [];
+  const ds = records.flatMap(({ owner, type, data }) =>
+    owner === zone && type === "DS" ? data : [],
+  );
+  if (ds.length > 0) return isAnchored(anchors, ds) ? undefined : "ds-mismatch";
+  // Only a parent can say that the zone has no DS record. A referral does not, nor does the zone's own server.
+  const isDenied = records.some(
+    ({ owner, type }) => type === "SOA" && (owner !== zone || zone === "."),
+  );
   const ksks = anchors.some(isKsk) ? anchors.filter(isKsk) : anchors;
   // A ceremony replaces a KSK at once (double-DS rollover), but keeps the ZSKs.
   const isKnown = (isOffline === true ? keys : ksks).some((key) =>
     known.some(({ mark }) => mark === markOf(key.publicKey)),
   );
   if (known.length > 0 && !isKnown) return "ksk-replaced";
-  return parent === undefined ? undefined : "ds-unchecked";
+  return parent === undefined || isDenied ? undefined : "ds-unchecked";
 }
 
 function isKsk({ flags }: ApexKey): boolean {

@@ -1,6 +1,6 @@
 /** @module The checks of a name server's zones, in order: ask the signers, query the zones, and remember them. */
 import { absolute } from "../../dns/names.js";
-import { HsmError } from "../../errors.js";
+import { HsmError, reasonOf } from "../../errors.js";
 import { canBecome } from "../../process/users.js";
 import type { Knot } from "./applications.js";
 import type { DoctorRun } from "./doctor-run.js";
@@ -31,7 +31,7 @@ export async function checkZones(
     await saveWatchedZones(client, [...saved.values()]);
     run.note(`forgot ${forgotten}; if its signer or zones.toml still has it, it is watched afresh`);
   }
-  await run.passes("the zones", async () => {
+  try {
     const signers: Signer[] = [];
     for (const knot of knots)
       if (canBecome(knot.user)) signers.push(await askKnot(run, knot, saved));
@@ -53,5 +53,8 @@ export async function checkZones(
     // The doctor changes nothing, and another user's view is partial.
     if (client && read && run.isLight && canBecome(client.owner))
       await saveWatchedZones(client, zones);
-  });
+  } catch (error) {
+    const text = publicly`could not check the zones, or remember them: ${reasonOf(error)}`;
+    run.reportAs("zone-unchecked", "UNCHECKED", text, "thsm doctor --verbose    # as root");
+  }
 }

@@ -21,6 +21,8 @@ export class SealWatch {
   readonly #vault: Pick<Vault, "tryUnsealing">;
   readonly #log: Logger;
   #dueMs: number;
+  /** Doubles with each failure, because a token or a KMS may count them. */
+  #pauseMs = retryMs;
 
   /** The node has just unsealed its secret. */
   constructor(vault: Pick<Vault, "tryUnsealing">, log: Logger, nowMs: number = performance.now()) {
@@ -35,14 +37,15 @@ export class SealWatch {
     this.#dueMs = nowMs + hourMs;
     try {
       await this.#vault.tryUnsealing();
-      this.faults = [];
+      [this.faults, this.#pauseMs] = [[], retryMs];
     } catch (error) {
       this.#log.error(
         { event: "cannot-unseal", error: describeError(error) },
         "the node could not unseal its secret after a restart",
       );
       this.faults = [fault];
-      this.#dueMs = nowMs + retryMs;
+      this.#dueMs = nowMs + this.#pauseMs;
+      this.#pauseMs = Math.min(2 * this.#pauseMs, 6 * hourMs);
     }
   }
 }

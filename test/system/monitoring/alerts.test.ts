@@ -19,7 +19,8 @@ interface Case {
   readonly unit?: "h";
 }
 
-const zones = (state: string): string => `thsm_cluster_zones{machine="ns1",state="${state}"}`;
+const zones = (state: string): string =>
+  `thsm_cluster_${state === "unknown" ? "zones{" : 'zone_state{zone="a",'}machine="ns1",state="${state}"}`;
 const blocked = 'thsm_cluster_warnings{code="rollover-blocked"}';
 const signing = "thsm_cluster_signing";
 const checked = "thsm_cluster_status_timestamp_seconds";
@@ -46,19 +47,23 @@ const stories: Readonly<Record<string, readonly [Record<string, string>, string[
   ],
   "a failing zone": [
     { [zones("failing")]: "0x3 1x36", [signing]: "1x3 0x36" },
-    ["ThsmZoneFailing"],
+    ["ThsmZoneFailing", "ThsmStatusFails"],
   ],
   "an expiring zone": [
     { [zones("expiring")]: "0x3 1x36", [signing]: "1x3 0x36" },
-    ["ThsmZoneExpiring"],
+    ["ThsmZoneExpiring", "ThsmStatusFails"],
   ],
-  "a name server that dies before its report": [
+  "a name server that dies": [
     { [zones("unknown")]: "0x5 1x34", [signing]: "1x3 0x36" },
+    ["ThsmZoneUnchecked", "ThsmStatusFails"],
+  ],
+  "a check of the zones that fails as a whole": [
+    { 'thsm_cluster_warnings{code="zone-unchecked"}': "0x3 1x36" },
     ["ThsmZoneUnchecked"],
   ],
-  "a name server that dies after its report": [
-    { [zones("unknown")]: "0x9 1x30", [signing]: "1x3 0x36" },
-    ["ThsmStatusFails"],
+  "a fault beside a standby that has long been down": [
+    { [zones("unknown")]: "1x40", [signing]: "1x15 0x24" },
+    ["ThsmZoneUnchecked", "ThsmStatusFails"],
   ],
   "the loss of NATS": [
     {
@@ -66,14 +71,14 @@ const stories: Readonly<Record<string, readonly [Record<string, string>, string[
       thsm_client_spare_nodes: "1x3 -1x36",
       [signing]: "1x3 0x36",
     },
-    ["ThsmNatsLost"],
+    ["ThsmNatsLost", "ThsmStatusFails"],
   ],
   "a dead monitor": [{ [checked]: "0+15x3 stale", [signing]: "1x3 stale" }, ["ThsmStatusStale"]],
   "a check that hangs": [{ [checked]: "0+15x3 45x36", [signing]: "1x9 0x30" }, ["ThsmStatusStale"]],
 };
 
 const cases: Readonly<Record<string, Case>> = {
-  ThsmZoneFailing: { series: { [zones("failing")]: "0x9 2000x9" }, at: 12, notAt: 11 },
+  ThsmZoneFailing: { series: { [zones("failing")]: "0x9 1x9" }, at: 12, notAt: 11 },
   ThsmZoneExpiring: { series: { [zones("expiring")]: "0x9 1x9" }, at: 13, notAt: 12 },
   ThsmZoneUnchecked: { series: { [zones("unknown")]: "0x9 1x9" }, at: 13, notAt: 12 },
   ThsmRolloverBlocked: { series: { [blocked]: "0x9 1x40" }, at: 40, notAt: 39 },
@@ -260,7 +265,7 @@ describe("the alerts for Prometheus", function () {
     }
   });
 
-  it("page once for a fault, and not for a reboot", () => {
+  it("page for a fault, and not for a reboot", () => {
     const tests = Object.entries(stories).map(([name, [series, pages]]) => ({
       name,
       interval: "15s",

@@ -100,6 +100,15 @@ describe("the zones of a name server", function () {
       await knot.knotc("-b", "zone-thaw", "m.test");
     });
 
+    step("are unchecked while the name server's memory of them is damaged", async () => {
+      const [file, aside] = [client("watched-zones.json"), cluster.path("aside")];
+      await rename(file, aside);
+      await writeFile(file, '[{"keys":[]}]');
+      await report();
+      expect(status.findings.map(({ code }) => code)).to.include("zone-unchecked");
+      await rename(aside, file);
+    });
+
     step("fail while Knot is stopped, and the doctor still reads its configuration", async () => {
       await knot.stop();
       expect(await report()).to.deep.equal({ "a.test": "no-answer", "m.test": "no-answer" });
