@@ -262,12 +262,11 @@ zone "disk.test" { type primary; file "d.zone"; dnssec-policy default; };\n`;
       });
       await configure(`resolver = "127.0.0.1@${await reservePort()}"\n`);
       expect(await report()).to.include({ "c.test": "ds-unchecked" });
-      await rm(client("zones.toml"));
+      await configure(`server = ${server}\n`);
     });
 
     step("are not being renewed without their key", async () => {
       await destroyKeys("c.test");
-      await configure(`zones = ["c.test"]\n`);
       expect(await report()).to.include({ "c.test": "key-lost" });
     });
   });
