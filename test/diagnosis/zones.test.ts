@@ -309,9 +309,10 @@ describe("the zones in status", () => {
       ["zone-expiring", ["z0", "z2"]],
     ]);
     expect(notes).to.have.lengthOf(1);
-    expect(
-      notesOnZones([reportOf("ns", []), reportOf("big", ["ok"], { zoneCount: 9 })]),
-    ).to.have.lengthOf(2);
+    const reports = [reportOf("ns", []), reportOf("big", ["ok"], { zoneCount: 9 })];
+    expect([true, false].map((hasKeys) => notesOnZones(reports, hasKeys).length)).to.deep.equal([
+      2, 1,
+    ]);
   });
 
   it("come from the published report if this user could not check them", () => {

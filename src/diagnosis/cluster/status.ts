@@ -391,7 +391,7 @@ async function collectStatus(
     ...notesOnCustodians(cluster),
     ...observed.retiredConsumers,
     ...ofZones.notes,
-    ...notesOnZones(currentOf(reports)),
+    ...notesOnZones(currentOf(reports), margins.length > 0),
     ...notesOnSilence(machines, observed.machines),
     ...reported.flatMap((one) => (isPendingStep(one, reports) ? one.text : [])),
   ];

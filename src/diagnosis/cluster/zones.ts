@@ -103,9 +103,9 @@ export const unrelayed: StatusFinding = {
   text: "no agent answers, so the name servers' checks of their zones are unknown: run thsm doctor on the NATS servers",
 };
 
-export function notesOnZones(reports: readonly MachineReport[]): string[] {
+export function notesOnZones(reports: readonly MachineReport[], hasKeys: boolean): string[] {
   return reports.flatMap(({ name, mayBeOffline, zoneCount, zoneStates: { length } = [] }) => {
-    if (zoneCount === 0 && !mayBeOffline)
+    if (zoneCount === 0 && hasKeys && !mayBeOffline)
       return `client ${name} watches no zone: list its zones in zones.toml (docs/operate/monitoring.md, “Zones”)`;
     return length > 0 && length < (zoneCount ?? 0)
       ? `the report of ${name} has room for only the ${length} most urgent of its ${zoneCount} zones`
