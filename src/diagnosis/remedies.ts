@@ -70,7 +70,7 @@ const remedies = {
     "thsm doctor    # on each of those nodes; only if their shares are gone, follow docs/keys/backup.md",
   showKey: "thsm key show {KEY}    # on a name server",
   keepKey: "thsm key keep {KEY}    # on a name server",
-  keepZoneKey: "thsm key keep {KEY} && systemctl restart knot    # on {HOST}",
+  keepZoneKey: "thsm key keep {KEY}    # on {HOST}; then restart the signer",
   listDestroyed: "thsm key list --destroyed    # on {HOST}",
   redealHelp: "thsm key redeal --help    # on a name server",
   redealAll: "thsm key redeal --all    # on a client of every token",

@@ -3,8 +3,12 @@
 export const zoneCauses = {
   "no-answer": ["failing", "gets no answer: the DNS server is stopped, frozen or not listening"],
   servfail: ["failing", "answers SERVFAIL: the DNS server has not loaded it, or it has expired"],
-  refused: ["failing", "is no longer served by the DNS server"],
-  unsigned: ["failing", "is served without RRSIGs that can be verified"],
+  refused: ["failing", "is no longer served: check the DNS server's zones and access lists"],
+  "shut-out": [
+    "failing",
+    "no longer answers at all addresses or to all sources: check the DNS server's listeners and access lists",
+  ],
+  unsigned: ["failing", "is served without an RRSIG or DNSKEY: read the signer's log"],
   bogus: ["failing", "has an SOA or DNSKEY RRset whose RRSIGs do not verify"],
   expired: ["failing", "has expired RRSIGs"],
   premature: ["failing", "has RRSIGs that are not valid yet: check the signer's clock"],
@@ -14,10 +18,10 @@ export const zoneCauses = {
     "has a new KSK without a rollover, so the parent's DS record may match no key: restore the signer's key database",
   ],
   late: ["expiring", "has RRSIGs that the signer should have renewed by now: read its log"],
-  stalled: ["expiring", "is frozen, or Knot has not scheduled the renewal of its RRSIGs"],
+  stalled: ["expiring", "is frozen, waits for an open transaction, or has no signing scheduled"],
+  "off-token": ["expiring", "has the token's keys, but Knot's policy no longer has that keystore"],
   "key-lost": ["expiring", "needs a key that its name server cannot use"],
   foreign: ["valid", "is signed with keys that are not on the token"],
-  "off-token": ["valid", "is no longer configured to be signed with the token"],
   unchecked: ["unknown", "could not be checked in time, or not by this user"],
   "keys-unchecked": ["unknown", "validates, but its keys could not be compared with the token's"],
   "ds-unchecked": ["unknown", "validates, but the resolver in zones.toml gave no answer on its DS"],
@@ -37,6 +41,7 @@ export const zoneStates = ["failing", "expiring", "unknown", "pending", "valid"]
 
 const mayBeIntended: readonly ZoneCause[] = [
   "refused",
+  "shut-out",
   "unsigned",
   "ksk-replaced",
   "foreign",

@@ -28,6 +28,8 @@ export interface Server {
   /** The address may belong to another host. */
   readonly mayBeRemote?: boolean;
   readonly isResolver?: boolean;
+  /** The address to connect from, instead of the server's own. */
+  readonly source?: string | undefined;
 }
 
 export const rcodes = { noError: 0, servfail: 2, nxdomain: 3 } as const;
@@ -66,7 +68,7 @@ export async function askServer(
 
 /** Uses one connection, and returns the number of replies. */
 function exchange(
-  { address, mayBeRemote = false, isResolver = false }: Server,
+  { address, mayBeRemote = false, isResolver = false, source }: Server,
   questions: readonly Question[],
   replies: (Reply | "silent" | undefined)[],
   silenceMs: number,
@@ -78,7 +80,11 @@ function exchange(
   const open = new Map<number, number>();
   let [count, unread] = [0, Buffer.alloc(0)];
   // Only an address of this host can be the source of a connection.
-  const socket = connect({ host, port: Number(port), ...(!mayBeRemote && { localAddress: host }) });
+  const socket = connect({
+    host,
+    port: Number(port),
+    ...(!mayBeRemote && { localAddress: source ?? host }),
+  });
   const send = (): void => {
     const queries = [];
     while (open.size < mostOpen && performance.now() < endMs) {

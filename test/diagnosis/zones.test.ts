@@ -95,7 +95,7 @@ describe("a name server's verdict on a zone", () => {
     judgeZone({ ...watched, ...more }, undefined, { apex, ...answers }, day(days));
 
   it("is overdue while more than half of the refresh margin is left", () => {
-    expect([-1, 1, 7.9, 8.1, 14.1].map((days) => judge(days).cause)).to.deep.equal([
+    expect([-1, 1, 7.1, 7.3, 14.1].map((days) => judge(days).cause)).to.deep.equal([
       "premature",
       undefined,
       undefined,

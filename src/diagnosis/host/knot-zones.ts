@@ -165,7 +165,7 @@ function isStuck(zone: KnotZone): boolean {
   const { state, isSigned } = zone;
   if (state === undefined || !isSigned) return false;
   return (
-    /freeze: yes/.test(state) ||
+    /freeze: yes|transaction: open.*re-sign: (running|pending)/.test(state) ||
     (!isBusy(zone) && !(isLoaded(zone) && /re-sign: (?!-|not )/.test(state)))
   );
 }

@@ -127,7 +127,9 @@ async function checkProcess(
   // The node's heartbeats tell the status.
   if (history?.event === "history-broken" && !run.isLight)
     reportHalted(run, file.name ?? "", `node ${file.name} refuses to sign: ${history.text}`);
-  if (isHeld === false && events.some(({ event }) => event === "serving")) {
+  const isServing = isHeld === false && events.some(({ event }) => event === "serving");
+  // A node that was just starting has taken the lock since the first look.
+  if (isServing && !(await asOwner(owner, () => isLocked(dataDir)).catch(() => false))) {
     const text = `node ${file.name} (process ${pid}) does not hold the lock in ${dataDir}: the directory was emptied, replaced or unmounted, or dataDir was changed. Do not restart the node before the original is back, because its shares may now exist only in its memory`;
     run.report(
       "NODE_DATA",

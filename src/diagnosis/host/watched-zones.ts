@@ -48,7 +48,7 @@ export class ZoneSettings {
 
   @Setting(
     "how long before their expiry another signer than Knot or BIND renews RRSIGs, such as 3d",
-    "a quarter of their validity",
+    "22 % of their validity",
   )
   @IsOptional()
   @Satisfies((text) => secondsIn(text) !== undefined, 'must be a duration, such as "3d"')

@@ -26,9 +26,9 @@ export interface Judgement extends Verdict {
 }
 
 /** A renewal is overdue when this part of the refresh margin is left. An alert then comes before half of it has passed. */
-const overduePart = 0.75;
+const overduePart = 0.85;
 /** The margin of a signer that does not state its own, as a part of the validity period. It suits the signers' defaults. */
-const usualPart = 0.25;
+const usualPart = 0.22;
 
 export function judgeZone(
   watched: WatchedZone,

@@ -7,12 +7,13 @@ import { secondsIn } from "../../util/time.js";
 import { runJob } from "../jobs/run-job.js";
 import type { OwnKey } from "../jobs/zone-keys.js";
 import { zoneKeyName } from "../key-names.js";
-import { urgencyOf, wordsOf, zoneCauses } from "../zone-causes.js";
+import { urgencyOf, wordsOf, zoneCauses, type ZoneCause } from "../zone-causes.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { publicly } from "./public-text.js";
 import type { Member } from "./member.js";
 import type { ZoneSettings } from "./watched-zones.js";
 import type { SignedZone, Signer, Verdict, WatchedZone } from "./zone-types.js";
+import { tryPaths } from "./zone-reach.js";
 import { judgeZone, type Answers } from "./zone-verdict.js";
 
 interface Entry {
@@ -28,6 +29,12 @@ const usualServer = "127.0.0.1";
 /** How often the cluster is asked about keys that it lacked, or about the keys of a zone that no signer has. */
 const compareMs = 600_000;
 const mostDeadlines = 10;
+const fixes: Partial<Record<ZoneCause, string>> = {
+  "ds-mismatch": "dig +short DS ZONE    # send the parent the DS record of the KSK that signs",
+  "ksk-replaced":
+    "dig +short DS ZONE    # restore the keys that match it, or send the parent the new DS record",
+  stalled: "knotc zone-status    # then zone-thaw, zone-commit, zone-abort or zone-sign",
+};
 
 /** Returns the zones to save. `signers` start with the one whose word counts most. */
 export async function watchZones(
@@ -115,7 +122,7 @@ async function queryZones(
     { name: probeOf(one), type: txt },
   ]);
   const ours = zones.flatMap(({ zone, isOurs }) => (isOurs ? zone : []));
-  const [replies, parents] = await Promise.all([
+  const [replies, parents, reach] = await Promise.all([
     address === undefined
       ? readInstead(entries, signers.find(({ source }) => source === zones[0]?.source)?.read)
       : askServer({ address, mayBeRemote: address === settings.server }, questions),
@@ -123,8 +130,10 @@ async function queryZones(
       { address: resolver ?? "", mayBeRemote: true, isResolver: true },
       resolver === undefined ? [] : ours.map((name) => ({ name, type: ds })),
     ),
+    address === undefined ? [] : tryPaths(address, ours),
   ]);
   const byZone = new Map(parents.map((reply, i) => [ours[i], [reply] as const]));
+  const pathsOf = new Map(reach.map((paths, i) => [ours[i], paths]));
   for (const [i, entry] of entries.entries()) {
     const { watched, told } = entry;
     const parent = byZone.get(watched.zone);
@@ -136,11 +145,19 @@ async function queryZones(
     const verdict = judgeZone(watched, told?.hint, answers, Date.now());
     const { keys = watched.keys, keepsProbe = false, expiresMs } = verdict;
     const isNew = keys.some((key) => watched.keys.every(({ mark }) => mark !== key.mark));
-    entry.verdict = verdict;
+    const tried = pathsOf.get(watched.zone);
+    const isShut = watched.paths?.some((path) => tried?.get(path) === false) === true;
+    const isWorse = isShut && urgencyOf(verdict.cause) > urgencyOf("shut-out");
+    entry.verdict = isWorse ? { ...verdict, cause: "shut-out" } : verdict;
+    // An address that has left this host may have moved to a standby.
+    const paths = [...(tried ?? [])].flatMap(([path, isOpen]) =>
+      isOpen || watched.paths?.includes(path) === true ? path : [],
+    );
     entry.watched = {
       ...watched,
       keys,
       proofs: verdict.proofs,
+      ...(tried?.size ? { paths } : {}),
       comparedMs: isNew ? undefined : watched.comparedMs,
       probe: keepsProbe ? (expiresMs === undefined ? watched.probe : probeOf(watched)) : undefined,
     };
@@ -196,7 +213,9 @@ async function compareKeys(
     const isOff = watched.usesToken && told?.keys === "elsewhere";
     const lack = watched.comparedMs === undefined ? "keys-unchecked" : "foreign";
     const cause = isSignedByUs(watched) ? (isOff ? "off-token" : undefined) : lack;
-    Object.assign(verdict, { cause: verdict.cause ?? cause });
+    // A lost keystore explains why a renewal is late.
+    const isCause = cause === "off-token" && verdict.cause === "late";
+    Object.assign(verdict, { cause: isCause ? cause : (verdict.cause ?? cause) });
   }
   return own;
 }
@@ -224,7 +243,8 @@ function reportFaults(run: DoctorRun, entries: readonly Entry[]): void {
     run.facts.checked.add(subject).add(words);
     const text = publicly`${subject} ${names} ${words}`;
     const code = state === "unknown" ? "UNCHECKED" : watched.isKnot ? "KNOT_ZONE" : "ZONE";
-    const fix = signer?.fix ?? "thsm doctor    # after reading the signer's log";
+    const fix =
+      fixes[cause] ?? signer?.fix ?? "thsm status    # after correcting the signer's configuration";
     // A report has the zones' states too. Release 0.4.0 reads only its findings.
     if (state === "failing" || state === "expiring") run.report(code, text, fix);
     else if (!run.isLight) run.reportRisk(code, text, fix);

@@ -24,7 +24,8 @@ export async function checkZones(
   const read = client && (await readWatchedZones(run, client));
   const saved = read ?? new Map<string, WatchedZone>();
   if (forgotten !== undefined) {
-    if (client === undefined || !saved.delete(absolute(forgotten, "."))) {
+    const names = forgotten === "*" ? [...saved.keys()] : [absolute(forgotten, ".")];
+    if (client === undefined || names.filter((name) => saved.delete(name)).length === 0) {
       const text = `this host has seen no zone ${forgotten}: run this command as root on the name server, with a name that thsm status shows`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }

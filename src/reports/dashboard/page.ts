@@ -130,7 +130,7 @@ function zonesTile(zones: readonly ZoneStatus[]): Content {
     return many === 0 || state === "valid" ? [] : `${count(many)} ${words}`;
   });
   const value = `${count(valid)} of ${count(states.length)}`;
-  if (worst === "valid") return tile("Healthy zones", value, "valid and renewed");
+  if (worst === "valid") return tile("Healthy zones", value, "their RRSIGs are current");
   return tile(
     "Healthy zones",
     value,

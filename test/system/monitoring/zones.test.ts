@@ -1,6 +1,6 @@
 /** @module What an operator's status says of the zones that a real Knot or BIND signs, after each report of the name server. */
 import { existsSync } from "node:fs";
-import { rename, rm, writeFile } from "node:fs/promises";
+import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import { clusterStatus, type ClusterStatus } from "../../../src/diagnosis/index.js";
 import { findProgram } from "../../../src/process/find-program.js";
@@ -90,7 +90,7 @@ describe("the zones of a name server", function () {
         .to.match(/a\.test CSK \d/)
         .and.match(/m\.test CSK \d/);
       const [{ expires, renewBefore }] = status.zones as [Required<ClusterStatus>["zones"][0]];
-      expect(Date.parse(expires!) - Date.parse(renewBefore!)).to.equal(0.75 * 7 * 86_400_000);
+      expect(Date.parse(expires!) - Date.parse(renewBefore!)).to.equal(0.85 * 7 * 86_400_000);
     });
 
     step("are not being renewed while they are frozen", async () => {
@@ -99,6 +99,20 @@ describe("the zones of a name server", function () {
       expect(status.standing.summary).to.match(/^ZONE m.test IS NOT BEING RENEWED;/);
       await knot.knotc("-b", "zone-thaw", "m.test");
     });
+
+    step(
+      "fail if an access list leaves only the host itself, but not if it always did",
+      async () => {
+        const acl = "    module: mod-queryacl/own\n";
+        const part = await readFile(knot.at("part"), "utf8");
+        const list = "mod-queryacl:\n  - id: own\n    address: 127.0.0.1\n";
+        await knot.put("part", list + part.replace(signed("a.test"), signed("a.test") + acl));
+        await knot.knotc("-b", "reload");
+        expect(await report()).to.deep.equal({ ...healthy, "a.test": "shut-out" });
+        await doctor("--forget-zone", "a.test");
+        expect(await report()).to.deep.equal(healthy);
+      },
+    );
 
     step("are unchecked while the name server's memory of them is damaged", async () => {
       const [file, aside] = [client("watched-zones.json"), cluster.path("aside")];
@@ -152,9 +166,8 @@ describe("the zones of a name server", function () {
     step("are reported if Knot signs them without the token", async () => {
       await knot.configureKnot(port, `${signed("a.test")}    dnssec-policy: disk\n`, policy);
       expect(await report()).to.deep.equal({ "a.test": "off-token" });
-      expect(status.findings.map(({ code }) => code)).to.include("zone-foreign");
       await rm(client("zones.toml"));
-      await doctor("--forget-zone", "a.test");
+      await doctor("--forget-zone", "*");
       expect(await report()).to.deep.equal({});
     });
   });
@@ -260,6 +273,7 @@ zone "disk.test" { type primary; file "d.zone"; dnssec-policy default; };\n`;
         "disk.test": "foreign",
         "absent.test": "refused",
       });
+      expect(status.findings.map(({ code }) => code)).to.include("zone-foreign");
       await configure(`resolver = "127.0.0.1@${await reservePort()}"\n`);
       expect(await report()).to.include({ "c.test": "ds-unchecked" });
       await configure(`server = ${server}\n`);

@@ -1,0 +1,48 @@
+/**
+ * @module Whether a zone still answers at each of this host's addresses. An access list or a lost listener can shut out
+ * every other host while the loopback address works. A hidden primary does that on purpose, so only a change counts.
+ */
+import { networkInterfaces } from "node:os";
+import { askServer, rcodes } from "../../dns/query.js";
+
+/** No interface has this loopback address, so BIND's list `localhost` lacks it. */
+const stranger = "127.0.0.2";
+const mostAddresses = 8;
+const soa = 6;
+
+/** Without link-local addresses. A sandbox may hide them all. */
+function ownAddresses(): string[] {
+  try {
+    const all = Object.values(networkInterfaces()).flatMap((ones) => ones ?? []);
+    return all.flatMap(({ address, scopeid }) => (scopeid ? [] : address)).toSorted();
+  } catch {
+    return [];
+  }
+}
+
+/** For each zone, whether it answers on each path. A path that could not be tried is absent. */
+export async function tryPaths(
+  server: string,
+  zones: readonly string[],
+): Promise<Map<string, boolean>[]> {
+  const [host = "", port = "53"] = server.split("@");
+  const own = ownAddresses();
+  if (!own.includes(host)) return [];
+  const others = own.filter((one) => one !== host).slice(0, mostAddresses);
+  const paths = [
+    ...others.map((one) => ({ name: one, address: `${one}@${port}`, source: one })),
+    ...(host.includes(".") ? [{ name: stranger, address: server, source: stranger }] : []),
+  ];
+  const questions = zones.map((name) => ({ name, type: soa }));
+  const replies = await Promise.all(paths.map((path) => askServer(path, questions)));
+  return zones.map((_, i) => {
+    const results = paths.flatMap(({ name }, at): [string, boolean][] => {
+      const reply = replies[at]?.[i];
+      if (reply === undefined) return [];
+      return [
+        [name, reply !== "silent" && reply.isAuthoritative && reply.rcode === rcodes.noError],
+      ];
+    });
+    return new Map(results);
+  });
+}
