@@ -27,7 +27,7 @@ groups:
         # A check that fails as a whole cannot name its zones.
         expr: >
           max by (machine) (thsm_cluster_zones{state="unknown"}) > 0
-          or (max(thsm_cluster_warnings{code="zone-unchecked"}) > 0 unless max(thsm_cluster_zones{state="unknown"}) > 0)
+          or max(thsm_cluster_warnings{code="zone-check-fails"}) > 0
         for: 3m
         labels: { severity: page }
         annotations:
@@ -98,7 +98,7 @@ groups:
           command: systemctl status thsm-monitor
           manual: docs/operate/monitoring.md#alerts
       - alert: ThsmStatusWarns
-        expr: max by (code) (thsm_cluster_warnings{code!~"archive-overdue|archive-behind|approvals-end|zone-(failing|expiring|unchecked)"}) > 0
+        expr: max by (code) (thsm_cluster_warnings{code!~"archive-overdue|archive-behind|approvals-end|zone-(failing|expiring|unchecked|check-fails)"}) > 0
         for: 2h
         labels: { severity: ticket }
         annotations:

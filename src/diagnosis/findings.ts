@@ -83,6 +83,7 @@ export const warningCodes = [
   "zone-failing",
   "zone-expiring",
   "zone-unchecked",
+  "zone-check-fails",
   "zone-foreign",
 ] as const;
 
@@ -120,7 +121,7 @@ export const doubtfulCodes: readonly WarningCode[] = [
   "module-config",
   "socket-closed",
   "knot-fault",
-  "zone-unchecked",
+  "zone-check-fails",
 ];
 /** The codes that a machine may give its own findings. */
 export const hostCodes: readonly WarningCode[] = [

@@ -75,13 +75,11 @@ export function validateApex(
     if (rrsigs.length === 0 || keys.length === 0) return "unsigned";
     const verified = rrsigs.slice(0, mostRecords).flatMap(({ validity, data }) => {
       const signer = keys.find((key) => {
-        if (data[2] !== key.algorithm || data.readUInt16BE(16) !== key.keyTag) return false;
+        if (data[2] !== key.algorithm || data.readUInt16BE(16) !== key.keyTag || left-- <= 0)
+          return false;
         const parts = [key.data, data, ...rdatas].map((one) => one.toString("base64"));
         const proof = hash("sha256", parts.join(), "base64url").slice(0, 22);
-        return (
-          (proven.includes(proof) || (left-- > 0 && isSignedBy(key, data, rdatas))) &&
-          proofs.push(proof) > 0
-        );
+        return (proven.includes(proof) || isSignedBy(key, data, rdatas)) && proofs.push(proof) > 0;
       });
       signer?.signed.push(validity);
       return signer === undefined ? [] : validity;

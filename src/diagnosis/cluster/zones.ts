@@ -99,7 +99,7 @@ export function findingsOfZones(zones: readonly ZoneStatus[]): {
 
 /** The reports come through the agents. */
 export const unrelayed: StatusFinding = {
-  code: "zone-unchecked",
+  code: "zone-check-fails",
   text: "no agent answers, so the name servers' checks of their zones are unknown: run thsm doctor on the NATS servers",
 };
 
@@ -159,10 +159,10 @@ export function findingsOfZoneKeys(
     byId.set(name, [...(byId.get(name) ?? []), key]);
   }
   return currentOf(reports).flatMap((report) => {
-    const { name: machine, zones = [], zonesTime = "" } = report;
+    const { name: machine, zones: lines = [], zonesTime = "" } = report;
     // A mistyped token lacks every key.
     if (findingsIn(report).some(({ cause }) => cause === "TOKEN_WRONG")) return [];
-    const needed = zones
+    const needed = lines
       .map(parseZone)
       .flatMap(({ zone, token, keys }) =>
         token === undefined ? [] : keys.map((key) => ({ zone, token, key })),
@@ -196,16 +196,12 @@ export function findingsOfZoneKeys(
         },
       ];
     });
-    const [first] = findings;
-    if (first === undefined || findings.length <= mostZones) return findings;
-    return [
-      ...findings.slice(0, mostZones),
-      {
-        ...first,
-        keys: [],
-        zones: findings.slice(mostZones).flatMap((one) => one.zones ?? []),
-        text: `the signer on ${machine} needs ${findings.length - mostZones} more keys that it cannot use`,
-      },
-    ];
+    return groupKeys(findings, ({ cause = "" }) => cause).flatMap(([, same]) => {
+      const [next, ...rest] = same.slice(mostZones);
+      if (next === undefined) return same;
+      const text = `the signer on ${machine} needs ${rest.length + 1} more keys that it cannot use`;
+      const zones = [next, ...rest].flatMap((one) => one.zones ?? []);
+      return same.slice(0, mostZones).concat({ ...next, keys: [], zones, text });
+    });
   });
 }

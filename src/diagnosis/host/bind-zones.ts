@@ -5,7 +5,7 @@ import { asOwner, packagedUser, type Owner } from "../../process/users.js";
 import { dayMs } from "../../util/durations.js";
 import { readerFor } from "./authors.js";
 import type { DoctorRun } from "./doctor-run.js";
-import { shellQuote } from "./fix-commands.js";
+import { runAs, shellQuote } from "./fix-commands.js";
 import { runProgram } from "./programs.js";
 import type { SignedZone, Signer } from "./zone-types.js";
 
@@ -22,7 +22,7 @@ export async function bindOf(run: DoctorRun, file: string, namer?: Owner): Promi
   run.recordCheck(`the zones in ${file}`);
   // With -c, it loads no plugin.
   const { code, out } = await asOwner(user, () => runProgram(program, ["-cpx", file]));
-  const fix = `named-checkconf ${shellQuote(file)}    # then read named's log`;
+  const fix = `${runAs(user)}named-checkconf -c ${shellQuote(file)}    # then read named's log`;
   return [{ source: file, isComplete: code === 0, fix, ...bindZonesIn(code === 0 ? out : "") }];
 }
 

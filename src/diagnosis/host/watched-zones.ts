@@ -97,7 +97,7 @@ export async function readWatchedZones(
   } catch (error) {
     if (isMissing(error)) return new Map();
     const text = publicly`could not check the zones that were seen earlier, because ${file} is unreadable or damaged: correct its mode, or delete it`;
-    run.reportAs("zone-unchecked", "UNCHECKED", text, `ls -l ${shellQuote(file)}`);
+    run.reportAs("zone-check-fails", "UNCHECKED", text, `ls -l ${shellQuote(file)}`);
     return undefined;
   }
 }

@@ -7,7 +7,7 @@ import { askServer, rcodes } from "../../dns/query.js";
 
 /** No interface has this loopback address, so BIND's list `localhost` lacks it. */
 const stranger = "127.0.0.2";
-const mostAddresses = 8;
+export const mostPaths = 12;
 const soa = 6;
 
 /** Without link-local addresses. A sandbox may hide them all. */
@@ -20,19 +20,22 @@ function ownAddresses(): string[] {
   }
 }
 
-/** For each zone, whether it answers on each path. A path that could not be tried is absent. */
+/**
+ * For each zone, whether it answers on each path, which is `SOURCE ADDRESS@PORT`. `known` are the paths on which zones
+ * have answered. One whose address has left this host, perhaps for a standby, is not tried.
+ */
 export async function tryPaths(
   server: string,
   zones: readonly string[],
+  known: readonly string[],
 ): Promise<Map<string, boolean>[]> {
-  const [host = "", port = "53"] = server.split("@");
-  const own = ownAddresses();
-  if (!own.includes(host)) return [];
-  const others = own.filter((one) => one !== host).slice(0, mostAddresses);
-  const paths = [
-    ...others.map((one) => ({ name: one, address: `${one}@${port}`, source: one })),
-    ...(host.includes(".") ? [{ name: stranger, address: server, source: stranger }] : []),
-  ];
+  const [[host = "", port = "53"], own] = [server.split("@"), ownAddresses()];
+  const usual = own.includes(host) ? [host, ...own].map((one) => `${one} ${one}@${port}`) : [];
+  const strange = host.includes(".") ? [`${stranger} ${host}@${port}`] : [];
+  const paths = [...new Set([...known, ...strange, ...usual])]
+    .map((name) => ({ name, source: name.split(" ")[0], address: name.split(" ")[1] ?? "" }))
+    .filter(({ address }) => own.includes(address.split("@")[0] ?? ""))
+    .slice(0, mostPaths);
   const questions = zones.map((name) => ({ name, type: soa }));
   const replies = await Promise.all(paths.map((path) => askServer(path, questions)));
   return zones.map((_, i) => {

@@ -67,7 +67,7 @@ export interface WatchedZone extends Omit<SignedZone, "keys" | "hint"> {
   readonly proofs?: readonly string[] | undefined;
   /** When the keys were compared with the cluster's. */
   readonly comparedMs?: number | undefined;
-  /** The further addresses at which, or from which, it has been answered. */
+  /** The pairs of source and address on which it has answered. */
   readonly paths?: readonly string[];
   /** A name whose answer had an overdue RRSIG. */
   readonly probe?: string | undefined;

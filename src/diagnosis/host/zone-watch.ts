@@ -13,7 +13,7 @@ import { publicly } from "./public-text.js";
 import type { Member } from "./member.js";
 import type { ZoneSettings } from "./watched-zones.js";
 import type { SignedZone, Signer, Verdict, WatchedZone } from "./zone-types.js";
-import { tryPaths } from "./zone-reach.js";
+import { mostPaths, tryPaths } from "./zone-reach.js";
 import { judgeZone, type Answers } from "./zone-verdict.js";
 
 interface Entry {
@@ -130,7 +130,13 @@ async function queryZones(
       { address: resolver ?? "", mayBeRemote: true, isResolver: true },
       resolver === undefined ? [] : ours.map((name) => ({ name, type: ds })),
     ),
-    address === undefined ? [] : tryPaths(address, ours),
+    address === undefined
+      ? []
+      : tryPaths(
+          address,
+          ours,
+          zones.flatMap(({ paths = [] }) => paths),
+        ),
   ]);
   const byZone = new Map(parents.map((reply, i) => [ours[i], [reply] as const]));
   const pathsOf = new Map(reach.map((paths, i) => [ours[i], paths]));
@@ -149,15 +155,12 @@ async function queryZones(
     const isShut = watched.paths?.some((path) => tried?.get(path) === false) === true;
     const isWorse = isShut && urgencyOf(verdict.cause) > urgencyOf("shut-out");
     entry.verdict = isWorse ? { ...verdict, cause: "shut-out" } : verdict;
-    // An address that has left this host may have moved to a standby.
-    const paths = [...(tried ?? [])].flatMap(([path, isOpen]) =>
-      isOpen || watched.paths?.includes(path) === true ? path : [],
-    );
+    const open = [...(tried ?? [])].flatMap(([path, isOpen]) => (isOpen ? path : []));
     entry.watched = {
       ...watched,
       keys,
       proofs: verdict.proofs,
-      ...(tried?.size ? { paths } : {}),
+      paths: [...new Set([...(watched.paths ?? []), ...open])].slice(-2 * mostPaths),
       comparedMs: isNew ? undefined : watched.comparedMs,
       probe: keepsProbe ? (expiresMs === undefined ? watched.probe : probeOf(watched)) : undefined,
     };

@@ -56,6 +56,6 @@ export async function checkZones(
       await saveWatchedZones(client, zones);
   } catch (error) {
     const text = publicly`could not check the zones, or remember them: ${reasonOf(error)}`;
-    run.reportAs("zone-unchecked", "UNCHECKED", text, "thsm doctor --verbose    # as root");
+    run.reportAs("zone-check-fails", "UNCHECKED", text, "thsm doctor --verbose    # as root");
   }
 }

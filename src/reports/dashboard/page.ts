@@ -120,7 +120,7 @@ function reserveTile(name: string, { present, total, spare }: Reserve): Html {
   return tile(name, value, `${spare || "none"} may fail`, tone);
 }
 
-function zonesTile(zones: readonly ZoneStatus[]): Content {
+function zonesTile(zones: readonly ZoneStatus[], canSign: boolean): Content {
   const states = byZone(zones).map(([worst]) => worst?.state);
   const [worst] = states;
   if (worst === undefined) return "";
@@ -130,7 +130,8 @@ function zonesTile(zones: readonly ZoneStatus[]): Content {
     return many === 0 || state === "valid" ? [] : `${count(many)} ${words}`;
   });
   const value = `${count(valid)} of ${count(states.length)}`;
-  if (worst === "valid") return tile("Healthy zones", value, "their RRSIGs are current");
+  if (worst === "valid")
+    return tile("Healthy zones", value, canSign ? "valid and renewed" : "valid for now");
   return tile(
     "Healthy zones",
     value,
@@ -144,7 +145,7 @@ function tiles(status: ClusterStatus, samples: readonly Sample[]): Html {
   const { rate, latencyMs } = sampleOf(status);
   const failing = margins.filter(({ spare }) => spare < 0).length;
   return markup`<dl class="tiles">${[
-    zonesTile(zones),
+    zonesTile(zones, standing.signing === "works"),
     failing === 0
       ? tile(
           "Keys",

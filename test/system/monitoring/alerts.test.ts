@@ -58,7 +58,7 @@ const stories: Readonly<Record<string, readonly [Record<string, string>, string[
     ["ThsmZoneUnchecked", "ThsmStatusFails"],
   ],
   "a check of the zones that fails as a whole": [
-    { 'thsm_cluster_warnings{code="zone-unchecked"}': "0x3 1x36" },
+    { 'thsm_cluster_warnings{code="zone-check-fails"}': "0x3 1x36" },
     ["ThsmZoneUnchecked"],
   ],
   "a fault beside a standby that has long been down": [

@@ -114,12 +114,24 @@ describe("the zones of a name server", function () {
       },
     );
 
+    step("fail if Knot has moved to another port", async () => {
+      for (const listen of [await reservePort(), port]) {
+        await knot.stop();
+        await knot.configureKnot(listen, both, policy);
+        start();
+        await loaded(knot, 3);
+        expect(await report()).to.include({ "a.test": "shut-out" });
+      }
+      await doctor("--forget-zone", "*");
+      expect(await report()).to.deep.equal(healthy);
+    });
+
     step("are unchecked while the name server's memory of them is damaged", async () => {
       const [file, aside] = [client("watched-zones.json"), cluster.path("aside")];
       await rename(file, aside);
       await writeFile(file, '[{"keys":[]}]');
       await report();
-      expect(status.findings.map(({ code }) => code)).to.include("zone-unchecked");
+      expect(status.findings.map(({ code }) => code)).to.include("zone-check-fails");
       await rename(aside, file);
     });
 
