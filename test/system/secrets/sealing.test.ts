@@ -192,7 +192,8 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
       const [, line = ""] = /^ExecStart=(.*)$/m.exec(unit) ?? [];
       const hourlyTest = () =>
         cluster.run("sh", "-c", line.replace(sealCredential("%i"), credential));
-      expect(await hourlyTest()).to.include({ code: 0, text: "" });
+      const { code: tested, stdout: printed } = await hourlyTest();
+      expect([tested, printed.length], "it must discard the key").to.deep.equal([0, 0]);
       expect((await cluster.run("tpm2_clear")).code).to.equal(0);
       expect((await hourlyTest()).code).to.equal(1);
       await cluster.processes.stop("n1");
