@@ -4,8 +4,13 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { eventually } from "./eventually.js";
 
-/** systemd 252 leaves its sessions open. On a real machine, the kernel's resource manager closes them. */
+/**
+ * systemd 252 leaves its sessions open. On a real machine, the kernel's resource manager closes them, and keeps those of
+ * concurrent users apart, such as a command and the hourly test.
+ */
 export const credsWrapper = `#!/bin/sh
+exec 9<"$0"
+flock 9
 tpm2_flushcontext --loaded-session
 exec /usr/bin/systemd-creds "$@"`;
 
