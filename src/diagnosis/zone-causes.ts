@@ -37,7 +37,7 @@ export const zoneCauses = {
 export type ZoneCause = keyof typeof zoneCauses;
 
 /** The most urgent first. */
-export const zoneStates = ["failing", "expiring", "unknown", "pending", "valid"] as const;
+const zoneStates = ["failing", "expiring", "unknown", "pending", "valid"] as const;
 
 const mayBeIntended: readonly ZoneCause[] = [
   "refused",
@@ -58,6 +58,6 @@ export function isZoneCause(code: string): code is ZoneCause {
 }
 
 /** Sorts the valid zones without a cause last. */
-export function urgencyOf(cause: ZoneCause | undefined): number {
-  return cause === undefined ? zoneStates.length : zoneStates.indexOf(zoneCauses[cause][0]);
+export function urgencyOf(cause: string = ""): number {
+  return isZoneCause(cause) ? zoneStates.indexOf(zoneCauses[cause][0]) : zoneStates.length;
 }

@@ -32,6 +32,7 @@ export interface Server {
   readonly source?: string | undefined;
 }
 
+export const queryTypes = { soa: 6, txt: 16, ds: 43, dnskey: 48 } as const;
 export const rcodes = { noError: 0, servfail: 2, nxdomain: 3 } as const;
 
 const headerBytes = 12;

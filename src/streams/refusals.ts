@@ -1,6 +1,6 @@
 /**
  * @module Why a stream does not serve a connection. Readers and publishers retry until a deadline, and a caller's own
- * deadline may pass first, so the latest refusal is kept for whoever reports the failure.
+ * deadline may pass first, so the latest refusal is kept for the code that reports the failure.
  */
 import type { Msg, NatsConnection } from "nats";
 import { oneLine } from "../util/one-line.js";

@@ -3,7 +3,7 @@ import { idDigits, type MachineReport } from "../../streams/machine-report.js";
 import { groupKeys, listText } from "../../util/key-groups.js";
 import type { StatusFinding, WarningCode } from "../findings.js";
 import { parseZone, zoneKeyName } from "../key-names.js";
-import { isZoneCause, wordsOf, zoneCauses, zoneStates, type ZoneCause } from "../zone-causes.js";
+import { isZoneCause, urgencyOf, wordsOf, zoneCauses, type ZoneCause } from "../zone-causes.js";
 import { withVerdict, type Standing } from "./health.js";
 import type { KeyOverview } from "./key-overview.js";
 import { currentOf, findingsIn, overdueMs, type Reports } from "./machines.js";
@@ -16,9 +16,6 @@ const warnings: Readonly<Partial<Record<ZoneStatus["state"], WarningCode>>> = {
   unknown: "zone-unchecked",
   valid: "zone-foreign",
 };
-
-const rankOf = ({ state, cause }: ZoneStatus): number =>
-  2 * zoneStates.indexOf(state) + Number(cause === undefined);
 
 /** `lost` are the results of `findingsOfZoneKeys`. */
 export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneStatus[] {
@@ -55,7 +52,8 @@ export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneS
     });
   });
   return zones.toSorted(
-    (a, b) => rankOf(a) - rankOf(b) || (a.expires ?? "").localeCompare(b.expires ?? ""),
+    (a, b) =>
+      urgencyOf(a.cause) - urgencyOf(b.cause) || (a.expires ?? "").localeCompare(b.expires ?? ""),
   );
 }
 
@@ -135,7 +133,7 @@ export function withZoneFaults(
     const signing = zones.some((zone) => zone.state === "valid") ? "partly" : "fails";
     return { ...standing, signing, summary: standing.summary.replace(/^[^;]*/, verdict) };
   }
-  // A standby vouches for the zones of a name server that is down.
+  // A zone counts as checked if any of its name servers has checked it.
   const known = new Set(namesOf(({ state }) => state !== "unknown"));
   const unknown = namesOf(({ zone }) => !known.has(zone));
   return (unknown.length === 0 && !isBlind) || standing.signing !== "works"

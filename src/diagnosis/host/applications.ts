@@ -89,9 +89,9 @@ export async function knotOf(
   const settings = new KnotSettings(out);
   const [named = ""] = settings.get("server", "user")?.split(":") ?? [];
   // Knot's user may control an included file, and must not choose more rights by it.
-  const wished = userNamed(named);
-  const isGranted = asker.uid === 0 || all.some(({ user }) => user.uid === wished?.uid);
-  const users = [(isGranted ? wished : undefined) ?? asker, reader];
+  const configured = userNamed(named);
+  const isGranted = asker.uid === 0 || all.some(({ user }) => user.uid === configured?.uid);
+  const users = [(isGranted ? configured : undefined) ?? asker, reader];
   const { running: own, user } = ownProcesses(run, "knotd", all, reader, users);
   const running = own.find((one) => one.user.uid === user.uid);
   const tool = `${runAs(user)}knotc ${configFlag(configFile)} ${shellQuote(configFile)}`;

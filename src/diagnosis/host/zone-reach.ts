@@ -3,12 +3,11 @@
  * every other host while the loopback address works. A hidden primary does that on purpose, so only a change counts.
  */
 import { networkInterfaces } from "node:os";
-import { askServer, rcodes } from "../../dns/query.js";
+import { askServer, queryTypes, rcodes } from "../../dns/query.js";
 
 /** No interface has this loopback address, so BIND's list `localhost` lacks it. */
 const stranger = "127.0.0.2";
 export const mostPaths = 12;
-const soa = 6;
 
 /** Without link-local addresses. A sandbox may hide them all. */
 function ownAddresses(): string[] {
@@ -36,7 +35,7 @@ export async function tryPaths(
     .map((name) => ({ name, source: name.split(" ")[0], address: name.split(" ")[1] ?? "" }))
     .filter(({ address }) => own.includes(address.split("@")[0] ?? ""))
     .slice(0, mostPaths);
-  const questions = zones.map((name) => ({ name, type: soa }));
+  const questions = zones.map((name) => ({ name, type: queryTypes.soa }));
   const replies = await Promise.all(paths.map((path) => askServer(path, questions)));
   return zones.map((_, i) => {
     const results = paths.flatMap(({ name }, at): [string, boolean][] => {

@@ -1,7 +1,14 @@
 /** @module Queries this host's DNS server for every watched zone, compares their keys with the cluster's, and reports the faults. */
 import { randomBytes } from "node:crypto";
 import { absolute } from "../../dns/names.js";
-import { askServer, rcodes, type Question, type Reply, type WireRecord } from "../../dns/query.js";
+import {
+  askServer,
+  queryTypes,
+  rcodes,
+  type Question,
+  type Reply,
+  type WireRecord,
+} from "../../dns/query.js";
 import { groupKeys } from "../../util/key-groups.js";
 import { secondsIn } from "../../util/time.js";
 import { runJob } from "../jobs/run-job.js";
@@ -24,7 +31,7 @@ interface Entry {
   verdict: Verdict;
 }
 
-const [soa, txt, ds, dnskey] = [6, 16, 43, 48];
+const { soa, txt, ds, dnskey } = queryTypes;
 const usualServer = "127.0.0.1";
 /** How often the cluster is asked about keys that it lacked, or about the keys of a zone that no signer has. */
 const compareMs = 600_000;
