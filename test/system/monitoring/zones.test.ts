@@ -132,6 +132,7 @@ describe("the zones of a name server", function () {
       await writeFile(file, '[{"keys":[]}]');
       await report();
       expect(status.findings.map(({ code }) => code)).to.include("zone-check-fails");
+      expect(status.warnings.join()).to.include("because watched-zones.json is");
       await rename(aside, file);
     });
 
