@@ -81,6 +81,8 @@ export class Site {
   #ceremony!: Ceremony;
   /** How much of each log lies before the last accident, or was answered with a command. */
   readonly #read = new Map<string, number>();
+  /** The processes that the last accident has killed. */
+  #crashed: readonly string[] = [];
   #client: HsmClient | undefined;
 
   constructor(cluster: TestCluster) {
@@ -147,6 +149,7 @@ export class Site {
     if (hosts.includes("pkcs11d")) await this.closeClient();
     for (const name of names) await this.cluster.processes.kill(name);
     this.commands.length = 0;
+    this.#crashed = names;
     for (const name of services) this.#read.set(name, (await this.cluster.log(name)).length);
   }
 
@@ -239,16 +242,25 @@ export class Site {
         (error: unknown) => ((failure = error), false),
       );
     };
-    await until(what, works, 180_000).catch(async () => {
-      const ends = await Promise.all(services.map((name) => this.cluster.processes.logEnd(name)));
-      expect.fail(`${what}: ${String(failure)}\n${ends.join("\n\n")}`);
+    await until(what, works, 180_000).catch(async (error: unknown) => {
+      const { processes } = this.cluster;
+      const ends = await Promise.all(services.map((name) => processes.logEnd(name)));
+      // The gate prints only the first lines of a failure. `error` is the timeout, or that of a command.
+      const summary = [
+        `${what}: ${String(error)}`,
+        `last attempt: ${String(failure)}; commands: ${this.commands.join(", ")}`,
+        ...nodes.map((node) => `${node}: ${ends[services.indexOf(node)]}`),
+      ].map((text) => text.replaceAll("\n", " | "));
+      expect.fail([...summary, ...ends].join("\n"));
     });
   }
 
   /** Whether each node serves, or has said why it does not. */
   async #isSettled(): Promise<boolean> {
     for (const node of nodes) {
-      const lastRun = (await this.cluster.log(node)).split('"event":"starting"').slice(-2).join();
+      // A run from before the accident shows nothing about the present files.
+      const log = await (this.#crashed.includes(node) ? this.logged(node) : this.cluster.log(node));
+      const lastRun = log.split('"event":"starting"').slice(-2).join();
       if (!/"serving"|thsm node confirm/.test(lastRun)) return false;
     }
     return true;
