@@ -5,6 +5,7 @@
  */
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { HsmError, unlessRefused } from "../errors.js";
 import {
   eraseDrafts,
@@ -41,6 +42,11 @@ const places: Readonly<Record<Kind, readonly [folder: string, listing: string, v
 /** The node keeps its own state for guards and erasures in the same folders. */
 export function folderOf(dataDir: string, kind: Kind): string {
   return join(dataDir, places[kind][0]);
+}
+
+/** Whether this file in the data directory itself is the administrator's, who may be writing it at any time. */
+export function isStateVerdict(file: string): boolean {
+  return file === places.state[2].replace("*", "order");
 }
 
 export class Mailbox<K extends Kind> {
@@ -132,6 +138,13 @@ export class Mailbox<K extends Kind> {
     await rm(this.#pathOf(name), { force: true });
     await syncDirectory(this.#folder);
     this.#refusals.delete(name);
+  }
+
+  /** As `forget`, but leaves a verdict that the administrator has submitted since the node read `verdict`. */
+  async forgetUnlessReplaced(verdict: Verdict): Promise<void> {
+    const name = nameOf(verdict);
+    for await (const [, present] of this.read((one) => one !== name))
+      if (isDeepStrictEqual(present, verdict)) await this.forget(name);
   }
 
   /** Undefined if the node has written none. @throws HsmError `ERR_INVALID_CONFIG`, `ERR_INVALID_MESSAGE` */

@@ -197,13 +197,16 @@ function draftOf(path: string): string {
 }
 
 /**
- * Erases the temporary files that an interrupted `writeFileDurably` left, for `name` or for all files. If
+ * Erases the temporary files that an interrupted `writeFileDurably` left, for the named or selected files, or for all. If
  * another process is still writing one of them, its write either fails or is complete.
  */
-export async function eraseDrafts(directory: string, name?: string): Promise<void> {
+export async function eraseDrafts(
+  directory: string,
+  which: string | ((name: string) => boolean) = () => true,
+): Promise<void> {
   for (const entry of await readdir(directory, { withFileTypes: true })) {
     const [, of] = /^(.+)\.[0-9a-f]+\.tmp$/.exec(entry.name) ?? [];
-    if (of === undefined || of !== (name ?? of)) continue;
+    if (of === undefined || !(typeof which === "string" ? of === which : which(of))) continue;
     requireMayWrite(join(directory, entry.name));
     // In another user's directory, only unlink: through a link, that user could have any file overwritten.
     const isOwn = (await stat(directory)).uid === process.geteuid?.();

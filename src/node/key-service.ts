@@ -5,6 +5,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { NatsConnection } from "nats";
+import { isStateVerdict } from "../approvals/mailbox.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import { eraseDrafts } from "../identity/secret-file.js";
 import { keyLogName } from "../streams/key-log.js";
@@ -57,7 +58,7 @@ export async function openKeyFiles(
   undo: Undo,
 ): Promise<KeyFiles> {
   const vault = await Vault.open(dataDir);
-  await eraseDrafts(dataDir);
+  await eraseDrafts(dataDir, (name) => !isStateVerdict(name));
   const keyLog = new KeyLog(dataDir, log);
   // A node without a past has nothing to compare the stream with, and must not keep all of it in memory.
   const isNew = [keyLogName, seenName].every((name) => !existsSync(join(dataDir, name)));

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { ActiveDealings } from "../../src/node/keys/active-dealings.js";
+import { ErasureState } from "../../src/node/keys/erasure-state.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { examples } from "../streams/examples.js";
@@ -227,6 +228,23 @@ describe("the erasure of a share", () => {
     const node = await start([...active, destroyed, revived], delay);
     expect(await console.hasOrder(key)).to.equal(false);
     expect(node.store.has(binding)).to.equal(true);
+  });
+
+  it("does not drop an order that replaces the one which it is carrying out", async () => {
+    const node = await start([...active, destroyed], delay);
+    await node.pass(1);
+    const console = new AdminConsole(dataDir);
+    const shares = await console.shares();
+    await console.order(key, { action: "keep", shares });
+    const { prototype } = ErasureState;
+    const mark = Reflect.get(prototype, "markUndestroyable");
+    prototype.markUndestroyable = async function (id) {
+      prototype.markUndestroyable = mark;
+      await console.order(key, { action: "erase", shares });
+      await mark.call(this, id);
+    };
+    await node.pass(1).finally(() => (prototype.markUndestroyable = mark));
+    expect(await console.hasOrder(key)).to.equal(true);
   });
 
   for (const client of ["alice", "eve"] as const) {

@@ -63,6 +63,16 @@ describe("thsm-node", function () {
     expect(files.filter((name) => name.endsWith(end))).to.deep.equal([]);
   });
 
+  it("leaves the state code that its administrator is writing during its start", async () => {
+    const config = await harness.configure("n1");
+    await (await startServing(config)).kill();
+    const { dataDir } = await readNodeConfig(config);
+    const draft = "confirmation.order.0123456789ab.tmp";
+    await writeFile(join(dataDir, draft), "half", { mode: 0o600 });
+    await (await startServing(config)).kill();
+    expect(await readdir(dataDir)).to.include(draft);
+  });
+
   it("knows defaults and resolves paths from its file", async () => {
     const folder = join(harness.dir, "etc");
     await mkdir(folder);

@@ -1,7 +1,10 @@
-import { cp, rm, writeFile } from "node:fs/promises";
+import { renameSync } from "node:fs";
+import { cp, mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
 import { requireConfirmedRollback } from "../../src/node/keys/state-confirmation.js";
+import { askForReport } from "../../src/procedures/console/state.js";
 import { failure } from "../support/errors.js";
 import type { StateReport } from "../../src/approvals/requests.js";
 import { AdminConsole } from "../support/console.js";
@@ -226,5 +229,37 @@ describe("a node that has lost state", function () {
     expect(people.signers(people.signText())).to.deep.equal(["n2", "n3"]);
     await custodyOf("n1").checkState();
     expect(people.signers(people.signText())).to.deep.equal(nodes);
+  });
+
+  for (const earlier of ["nothing", "a question"]) {
+    it(`keeps a code that arrives during a start which has read ${earlier}`, async () => {
+      const dataDir = rig.dataDir("n1");
+      const { table } = rig.running.get("n1")!.directory;
+      const start = (afterReading: () => void): Promise<void> => {
+        const directory = {
+          get table(): typeof table {
+            afterReading();
+            return table;
+          },
+        };
+        const { cluster } = memoryCluster();
+        return requireConfirmedRollback({ node: "n1", cluster, directory, dataDir }, 9, "behind");
+      };
+      const [desk, order] = [fileOf("n1", "desk"), "confirmation.order"];
+      await mkdir(desk, { mode: 0o700 });
+      await new AdminConsole(desk).confirm({ lost: ["rollback-9"], code: (await ask("n2")).code });
+      if (earlier === "a question") await new AdminConsole(dataDir).confirm({});
+      const arrive = (): void => renameSync(join(desk, order), join(dataDir, order));
+      await failure(start(arrive), "ERR_JOURNAL");
+      await start(() => undefined);
+    });
+  }
+
+  it("gives its own code while it has yet to remove the code that confirmed it", async () => {
+    const [dataDir, { code }] = [rig.dataDir("n1"), await ask("n1")];
+    await new AdminConsole(dataDir).confirm({ code: (await ask("n2")).code });
+    const removed = delay(200).then(() => custodyOf("n1").checkState());
+    const asked = askForReport({ dataDir, configDir: dataDir }).finally(() => removed);
+    expect(await asked).to.include({ code });
   });
 });

@@ -431,7 +431,7 @@ export class Erasures {
     for await (const [key, order] of this.#mailbox.read()) {
       if (hasExpired(order, this.#options.now())) this.#mailbox.refuse(key, "it has expired");
       else await this.#executeOrder(order);
-      await this.#mailbox.forget(key);
+      await this.#mailbox.forgetUnlessReplaced(order);
     }
   }
 

@@ -10,6 +10,7 @@ import type { NodeOutbox } from "../storage/outbox.js";
 import type { ShareIndex } from "../vault/index.js";
 import { Mailbox } from "../../approvals/mailbox.js";
 import type { StateReport } from "../../approvals/requests.js";
+import type { Verdict } from "../../approvals/verdict.js";
 import { firstDealingOf, type ActiveDealings } from "./active-dealings.js";
 import type { ErasureState } from "./erasure-state.js";
 import type { GuardChecks } from "./guard-checks.js";
@@ -49,7 +50,7 @@ export async function requireConfirmedRollback(
   const guardState = await GuardState.read(sources.dataDir);
   const view = new StateView({ ...sources, inventory, guardState });
   if (order !== undefined && view.witnessOf(order) !== undefined) return;
-  await answer(sources.dataDir, view.report);
+  await answer(sources.dataDir, order, view.report);
   const refused = order?.code ? "the code that was entered does not match, and " : "";
   throw new HsmError(
     "ERR_JOURNAL",
@@ -58,10 +59,14 @@ export async function requireConfirmedRollback(
 }
 
 /** An order counts once. A new mailbox also writes a report that is unchanged, in case the file is gone. */
-async function answer(dataDir: string, report: StateReport): Promise<void> {
+async function answer(
+  dataDir: string,
+  order: Verdict | undefined,
+  report: StateReport,
+): Promise<void> {
   const mailbox = new Mailbox(dataDir, "state");
   await mailbox.show(report);
-  await mailbox.forget("order");
+  if (order !== undefined) await mailbox.forgetUnlessReplaced(order);
 }
 
 export class StateConfirmation {
@@ -124,6 +129,7 @@ export class StateConfirmation {
       : "it cannot read THSM_KEY, or has found the audit log altered: run thsm status";
     await answer(
       this.#options.dataDir,
+      order,
       Object.assign(view.report, objection && { code: "", objection }),
     );
     return witness !== undefined;

@@ -18,8 +18,12 @@ export async function reportOf({ dataDir }: ConsoleSite): Promise<StateReport | 
 /** A node that has lost state may not run, so its last report is enough. @throws HsmError `ERR_DEADLINE` */
 export async function askForReport(site: ConsoleSite): Promise<StateReport> {
   // A question must not replace a code that waits for the node's next start.
-  const [waiting] = (await new Mailbox(site.dataDir, "state").verdicts()).values();
-  const isAnswered = !waiting?.code && (await send(site, [], ""));
+  const mailbox = new Mailbox(site.dataDir, "state");
+  const [waiting] = (await mailbox.verdicts()).values();
+  const last = waiting?.code ? await reportOf(site) : undefined;
+  if (last !== undefined && last.lost.length > 0) return last;
+  // The node also answers a code with a new report.
+  const isAnswered = await (waiting?.code ? untilAnswered(mailbox) : send(site, [], ""));
   const report = await reportOf(site);
   if (report !== undefined && (isAnswered || report.lost.length > 0)) return report;
   throw new HsmError(
@@ -74,5 +78,9 @@ async function send(
 ): Promise<boolean> {
   const mailbox = new Mailbox(dataDir, "state");
   await mailbox.submit({ action: "approve", covers, code });
-  return await waitForNode(async () => !(await mailbox.has("order")));
+  return await untilAnswered(mailbox);
+}
+
+function untilAnswered(mailbox: Mailbox<"state">): Promise<boolean> {
+  return waitForNode(async () => !(await mailbox.has("order")));
 }
