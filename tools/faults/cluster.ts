@@ -10,14 +10,14 @@ import { fileURLToPath } from "node:url";
 import { readAgentState } from "../../src/deployment/agent-state.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
-import { programOf } from "../../test/support/agents.js";
 import { compile } from "../../test/support/compile.js";
 import { eventually } from "../../test/support/eventually.js";
 import { run, type Outcome } from "../../test/support/run.js";
 import type { KeyType } from "../bench/sign-load.js";
+import { commandOf, installerOf, ownBuild, type Build } from "./build.js";
 import { CallLog, type Call } from "./calls.js";
 import { agentNames, agentOf, auditorHost, clientHost, nodeNames, serverNames } from "./hosts.js";
-import { configureAgent, install, pin, type ClusterOptions } from "./install.js";
+import { configureAgent, pin, type ClusterOptions } from "./install.js";
 import type { Network } from "./network.js";
 import { Service } from "./service.js";
 
@@ -30,8 +30,6 @@ const floodStorage = 600 << 20;
 const serverEnv = { GOGC: "50" };
 /** Each caller's pause between calls: short enough to catch every fault, and long enough not to load the machine. */
 const pauseMs = 400;
-/** The streams, and two consumers for each node. */
-const replicated = Object.keys(streamNames).length + 2 * nodeNames.length;
 /** A server's monitoring port is open only on its own host. The arguments are the port and the path. */
 const httpGet = String.raw`exec 3<>"/dev/tcp/127.0.0.1/$0" && printf 'GET /%s HTTP/1.0\r\n\r\n' "$1" >&3 && exec cat <&3`;
 
@@ -47,11 +45,17 @@ interface StreamDetail extends Replicated {
 export class FaultCluster {
   readonly network: Network;
   readonly #options: ClusterOptions;
+  readonly #build: Build;
   readonly #services = new Map<string, Service>();
   readonly #callLogs: readonly CallLog[];
   readonly #monitorPorts: ReadonlyMap<string, number>;
 
-  private constructor(options: ClusterOptions, monitorPorts: ReadonlyMap<string, number>) {
+  private constructor(
+    options: ClusterOptions,
+    build: Build,
+    monitorPorts: ReadonlyMap<string, number>,
+  ) {
+    this.#build = build;
     this.#monitorPorts = monitorPorts;
     this.#options = options;
     this.network = options.network;
@@ -59,8 +63,9 @@ export class FaultCluster {
   }
 
   /** Starts the NATS servers, and waits until their agents have created the streams. */
-  static async start(options: ClusterOptions): Promise<FaultCluster> {
-    const cluster = new FaultCluster(options, await install(options));
+  static async start(options: ClusterOptions, build: Build = ownBuild): Promise<FaultCluster> {
+    const install = await installerOf(build);
+    const cluster = new FaultCluster(options, build, await install(options));
     await mkdir(cluster.#path("log"));
     cluster.#addServices();
     for (const name of [...serverNames, ...agentNames]) cluster.service(name).start();
@@ -71,6 +76,13 @@ export class FaultCluster {
   async startMembers(): Promise<void> {
     for (const name of [...nodeNames, daemonName]) this.service(name).start();
     for (const name of nodeNames) await this.service(name).logged('"serving"');
+  }
+
+  /** Starts a node that has joined after the installation. */
+  async startNewNode(name: string): Promise<void> {
+    this.#addNode(name);
+    this.service(name).start();
+    await this.service(name).logged('"serving"');
   }
 
   /** Waits for the first segment and its audit. */
@@ -139,19 +151,40 @@ export class FaultCluster {
 
   #addServices(): void {
     const { natsServer, archiveSeconds } = this.#options;
-    const configured = (name: string, host: string, file: string): string[] =>
-      commandOf(name, "--config", this.#path("cluster", host, file));
     for (const name of serverNames) {
       const config = this.#path("cluster", name, "server.conf");
       this.#add(name, name, [natsServer, "-c", config], 1000, serverEnv);
-      const agent = configured("thsm-agent", name, "agent.toml");
+      const agent = this.#configured("thsm-agent", name, "agent.toml");
       this.#add(agentOf(name), name, agent, 5000, { THSM_NATS_SERVER: natsServer });
     }
-    for (const name of nodeNames)
-      this.#add(name, name, configured("thsm-node", name, "node.toml"), 5000);
-    this.#add(daemonName, clientHost, configured("thsm-pkcs11d", clientHost, "pkcs11d.toml"), 1000);
+    for (const name of nodeNames) this.#addNode(name);
+    this.#add(
+      daemonName,
+      clientHost,
+      this.#configured("thsm-pkcs11d", clientHost, "pkcs11d.toml"),
+      1000,
+    );
     const flags = ["--auditor", this.auditorConfig, "--jobs", "1", "--every", `${archiveSeconds}`];
-    this.#add(auditorHost, auditorHost, commandOf("thsm", "audit", "archive", ...flags), 5000);
+    const cache = { XDG_CACHE_HOME: this.#path("cache", auditorHost) };
+    this.#add(
+      auditorHost,
+      auditorHost,
+      this.thsmCommand("audit", "archive", ...flags),
+      5000,
+      cache,
+    );
+  }
+
+  #addNode(name: string): void {
+    this.#add(name, name, this.#configured("thsm-node", name, "node.toml"), 5000);
+  }
+
+  #configured(program: string, host: string, file: string): string[] {
+    return commandOf(this.#build, program, "--config", this.#path("cluster", host, file));
+  }
+
+  thsmCommand(...parameters: string[]): [string, ...string[]] {
+    return commandOf(this.#build, "thsm", ...parameters);
   }
 
   #add(
@@ -219,6 +252,10 @@ export class FaultCluster {
     return service;
   }
 
+  get services(): readonly Service[] {
+    return [...this.#services.values()];
+  }
+
   /** How often something ended by itself, until now. */
   get exits(): number {
     return [...this.#services.values()].reduce((sum, { exits }) => sum + exits, 0);
@@ -237,7 +274,7 @@ export class FaultCluster {
 
   async thsm(...parameters: string[]): Promise<Outcome> {
     const env = { THSM_CONFIG: this.clientConfig, THSM_PIN: pin };
-    return await this.run(commandOf("thsm", ...parameters), env);
+    return await this.run(this.thsmCommand(...parameters), env);
   }
 
   async #succeed(...parameters: string[]): Promise<Outcome> {
@@ -297,14 +334,19 @@ export class FaultCluster {
     };
     const areAllWell = async (): Promise<boolean> =>
       (await Promise.all(serverNames.map(isWell))).every(Boolean) &&
-      (await this.leaders()).size >= replicated;
+      isComplete(await this.#groups());
     for (const deadline = Date.now() + 90_000; !(await areAllWell()); await sleep(500)) {
       if (Date.now() > deadline) throw new Error("the servers do not get healthy");
     }
   }
 
-  /** Streams and consumers, each with the server that leads it. */
+  /** Streams and consumers, each with the server that leads it. A consumer's name is "STREAM CONSUMER". */
   async leaders(): Promise<ReadonlyMap<string, string>> {
+    return new Map([...(await this.#groups())].filter(([, leader]) => leader !== ""));
+  }
+
+  /** As `leaders`, with "" for those that have no leader. */
+  async #groups(): Promise<ReadonlyMap<string, string>> {
     const found = new Map<string, string>();
     const servers = serverNames.filter((server) => this.service(server).isUp);
     const question = "jsz?acc=THSM&streams=1&consumers=1";
@@ -315,7 +357,7 @@ export class FaultCluster {
       for (const stream of answer?.account_details?.[0]?.stream_detail ?? []) {
         for (const one of [stream, ...(stream.consumer_detail ?? [])]) {
           const name = one === stream ? stream.name : `${stream.name} ${one.name}`;
-          if (one.cluster?.leader) found.set(name, one.cluster.leader);
+          found.set(name, one.cluster?.leader || (found.get(name) ?? ""));
         }
       }
     }
@@ -336,6 +378,14 @@ export class FaultCluster {
   }
 }
 
-function commandOf(program: string, ...parameters: string[]): string[] {
-  return [process.execPath, ...programOf(program), ...parameters];
+/** The number of consumers on THSM_REQ depends on the build. */
+function isComplete(groups: ReadonlyMap<string, string>): boolean {
+  const consumersOf = (stream: string): number =>
+    [...groups.keys()].filter((name) => name.startsWith(`${stream} `)).length;
+  return (
+    Object.values(streamNames).every((stream) => groups.has(stream)) &&
+    consumersOf(streamNames.requests) > 0 &&
+    consumersOf(streamNames.deals) >= nodeNames.length &&
+    ![...groups.values()].includes("")
+  );
 }

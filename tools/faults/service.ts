@@ -56,6 +56,10 @@ export class Service {
     });
   }
 
+  get pid(): number | undefined {
+    return this.#child?.pid;
+  }
+
   get isUp(): boolean {
     return this.#child !== undefined;
   }
