@@ -27,6 +27,9 @@ const fast = `    propagation-delay: 1
     ksk-submission: parent
 `;
 
+/** The PIN is in `client/pin` below `dir`. */
+type KnotHost = Pick<TestCluster, "adopt" | "dir" | "env" | "module" | "path">;
+
 export interface KnotOptions {
   readonly kskSize: number;
   readonly zskSize: number;
@@ -48,7 +51,7 @@ export interface KnotOptions {
 
 /** The zone is what examples/zone.sh prints. */
 export class Knot {
-  readonly #cluster: TestCluster;
+  readonly #cluster: KnotHost;
   readonly #options: KnotOptions;
   readonly #dir: string;
   readonly #log: string;
@@ -60,7 +63,7 @@ export class Knot {
   /** When the last signing was seen to end, in seconds since 1970. */
   #signedSecond = 0;
 
-  private constructor(cluster: TestCluster, options: KnotOptions) {
+  private constructor(cluster: KnotHost, options: KnotOptions) {
     this.#cluster = cluster;
     this.#options = options;
     const { algorithm = "rsasha256", kskSize, zskSize, policy } = options;
@@ -71,7 +74,7 @@ export class Knot {
   }
 
   /** Writes zone and configuration. Each test has a Knot of its own, with keys of its own. */
-  static async create(cluster: TestCluster, options: KnotOptions): Promise<Knot> {
+  static async create(cluster: KnotHost, options: KnotOptions): Promise<Knot> {
     const knot = new Knot(cluster, options);
     rmSync(knot.#dir, { recursive: true, force: true });
     for (const name of ["run", "db", "out"]) mkdirSync(`${knot.#dir}/${name}`, { recursive: true });

@@ -2,15 +2,12 @@
  * @module Compares the speed of two builds. They sign in turns, each on its own cluster, so that other load on the
  * machine affects both. Only the ratios of consecutive turns count.
  */
-import { execFile, fork, type ChildProcess } from "node:child_process";
-import { existsSync } from "node:fs";
-import { mkdir, rename, rm } from "node:fs/promises";
-import { join, resolve } from "node:path";
+import { fork, type ChildProcess } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { promisify } from "node:util";
 import { findNatsServer } from "../../src/procedures/dev/programs.js";
 import { packageFolder } from "../../src/package.js";
 import type { TurnResult, Start, Turn } from "./build-process.js";
+import { checkoutOf } from "./builds.js";
 
 export interface Comparison {
   readonly quorum: string;
@@ -25,14 +22,13 @@ type Answer = { readonly result: TurnResult } | { readonly error: string };
 
 /** Each has two turns, in the order ABBA: what grows steadily meanwhile cancels out. */
 const rounds = 3;
-const run = promisify(execFile);
 
 export async function compareWith(
   other: string,
   { quorum, kinds, seconds, inFlight, note }: Comparison,
 ): Promise<void> {
   const [threshold = 0, parties = 0] = quorum.split("-of-").map(Number);
-  const before = new BuildProcess(await buildOf(other, note));
+  const before = new BuildProcess(await checkoutOf(other));
   const now = new BuildProcess(packageFolder);
   try {
     note("starting two clusters");
@@ -89,29 +85,6 @@ function rowOf(
     ratio("clientMs"),
   ];
   return `| ${cells.join(" | ")} |`;
-}
-
-/** A built checkout as it is; a commit is built once, below .tools. */
-async function buildOf(other: string, note: (text: string) => void): Promise<string> {
-  if (existsSync(join(other, "dist/src"))) return resolve(other);
-  const { stdout } = await run("git", ["rev-parse", "--verify", `${other}^{commit}`], {
-    cwd: packageFolder,
-  });
-  const commit = stdout.trim();
-  const built = join(packageFolder, ".tools/compared", commit);
-  if (existsSync(built)) return built;
-  note(`building ${other}: some minutes`);
-  const draft = `${built}.new`;
-  await rm(draft, { recursive: true, force: true });
-  await mkdir(draft, { recursive: true });
-  const archive = join(draft, "source.tar");
-  await run("git", ["archive", "--output", archive, commit], { cwd: packageFolder });
-  await run("tar", ["xf", archive], { cwd: draft });
-  const options = { cwd: draft, maxBuffer: 1 << 26 };
-  await run("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund"], options);
-  await run("npm", ["run", "build"], options);
-  await rename(draft, built);
-  return built;
 }
 
 class BuildProcess {

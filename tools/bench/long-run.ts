@@ -4,7 +4,11 @@ import { listenForHeartbeats } from "../../src/streams/heartbeats.js";
 import { developmentLimits, type StreamLimits } from "../../src/streams/settings.js";
 
 /** Bytes that a signature alone in its request leaves in a stream, at most: docs/operate/storage.md. */
-const perSignature = { requests: 1200, shares: 5000, audit: 1500 };
+export const perSignature: Omit<StreamLimits, "keys" | "deals"> = {
+  requests: 1200,
+  shares: 5000,
+  audit: 1500,
+};
 
 export function limitsFor(signatures: number): StreamLimits {
   const { requests, shares, audit, ...others } = developmentLimits;

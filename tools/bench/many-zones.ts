@@ -4,8 +4,8 @@ import { once } from "node:events";
 import { closeSync, openSync } from "node:fs";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { TestCluster } from "../../test/support/dev-cluster.js";
 import { succeed } from "../../test/support/run.js";
+import type { BenchCluster } from "./bench-cluster.js";
 import { note } from "./command-line.js";
 import type { Token } from "./sign-load.js";
 import { findProgram } from "../../src/process/find-program.js";
@@ -21,17 +21,30 @@ ns1 A 192.0.2.1
 www A 192.0.2.2
 `;
 
+export interface Parallelism {
+  /** `background-workers`. By default, Knot has one for each core. */
+  readonly workers?: number;
+  /** `signing-threads`. By default, Knot has one. */
+  readonly threads?: number;
+}
+
 export class ManyZones {
   readonly zones: readonly string[];
-  readonly #cluster: TestCluster;
+  readonly #cluster: BenchCluster;
   readonly #token: Token;
   readonly #dir: string;
-  readonly #workers: number | undefined;
+  readonly #parallelism: Parallelism;
   #child: ChildProcess | undefined;
 
-  /** The cluster holds the folder `name`, and ends knotd at the latest. By default, Knot has a worker for each core. */
-  constructor(cluster: TestCluster, name: string, token: Token, count: number, workers?: number) {
-    this.#workers = workers;
+  /** The cluster holds the folder `name`, and ends knotd at the latest. */
+  constructor(
+    cluster: BenchCluster,
+    name: string,
+    token: Token,
+    count: number,
+    parallelism: Parallelism,
+  ) {
+    this.#parallelism = parallelism;
     this.#cluster = cluster;
     this.#token = token;
     this.#dir = cluster.path(name);
@@ -157,12 +170,13 @@ export class ManyZones {
     return (await succeed(program("knotc"), all, { timeoutMs: stallMs })).text;
   }
 
-  /** Knot's default policy, except that a rollover waits for no cache. */
+  /** Knot's default policy, except for the threads, and that a rollover waits for no cache. */
   #conf(): string {
     const dir = this.#dir;
+    const { workers, threads = 1 } = this.#parallelism;
     return `server:
     rundir: "${dir}"
-${this.#workers === undefined ? "" : `    background-workers: ${this.#workers}\n`}log:
+${workers === undefined ? "" : `    background-workers: ${workers}\n`}log:
   - target: "${dir}/knotd.log"
     any: info
 database:
@@ -175,6 +189,7 @@ policy:
   - id: hsm
     keystore: hsm
     propagation-delay: 1
+    signing-threads: ${threads}
 template:
   - id: default
     storage: "${dir}"

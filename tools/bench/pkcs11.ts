@@ -1,190 +1,214 @@
 /**
- * @module `npm run bench -- pkcs11` compares a 3-of-5 cluster on this machine with SoftHSM2, which holds the whole key
- * in the application's process. One program signs through both modules in turns. Run it on an idle machine.
+ * @module `npm run bench -- pkcs11` compares the recommended cluster on this machine with SoftHSM2, which holds the whole
+ * key in the application's process, and optionally with another build's cluster. One program signs through all modules
+ * in turns. Run it on an idle machine.
  */
-import { availableParallelism, cpus } from "node:os";
-import { jetstreamManager } from "@nats-io/jetstream";
-import { openLive } from "../../src/audit/index.js";
-import { auditorConfigOf } from "../../src/procedures/dev/cluster.js";
-import { TestCluster, thsmProgram } from "../../test/support/dev-cluster.js";
+import { setTimeout as sleep } from "node:timers/promises";
+import { StreamReader } from "../../src/streams/read.js";
+import { streamNames } from "../../src/streams/wire/subjects.js";
 import { compile } from "../../test/support/compile.js";
 import { succeed } from "../../test/support/run.js";
-import { note, readFlags, tableOf } from "./command-line.js";
-import { limitsFor } from "./long-run.js";
-import { quantile } from "./measure.js";
-import { keyTypes, signLoad, type KeyType, type LoadResult, type Token } from "./sign-load.js";
+import { BenchCluster } from "./bench-cluster.js";
+import { buildOf } from "./builds.js";
+import { note, readFlags } from "./command-line.js";
+import {
+  idleTable,
+  loadTables,
+  memoryTable,
+  rateOf,
+  type Load,
+  type Series,
+  type Turn,
+} from "./pkcs11-tables.js";
+import {
+  keyTypeOf,
+  keyTypes,
+  signLoad,
+  type KeyType,
+  type LoadPlan,
+  type LoadResult,
+  type Token,
+} from "./sign-load.js";
 import { createSoftHsm, softHsmHelp } from "./softhsm.js";
-import { processKinds, usageByKind } from "./usage.js";
+import { countSyncs } from "./syncs.js";
+import { growthPer, type KindUsage } from "./usage.js";
 
 const usualKeys = "p256,ed25519,2048,p384";
-const usage = `npm run bench -- pkcs11 [--keys ${usualKeys}] [--seconds 5] [--rounds 5] [--warm-up 60] [--threads 64]
+const usage = `npm run bench -- pkcs11 [--keys ${usualKeys}] [--compare COMMIT] [--seconds 5] [--rounds 5] [--warm-up 60]
+                          [--threads 64] [--idle 60]
 
-  --keys LIST  some of ${Object.keys(keyTypes).join(", ")}
-  --seconds N  the length of one turn
-  --rounds N   the number of turns of each module; the tables show medians
-  --warm-up N  how many seconds the cluster first signs with each key, so that Node.js has compiled its code
-  --threads N  the number of concurrent callers
+  --keys LIST       some of ${Object.keys(keyTypes).join(", ")}
+  --compare COMMIT  alternates with the cluster and the module of that commit, or of a built checkout
+  --seconds N       the length of one turn
+  --rounds N        the number of turns of each module; the tables show medians
+  --warm-up N       how many seconds each cluster first signs with each key, so that Node.js has compiled its code
+  --threads N       the number of concurrent callers, beside the measurement with one
+  --idle N          how many seconds the idle clusters are measured at the end; 0 skips that
 
+The syncs are counted in a separate turn, which needs strace and the permission to trace the servers.
 ${softHsmHelp}`;
 
-/** The streams get room for this many requests per second. */
-const maxRequestRate = 1000;
-const keygenMs = 3_600_000;
+/** The streams get room for this many signatures per second. */
+const maxRate = 1000;
+/** Members write their positions and results for a few seconds after the last signature. */
+const settleMs = 5000;
 
 interface Options {
   readonly keys: readonly string[];
+  readonly other: string | undefined;
   readonly seconds: number;
   readonly rounds: number;
   readonly warmUp: number;
   readonly threads: number;
+  readonly idle: number;
 }
 
 interface Setup {
-  readonly cluster: TestCluster;
+  /** By the name of the build. This checkout is the last. */
+  readonly clusters: ReadonlyMap<string, BenchCluster>;
   readonly softHsm: Token;
   readonly program: string;
-  readonly countRequests: () => Promise<number>;
 }
 
-/** The cells of a table row, by heading. */
-type Row = Readonly<Record<string, string>>;
-
-const flags = readFlags(usage, ["keys", "seconds", "rounds", "warm-up", "threads"], (typed) => ({
-  keys: typed.list("keys", usualKeys, Object.keys(keyTypes)),
-  seconds: typed.number("seconds", 5, 600),
-  rounds: typed.number("rounds", 5, 100),
-  warmUp: typed.number("warm-up", 60, 600),
-  threads: typed.number("threads", 64, 256),
-}));
+const flags = readFlags(
+  usage,
+  ["keys", "compare", "seconds", "rounds", "warm-up", "threads", "idle"],
+  (typed) => ({
+    keys: typed.list("keys", usualKeys, Object.keys(keyTypes)),
+    other: typed.text("compare"),
+    seconds: typed.number("seconds", 5, 600),
+    rounds: typed.number("rounds", 5, 100),
+    warmUp: typed.number("warm-up", 60, 600, 0),
+    threads: typed.number("threads", 64, 256),
+    idle: typed.number("idle", 60, 3600, 0),
+  }),
+);
 if (flags !== undefined) await main(flags);
 
 async function main(options: Options): Promise<void> {
-  const { keys, seconds, rounds, warmUp, threads } = options;
-  note("starting the cluster");
-  const limits = limitsFor(keys.length * (warmUp + (rounds + 1) * seconds) * maxRequestRate);
-  // The check of a real PIN is part of the daemon's peak memory.
-  const cluster = await TestCluster.start({ limits, cheapPin: false });
-  const { connection } = await openLive(auditorConfigOf(cluster.dir));
+  const { keys, other, seconds, rounds, warmUp, idle } = options;
+  const room = { signatures: keys.length * (warmUp + (rounds + 1) * seconds) * maxRate };
+  const clusters = new Map<string, BenchCluster>();
   try {
-    const { streams } = await jetstreamManager(connection, { checkAPI: false });
-    const setup: Setup = {
-      cluster,
-      softHsm: await createSoftHsm(cluster.path("softhsm")),
-      program: cluster.path("sign-load"),
-      countRequests: async () => (await streams.info("THSM_REQ")).state.last_seq,
-    };
+    if (other !== undefined)
+      clusters.set(other, await BenchCluster.start(await buildOf(other), room));
+    const own = await BenchCluster.start(await buildOf(), room);
+    clusters.set("this checkout", own);
+    const softHsm = await createSoftHsm(own.path("softhsm"));
+    const setup = { clusters, softHsm, program: own.path("sign-load") };
     await compile("tools/bench/sign-load.c", setup.program);
-    const results = [];
-    for (const type of keys.flatMap((key) => keyTypes[key] ?? [])) {
+    const loads = [];
+    for (const type of keys.map(keyTypeOf)) {
       await generateKeys(setup, type);
-      results.push(await measure(setup, type, options));
+      loads.push(...(await measureKey(setup, type, options)));
     }
-    const machine = `${availableParallelism()} cores of ${cpus()[0]?.model}`;
-    const versions = `Node.js ${process.versions.node}, nats-server ${connection.info?.version}`;
-    console.log(`${machine}, ${versions}`);
-    print(
-      `3 of 5 nodes, ${threads} threads`,
-      results.map(({ speed }) => speed),
-    );
-    print(
-      "CPU ms per signature",
-      results.map(({ cost }) => cost),
-    );
-    const { peaks } = await usageByKind(cluster.processes);
-    print("Peak MiB of the largest process", [byKind((kind) => peaks[kind]?.toFixed(0) ?? "-")]);
+    console.log(`${await own.describe()}\n\n${loadTables(loads)}`);
+    if (idle > 0) console.log(`\n${idleTable(await measureIdle(setup, idle))}`);
+    const peaks = await ofEach(setup, async (cluster) => (await cluster.usage()).peaks);
+    console.log(`\n${memoryTable(peaks)}`);
   } finally {
-    await connection.close();
-    await cluster.close();
+    for (const cluster of clusters.values()) await cluster.close();
   }
 }
 
-async function generateKeys({ cluster, softHsm }: Setup, type: KeyType): Promise<void> {
+/** Asks all clusters at once. */
+async function ofEach<T>(
+  { clusters }: Setup,
+  ask: (cluster: BenchCluster) => Promise<T>,
+): Promise<Map<string, T>> {
+  const answers = [...clusters].map(async ([name, cluster]) => [name, await ask(cluster)] as const);
+  return new Map(await Promise.all(answers));
+}
+
+async function generateKeys(setup: Setup, type: KeyType): Promise<void> {
   note(`${type.name}: generating the keys`);
   // Not through the daemon, which would search for the next RSA key's primes during the measurement.
-  const generate = [thsmProgram, "key", "generate", "--label", type.name, ...type.flags];
-  await succeed(process.execPath, generate, { env: cluster.env, timeoutMs: keygenMs });
-  const login = ["--module", softHsm.module, "--login", "--pin", "env:THSM_PIN"];
+  await ofEach(setup, (cluster) =>
+    cluster.thsm("key", "generate", "--label", type.name, ...type.flags),
+  );
+  const login = ["--module", setup.softHsm.module, "--login", "--pin", "env:THSM_PIN"];
   const pair = ["--keypairgen", "--key-type", type.toolName, "--label", type.name];
-  await succeed("pkcs11-tool", [...login, ...pair], { env: softHsm.env });
+  await succeed("pkcs11-tool", [...login, ...pair], { env: setup.softHsm.env });
 }
 
-interface Round {
-  readonly ours: LoadResult;
-  readonly theirs: LoadResult;
-  readonly requests: number;
-  /** CPU time of all processes of a kind. */
-  spentMs(kind: string): number;
-}
-
-async function measure(
-  setup: Setup,
-  type: KeyType,
-  options: Options,
-): Promise<{ speed: Row; cost: Row }> {
-  const { program, cluster } = setup;
-  const { threads, seconds, warmUp } = options;
+async function measureKey(setup: Setup, type: KeyType, options: Options): Promise<Load[]> {
+  const { seconds, warmUp, rounds } = options;
+  const plans = [...new Set([1, options.threads])].map((threads) => ({ type, threads, seconds }));
   note(`${type.name}: warming up`);
-  await signLoad(program, cluster, { type, threads, seconds: warmUp });
-  const rounds: Round[] = [];
-  while (rounds.length < options.rounds) {
-    const round = await takeTurns(setup, type, options);
-    rounds.push(round);
-    const rates = `${rateOf(round.ours).toFixed(0)}/s, SoftHSM2 ${rateOf(round.theirs).toFixed(0)}/s`;
-    note(`${type.name}: round ${rounds.length} of ${options.rounds}: ${rates}`);
+  // Batches and single requests run different code, so each gets a part of the time.
+  for (const plan of warmUp > 0 ? plans : []) {
+    for (const cluster of setup.clusters.values())
+      await signLoad(setup.program, cluster, { ...plan, seconds: warmUp / plans.length });
   }
-  const alone = await signLoad(program, cluster, { type, threads: 1, seconds });
-  const median = (digits: number, of: (round: Round) => number): string =>
-    quantile(rounds.map(of), 0.5).toFixed(digits);
-  const each = (of: (round: Round) => number): string =>
-    median(3, (round) => of(round) / round.ours.signatures);
+  const loads = [];
+  for (const plan of plans) loads.push(await measureLoad(setup, plan, rounds));
+  return loads;
+}
+
+async function measureLoad(setup: Setup, plan: LoadPlan, rounds: number): Promise<Load> {
+  const { clusters, program } = setup;
+  const title = `${plan.type.name}, ${plan.threads} at a time`;
+  const sides = [...clusters].map(([build, cluster]) => ({ build, cluster, turns: [] as Turn[] }));
+  const softHsm: LoadResult[] = [];
+  for (let round = 1; round <= rounds; round++) {
+    // The order changes, so that a steady drift favours neither build.
+    for (const { build, cluster, turns } of round % 2 === 1 ? sides : sides.toReversed()) {
+      const turn = await takeTurn(program, cluster, plan);
+      turns.push(turn);
+      note(`${title}, round ${round} of ${rounds}: ${rateOf(turn).toFixed(0)}/s with ${build}`);
+    }
+    // It needs no warm-up, and makes thousands of signatures in a second.
+    softHsm.push(
+      await signLoad(program, setup.softHsm, { ...plan, seconds: Math.min(plan.seconds, 2) }),
+    );
+  }
+  note(`${title}: counting syncs`);
+  const series: Series[] = [];
+  for (const { build, cluster, turns } of sides)
+    series.push({ build, turns, syncs: await syncsPerSignature(program, cluster, plan) });
+  return { key: plan.type.name, callers: plan.threads, series, softHsm };
+}
+
+async function takeTurn(program: string, cluster: BenchCluster, plan: LoadPlan): Promise<Turn> {
+  const reader = new StreamReader(cluster.live.connection);
+  const count = async (): Promise<number> => (await reader.state(streamNames.requests))?.last ?? 0;
+  const earlier = await count();
+  // The login's check of the PIN is not part of a signature.
+  let atStart: Promise<KindUsage> | undefined;
+  const onStart = (): void => void (atStart = cluster.usage());
+  const result = await signLoad(program, cluster, { ...plan, onStart });
+  const [before, after] = [await atStart, await cluster.usage()];
+  if (before === undefined) throw new Error("sign-load did not report its start");
+  const cost = growthPer(result.signatures, before.processors, after.processors);
   return {
-    speed: {
-      Key: type.name,
-      "Signatures/s": median(0, ({ ours }) => rateOf(ours)),
-      SoftHSM2: median(0, ({ theirs }) => rateOf(theirs)),
-      Ratio: median(3, ({ ours, theirs }) => rateOf(ours) / rateOf(theirs)),
-      "One caller, median": `${alone.medianMs.toFixed(1)} ms`,
-      "Inputs per request": median(1, ({ ours, requests }) => ours.signatures / requests),
-    },
-    cost: {
-      Key: type.name,
-      application: each(({ ours }) => ours.processorMs),
-      ...byKind((kind) => each((round) => round.spentMs(kind))),
-      Total: each((round) =>
-        processKinds.reduce((sum, kind) => sum + round.spentMs(kind), round.ours.processorMs),
-      ),
-      SoftHSM2: median(3, ({ theirs }) => theirs.processorMs / theirs.signatures),
-    },
+    ...result,
+    requests: (await count()) - earlier,
+    cost: { ...cost, application: result.processorMs / result.signatures },
   };
 }
 
-async function takeTurns(
-  { program, cluster, softHsm, countRequests }: Setup,
-  type: KeyType,
-  { threads, seconds }: Options,
-): Promise<Round> {
-  const plan = { type, threads, seconds };
-  const earlier = await countRequests();
-  let atStart: ReturnType<typeof usageByKind> | undefined;
-  const onStart = (): void => void (atStart = usageByKind(cluster.processes));
-  const ours = await signLoad(program, cluster, { ...plan, onStart });
-  const [before, after] = [await atStart, await usageByKind(cluster.processes)];
-  return {
-    ours,
-    requests: (await countRequests()) - earlier,
-    spentMs: (kind) => Number(after.processors[kind]) - Number(before?.processors[kind]),
-    theirs: await signLoad(program, softHsm, plan),
-  };
+async function syncsPerSignature(
+  program: string,
+  cluster: BenchCluster,
+  plan: LoadPlan,
+): Promise<Series["syncs"]> {
+  let signatures = 0;
+  const syncs = await countSyncs(cluster.serverPids, cluster.path("trace"), async (onStart) => {
+    ({ signatures } = await signLoad(program, cluster, { ...plan, onStart }));
+  });
+  return syncs && { all: syncs.all / signatures, consumers: syncs.consumers / signatures };
 }
 
-function rateOf({ signatures, elapsedMs }: LoadResult): number {
-  return (1000 * signatures) / elapsedMs;
-}
-
-function byKind(cell: (kind: string) => string): Row {
-  return Object.fromEntries(processKinds.map((kind) => [kind, cell(kind)]));
-}
-
-function print(title: string, rows: readonly Row[]): void {
-  console.log(`\n${title}:\n\n${tableOf(Object.keys(rows[0] ?? {}), rows.map(Object.values))}`);
+/** Returns CPU seconds per minute. */
+async function measureIdle(
+  setup: Setup,
+  seconds: number,
+): Promise<Map<string, Record<string, number>>> {
+  note(`measuring ${seconds} idle seconds`);
+  await sleep(settleMs);
+  return await ofEach(setup, async (cluster) => {
+    const before = await cluster.usage();
+    await sleep(1000 * seconds);
+    return growthPer((1000 * seconds) / 60, before.processors, (await cluster.usage()).processors);
+  });
 }

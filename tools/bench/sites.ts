@@ -10,11 +10,11 @@ import { keyTypes } from "./sign-load.js";
 import type { SitesOptions } from "./sites-run.js";
 
 const usualKeys = "2048,1024,ed25519,p256";
-const usage = `npm run bench -- sites [--keys ${usualKeys}] [--round-trip 50] [--leaders c] [--threads 64] [--seconds 10]
+const usage = `npm run bench -- sites [--keys ${usualKeys}] [--round-trip 50] [--leaders c,auto] [--threads 64] [--seconds 10]
 
   --keys LIST      some of ${Object.keys(keyTypes).join(", ")}
   --round-trip MS  between any two sites
-  --leaders LIST   the sites that lead the streams, in turn; the consumers' leaders are at another distant site.
+  --leaders LIST   the sites that lead the streams and the nodes' shared consumer, in turn.
                    "auto" starts at site c, and waits for the agents' placement (nats-server 2.11 or later)
   --threads N      the number of concurrent callers, after the measurement with one
   --seconds N      the length of each measurement
@@ -31,7 +31,7 @@ const flags = readFlags(
   (typed) => ({
     keys: typed.list("keys", usualKeys, Object.keys(keyTypes)),
     roundTripMs: typed.number("round-trip", 50, 400),
-    leaders: typed.list("leaders", "c", [...Object.keys(sites), "auto"]),
+    leaders: typed.list("leaders", "c,auto", [...Object.keys(sites), "auto"]),
     threads: typed.number("threads", 64, 256),
     seconds: typed.number("seconds", 10, 60),
   }),

@@ -31,8 +31,6 @@ export function perSignature(
   return spent;
 }
 
-export const processKinds: readonly string[] = ["pkcs11d", "nodes", "nats", "agent"];
-
 /** Each by the kind of process. */
 export interface KindUsage {
   /** CPU time so far in ms, of all nodes together. */
@@ -48,13 +46,23 @@ export async function usageByKind(
   processes: Processes,
   others: Readonly<Record<string, number | undefined>> = {},
 ): Promise<KindUsage> {
+  const names = [...(await processes.known()), ...Object.keys(others)];
+  const find = async (name: string): Promise<KindAndPid> => [
+    isNode(name) ? "nodes" : name,
+    others[name] ?? (await processes.find(name)),
+  ];
+  return await usageOf(await Promise.all(names.map(find)));
+}
+
+/** A process that does not run has no pid. */
+export type KindAndPid = readonly [kind: string, pid: number | undefined];
+
+export async function usageOf(processes: readonly KindAndPid[]): Promise<KindUsage> {
   const processors: Record<string, number> = {};
   const memory: Record<string, number> = {};
   const peaks: Record<string, number> = {};
-  const add = async (name: string): Promise<void> => {
-    const pid = others[name] ?? (await processes.find(name));
+  const add = async ([kind, pid]: KindAndPid): Promise<void> => {
     if (pid === undefined) return;
-    const kind = isNode(name) ? "nodes" : name;
     const [ms, now, peak] = await Promise.all([
       processorMs(pid),
       residentMiB(pid),
@@ -64,6 +72,17 @@ export async function usageByKind(
     memory[kind] = Math.max(memory[kind] ?? 0, now);
     peaks[kind] = Math.max(peaks[kind] ?? 0, peak);
   };
-  await Promise.all([...(await processes.known()), ...Object.keys(others)].map(add));
+  await Promise.all(processes.map(add));
   return { processors, memory, peaks };
+}
+
+/** The growth of each sum, divided by `count`. */
+export function growthPer(
+  count: number,
+  before: Readonly<Record<string, number>>,
+  after: Readonly<Record<string, number>>,
+): Record<string, number> {
+  return Object.fromEntries(
+    Object.entries(after).map(([name, sum]) => [name, (sum - (before[name] ?? 0)) / count]),
+  );
 }

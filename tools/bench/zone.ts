@@ -1,60 +1,71 @@
 /**
- * @module `npm run bench -- zone --delegations 1000` makes Knot sign a registry's zone through the module, with all
- * processes on this machine. It reports the time, CPU time, memory and stream usage, and validates the signed zone.
+ * @module `npm run bench -- zone --delegations 1000` makes Knot sign a registry's zone through the module, with the
+ * recommended cluster on this machine. It reports the time, CPU time, memory and stream usage, and validates the signed zone.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
-import { openLive } from "../../src/audit/index.js";
-import { auditorConfigOf } from "../../src/procedures/dev/cluster.js";
-import { TestCluster } from "../../test/support/dev-cluster.js";
 import { Knot, zone } from "../../test/support/knot.js";
+import { BenchCluster, processKinds } from "./bench-cluster.js";
+import { buildOf } from "./builds.js";
 import { note, readFlags, tableOf } from "./command-line.js";
-import { countSignatures, limitsFor } from "./long-run.js";
-import { startBuild } from "./other-build.js";
+import { extrapolate } from "./extrapolation.js";
+import { guidePolicyOf, type Policy } from "./guide-policy.js";
+import { countSignatures } from "./long-run.js";
 import { secureEvery, writeTldZone } from "./tld-zone.js";
-import { processKinds, usageByKind, type KindUsage } from "./usage.js";
+import { growthPer, type KindUsage } from "./usage.js";
 
-const denials: Readonly<Record<string, string>> = {
-  nsec3: "nsec3: on",
-  "opt-out": "nsec3: on\n    nsec3-opt-out: on",
-  nsec: "nsec3: off",
+const denials: Readonly<Record<string, Policy>> = {
+  nsec3: { nsec3: "on" },
+  "opt-out": { nsec3: "on", "nsec3-opt-out": "on" },
+  nsec: { nsec3: "off" },
 };
-const algorithms: Readonly<Record<string, string>> = {
-  "1024": "algorithm: rsasha256\n    ksk-size: 2048\n    zsk-size: 1024",
-  "2048": "algorithm: rsasha256\n    ksk-size: 2048\n    zsk-size: 2048",
-  ed25519: "algorithm: ed25519",
-  p256: "algorithm: ecdsap256sha256",
-  p384: "algorithm: ecdsap384sha384",
+const algorithms: Readonly<Record<string, Policy>> = {
+  "1024": { algorithm: "rsasha256", "ksk-size": "2048", "zsk-size": "1024" },
+  "2048": { algorithm: "rsasha256", "ksk-size": "2048", "zsk-size": "2048" },
+  ed25519: { algorithm: "ed25519" },
+  p256: { algorithm: "ecdsap256sha256" },
+  p384: { algorithm: "ecdsap384sha384" },
 };
-const usage = `npm run bench -- zone [--delegations 1000] [--keys 1024,2048] [--denial nsec3,opt-out,nsec] [--threads 64] [--builds DIR,DIR]
+/** A run is stopped at the limit only if it would take this many times as long. */
+const patience = 4;
+const usage = `npm run bench -- zone [--delegations 1000] [--keys 1024,2048] [--denial nsec3,opt-out,nsec] [--threads N]
+                        [--compare COMMIT | --builds DIR,DIR] [--limit SECONDS]
 
-  --delegations N  how many names the zone delegates, ${100 / secureEvery} % of them with DS
-  --keys LIST      the ZSK: ${Object.keys(algorithms).join(", ")}
-  --denial LIST    how it denies names: ${Object.keys(denials).join(", ")}
-  --threads N      Knot's signing-threads; before 3.3.2 it has one signature in flight all the same
-  --builds LIST    built checkouts or releases, which sign in this order with their own programs and module
+  --delegations N   how many names the zone delegates, ${100 / secureEvery} % of them with DS
+  --keys LIST       the ZSK: ${Object.keys(algorithms).join(", ")}
+  --denial LIST     how it denies names: ${Object.keys(denials).join(", ")}
+  --threads LIST    values of Knot's signing-threads, in turn; before 3.3.2 Knot makes one signature at a time
+  --builds LIST     commits or built checkouts, which sign in this order, each with its own cluster and module
+  --compare COMMIT  the same as --builds COMMIT,.
+  --limit SECONDS   stops a run after this time if it would take over ${patience} times as long, and extrapolates its total.
+                    The default is 120 with --compare, and otherwise 0, which lets every run finish
 
+Knot has the policy of each build's docs/guides/knot.md, except for what these flags set.
 It runs the knotd in PATH. On Debian 12, it first builds Debian 13's, which signs in parallel.`;
 
 const threshold = 3;
 /** After so many signatures memory should grow no more. */
 const warm = 10_000;
 const progressMs = 10_000;
-const longestMs = 24 * 3_600_000;
+const finished = /DNSSEC, successfully signed| error: \[/;
 const minuteMs = 60_000;
 
-interface Options {
-  readonly delegations: number;
-  readonly threads: number;
-  readonly keys: readonly string[];
-  readonly denial: readonly string[];
-  readonly builds: readonly string[];
-}
-
-interface Row {
+interface Run {
   readonly build: string;
   readonly key: string;
   readonly denial: string;
+  /** "" leaves the setting as the guide has it. */
+  readonly threads: string;
+}
+
+interface Options {
+  readonly delegations: number;
+  readonly limit: number;
+}
+
+interface Row extends Run {
+  readonly cluster: string;
+  readonly isExtrapolated: boolean;
   readonly signatures: number;
   readonly seconds: number;
   /** Milliseconds of processor time a signature. */
@@ -67,90 +78,98 @@ interface Row {
 
 const options = readFlags(
   usage,
-  ["delegations", "threads", "keys", "denial", "builds"],
-  (typed) => ({
-    delegations: typed.number("delegations", 1000, 10_000_000),
-    threads: typed.number("threads", 64, 128),
-    keys: typed.list("keys", "1024,2048", Object.keys(algorithms)),
-    denial: typed.list("denial", "nsec3,opt-out,nsec", Object.keys(denials)),
-    builds: typed.list("builds", ""),
-  }),
+  ["delegations", "threads", "keys", "denial", "builds", "compare", "limit"],
+  (typed) => {
+    const other = typed.text("compare");
+    const threads = typed.list("threads", "");
+    if (!threads.every((one) => /^([1-9]\d{0,2})?$/.test(one)))
+      throw new RangeError("--threads: expected numbers from 1 to 999");
+    return {
+      delegations: typed.number("delegations", 1000, 10_000_000),
+      threads,
+      keys: typed.list("keys", "1024,2048", Object.keys(algorithms)),
+      denial: typed.list("denial", "nsec3,opt-out,nsec", Object.keys(denials)),
+      builds: typed.list("builds", other === undefined ? "." : `${other},.`),
+      limit: typed.number("limit", other === undefined ? 0 : 120, 86_400, 0),
+    };
+  },
 );
 if (options !== undefined) {
   const rows: Row[] = [];
   for (const key of options.keys) {
     for (const denial of options.denial) {
-      for (const build of options.builds) rows.push(await measure(options, key, denial, build));
+      for (const build of options.builds) {
+        for (const threads of options.threads)
+          rows.push(await measure(options, { build: build || ".", key, denial, threads }));
+      }
     }
   }
-  console.log(`Knot ${await Knot.version()}, ${options.threads} signing threads\n`);
+  console.log(`${rows[0]?.cluster}\nKnot ${await Knot.version()}\n`);
   console.log(table(options.delegations, rows));
+  if (rows.some(({ isExtrapolated }) => isExtrapolated)) {
+    console.log(
+      "\nAn extrapolated run was stopped early, and its zone was not validated. Its time assumes that the rate of its" +
+        " second half continues. --limit 0 lets it finish.",
+    );
+  }
 }
 
-async function measure(
-  { delegations, threads }: Options,
-  key: string,
-  denial: string,
-  build: string,
-): Promise<Row> {
+async function measure({ delegations, limit }: Options, run: Run): Promise<Row> {
+  const { key, denial, threads } = run;
   const secure = Math.ceil(delegations / secureEvery);
   // NSEC3 with opt-out denies for secure delegations only.
   const expected = secure + (denial === "opt-out" ? secure : delegations);
-  note(`${delegations} delegations, ZSK ${key}, ${denial}: some ${expected} signatures`);
-  const cluster =
-    build === ""
-      ? await TestCluster.start({ threshold, limits: limitsFor(expected), cheapPin: false })
-      : await startBuild(build);
-  const live = await openLive(auditorConfigOf(cluster.dir));
+  note(
+    `${run.build}: ${delegations} delegations, ZSK ${key}, ${denial}: some ${expected} signatures`,
+  );
+  const build = await buildOf(run.build);
+  const policy: Policy = {
+    ...(await guidePolicyOf(build)),
+    ...algorithms[key],
+    ...denials[denial],
+    ...(threads !== "" && { "signing-threads": threads }),
+  };
+  const cluster = await BenchCluster.start(build, { signatures: expected });
   try {
     const knot = await Knot.create(cluster, {
       kskSize: 2048,
       zskSize: 2048,
       delegations,
-      policy: `${algorithms[key]}\n    ${denials[denial]}\n    signing-threads: ${threads}`,
+      policy: Object.entries(policy)
+        .map((setting) => setting.join(": "))
+        .join("\n    "),
       // With short timers, Knot would go through the whole zone again before the validation.
       hasDefaultTimers: true,
       writeZone: (file) => writeTldZone(file, zone, delegations),
     });
+    const manager = await jetstreamManager(cluster.live.connection, { checkAPI: false });
+    const signed = countSignatures(cluster.live, threshold);
     knot.start();
     // Keys are made before.
     await knot.waitFor(/DNSSEC, signing started/, 10 * minuteMs);
-    const manager = await jetstreamManager(live.connection, { checkAPI: false });
-    const signed = countSignatures(live, threshold);
-    const looks: Look[] = [];
     const look = async (): Promise<Look> => {
       const signatures = signed();
-      const seen = { ...(await lookAt(cluster, knot, manager)), signatures };
-      looks.push(seen);
-      return seen;
+      return { ...(await lookAt(cluster, knot, manager)), signatures };
     };
     const before = await look();
-    const ended = new AbortController();
-    const reporting = reportProgress(expected, before, look, ended.signal);
-    try {
-      await knot.waitFor(/DNSSEC, successfully signed| error: \[/, longestMs);
-      if (knot.logged.includes(" error: [")) throw new Error(knot.logged);
-    } finally {
-      ended.abort();
-      await reporting;
-    }
-    const after = await look();
-    note(`signed in ${((after.atMs - before.atMs) / 1000).toFixed(0)} s; validating`);
-    const signatures = await knot.validate();
-    note(`validated in ${((performance.now() - after.atMs) / 1000).toFixed(0)} s`);
-    await knot.stop();
+    const { looks, estimateMs } = await watch(knot, before, look, expected, 1000 * limit);
+    const after = looks.at(-1) ?? before;
+    const isExtrapolated = estimateMs !== undefined;
+    const seconds = (estimateMs ?? after.atMs - before.atMs) / 1000;
+    if (!isExtrapolated) note(`signed in ${seconds.toFixed(0)} s; validating`);
+    const made = isExtrapolated ? after.signatures - before.signatures : await knot.validate();
     return {
-      build,
-      key,
-      denial,
-      signatures,
-      seconds: (after.atMs - before.atMs) / 1000,
-      processors: each(before.processors, after.processors, signatures),
-      streams: each(before.streams, after.streams, signatures),
+      ...run,
+      threads: policy["signing-threads"] ?? "1",
+      cluster: await cluster.describe(),
+      isExtrapolated,
+      signatures: isExtrapolated ? expected : made,
+      seconds,
+      processors: growthPer(made, before.processors, after.processors),
+      streams: growthPer(made, before.streams, after.streams),
       looks,
     };
   } finally {
-    await live.connection.close();
     await cluster.close();
   }
 }
@@ -164,46 +183,44 @@ interface Look extends KindUsage {
 }
 
 async function lookAt(
-  cluster: TestCluster,
+  cluster: BenchCluster,
   knot: Knot,
   manager: JetStreamManager,
 ): Promise<Omit<Look, "signatures">> {
-  const used = await usageByKind(cluster.processes, { knotd: knot.pid });
+  const atMs = performance.now();
+  const used = await cluster.usage({ knotd: knot.pid });
   const streams: Record<string, number> = {};
   for (const name of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"]) {
     streams[name] = (await manager.streams.info(name)).state.bytes;
   }
-  return { atMs: performance.now(), streams, ...used };
+  return { atMs, streams, ...used };
 }
 
-/** Every ten seconds, until the signal fires. */
-async function reportProgress(
-  expected: number,
+/** Reports progress until Knot has signed the zone. Returns early, with `estimateMs`, if the run is too slow. */
+async function watch(
+  knot: Knot,
   begin: Look,
   look: () => Promise<Look>,
-  signal: AbortSignal,
-): Promise<void> {
-  for (;;) {
-    await sleep(progressMs, undefined, { signal }).catch(() => undefined);
-    if (signal.aborted) return;
-    const { signatures, atMs } = await look();
-    const done = signatures - begin.signatures;
-    const rate = (1000 * done) / (atMs - begin.atMs);
-    const minutes = Math.max(0, expected - done) / rate / 60;
-    const left = Number.isFinite(minutes) ? `, ${minutes.toFixed(1)} minutes left` : "";
-    note(`${done} of some ${expected} signatures, ${rate.toFixed(0)} a second${left}`);
+  expected: number,
+  limitMs: number,
+): Promise<{ looks: Look[]; estimateMs?: number }> {
+  const looks = [begin];
+  for (let lastMs = begin.atMs; !finished.test(knot.logged); await sleep(50)) {
+    if (!knot.isRunning) throw new Error(`knotd has ended: ${knot.logged}`);
+    if (performance.now() - lastMs < progressMs) continue;
+    const now = await look();
+    looks.push(now);
+    lastMs = now.atMs;
+    const [estimateMs, elapsedMs] = [extrapolate(looks, expected), now.atMs - begin.atMs];
+    const left = ((estimateMs - elapsedMs) / minuteMs).toFixed(1);
+    note(
+      `${now.signatures - begin.signatures} of some ${expected} signatures, ${left} minutes left`,
+    );
+    const isSlow = Number.isFinite(estimateMs) && estimateMs > patience * limitMs;
+    if (limitMs > 0 && elapsedMs >= limitMs && isSlow) return { looks, estimateMs };
   }
-}
-
-/** What one signature took. */
-function each(
-  before: Readonly<Record<string, number>>,
-  after: Readonly<Record<string, number>>,
-  signatures: number,
-): Record<string, number> {
-  return Object.fromEntries(
-    Object.entries(after).map(([name, sum]) => [name, (sum - (before[name] ?? 0)) / signatures]),
-  );
+  if (knot.logged.includes(" error: [")) throw new Error(knot.logged);
+  return { looks: [...looks, await look()] };
 }
 
 function table(delegations: number, rows: readonly Row[]): string {
@@ -214,27 +231,35 @@ function table(delegations: number, rows: readonly Row[]): string {
     "delegations",
     "ZSK",
     "denial",
+    "threads",
     "signatures",
     "seconds",
     "sig/s",
+    "times as fast as the first",
     ...spenders.map((name) => `CPU ms/sig ${name}`),
     ...streams.map((name) => `${name} B/sig`),
     ...spenders.map((name) => `MiB ${name}: after ${warm}, last, peak`),
   ];
-  const lines = rows.map(
-    ({ build, key, denial, signatures, seconds, processors, streams: grown, looks }) => [
-      build || ".",
+  const lines = rows.map((row) => {
+    const { build, key, denial, signatures, seconds, processors, streams: grown, looks } = row;
+    const first = rows.find((one) => one.key === key && one.denial === denial) ?? row;
+    const mark = (...those: Row[]): string =>
+      those.some(({ isExtrapolated }) => isExtrapolated) ? " (extrapolated)" : "";
+    return [
+      build,
       delegations,
       key,
       denial,
+      row.threads,
       signatures,
-      seconds.toFixed(0),
+      `${seconds.toFixed(1)}${mark(row)}`,
       (signatures / seconds).toFixed(0),
+      first === row ? "-" : `${(first.seconds / seconds).toFixed(1)}${mark(first, row)}`,
       ...spenders.map((name) => processors[name]?.toFixed(2)),
       ...streams.map((name) => grown[name]?.toFixed(0)),
       ...spenders.map((name) => memoryOf(name, looks)),
-    ],
-  );
+    ];
+  });
   return tableOf(head, lines);
 }
 

@@ -1,44 +1,40 @@
 /**
- * @module `npm run bench -- zones` makes Knot create and sign many small zones, with a 3-of-5 cluster and with SoftHSM2.
+ * @module `npm run bench -- zones` makes Knot create and sign many small zones, with the recommended cluster and with SoftHSM2.
  * It then rolls all ZSKs while a node is replaced. It fails if a call fails, a zone is invalid or the audit has a finding.
  */
-import { execFile } from "node:child_process";
-import { readFile } from "node:fs/promises";
-import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { promisify } from "node:util";
-import { createIdentity } from "../../src/cli/enroll.js";
-import { parseBundle } from "../../src/deployment/bundle.js";
+import { connect } from "../../src/client/index.js";
+import { silentLogger } from "../../src/log.js";
 import { developmentLimits } from "../../src/streams/settings.js";
-import { TestCluster, thsmProgram } from "../../test/support/dev-cluster.js";
 import { Knot } from "../../test/support/knot.js";
-import { admit, destroyNode } from "../../test/support/new-nodes.js";
-import { until } from "../../test/support/until.js";
+import { BenchCluster } from "./bench-cluster.js";
+import { buildOf } from "./builds.js";
 import { note, readFlags, tableOf } from "./command-line.js";
-import { costOf, totalOf } from "./key-calls.js";
-import { limitsFor } from "./long-run.js";
+import { guidePolicyOf } from "./guide-policy.js";
+import { totalOf } from "./key-calls.js";
 import { ManyZones } from "./many-zones.js";
 import { processorMs } from "./measure.js";
 import { zonesToOvertake } from "./overtaking.js";
+import { replaceNode } from "./replace-node.js";
 import { createSoftHsm, softHsmHelp } from "./softhsm.js";
 
 const parts = ["softhsm", "rollover"];
-const usage = `npm run bench -- zones [--zones 500] [--only ${parts.join()}]
+const usage = `npm run bench -- zones [--zones 500] [--only ${parts.join()}] [--threads N] [--workers N]
 
   --zones N    each has a KSK and a ZSK of its own
-  --only LIST  what follows the signing: the rollover with the replacement of a node, and the comparison with SoftHSM2
+  --only LIST  what follows the signing: the rollover with the replacement of a node, and the comparison with SoftHSM2; or "none"
+  --threads N  Knot's signing-threads with the cluster; by default as in docs/guides/knot.md. SoftHSM2 gets one
+  --workers N  Knot's background-workers with the cluster; by default one for each core
 
 It runs the knotd in PATH. On Debian 12, it first builds Debian 13's.
 ${softHsmHelp}`;
 
-const longestMs = 24 * 3_600_000;
 /** Twice what a zone's three keys, their moves and one destruction take in THSM_KEY. */
 const keyBytesPerZone = 250_000;
 /** Two signings and the steps of a rollover, with room to spare. */
 const signaturesPerZone = 100;
 /** Concurrent generations fail at random in SoftHSM2 (its issue 573), and a second worker does not make it sign faster. */
 const softHsmWorkers = 1;
-const [lost, successor, approvers] = ["n2", "n6", ["n1", "n3", "n5"]];
 
 interface Step {
   readonly name: string;
@@ -49,22 +45,36 @@ interface Step {
   readonly processorMsPerZone: number;
 }
 
-const options = readFlags(usage, ["zones", "only"], (typed) => ({
-  zones: typed.number("zones", 500, 100_000, 2),
-  only: typed.list("only", parts.join(), parts),
-}));
-if (options !== undefined) await measure(options.zones, options.only);
+interface Options {
+  readonly zones: number;
+  readonly only: readonly string[];
+  /** 0 selects the default. */
+  readonly threads: number;
+  readonly workers: number;
+}
 
-async function measure(zones: number, only: readonly string[]): Promise<void> {
-  note("starting the cluster");
-  const keys = developmentLimits.keys + zones * keyBytesPerZone;
-  const limits = { ...limitsFor(zones * signaturesPerZone), keys };
-  const cluster = await TestCluster.start({ limits });
-  cluster.env["XDG_CACHE_HOME"] = cluster.path("cache");
+const options = readFlags(usage, ["zones", "only", "threads", "workers"], (typed) => ({
+  zones: typed.number("zones", 500, 100_000, 2),
+  only: typed.list("only", parts.join(), [...parts, "none"]),
+  threads: typed.number("threads", 0, 128, 0),
+  workers: typed.number("workers", 0, 255, 0),
+}));
+if (options !== undefined) await measure(options);
+
+async function measure({ zones, only, workers, ...given }: Options): Promise<void> {
+  const build = await buildOf();
+  const threads = given.threads || Number((await guidePolicyOf(build))["signing-threads"] ?? 1);
+  const cluster = await BenchCluster.start(build, {
+    signatures: zones * signaturesPerZone,
+    keyBytes: developmentLimits.keys + zones * keyBytesPerZone,
+  });
   try {
-    const knot = new ManyZones(cluster, "knot", cluster, zones);
+    const parallelism = { threads, ...(workers > 0 && { workers }) };
+    const knot = new ManyZones(cluster, "knot", cluster, zones, parallelism);
     const [created, signed] = await createAndSign(knot, cluster);
-    console.log(`Knot ${await Knot.version()}, 3 of 5 nodes\n`);
+    console.log(
+      `${await cluster.describe()}\nKnot ${await Knot.version()}, signing-threads: ${threads}\n`,
+    );
     print([created, signed]);
     if (only.includes("rollover")) {
       const name = "Roll the ZSK, and replace a node";
@@ -74,7 +84,7 @@ async function measure(zones: number, only: readonly string[]): Promise<void> {
     }
     await knot.stop();
     note("auditing");
-    const text = await thsm(cluster, "audit", "verify");
+    const text = await cluster.thsm("audit", "verify", "--auditor", cluster.hosts.auditorConfig);
     if (!/^0 findings/m.test(text)) throw new Error(text);
     console.log("No call failed, every zone is valid, and the audit is clean.\n");
     if (!only.includes("softhsm")) return;
@@ -89,7 +99,7 @@ async function measure(zones: number, only: readonly string[]): Promise<void> {
 }
 
 /** Without `cluster`, the token is SoftHSM2's. */
-async function createAndSign(knot: ManyZones, cluster?: TestCluster): Promise<[Step, Step]> {
+async function createAndSign(knot: ManyZones, cluster?: BenchCluster): Promise<[Step, Step]> {
   await knot.start();
   const created = await timed("Create", knot, cluster, () => knot.untilCreated());
   // Knot 3.2 opens its control socket after it has loaded the zones.
@@ -100,11 +110,11 @@ async function createAndSign(knot: ManyZones, cluster?: TestCluster): Promise<[S
 }
 
 /** With a quarter of the zones and with all, which shows how its time grows. */
-async function measureSoftHsm(cluster: TestCluster, zones: number): Promise<[Step, Step][]> {
+async function measureSoftHsm(cluster: BenchCluster, zones: number): Promise<[Step, Step][]> {
   const steps: [Step, Step][] = [];
   for (const count of [Math.ceil(zones / 4), zones]) {
     const token = await createSoftHsm(cluster.path(`softhsm-${count}`));
-    const knot = new ManyZones(cluster, `knot-${count}`, token, count, softHsmWorkers);
+    const knot = new ManyZones(cluster, `knot-${count}`, token, count, { workers: softHsmWorkers });
     steps.push(await createAndSign(knot));
     await knot.stop();
   }
@@ -114,44 +124,31 @@ async function measureSoftHsm(cluster: TestCluster, zones: number): Promise<[Ste
 async function timed(
   name: string,
   { pid, zones: { length: zones } }: ManyZones,
-  cluster: TestCluster | undefined,
+  cluster: BenchCluster | undefined,
   work: () => Promise<void>,
 ): Promise<Step> {
   const token = cluster === undefined ? "SoftHSM2" : "Threshold HSM";
   note(`${name}: ${zones} zones, ${token}`);
   if (pid === undefined) throw new Error("knotd did not start");
-  const [beganMs, knotBefore] = [performance.now(), await processorMs(pid)];
-  const counted = (): Promise<number> => work().then(() => 1);
-  const cost = cluster === undefined ? await work() : await costOf(cluster, {}, counted);
-  const spentMs = totalOf(cost ?? {}) + (await processorMs(pid)) - knotBefore;
+  const spent = async (): Promise<number> =>
+    (await processorMs(pid)) + totalOf((await cluster?.usage())?.processors ?? {});
+  const [before, beganMs] = [await spent(), performance.now()];
+  await work();
+  const spentMs = (await spent()) - before;
   const msPerZone = (performance.now() - beganMs) / zones;
   return { name, token, zones, msPerZone, processorMsPerZone: spentMs / zones };
 }
 
-/** Follows docs/operate/members.md. The three administrators approve the roster, and nothing else. */
-async function rollAndReplace(knot: ManyZones, cluster: TestCluster): Promise<void> {
-  const { dir } = cluster;
-  const out = join(dir, "nodes", successor);
-  const { publicPart } = await createIdentity({ role: "node", name: successor, out });
-  await destroyNode(cluster, lost);
-  const change = ["--dir", dir, "--replace", lost, "--lost", "--wait", `${longestMs / 60_000}`];
-  const approve = async (): Promise<void> => {
-    const bundle = join(dir, "cluster.bundle");
-    await until("the proposal", async () => {
-      return parseBundle(await readFile(bundle, "utf8"), bundle).file.proposal !== undefined;
-    });
-    await admit(cluster, successor, approvers);
-  };
+async function rollAndReplace(knot: ManyZones, cluster: BenchCluster): Promise<void> {
   await Promise.all([
     knot.rollZsks().then(() => note("all ZSKs are rolled")),
-    thsm(cluster, "cluster", "change", ...change, publicPart).then(() => note("n2 is replaced")),
-    approve(),
+    replaceNode(cluster).then(() => note("the node is replaced")),
   ]);
 }
 
 /** Knot destroys the old ZSKs shortly after the rollover. */
-async function requireMoved(cluster: TestCluster, count: number): Promise<void> {
-  const client = await cluster.client();
+async function requireMoved(cluster: BenchCluster, count: number): Promise<void> {
+  const client = await connect({ configFile: cluster.hosts.clientConfig, log: silentLogger });
   try {
     let [before, changedMs] = ["", performance.now()];
     for (; ; await sleep(2000)) {
@@ -167,17 +164,6 @@ async function requireMoved(cluster: TestCluster, count: number): Promise<void> 
   } finally {
     await client.close();
   }
-}
-
-/** Returns its output. It ends with the cluster, if another step fails first. */
-async function thsm(cluster: TestCluster, ...words: string[]): Promise<string> {
-  const limits = { env: cluster.env, timeout: longestMs, maxBuffer: Infinity };
-  const running = promisify(execFile)(process.execPath, [thsmProgram, ...words], limits);
-  cluster.adopt(running.child);
-  const { stdout } = await running.catch((error: Error & { stdout: string }) => {
-    throw new Error(`${error.message}${error.stdout}`);
-  });
-  return stdout;
 }
 
 function verdict(ours: Step, few: Step, many: Step): string {
