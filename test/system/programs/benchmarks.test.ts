@@ -1,4 +1,4 @@
-/** @module The benchmarks with many keys and many zones run to their end, at their smallest sizes. */
+/** @module The benchmarks run to their end, at their smallest sizes. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -62,5 +62,17 @@ describe("npm run bench", function () {
 
   needs(slow, installed("softhsm2-util")).it("rolls ZSKs while it replaces a node", async () => {
     expect(await bench("zones", "--zones", "2")).to.match(/the audit is clean[^]*times as long/);
+  });
+
+  needs(slow, installed("softhsm2-util")).it("compares two builds through PKCS#11", async () => {
+    const times = ["--seconds", "1", "--rounds", "1", "--warm-up", "0", "--idle", "1"];
+    const text = await bench("pkcs11", "--keys", "p256", "--compare", packageFolder, ...times);
+    expect(text).to.include("Syncs per signature").and.include("idle minute");
+    expect(text.match(/^\| P-256 \| (1|64) \| ratio \| \d/gm), text).to.have.length(4);
+  });
+
+  needs(slow).it("signs a zone with the guide's policy", async () => {
+    const text = await bench("zone", "--keys", "p256", "--denial", "nsec3", "--delegations", "20");
+    expect(text).to.match(/^\| \. \| 20 \| p256 \| nsec3 \| 32 \| \d+ \| [\d.]+ \|/m);
   });
 });
