@@ -33,6 +33,8 @@ policy:
     algorithm: rsasha256
     ksk-size: 2048
     zsk-size: 2048
+    # Threads wait for the cluster, which signs their requests in batches. They need no cores of their own.
+    signing-threads: 32
     # The time to repair the cluster before signatures expire.
     rrsig-refresh: 7d
 zone:

@@ -1,0 +1,26 @@
+/** @module With Knot's default of one thread, the cluster gets no batches, and signs a zone many times slower. */
+import { readdirSync, readFileSync } from "node:fs";
+import { expect } from "chai";
+import { knotConfig } from "../../src/deployment/knot-files.js";
+import { guidePolicyOf } from "../../tools/bench/guide-policy.js";
+import { ownBuild } from "../../tools/faults/build.js";
+
+/** Its policy is for `keymgr` on the ceremony host, which signs no zone. */
+const withoutZone = "docs/keys/guards.md";
+
+describe("Knot's signing threads", () => {
+  it("are the guide's in every published policy that signs a zone with the cluster", async () => {
+    const threads = (await guidePolicyOf(ownBuild))["signing-threads"];
+    expect(Number(threads)).to.be.above(1);
+    const files = ["bin", "compose", "docs", "examples", "packaging"]
+      .flatMap((folder) => readdirSync(folder, { recursive: true, withFileTypes: true }))
+      .flatMap((entry) => (entry.isFile() ? `${entry.parentPath}/${entry.name}` : []))
+      .filter((file) => file !== withoutZone);
+    const texts = ["README.md", ...files].map((file) => readFileSync(file, "utf8"));
+    const policies = [...texts, knotConfig("example", "dns")]
+      .flatMap((text) => text.match(/^policy:\n( .*\n)+/gm) ?? [])
+      .filter((policy) => policy.includes("keystore:"));
+    expect(policies).to.have.length.of.at.least(6);
+    for (const policy of policies) expect(policy).to.include(`    signing-threads: ${threads}\n`);
+  });
+});
