@@ -20,6 +20,7 @@ import { IsPath } from "../identity/settings-file.js";
 import { silentLogger, type Logger } from "../log.js";
 import { parseJson, validated } from "../validation/validate.js";
 import { mkdir, rm } from "../process/files.js";
+import { StampedRead } from "../util/file-stamp.js";
 import { formatOldVerdict, parseOldVerdict } from "./old-verdicts.js";
 import { parseListing, type Kind, type Listings } from "./requests.js";
 import { nameOf, Verdict, verdictFault } from "./verdict.js";
@@ -54,6 +55,8 @@ export class Mailbox<K extends Kind> {
   readonly #folder: string;
   readonly #listing: string;
   readonly #verdictFile: RegExp;
+  /** The node looks for verdicts every second. */
+  readonly #files: StampedRead<string[]>;
   readonly #log: Logger;
   /** By the name of a verdict or request. Each is logged once. */
   readonly #refusals = new Map<string, string>();
@@ -66,6 +69,7 @@ export class Mailbox<K extends Kind> {
     this.#listing = join(this.#folder, listing);
     const names = kind === "state" ? "order" : `[0-9a-f]{${kind === "erasure" ? 32 : 64}}`;
     this.#verdictFile = new RegExp(`^${verdict.replace(".", "\\.").replace("*", `(${names})`)}$`);
+    this.#files = new StampedRead(this.#folder, (folder) => readdir(folder));
     this.#log = log;
   }
 
@@ -189,7 +193,7 @@ export class Mailbox<K extends Kind> {
   }
 
   async #names(): Promise<string[]> {
-    return (await readdir(this.#folder)).flatMap((file) => this.#verdictFile.exec(file)?.[1] ?? []);
+    return (await this.#files.get()).flatMap((file) => this.#verdictFile.exec(file)?.[1] ?? []);
   }
 
   #pathOf(name: string): string {

@@ -1,4 +1,5 @@
 /** @module The time of a node, and the schedule of its periodic jobs. */
+import { every } from "../util/every.js";
 
 /** By name. A job handles its own failures. */
 export type Jobs = Readonly<Record<string, readonly [intervalMs: number, run: () => void]>>;
@@ -13,7 +14,7 @@ export interface NodeClock {
 export const systemClock: NodeClock = {
   now: () => Date.now(),
   repeat(jobs) {
-    const timers = Object.values(jobs).map(([intervalMs, run]) => setInterval(run, intervalMs));
-    return () => timers.forEach((timer) => clearInterval(timer));
+    const stops = Object.values(jobs).map(([ms, run]) => every(ms, run, { ref: true }));
+    return () => stops.forEach((stop) => stop());
   },
 };

@@ -5,6 +5,7 @@
 import type { NatsConnection, Subscription } from "nats";
 import { describeError, HsmError } from "../errors.js";
 import type { Logger } from "../log.js";
+import { every } from "../util/every.js";
 import type { StoredMessage } from "./wire/envelope.js";
 import { linkOf } from "./link.js";
 import type { StreamReader } from "./read.js";
@@ -37,7 +38,7 @@ export interface FollowOptions {
 export class StreamFollower {
   readonly #options: FollowOptions;
   readonly #subscription: Subscription;
-  readonly #timer: NodeJS.Timeout;
+  readonly #stopPolling: () => void;
   #recheck: NodeJS.Timeout | undefined;
   #applied = 0;
   #idleHints = 0;
@@ -60,8 +61,7 @@ export class StreamFollower {
       },
     });
     linkOf(options.connection)?.onReconnect(() => this.#notify());
-    this.#timer = setInterval(() => this.#notify(), pollMs);
-    this.#timer.unref();
+    this.#stopPolling = every(pollMs, () => this.#notify());
   }
 
   /** Sequence number of the last message applied. */
@@ -83,7 +83,7 @@ export class StreamFollower {
   /** Stops at once. Resolves when a snapshot that is being written is on disk. */
   async close(): Promise<void> {
     this.#closed = true;
-    clearInterval(this.#timer);
+    this.#stopPolling();
     clearTimeout(this.#recheck);
     this.#subscription.unsubscribe();
     await this.#options.snapshots?.close();

@@ -6,6 +6,7 @@
 import { Socket } from "node:net";
 import type { NatsConnection, NatsConnectionImpl } from "nats";
 import type { Logger } from "../log.js";
+import { every } from "../util/every.js";
 import { describeFailure, explainFailure } from "./connect-failure.js";
 import { greetings } from "./greetings.js";
 import { nearerServer, SearchSchedule } from "./nearest.js";
@@ -16,6 +17,11 @@ const tickMs = 500;
 /** Silence tolerated with and without another server to switch to. A busy server is better than none. */
 const silentTicks = 5;
 const singleServerSilentTicks = 20;
+/** The link pings after this much silence, which leaves the server most of the tolerated time to respond. */
+const pingTicks = 2;
+const singleServerPingTicks = 6;
+/** A busy link pings this often, to measure the server's distance. */
+const distanceTicks = 10;
 /**
  * How long the streams may fail to respond. The limit doubles after each switch that does not help. A switch
  * requires another server that greets, because this one may lack a leader only because all others are down.
@@ -88,12 +94,12 @@ export class Link {
   readonly #logged = new Set<string>();
   readonly #connection: MonitoredConnection;
   readonly #log: Logger;
-  readonly #timer: NodeJS.Timeout;
   readonly #trackers: LeaderRequests[] = [];
   readonly #onReconnect: (() => void)[] = [];
   readonly #searches = new SearchSchedule();
   #received = 0;
   #isPinged = false;
+  #sincePing = distanceTicks;
   #silence = 0;
   #silenceFactor = 1;
   #unansweredLimit = unansweredTicks;
@@ -126,8 +132,7 @@ export class Link {
     }
     this.#putOthersFirst();
     this.#watchDials();
-    this.#timer = setInterval(() => this.#tick(), tickMs).unref();
-    void connection.closed().finally(() => clearInterval(this.#timer));
+    void connection.closed().finally(every(tickMs, () => this.#tick()));
     links.set(connection, this);
   }
 
@@ -224,7 +229,7 @@ export class Link {
     }
     if (this.ageMs > stableMs) this.#silenceFactor = 1;
     const isAlone = this.#connection.protocol.servers.length() < 2;
-    this.#checkLiveness();
+    this.#checkLiveness(isAlone);
     if (this.#silence > (isAlone ? singleServerSilentTicks : silentTicks * this.#silenceFactor)) {
       this.#silenceFactor = this.ageMs < stableMs ? 2 : 1;
       this.#log.warn(
@@ -288,13 +293,18 @@ export class Link {
   }
 
   /** Any inbound bytes are a sign of life, because the reply to a ping may be queued behind much other data. */
-  #checkLiveness(): void {
+  #checkLiveness(isAlone: boolean): void {
     const { inBytes } = this.#connection.protocol;
     if (inBytes !== this.#received) this.#silence = 0;
     this.#received = inBytes;
     this.#silence += 1;
-    if (this.#isPinged) return;
-    this.#isPinged = true;
+    const isDue = isAlone
+      ? this.#silence >= singleServerPingTicks
+      : this.#silence >= pingTicks ||
+        ++this.#sincePing >= distanceTicks ||
+        this.#searches.isMeasuring;
+    if (this.#isPinged || !isDue) return;
+    [this.#isPinged, this.#sincePing] = [true, 0];
     const sentMs = performance.now();
     this.#connection
       .flush()

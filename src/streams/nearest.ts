@@ -47,6 +47,11 @@ export class SearchSchedule {
   #pauseMs = firstPauseMs;
   #notBeforeMs = 0;
 
+  /** Whether the next pings decide about a search. */
+  get isMeasuring(): boolean {
+    return this.#slowPings > 0 && this.#slowPings < slowPings;
+  }
+
   /** Records a ping's round trip, and returns whether to search now. */
   isDueAfter(pingMs: number): boolean {
     const now = performance.now();

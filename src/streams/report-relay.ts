@@ -3,6 +3,7 @@
  * asks gets all of them from each agent, and then an empty message. No stream is involved, so one NATS server is enough.
  */
 import { headers, RequestError, type Msg, type NatsConnection } from "nats";
+import { every } from "../util/every.js";
 import { agentMark } from "./agent-beats.js";
 import type { SignedReport } from "./machine-report.js";
 import { isConnected, onPublishDenied } from "./connection.js";
@@ -50,12 +51,11 @@ export function sendPulses(connection: NatsConnection, name: string): () => void
     if (subject === report)
       denial = { server: connection.getServer(), untilMs: performance.now() + deniedPauseMs };
   });
-  const timer = setInterval(() => {
+  return every(pulseMs, () => {
     if (!isConnected(connection) || connection.isDraining()) return;
     if (connection.getServer() !== denial.server || performance.now() >= denial.untilMs)
       connection.publish(report, "", { reply: agentMark });
-  }, pulseMs).unref();
-  return () => clearInterval(timer);
+  });
 }
 
 /** `silences`: for how many milliseconds each daemon has sent no pulse. */

@@ -32,6 +32,8 @@ let current: Platform = {
   },
 };
 
+let stamps = 0;
+
 export function usePlatform(platform: Platform): void {
   current = platform;
   forgetResults();
@@ -49,8 +51,13 @@ export function installPlatform(): void {
       const [, machine, , file = ""] = simulatedPath.exec(path) ?? [];
       return machine !== undefined && current.diskOf(machine).files.has(file);
     },
-    // Only owners and modes are read this way.
-    statSync: () => ({ mode: 0o600, uid: process.geteuid?.(), isFile: () => true }),
+    // Only owners, modes and stamps are read this way. A stamp that always changes makes the caller read the disk.
+    statSync: () => ({
+      ctimeMs: ++stamps,
+      mode: 0o600,
+      uid: process.geteuid?.(),
+      isFile: () => true,
+    }),
     // No other user controls a path on a simulated disk.
     lstatSync: () => undefined,
     async *createReadStream(path: string, { start = 0 } = {}) {

@@ -107,6 +107,19 @@ describe("a connection to one of three servers", function () {
     expect(first?.count).to.equal(1);
   });
 
+  it("seldom pings one that sends messages", async () => {
+    await connectTo(urls());
+    const flush = connection.flush.bind(connection);
+    const pings: Promise<void>[] = [];
+    connection.flush = () => pings[pings.push(flush()) - 1]!;
+    for (let tick = 0; tick < 20; tick++) {
+      await publish({ tick });
+      await clock.advance(500);
+      await Promise.all(pings);
+    }
+    expect(pings.length).to.be.within(1, 3);
+  });
+
   it("leaves one that is silent although it has not taken all that was written", async () => {
     await connectTo(urls());
     shut(present());

@@ -34,8 +34,8 @@ export class VirtualClock {
   /** Timers that exist already keep running in real time. */
   install(): void {
     this.elapsedMs = 0;
-    // A whole number, so that sums of virtual times are exact.
-    const [date, monotonic] = [Date.now(), Math.ceil(performance.now())];
+    // A whole second, so that sums of virtual times are exact, and `every` fires at the same times in each run.
+    const [date, monotonic] = [Date.now(), 1000 * Math.ceil(performance.now() / 1000)];
     const start =
       (repeats: boolean) =>
       (callback: (...args: unknown[]) => void, ms = 0, ...args: unknown[]): Timer =>

@@ -7,6 +7,7 @@ import { setMaxListeners } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError, reasonOf, detailOf, type ErrorDetail } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
+import { every } from "../../util/every.js";
 import type { Logger } from "../../log.js";
 import { Histogram } from "../../metrics/measures.js";
 import type { Publisher } from "../../streams/publish.js";
@@ -70,7 +71,7 @@ export class NodeOutbox {
   readonly #options: NodeOutboxOptions;
   readonly #lanes = new Map<string, Lane>();
   readonly #closing = new AbortController();
-  readonly #timer: NodeJS.Timeout;
+  readonly #stopMarking: () => void;
   /** Numbers of published messages that follow an unpublished one. */
   readonly #ahead = new Set<number>();
   #published: number;
@@ -85,8 +86,7 @@ export class NodeOutbox {
     this.#options = options;
     this.#published = options.published;
     this.#marked = options.published;
-    this.#timer = setInterval(() => void this.#mark(), markerMs);
-    this.#timer.unref();
+    this.#stopMarking = every(markerMs, () => void this.#mark());
     // Each message that waits for a retry adds a listener.
     setMaxListeners(0, this.#closing.signal);
   }
@@ -162,7 +162,7 @@ export class NodeOutbox {
 
   /** Abandons the unpublished messages. They are in the journal, so the next start publishes them. */
   async close(): Promise<void> {
-    clearInterval(this.#timer);
+    this.#stopMarking();
     this.#closing.abort();
     for (const { queue } of this.#lanes.values()) {
       for (const { reject } of queue.splice(0)) reject(closed());
