@@ -1,0 +1,53 @@
+import { expect } from "chai";
+import type { MsgHdrs } from "nats";
+import { HeartbeatSender } from "../../src/node/monitoring/heartbeats.js";
+import { listenForHeartbeats, reportsOf } from "../../src/streams/heartbeats.js";
+import { memoryCluster } from "../node/memory-cluster.js";
+import { randomId } from "../support/ids.js";
+import { VirtualClock } from "../support/virtual-clock.js";
+
+const { cluster, keys } = memoryCluster();
+const report = { cluster: "0".repeat(32), missing: [], causes: [], unrecorded: [], faults: [] };
+
+describe("a listener to a node that repeats itself", () => {
+  const clock = new VirtualClock();
+  let connection: never;
+  let [sender, forger]: HeartbeatSender[] = [];
+  let heard: string[];
+
+  beforeEach(() => {
+    clock.install();
+    let receive: (error: null, message: object) => void;
+    connection = {
+      subscribe: (_: string, { callback }: { callback: typeof receive }) => (receive = callback),
+      publish: (subject: string, data: Uint8Array, { headers }: { headers: MsgHdrs }) =>
+        receive(null, { subject, data, headers }),
+    } as never;
+    heard = [];
+    listenForHeartbeats(
+      cluster,
+      connection,
+      () => undefined,
+      ({ skills }) => heard.push(skills.join()),
+    );
+    const own = { node: "n1", boot: randomId(), connection, now: () => Date.now() };
+    [sender, forger] = [keys.n1, keys.n2].map((key) => new HeartbeatSender({ ...own, key }));
+  });
+
+  it("verifies one in five repetitions, and keeps the report current", async () => {
+    for (let second = 0; second < 20; second++) {
+      sender?.sendCapabilities(["seats"]);
+      sender?.report({ ...report, lifetimeMs: 1000 });
+      await clock.advance(1000);
+      expect(reportsOf(connection).has("n1")).to.equal(true);
+    }
+    expect(heard).to.have.length(4);
+  });
+
+  it("takes a change at once, even after a forged copy of it", () => {
+    for (const lifetimeMs of [1000, 2000, 1000]) {
+      for (const one of [forger, sender]) one?.report({ ...report, lifetimeMs });
+      expect(reportsOf(connection).get("n1")).to.include({ lifetimeMs });
+    }
+  });
+});
