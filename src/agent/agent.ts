@@ -12,14 +12,16 @@ import { eraseDrafts, writeFileDurably } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { overdueCertificate } from "../streams/renewals.js";
 import { rm } from "../process/files.js";
+import { every } from "../util/every.js";
 import { Budgets } from "./budgets.js";
 import { LocalFiles } from "./local-files.js";
+import { Pace, tickMs } from "./pace.js";
 import { Reloader } from "./reloader.js";
 import { pause, runSession, type AgentContext } from "./session.js";
+import { Signs } from "./signs.js";
 import { Warnings } from "./warnings.js";
 import { ReportKeeper } from "./report-keeper.js";
 
-const passMs = 1000;
 const reloadMs = 250;
 
 /** Runs until `signal` fires. @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`; `ERR_CONFLICT` if an agent is running */
@@ -32,8 +34,18 @@ export async function runAgent(
   const log = parentLog.child({ natsServer: files.config.name });
   await claimDirectory(files);
   const warnings = new Warnings(log);
-  const context: AgentContext = { files, warnings, log, reports: new ReportKeeper(files) };
-  const keepReports = (isLast?: boolean): Promise<void> =>
+  const [changes, traffic] = [new Pace(), new Pace()];
+  const reports = new ReportKeeper(files);
+  const context: AgentContext = { files, warnings, log, reports, changes, traffic };
+  const signs = new Signs(context);
+  const tick = (): void => {
+    if (warnings.all.length > 0) changes.hurry();
+    const changed = signs.ofChanges;
+    changes.tick(changed);
+    traffic.tick(changed + signs.ofTraffic);
+  };
+  const stopTicks = every(tickMs, tick, { ref: true });
+  const keepReports = (isLast?: boolean): Promise<unknown> =>
     warnings.attempt("keep the machines' reports", () => context.reports.pass(isLast));
   await keepReports();
   const reloader = new Reloader(files.path("serverConf"), log, () => files.isOutdated());
@@ -46,11 +58,10 @@ export async function runAgent(
       await runSession(context, over).catch((error: unknown) => {
         if (!over.aborted) warnings.set("connect", `cannot connect: ${reasonOf(error)}`);
       });
-      await pause(passMs, over);
+      await pause(tickMs, over);
     }
   })();
-  let saved = "";
-  while (!signal.aborted) {
+  const readSettings = async (): Promise<void> => {
     const before = sessionBasis(files);
     await warnings.attempt("read the settings", () => files.refresh());
     if (sessionBasis(files).some((value, i) => value !== before[i])) outdated.abort();
@@ -58,9 +69,10 @@ export async function runAgent(
     await warnings.attempt("store the roster", () =>
       storeRosters(files.cluster, files.path("cluster")),
     );
-    // Outside the session, because a member that holds all connections also keeps the agent out.
-    await warnings.attempt("check the budgets", () => budgets.pass());
-    let isReloading = false;
+  };
+  let [saved, isReloading, turn] = ["", false, -1];
+  const applySettings = async (): Promise<void> => {
+    isReloading = false;
     await warnings.attempt(
       "configure the server",
       async () => (isReloading = !(await configure(context, reloader))),
@@ -70,9 +82,20 @@ export async function runAgent(
       if (state !== saved) await writeFileDurably(files.path("state"), state, 0o644);
       saved = state;
     });
-    await keepReports();
-    await pause(isReloading || budgets.isUrgent ? reloadMs : passMs, signal);
+  };
+  while (!signal.aborted) {
+    const isDue = isReloading || turn !== changes.turn;
+    turn = changes.turn;
+    if (isDue) await readSettings();
+    const suspended = context.suspended?.all.join();
+    // Outside the session, because a member that holds all connections also keeps the agent out.
+    await warnings.attempt("check the budgets", () => budgets.pass());
+    if (isDue || suspended !== context.suspended?.all.join()) await applySettings();
+    if (isDue || reports.hasNewSender) await keepReports();
+    if (isReloading) changes.hurry();
+    await (isReloading || budgets.isUrgent ? pause(reloadMs, signal) : changes.next(signal, true));
   }
+  stopTicks();
   await sessions;
   await keepReports(true);
   // Nobody else would end the suspensions on this server.
@@ -148,6 +171,9 @@ async function configure(context: AgentContext, reloader: Reloader): Promise<boo
       { event: "server-configured", roster: parseInt(roster, 10) },
       "the server has loaded the current server.conf",
     );
+  // The other tasks work towards what the server has loaded.
+  if (context.loaded?.config !== config || context.loaded.agent.probe !== conf.agent.probe)
+    context.changes.hurry();
   context.loaded = { config, roster, agent: conf.agent };
   context.reports.resubscribe();
   return true;

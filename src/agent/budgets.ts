@@ -1,14 +1,17 @@
 /** @module Applies `budget-plan.ts` to every member. Suspensions are kept only in memory, so a restart of the agent ends them. */
 import { existsSync } from "node:fs";
+import type { NatsConnection } from "nats";
 import { isConnected } from "../streams/connection.js";
 import { goodStanding, judge, maxConnections } from "./budget-plan.js";
-import type { Excess, Readings, Standing } from "./budget-plan.js";
+import type { Excess, Listed, Readings, Standing } from "./budget-plan.js";
 import { listConnections, listOverHttp } from "./connection-list.js";
 import { watchQuorum, type QuorumWatch } from "./quorum-watch.js";
 import type { AgentContext } from "./session.js";
 
 /** The server remembers 10,000 closed connections, which are too many to read every second. */
 const newestClosed = { state: 1, sort: "stop", limit: 64 };
+/** While the same connections stay open and no member is suspect, only one in this many readings lists the closed ones. */
+const quietReadings = 5;
 const texts: Readonly<Record<Excess, string>> = {
   connections: `holds more than ${maxConnections} connections`,
   logins: "connects too often",
@@ -20,6 +23,7 @@ export class Budgets {
   readonly #standings = new Map<string, Standing>();
   #watch: QuorumWatch | undefined;
   #last: { readonly now: Readings["now"]; readonly atMs: number } | undefined;
+  #closed: { readonly list: Listed[]; readonly open: string; left: number } | undefined;
 
   constructor(context: AgentContext) {
     this.#context = context;
@@ -60,17 +64,35 @@ export class Budgets {
   async #read(): Promise<Readings | undefined> {
     const { connection, files } = this.#context;
     const { name, monitorPort } = files.config;
-    const lists = await Promise.all(
+    const lists =
       connection !== undefined && isConnected(connection)
-        ? [{}, newestClosed].map((filter) => listConnections(connection, name, filter))
-        : [listOverHttp(monitorPort)],
-    );
+        ? await this.#list(connection, name)
+        : [await listOverHttp(monitorPort)];
     if (lists.includes(undefined)) return undefined;
     const now = new Map(lists.flatMap((list = []) => list.map((one) => [one.cid, one] as const)));
     // The first list is compared with itself, because it covers an unknown time.
     const last = this.#last ?? { now, atMs: 0 };
     this.#last = { now, atMs: performance.now() };
     return { before: last.now, now, seconds: (this.#last.atMs - last.atMs) / 1000 };
+  }
+
+  /** The open connections, then the closed ones. A member that keeps connecting soon shows among the open ones too. */
+  async #list(connection: NatsConnection, name: string): Promise<(Listed[] | undefined)[]> {
+    const standings = [...this.#standings.values()];
+    const isQuiet = standings.every(({ seen, reported }) => (seen ?? reported) === undefined);
+    const listClosed = (): Promise<Listed[] | undefined> =>
+      listConnections(connection, name, newestClosed);
+    const kept = isQuiet && this.#closed && this.#closed.left-- > 0 ? this.#closed : undefined;
+    // A flooded server answers slowly, so the requests do not wait for each other.
+    const [open, early] = await Promise.all([
+      listConnections(connection, name, {}),
+      kept ? undefined : listClosed(),
+    ]);
+    const ids = open?.map(({ cid, start }) => `${cid} ${start}`).join() ?? "";
+    if (kept?.open === ids) return [open, kept.list];
+    const list = early ?? (await listClosed());
+    this.#closed = list && { list, open: ids, left: quietReadings - 1 };
+    return [open, list];
   }
 
   /** The one node that may be suspended now. Reading the keys takes time and memory, so it waits for a suspect. */

@@ -26,7 +26,7 @@ export class LeaderPlacer {
     this.#log = log;
   }
 
-  /** Call this about once a second. A failure raises no warning, because signing does not depend on the placement. */
+  /** Call this about once a second while requests arrive. A failure raises no warning, because signing does not depend on the placement. */
   async pass(isAllowed: boolean, distanceMs: number): Promise<void> {
     const { server_name: server = "", version = "" } = this.#connection.info ?? {};
     const seen =

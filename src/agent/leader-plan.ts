@@ -6,7 +6,7 @@ import type { PeerInfo } from "@nats-io/jetstream";
 import { dayMs } from "../util/durations.js";
 import { keepsUp } from "../streams/replicas.js";
 
-/** What an agent sees in one pass, about once a second. */
+/** What an agent sees in one pass. Passes are at least a second apart. */
 export interface Observation {
   readonly leader: string;
   readonly followers: readonly Pick<PeerInfo, "name" | "current" | "offline" | "active" | "lag">[];

@@ -49,6 +49,13 @@ export class LocalFiles {
     }));
   }
 
+  /** The paths whose stamps show a change to the settings, rosters, markers or certificates. */
+  get watched(): string[] {
+    const certificates = this.certificates.flatMap(({ certFile, caFile }) => [certFile, caFile]);
+    const settings = [this.#configFile, this.path("cluster"), this.path("serverConf")];
+    return [this.dir, ...settings, ...new Set(certificates)];
+  }
+
   /** Whether agent.toml has changed since `refresh` read it. */
   async isOutdated(): Promise<boolean> {
     const text = await readFile(this.#configFile, "utf8").catch(() => undefined);

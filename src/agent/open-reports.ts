@@ -50,7 +50,12 @@ export class OpenReports {
     this.#log = log;
   }
 
-  /** Call it every second with the info of THSM_AUDIT. Several agents may act at once. */
+  /** Whether the stream is about to evict entries that `keep` has not dealt with. */
+  isDue({ state }: StreamInfo): boolean {
+    return this.#watch !== undefined && this.#watch.settled !== state.last_seq;
+  }
+
+  /** Call it with the info of THSM_AUDIT, every second while that grows or `isDue`. Several agents may act at once. */
   async keep({ config, state }: StreamInfo): Promise<void> {
     const nowMs = performance.now();
     const isAtRisk = evicts(config) && usageOf({ config, state }) >= watchedUsage;

@@ -70,6 +70,11 @@ export class ReportKeeper {
     for (const subscribe of this.#denied.splice(0)) subscribe();
   }
 
+  /** Whether `pass` has a sender to save. */
+  get hasNewSender(): boolean {
+    return this.#hasNews && [...this.#reports.keys()].join() !== this.#saved.senders;
+  }
+
   #pace(subject: string, work: () => void): void {
     if (this.#paused.has(subject)) return void this.#paused.set(subject, work);
     this.#paused.set(subject, undefined);
@@ -106,7 +111,7 @@ export class ReportKeeper {
       this.#take({ signature: line.slice(0, at), payload: line.slice(at + 1) });
     }
     const senders = [...this.#reports.keys()].join();
-    const isDue = senders !== this.#saved.senders || performance.now() > this.#saved.atMs + hourMs;
+    const isDue = this.hasNewSender || performance.now() > this.#saved.atMs + hourMs;
     if (!this.#hasNews || !(isDue || isLast)) return;
     [this.#hasNews, this.#saved] = [false, { senders, atMs: performance.now() }];
     const text = [...this.#reports.values()].map((one) => `${one.signature} ${one.payload}\n`);

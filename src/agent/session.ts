@@ -1,4 +1,5 @@
 /** @module The agent's work on NATS: heartbeats, rosters, renewals, streams, their leader and trimming. It connects only to its own server. */
+import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
@@ -26,10 +27,12 @@ import { formatVersion } from "../streams/wire/fields.js";
 import { StreamReader } from "../streams/read.js";
 import { Renewals } from "../streams/renewals.js";
 import { formatBytes } from "../util/byte-sizes.js";
+import { every } from "../util/every.js";
 import { TopicReader, syncRosters } from "../streams/topic-reader.js";
 import { LastChange } from "./last-change.js";
 import { LeaderPlacer } from "./leader-placer.js";
 import type { LocalFiles } from "./local-files.js";
+import type { Pace } from "./pace.js";
 import { ReplicaRepair } from "./replica/repair.js";
 import { ReplicaWatch } from "./replica/watch.js";
 import { StreamKeeper, type StreamGoal } from "./stream-keeper.js";
@@ -38,7 +41,6 @@ import { Trimmer } from "./trimmer.js";
 import type { Warnings } from "./warnings.js";
 import type { ReportKeeper } from "./report-keeper.js";
 
-const passMs = 1000;
 const slowCheckMs = 15_000;
 const silenceMs = 5000;
 /** Longer than most elections of a stream's leader. */
@@ -60,6 +62,10 @@ export interface AgentContext {
   readonly warnings: Warnings;
   readonly log: Logger;
   readonly reports: ReportKeeper;
+  /** The pace of most tasks. A task calls `changes.hurry()` while it has a step to take. */
+  readonly changes: Pace;
+  /** The pace of the tasks that must also follow new requests, shares and audit events. */
+  readonly traffic: Pace;
   loaded?: Loaded;
   streams?: StreamKeeper;
   /** The members that the server must not admit, and those of them that this agent has found itself. */
@@ -68,6 +74,10 @@ export interface AgentContext {
   livePeers?: () => AgentBeat[];
   connection?: NatsConnection | undefined;
 }
+
+type Work = () => Promise<void>;
+/** Without a pace of its own, it runs at that of `changes`. */
+type Task = Work | readonly [Pace, Work];
 
 /** Runs until `signal` fires. @throws HsmError if a login or key cannot be read; `ERR_ABORTED` */
 export async function runSession(context: AgentContext, signal: AbortSignal): Promise<void> {
@@ -99,8 +109,7 @@ export async function runSession(context: AgentContext, signal: AbortSignal): Pr
     undo.push(() => auditors.close());
     context.warnings.set("connect", undefined);
     for (const one of [connection, auditors]) context.reports.serve(one);
-    const timer = setInterval(heartbeatOf(context, connection), agentBeatMs);
-    undo.push(() => clearInterval(timer));
+    undo.push(every(agentBeatMs, heartbeatOf(context, connection)));
     const retentionMs = (): number => retentionMsOf(files.config);
     const trimmer = new Trimmer({
       cluster,
@@ -109,16 +118,19 @@ export async function runSession(context: AgentContext, signal: AbortSignal): Pr
       name,
       serverName: config.name,
       retentionMs,
+      pace: context.traffic,
       log,
     });
     if (!files.awaitsStreams) trimmer.start();
     undo.push(() => trimmer.stop());
     const ended = new AbortController();
     undo.push(() => ended.abort());
-    for (const [task, work] of Object.entries(await tasksOf(context, connection)))
-      void repeat(() => context.warnings.attempt(task, work, graceMs), ended.signal);
-    while (!signal.aborted && !connection.isClosed() && !auditors.isClosed())
-      await pause(passMs, signal);
+    for (const [title, task] of Object.entries(await tasksOf(context, connection))) {
+      const [pace, work] = typeof task === "function" ? [context.changes, task] : task;
+      void pace.repeat(() => context.warnings.attempt(title, work, graceMs), ended.signal);
+    }
+    const stopped = once(signal, "abort", { signal: ended.signal }).catch(() => undefined);
+    if (!signal.aborted) await Promise.race([stopped, connection.closed(), auditors.closed()]);
   } finally {
     context.connection = undefined;
     for (const step of undo.toReversed()) await step();
@@ -129,18 +141,11 @@ export function pause(ms: number, signal: AbortSignal): Promise<void> {
   return delay(ms, undefined, { signal }).catch(() => undefined);
 }
 
-async function repeat(work: () => Promise<void>, signal: AbortSignal): Promise<void> {
-  while (!signal.aborted) {
-    await work();
-    await pause(passMs, signal);
-  }
-}
-
 /** Each runs in its own loop, so that junk on one topic or a stream without a leader does not delay a roster. */
 async function tasksOf(
   context: AgentContext,
   connection: NatsConnection,
-): Promise<Record<string, () => Promise<void>>> {
+): Promise<Record<string, Task>> {
   const { files, log } = context;
   const { cluster, config } = files;
   const reader = new StreamReader(connection);
@@ -200,11 +205,14 @@ async function tasksOf(
       const slow = setTimeout(warn, slowCheckMs, "it is still checking its copy of THSM_KEY");
       await watch.check().finally(() => clearTimeout(slow));
       warn(await repair.pass());
+      if (!watch.isSettled) context.changes.hurry();
     },
     "hand over the leadership of THSM_KEY": () => watch.handOver(),
     "confirm its copy of THSM_KEY to a damaged server": () => repair.answerPeer(),
-    "place the leader": () =>
-      placer.pass(mayLead(context, livePeers()), files.config.leaderDistanceMs),
+    "place the leader": [
+      context.traffic,
+      () => placer.pass(mayLead(context, livePeers()), files.config.leaderDistanceMs),
+    ],
   };
 }
 

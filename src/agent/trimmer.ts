@@ -2,7 +2,6 @@
  * @module Stores the auditors' receipts on THSM_KEY, trims the entries that all archiving auditors have, and keeps open
  * reports from eviction. It keeps no files, and several agents may act at once.
  */
-import { setTimeout as delay } from "node:timers/promises";
 import { JetStreamApiCodes, JetStreamApiError, type StreamInfo } from "@nats-io/jetstream";
 import type { Msg, NatsConnection } from "nats";
 import { describeError, reasonOf } from "../errors.js";
@@ -23,11 +22,11 @@ import { evicts, rotatedStreams, type RotatedStream } from "../streams/eviction.
 import { infoOf, isShrunk, purge, restoreLimits, shrink } from "../streams/shrink.js";
 import { usageOf } from "../streams/stream-usage.js";
 import { OpenReports } from "./open-reports.js";
+import { tickMs, type Pace } from "./pace.js";
 import { critical, filling, planTrim } from "./trim-plan.js";
 import { admitReceipt, isReply } from "./trim-receipts.js";
 import { keepsUp } from "../streams/replicas.js";
 
-const passMs = 1000;
 /** A failure that persists is logged this often. */
 const repeatMs = 60_000;
 /** The agent beside a stream's leader trims it. That agent may be down, so the others do from this usage on. */
@@ -44,6 +43,7 @@ export interface TrimmerOptions {
   readonly name: string;
   readonly serverName: string;
   readonly retentionMs: () => number;
+  readonly pace: Pick<Pace, "next" | "hurry">;
   readonly log: Logger;
 }
 
@@ -80,7 +80,7 @@ export class Trimmer {
   }
 
   async #run(): Promise<void> {
-    const { auditors, cluster } = this.#options;
+    const { auditors, cluster, pace } = this.#options;
     const { signal } = this.#stopping;
     const subscription = auditors.subscribe(handOverSubject("*"), {
       callback: (error, message) => {
@@ -88,11 +88,13 @@ export class Trimmer {
         const sender = cluster.roster?.archiving.find(
           (name) => handOverSubject(name) === message.subject,
         );
-        if (sender !== undefined) this.#handed.set(sender, message);
+        if (sender === undefined) return;
+        this.#handed.set(sender, message);
+        pace.hurry();
       },
     });
     while (!signal.aborted) {
-      const handed = [...this.#handed];
+      const [handed, startMs] = [[...this.#handed], performance.now()];
       this.#handed.clear();
       for (const [auditor, message] of handed) await this.#store(auditor, message);
       await Promise.all(
@@ -100,7 +102,8 @@ export class Trimmer {
       );
       for (const stream of rotatedStreams)
         if (!signal.aborted) await this.#logged(stream, () => this.#trim(stream));
-      await delay(passMs, undefined, { signal }).catch(() => undefined);
+      // A long pass may have missed the turns that followed a change.
+      await pace.next(signal, performance.now() > startMs + tickMs);
     }
     subscription.unsubscribe();
   }
@@ -132,9 +135,12 @@ export class Trimmer {
   }
 
   async #check(stream: RotatedStream): Promise<void> {
-    const { connection, log } = this.#options;
+    const { connection, pace, log } = this.#options;
     const info = await infoOf(connection, stream);
-    if (stream === "THSM_AUDIT") await this.#reports.keep(info);
+    if (stream === "THSM_AUDIT") {
+      await this.#reports.keep(info);
+      if (this.#reports.isDue(info)) pace.hurry();
+    }
     // A lowered limit has done its work once it is visible, so any agent may remove it at once.
     if (!isShrunk(info)) return;
     await restoreLimits(connection, stream);
@@ -163,6 +169,7 @@ export class Trimmer {
     ].join();
     if (used < filling && this.#planned.get(stream) === basis) return;
     if (await this.#trimTo(stream, info, receipts)) this.#planned.set(stream, basis);
+    else this.#options.pace.hurry();
   }
 
   /** Returns false if the trim is postponed. */
@@ -269,6 +276,7 @@ export class Trimmer {
     try {
       await task();
     } catch (error) {
+      this.#options.pace.hurry();
       // A new installation has no streams yet, and `thsm status` reports a lost one.
       const cause = error instanceof Error ? error.cause : undefined;
       if (cause instanceof JetStreamApiError && cause.code === JetStreamApiCodes.StreamNotFound)

@@ -32,21 +32,23 @@ export class Warnings {
     this.#texts.set(task, reason);
   }
 
-  /** Runs `work`, and warns once it has failed for `graceMs`. `task` completes "cannot …". */
+  /** Runs `work`, and warns once it has failed for `graceMs`. `task` completes "cannot …". Returns whether it has succeeded. */
   async attempt(
     task: string,
     work: () => Promise<unknown> | void,
     graceMs: number = 0,
-  ): Promise<void> {
+  ): Promise<boolean> {
     try {
       await work();
       this.#failingSince.delete(task);
       this.set(task, undefined);
+      return true;
     } catch (error) {
       const since = this.#failingSince.get(task) ?? performance.now();
       this.#failingSince.set(task, since);
       if (performance.now() - since >= graceMs)
         this.set(task, `cannot ${task}: ${reasonOf(error)}`);
+      return false;
     }
   }
 }

@@ -4,7 +4,8 @@ import { constants } from "node:os";
 import { codeOf } from "../../errors.js";
 import { blockIndexes, blockPath, readBlock } from "./blocks.js";
 
-const scrubMs = 60_000;
+/** Just under a minute, so that a resting agent does not wait for its next turn. */
+const scrubMs = 59_000;
 const { EACCES, EBADMSG, EIO, EISDIR, ENOTDIR } = constants.errno;
 /** ext4 and XFS report corruption with EBADMSG and EUCLEAN, for which Node.js has no `code`. */
 const EUCLEAN = 117;

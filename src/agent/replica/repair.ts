@@ -39,7 +39,7 @@ export class ReplicaRepair {
     return { question: this.#question?.text, answer: this.#answer?.text };
   }
 
-  /** Call it about once a second. @throws what reading throws */
+  /** Call it about once a second while a peer is damaged. @throws what reading throws */
   async answerPeer(): Promise<void> {
     const watch = this.#watch;
     const { files, peers } = this.#options;

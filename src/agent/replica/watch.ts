@@ -36,6 +36,8 @@ export class ReplicaWatch {
   readonly reader: CopyReader;
   /** Undefined while it is unchecked. */
   copy: Copy | undefined;
+  /** Whether the last check found the copy intact and complete, and no server damaged. */
+  isSettled = false;
   readonly #options: ReplicaOptions;
   #verdict: Verdict | undefined;
   #nextReadMs = 0;
@@ -64,8 +66,9 @@ export class ReplicaWatch {
     await rm(this.#options.files.path("isolated"), { force: true });
   }
 
-  /** Call it about once a second. @throws what reading and writing throw */
+  /** Call it about once a second, until the copy is settled. @throws what reading and writing throw */
   async check(): Promise<void> {
+    this.isSettled = false;
     const { files, connection, peers, log } = this.#options;
     const marker = files.path("isolated");
     const saved = (await readIfPresent(marker))?.toString("utf8").split("\n");
@@ -93,7 +96,9 @@ export class ReplicaWatch {
       : this.leadership());
     const seen = { copy, led, peers: peers(), isOnlyServer: files.config.hosts.length === 1 };
     this.#verdict = judge(before, seen, performance.now());
-    const { damage: reason, isolated } = this.#verdict;
+    const { damage: reason, isolated, pending } = this.#verdict;
+    const isSuspect = (reason ?? pending) !== undefined || seen.peers.some(({ damage }) => damage);
+    this.isSettled = !isSuspect && led?.last === copy.last;
     if (reason !== undefined && reason !== before.damage)
       log.error({ event: "replica-damaged", reason }, "this server's copy of THSM_KEY is damaged");
     if (isolated === saved?.[0]) return;
@@ -101,7 +106,7 @@ export class ReplicaWatch {
     else await writeFileDurably(marker, `${isolated}\n${reason}\n`, 0o644);
   }
 
-  /** Call it about once a second. A follower that catches up deletes what its leader lacks, so a gap waits for no verdict. */
+  /** Call it as often as `check`. A follower that catches up deletes what its leader lacks, so a gap waits for no verdict. */
   async handOver(): Promise<void> {
     const { files, connection, peers } = this.#options;
     const isUnfit = this.copy?.hasGap === true || this.#verdict?.damage !== undefined;

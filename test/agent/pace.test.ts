@@ -1,0 +1,44 @@
+import { setImmediate as turn } from "node:timers/promises";
+import { expect } from "chai";
+import { Pace } from "../../src/agent/pace.js";
+
+describe("a task of an agent", () => {
+  let pace: Pace;
+  let stop: AbortController;
+  let done: Promise<void>;
+  let [runs, succeeds] = [0, true];
+
+  async function runsIn(ticks: number, signs = ""): Promise<number> {
+    const before = runs;
+    for (let tick = 0; tick < ticks; tick++) {
+      pace.tick(signs);
+      await turn();
+    }
+    return runs - before;
+  }
+
+  beforeEach(async () => {
+    [pace, stop, succeeds] = [new Pace(), new AbortController(), true];
+    done = pace.repeat(() => Promise.resolve(++runs > 0 && succeeds), stop.signal);
+    await turn();
+    expect(await runsIn(15)).to.equal(9);
+  });
+  afterEach(async () => {
+    stop.abort();
+    await done;
+  });
+
+  it("runs four times a minute while nothing changes", async () => {
+    expect(await runsIn(60)).to.equal(4);
+  });
+
+  it("runs at the tick that shows a change, and at the next ones", async () => {
+    expect([await runsIn(1, "new"), await runsIn(13, "new")]).to.deep.equal([1, 7]);
+  });
+
+  it("runs every second while it fails", async () => {
+    succeeds = false;
+    await runsIn(15);
+    expect(await runsIn(60)).to.equal(60);
+  });
+});

@@ -1,0 +1,65 @@
+/** An agent that has nothing to do asks NATS little, and still notices each change at once. */
+import { appendFile, readFile } from "node:fs/promises";
+import { setTimeout as sleep } from "node:timers/promises";
+import { expect } from "chai";
+import { listOverHttp } from "../../../src/agent/connection-list.js";
+import { installAgent } from "../../../src/deployment/agent-files.js";
+import { streamFolder } from "../../../src/deployment/server-store.js";
+import { AgentCluster } from "../../support/agents.js";
+import { reservePort } from "../../support/ports.js";
+
+/** Two heartbeats and one list of connections each second, and a list of the closed ones. A busy agent sends 18 a second. */
+const mostInTwoSeconds = 9;
+/** Far less than the 15 s between a resting agent's polls. */
+const noticeMs = 8000;
+
+describe("an idle agent", function () {
+  this.timeout(180_000);
+  const changes: Record<string, (site: AgentCluster) => Promise<unknown>> = {
+    "a roster": async (site) => {
+      await site.adopt({ retire: ["bob"] });
+      await site.applied();
+    },
+    "an edited server.conf": async (site) => {
+      await appendFile(site.at("s1/server.conf"), "debug: true\n");
+      const isEdited = async () =>
+        /debug: true/.test(await readFile(site.at("s1/server.conf"), "utf8"));
+      await site.until("the original", async () => !(await isEdited()));
+    },
+    "a damaged copy of THSM_KEY": async (site) => {
+      const folder = streamFolder(site.at("s1/store"), "THSM_KEY");
+      await appendFile(`${folder}/msgs/1.blk`, Buffer.alloc(100, 1));
+      await site.until("the damage", () => site.logs.get("agent-s1")?.includes("replica-damaged"));
+    },
+  };
+  const sites = Object.keys(changes).map(() => new AgentCluster());
+  after(() => Promise.all(sites.map((site) => site.close())));
+
+  /** Starts the agent, and resolves just after one of its polls at rest. */
+  async function rest(site: AgentCluster): Promise<void> {
+    const monitorPort = await reservePort();
+    await site.install();
+    await installAgent(site.at("s1"), { ...site.settings.get("s1")!, monitorPort });
+    await site.start();
+    const sent = async (): Promise<number> =>
+      ((await listOverHttp(monitorPort)) ?? []).reduce((sum, one) => sum + (one.in_msgs ?? 0), 0);
+    const isQuiet = async (): Promise<boolean> => {
+      const before = await sent();
+      await sleep(2000);
+      return (await sent()) - before <= mostInTwoSeconds;
+    };
+    await site.until("a quiet agent", isQuiet);
+    await site.until("its next poll", async () => !(await isQuiet()));
+  }
+
+  it(`sends few messages, and notices ${Object.keys(changes).join(", ")}`, async () => {
+    await Promise.all(
+      Object.entries(changes).map(async ([what, change], i) => {
+        await rest(sites[i]!);
+        const startMs = performance.now();
+        await change(sites[i]!);
+        expect(performance.now() - startMs, what).to.be.below(noticeMs);
+      }),
+    );
+  });
+});
