@@ -10,7 +10,7 @@ import { leaderProbe } from "../streams/probe.js";
 import { Publisher } from "../streams/publish.js";
 import { keepCertificate } from "../streams/renewals.js";
 import { StreamReader } from "../streams/read.js";
-import { snapshotPath } from "../streams/snapshot-file.js";
+import { clientSnapshotFile } from "../streams/snapshot-file.js";
 import { BlameBook } from "./blame/blame-book.js";
 import { ChainWatch } from "./blame/chain-watch.js";
 import { StoredCheck } from "./blame/stored-check.js";
@@ -20,7 +20,7 @@ import { Collector } from "./signing/collector.js";
 import { servedBackupsOf, type ReadyClientConfig } from "./config.js";
 import type { IdentityLock } from "./identity-lock.js";
 import { BackupServer } from "./keys/backup-server.js";
-import { KeyRecords } from "./keys/key-records.js";
+import { KeyRecords, type KeysSnapshotFile } from "./keys/key-records.js";
 import { NodeHealth } from "./signing/node-health.js";
 import { OrphanedFiles } from "./outbox/orphaned-files.js";
 import { ClientOutbox } from "./outbox/outbox.js";
@@ -60,7 +60,11 @@ export async function openBus(
   signal: AbortSignal,
   onFailure?: (reason: string) => void,
 ): Promise<Bus> {
-  const snapshot = await snapshotPath(`keys.${config.name}`, cluster, config.outboxDirectory);
+  const snapshot: KeysSnapshotFile | undefined = await clientSnapshotFile(
+    config.name,
+    cluster,
+    config.outboxDirectory,
+  );
   const connection = await connectNats({
     servers: cluster.servers,
     name: config.name,

@@ -13,6 +13,7 @@ import { isRefusal, unauthorised, type KeyRefusal } from "./refusal.js";
 import type { DealingRecord } from "./dealing.js";
 import { dealingWith, type KeyRecord, type Sharing } from "./key-record.js";
 import { KeyTable, type TableState } from "./key-table.js";
+import { newTimes, noteKeyEvent, noteRoster, type KeyTimes } from "./key-times.js";
 import { addHash, hasHash, type PackedHashes } from "./packed-hashes.js";
 import { shrunkIfErased } from "./pruning.js";
 import { isUsable } from "./redeal.js";
@@ -79,6 +80,7 @@ export interface TrackerState {
   readonly position: number;
   readonly rosters: RosterState;
   readonly areTagsOn: boolean;
+  readonly times: KeyTimes;
   /** The member's newest roster, if it has refused a cluster event since. With a later roster, that event might count. */
   readonly tiedTo: string | undefined;
 }
@@ -98,6 +100,7 @@ export class KeyTracker {
   #position = 0;
   #tiedTo: string | undefined;
   #areTagsOn = false;
+  #times = newTimes();
 
   constructor(cluster: Cluster, options: KeyTrackerOptions = {}) {
     this.#options = options;
@@ -119,6 +122,7 @@ export class KeyTracker {
       position: this.#position,
       rosters: this.rosters.snapshot(),
       areTagsOn: this.#areTagsOn,
+      times: this.#times,
       tiedTo: this.#tiedTo === this.#cluster.roster?.hash ? this.#tiedTo : undefined,
     };
   }
@@ -128,7 +132,7 @@ export class KeyTracker {
     const { records, judged, forgotten, announcements, position, rosters, tiedTo } = state;
     if (tiedTo !== undefined && tiedTo !== this.#cluster.roster?.hash) return false;
     this.#tiedTo = tiedTo;
-    this.#areTagsOn = state.areTagsOn;
+    [this.#areTagsOn, this.#times] = [state.areTagsOn, state.times];
     this.rosters.restore(rosters);
     this.#records.restore(records);
     [this.#judged, this.#forgotten, this.#position] = [judged, forgotten, position];
@@ -139,6 +143,11 @@ export class KeyTracker {
   /** Whether new dealings of ECDSA keys require round tags. */
   get areTagsOn(): boolean {
     return this.#areTagsOn || this.#cluster.keys?.roundTags === true;
+  }
+
+  /** Only status needs these. Every member keeps them, so that status can start from any member's snapshot. */
+  get times(): KeyTimes {
+    return this.#times;
   }
 
   get(keyId: string): KeyRecord | undefined {
@@ -191,7 +200,7 @@ export class KeyTracker {
   apply(message: StoredMessage): KeyChange | undefined {
     if (this.applyClusterEvent(message)) return undefined;
     const event = this.open(message);
-    return event === undefined ? undefined : this.take(event, message.hash);
+    return event === undefined ? undefined : this.take(event, message.hash, message.time);
   }
 
   /**
@@ -209,6 +218,7 @@ export class KeyTracker {
       this.#tiedTo = this.#cluster.roster?.hash;
       throw error;
     }
+    noteRoster(this.#times, this.rosters.inForce, this.#cluster.rosters, message.time);
     return true;
   }
 
@@ -229,15 +239,18 @@ export class KeyTracker {
   }
 
   /**
-   * Applies an event that `open` returned.
+   * Applies an event that `open` returned. It counts for `times` only with `storedAt`, the time of its message.
    * @throws HsmError `ERR_UNKNOWN_SENDER` for an unauthorised sender, `ERR_UNKNOWN_KEY` for an unknown
    * proposal, `ERR_CONFLICT` for an event that is out of order
    */
-  take(event: KeyEvent, hash: string): KeyChange {
+  take(event: KeyEvent, hash: string, storedAt?: string): KeyChange {
+    const before = this.#records.get(event.key)?.summary;
     const record = this.judge(event, hash);
     if (record !== undefined && isRefusal(record)) {
       throw new HsmError(record.code, `${event.type} of key ${event.key}: ${record.reason}`);
     }
+    if (record !== undefined && storedAt !== undefined)
+      noteKeyEvent(this.#times, event, before, record, storedAt);
     return { event, record };
   }
 

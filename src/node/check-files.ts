@@ -1,16 +1,18 @@
 /** @module Checks a node's data directory without NATS. It changes nothing, so the node may be running. */
 import { access, constants, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError, reasonOf, unlessRefused, withDetail } from "../errors.js";
+import { HsmError, reasonOf, withDetail } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { isMissing } from "../identity/secret-file.js";
-import type { KeyRecord } from "../keys/key-record.js";
-import { KeyTracker } from "../keys/key-tracker.js";
-import { claimedSender, type StoredMessage } from "../streams/wire/envelope.js";
-import { keyLogName, readKeyLog } from "../streams/key-log.js";
+import { ActiveShares, type ActiveShare, type ShareList } from "../keys/active-shares.js";
+import { keyLogName } from "../streams/key-log.js";
+import { replayKeyLog } from "../streams/logged-history.js";
 import { requireMayWrite } from "../process/files.js";
 import { Vault } from "./vault/index.js";
 import { Inventory } from "./keys/inventory.js";
+
+/** Reading one file at a time would spend most of the time in waking the I/O threads. */
+const filesAtOnce = 64;
 
 export interface UnusableShare {
   readonly keyId: string;
@@ -42,27 +44,36 @@ export async function checkShares(
   inspected?: Vault,
 ): Promise<ShareCheck> {
   const vault = inspected ?? (await Vault.inspect(dataDir, true));
+  const active = new ActiveShares(cluster);
+  await replayKeyLog(dataDir, node, cluster, active);
+  return await checkListedShares(vault, active.of(node));
+}
+
+/** As `checkShares`, for a caller that has the list. */
+export async function checkListedShares(
+  vault: Vault,
+  { hasKeys, shares }: ShareList,
+): Promise<ShareCheck> {
   const { index: store, isLocked } = vault;
-  const records = await loggedKeys(dataDir, cluster);
-  const unusable: UnusableShare[] = [];
-  let verified = 0;
-  let logged = 0;
-  for (const { keyId, label, state, dealing } of records) {
-    logged++;
-    const party = dealing.parties.indexOf(node) + 1;
-    if (state !== "active" || !dealing.holders.includes(party)) continue;
-    const binding = { key: keyId, epoch: dealing.epoch, party, proposal: dealing.hash };
+  const faultOf = async ({ label, ...binding }: ActiveShare): Promise<UnusableShare[]> => {
+    const { key: keyId, epoch, proposal } = binding;
     try {
-      const file = { key: keyId, proposal: dealing.epoch === 0 ? undefined : dealing.hash };
+      const file = { key: keyId, proposal: epoch === 0 ? undefined : proposal };
       await (isLocked ? vault.requireWellFormed(file) : vault.check(binding));
-      if (!isLocked) verified++;
+      return [];
     } catch (error) {
       const cause = store.has(binding) ? "damaged" : "missing";
-      unusable.push({ keyId, label, cause, text: reasonOf(error) });
+      return [{ keyId, label, cause, text: reasonOf(error) }];
     }
+  };
+  const unusable: UnusableShare[] = [];
+  for (let done = 0; done < shares.length; done += filesAtOnce) {
+    const faults = await Promise.all(shares.slice(done, done + filesAtOnce).map(faultOf));
+    unusable.push(...faults.flat());
   }
+  const verified = isLocked ? 0 : shares.length - unusable.length;
   // Without a key log, any of the files may be in use.
-  for (const share of logged === 0 ? store.shares : []) {
+  for (const share of hasKeys ? [] : store.shares) {
     await vault.requireWellFormed(share).catch((error: unknown) => {
       unusable.push({
         keyId: share.key,
@@ -100,43 +111,4 @@ export async function checkStateFiles(dataDir: string): Promise<void> {
   const { refusal } = await Inventory.read(dataDir);
   if (refusal !== undefined)
     throw withDetail(new HsmError("ERR_JOURNAL", refusal), { kind: "state-unconfirmed" });
-}
-
-/**
- * The key records according to the newest history in the node's key log, which holds only verified messages.
- */
-async function loggedKeys(dataDir: string, cluster: Cluster): Promise<Iterable<KeyRecord>> {
-  // The log may be larger than the memory, so a first pass finds the lines that no later line replaces.
-  const history: { line: number; seq: number }[] = [];
-  await forEachLogged(dataDir, ({ seq }, line) => {
-    while ((history.at(-1)?.seq ?? -1) >= seq) history.pop();
-    history.push({ line, seq });
-  });
-  const lives = new KeyTracker(cluster, {
-    verify: claimedSender,
-    needs: (type) => type !== "ready",
-  });
-  let next = 0;
-  await forEachLogged(dataDir, (message, line) => {
-    if (history[next]?.line !== line) return;
-    next++;
-    // An event that breaks the rules changes no key.
-    unlessRefused(() => lives.apply(message));
-  });
-  return lives.table.select(() => true);
-}
-
-async function forEachLogged(
-  dataDir: string,
-  take: (message: StoredMessage, line: number) => void,
-): Promise<void> {
-  const path = join(dataDir, keyLogName);
-  let line = 0;
-  try {
-    for await (const message of readKeyLog(path)) if (message !== undefined) take(message, line++);
-  } catch (cause) {
-    // Releases up to 0.2.0 keep no key log.
-    if (!isMissing(cause))
-      throw new HsmError("ERR_JOURNAL", `cannot read ${path}: ${reasonOf(cause)}`, { cause });
-  }
 }

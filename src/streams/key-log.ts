@@ -1,6 +1,7 @@
 /** @module The file in which a node keeps the signed messages of THSM_KEY, in the line format of an export. */
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
+import { text } from "node:stream/consumers";
 import { HsmError } from "../errors.js";
 import { parseEntry } from "./entry-line.js";
 import type { StoredMessage } from "./wire/envelope.js";
@@ -8,6 +9,7 @@ import { linesOf } from "./lines.js";
 import { streamNames } from "./wire/subjects.js";
 
 const closeBytes = 1 << 18;
+const longestSearchBytes = 1 << 21;
 
 /** In a node's data directory. */
 export const keyLogName: string = `${streamNames.keys}.ndjson`;
@@ -38,6 +40,15 @@ export async function offsetBefore(path: string, seq: number): Promise<number> {
     [low, high] = found !== undefined && found.seq < seq ? [middle, high] : [low, middle];
   }
   return low;
+}
+
+/** The message whose line ends just before byte `end`. Undefined if there is none, or it is very long. @throws what `node:fs` throws */
+export async function lastBefore(path: string, end: number): Promise<StoredMessage | undefined> {
+  const start = Math.max(0, end - longestSearchBytes);
+  const stats = await stat(path);
+  if (end < 1 || !stats.isFile() || stats.size < end) return undefined;
+  const lines = (await text(createReadStream(path, { start, end: end - 1 }))).split("\n");
+  return lines.at(-1) === "" ? messageIn(lines.at(-2) ?? "") : undefined;
 }
 
 function messageIn(line: string): StoredMessage | undefined {

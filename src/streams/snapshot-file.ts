@@ -12,7 +12,7 @@ import { keyEventTypes } from "./wire/keys.js";
 import { decodeSnapshot, encodeSnapshot } from "./snapshot-format.js";
 
 /** Increase this with every change to the saved state, or to the rules that produce it. Snapshots outlast releases. */
-export const stateVersion = 14;
+export const stateVersion = 15;
 /** In a node's data directory. */
 export const nodeSnapshotName = "keys.snapshot";
 const maxBytes = 2 ** 31 - 1;
@@ -34,6 +34,11 @@ export class SnapshotFile<Content> {
   /** Whether the file was last read or written under an earlier roster, so that the next start may refuse it. */
   get isObsolete(): boolean {
     return this.#roster !== this.#cluster.roster;
+  }
+
+  /** When it was last written. 0 if it is missing. */
+  async writtenMs(): Promise<number> {
+    return (await stat(this.path).catch(() => undefined))?.mtimeMs ?? 0;
   }
 
   /** Undefined if the file is missing or damaged, was written under another binding, or another user can write it. */
@@ -94,6 +99,24 @@ export class SnapshotFile<Content> {
     const members = roster?.hash ?? clusterDigest(this.#cluster);
     return hash("sha256", JSON.stringify([rules, members, this.#reader, bodyHash]), "buffer");
   }
+}
+
+export function nodeSnapshotFile<Content>(
+  dataDir: string,
+  cluster: Cluster,
+  node: string,
+): SnapshotFile<Content> {
+  return new SnapshotFile(join(dataDir, nodeSnapshotName), cluster, `node ${node}`);
+}
+
+/** The snapshot that a client's daemon and commands share. @see snapshotPath */
+export async function clientSnapshotFile<Content>(
+  name: string,
+  cluster: Cluster,
+  stateDirectory?: string,
+): Promise<SnapshotFile<Content> | undefined> {
+  const path = await snapshotPath(`keys.${name}`, cluster, stateDirectory);
+  return path === undefined ? undefined : new SnapshotFile(path, cluster, "client");
 }
 
 /**

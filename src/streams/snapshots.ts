@@ -62,8 +62,13 @@ export interface Snapshot<State> extends Position {
   readonly state: State;
 }
 
+type Source<State> = Pick<SnapshotFile<Snapshot<State>>, "read" | "writtenMs" | "isObsolete">;
+
 export interface SnapshotsOptions<State> {
-  readonly file: SnapshotFile<Snapshot<State>>;
+  /** Undefined if this user has no place for one. */
+  readonly file: SnapshotFile<Snapshot<State>> | undefined;
+  /** A service's snapshot, which a command may start from. It gets the same checks, and is never changed. */
+  readonly borrowed?: Source<State> | undefined;
   readonly projection: Projection<State>;
   readonly reader: StreamReader;
   readonly log: Logger;
@@ -76,6 +81,8 @@ export class Snapshots<State = unknown> {
   #position: Position = { seq: 0, last: "", blocks: [], turn: 0 };
   #checkedAt = Date.now();
   #saved = { seq: 0, bytes: 0, checkedAt: this.#checkedAt };
+  /** The file that `#saved` describes. */
+  #source: Source<State> | undefined;
   #writing: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #isStopped = false;
@@ -86,18 +93,28 @@ export class Snapshots<State = unknown> {
   }
 
   /**
-   * Restores the snapshot if the stream still has its last event. Returns that event's sequence number, or else 0.
+   * Restores the newest snapshot if the stream still has its last event. Returns that event's sequence number, or else 0.
    * @throws HsmError `ERR_BROKER_UNREACHABLE`; it may then be called again
    */
   async resume(): Promise<number> {
-    const { file, projection, log } = this.#options;
-    const { content, bytes = 0 } = (await file.read()) ?? {};
-    const isCurrent = content !== undefined && (await this.#isCurrent(content));
-    if (!isCurrent || !(await projection.restore(content.state, content.seq))) {
-      await projection.startOver?.();
-      this.#checkIn(checkEveryMs);
-      return 0;
+    const { file, borrowed, projection } = this.#options;
+    const isBorrowedNewer =
+      borrowed !== undefined && (await borrowed.writtenMs()) > ((await file?.writtenMs()) ?? 0);
+    for (const source of isBorrowedNewer ? [borrowed, file] : [file, borrowed]) {
+      const seq = source && (await this.#resumeFrom(source));
+      if (seq !== undefined) return seq;
     }
+    await projection.startOver?.();
+    this.#checkIn(checkEveryMs);
+    return 0;
+  }
+
+  async #resumeFrom(source: Source<State>): Promise<number | undefined> {
+    const { projection, log } = this.#options;
+    const { content, bytes = 0 } = (await source.read()) ?? {};
+    const isCurrent = content !== undefined && (await this.#isCurrent(content));
+    if (!isCurrent || !(await projection.restore(content.state, content.seq))) return undefined;
+    this.#source = source;
     const { seq, last, blocks, turn, checkedAt } = content;
     this.#position = { seq, last, blocks, turn };
     if (isRecent(checkedAt)) this.#checkedAt = checkedAt;
@@ -121,15 +138,16 @@ export class Snapshots<State = unknown> {
     const { file, projection, interval = defaultInterval } = this.#options;
     const [{ seq }, saved, checkedAt] = [this.#position, this.#saved, this.#checkedAt];
     const isOutdated = seq - saved.seq >= Math.max(interval, saved.bytes / bytesPerEvent);
-    const isStale = Math.abs(checkedAt - saved.checkedAt) >= dayMs || file.isObsolete;
+    const isStale =
+      Math.abs(checkedAt - saved.checkedAt) >= dayMs || this.#source?.isObsolete === true;
     const isDue = isOutdated || (saved.seq > 0 && isStale);
-    if (!isDue || this.#isStopped || this.#writing !== undefined) return;
+    if (file === undefined || !isDue || this.#isStopped || this.#writing !== undefined) return;
     const state = projection.snapshot();
     if (state === undefined) return;
     const { bytes, written } = file.write({ ...this.#position, checkedAt, state });
-    this.#saved = { seq, bytes, checkedAt };
+    [this.#saved, this.#source] = [{ seq, bytes, checkedAt }, file];
     this.#writing = written
-      .catch((error: unknown) => this.#warn(error))
+      .catch((error: unknown) => this.#warn(file.path, error))
       .finally(() => (this.#writing = undefined));
   }
 
@@ -145,11 +163,11 @@ export class Snapshots<State = unknown> {
       return;
     }
     log.error(
-      { event: "snapshot-differs-from-stream", path: file.path },
+      { event: "snapshot-differs-from-stream", path: file?.path },
       "THSM_KEY differs from what this process read earlier, or the node's key log is damaged: run thsm audit verify, then restart this process",
     );
     await this.close();
-    await file.remove();
+    await file?.remove();
   }
 
   /** Resolves when a write in progress has ended. */
@@ -208,12 +226,12 @@ export class Snapshots<State = unknown> {
     }, ms).unref();
   }
 
-  #warn(error: unknown): void {
-    const { file, log } = this.#options;
+  #warn(path: string, error: unknown): void {
+    const { log } = this.#options;
     if (this.#hasWarned) return;
     this.#hasWarned = true;
     log.warn(
-      { event: "cannot-write-a-snapshot", path: file.path, error: describeError(error) },
+      { event: "cannot-write-a-snapshot", path, error: describeError(error) },
       "cannot write a snapshot of THSM_KEY, so the next start will take longer",
     );
   }

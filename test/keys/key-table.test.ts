@@ -115,6 +115,6 @@ describe("the table of keys", () => {
       value instanceof Map || value instanceof Set ? [...value] : (value ?? null),
     );
     // If this fails, increase stateVersion, and then record the new digest.
-    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("14 cbf9aa32f894c47b");
+    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("15 527fdd3ec3409651");
   });
 });

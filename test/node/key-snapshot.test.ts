@@ -1,8 +1,20 @@
-import { chmod, mkdtemp, readFile, rm, stat, truncate, writeFile } from "node:fs/promises";
+import {
+  appendFile,
+  chmod,
+  mkdtemp,
+  readFile,
+  rm,
+  stat,
+  truncate,
+  writeFile,
+} from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { readKeys } from "../../src/diagnosis/cluster/key-state.js";
 import type { Cluster } from "../../src/identity/cluster.js";
+import { ActiveShares } from "../../src/keys/active-shares.js";
+import type { TrackerState } from "../../src/keys/key-tracker.js";
 import { silentLogger } from "../../src/log.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import { nodeProjection, type NodeKeyState } from "../../src/node/keys/key-follower.js";
@@ -10,12 +22,27 @@ import { KeyLog } from "../../src/node/keys/key-log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { keyLogName } from "../../src/streams/key-log.js";
+import { formatEntry } from "../../src/streams/entry-line.js";
+import { replayKeyLog } from "../../src/streams/logged-history.js";
 import type { StreamReader } from "../../src/streams/read.js";
 import { SnapshotFile } from "../../src/streams/snapshot-file.js";
 import { Snapshots } from "../../src/streams/snapshots.js";
 import { cluster, clusterWith } from "../keys/members.js";
-import { keyId, refreshedKey } from "../keys/refreshed-key.js";
+import { event, keyId, refreshedKey } from "../keys/refreshed-key.js";
 import { failure } from "../support/errors.js";
+
+/** `replayed` receives the sequence number of each message that is read in a range. */
+function readerOf(stream: readonly StoredMessage[], replayed: number[] = []): StreamReader {
+  return {
+    lastSeq: () => Promise.resolve(stream.length),
+    at: (_: string, seq: number) => Promise.resolve({ seq, message: stream[seq - 1] }),
+    replay: (_: string, from: number, to: number) =>
+      stream.slice(from - 1, to).map((message) => {
+        replayed.push(message.seq);
+        return { seq: message.seq, message };
+      }),
+  } as unknown as StreamReader;
+}
 
 describe("a node's snapshot of THSM_KEY", () => {
   let messages: StoredMessage[];
@@ -40,13 +67,8 @@ describe("a node's snapshot of THSM_KEY", () => {
     beforeStop?: (snapshots: Snapshots<NodeKeyState>, directory: KeyDirectory) => Promise<unknown>,
   ) {
     const errors: unknown[] = [];
-    const log = { ...silentLogger, error: ({ event }: { event?: unknown }) => errors.push(event) };
-    const reader = {
-      lastSeq: () => Promise.resolve(stream.length),
-      at: (_: string, seq: number) => Promise.resolve({ seq, message: stream[seq - 1] }),
-      replay: (_: string, from: number, to: number) =>
-        stream.slice(from - 1, to).map((message) => ({ seq: message.seq, message })),
-    } as unknown as StreamReader;
+    const log = { ...silentLogger, error: (line: { event?: unknown }) => errors.push(line.event) };
+    const reader = readerOf(stream);
     const keyLog = new KeyLog(dir, log);
     const ignored = new IgnoredMessages(log);
     const directory = new KeyDirectory({ cluster: members, node: "n1", ignored, onChange() {} });
@@ -182,5 +204,92 @@ describe("a node's snapshot of THSM_KEY", () => {
     await run(messages);
     expect((await stat(path)).size).to.be.above(size);
     expect((await run(messages, cluster, (one) => one.check())).errors).to.deep.equal([]);
+  });
+
+  describe("in a command", () => {
+    /** The messages after the snapshot, which hold the last refresh. */
+    const tail = 16;
+    const logOf = (): string => join(dir, keyLogName);
+    const append = (more: readonly StoredMessage[]): Promise<void> =>
+      appendFile(
+        logOf(),
+        more.map((message) => formatEntry({ seq: message.seq, message })).join(""),
+      );
+
+    async function offline(): Promise<{ applied: number; epochs: number[] }> {
+      const active = new ActiveShares(cluster);
+      let applied = 0;
+      await replayKeyLog<TrackerState>(dir, "n1", cluster, {
+        restore: (keys) => active.restore(keys),
+        apply: (message) => (applied++, active.apply(message)),
+      });
+      return { applied, epochs: active.of("n1").shares.map(({ epoch }) => epoch) };
+    }
+
+    async function status(stream: readonly StoredMessage[]) {
+      const replayed: number[] = [];
+      const reader = readerOf(stream, replayed);
+      const { tracker, history } = await readKeys({ cluster, name: "n1" }, reader, dir, dir);
+      return { replayed: replayed.length, state: structuredClone([[...tracker.all()], history]) };
+    }
+
+    beforeEach(async () => {
+      await run(messages.slice(0, -tail));
+      await append(messages.slice(-tail));
+    });
+
+    it("replaces the beginning of the key log", async () => {
+      expect(await offline()).to.deep.equal({ applied: tail, epochs: [3] });
+    });
+
+    const doubts: Record<string, () => Promise<unknown>> = {
+      "it is truncated": () => truncate(snapshotFile(), 10),
+      "other users can write it": () => chmod(snapshotFile(), 0o666),
+      "the log starts another history before its end": () => append(messages.slice(-tail - 1)),
+      "the log was rewritten": async () => {
+        await writeFile(logOf(), "\n");
+        await append(messages);
+      },
+    };
+    for (const [doubt, prepare] of Object.entries(doubts)) {
+      it(`yields to the whole key log if ${doubt}`, async () => {
+        await prepare();
+        expect(await offline()).to.deep.equal({ applied: messages.length, epochs: [3] });
+      });
+    }
+
+    it("shows no key that a shorter or missing key log lacks", async () => {
+      await writeFile(logOf(), "");
+      await append(messages.slice(0, 9));
+      expect(await offline()).to.deep.equal({ applied: 9, epochs: [0] });
+      await rm(logOf());
+      expect(await offline()).to.deep.equal({ applied: 0, epochs: [] });
+    });
+
+    it("gives status the state of a full replay, with the other nodes' events and the times", async () => {
+      const active = refreshedKey(0);
+      const proposal = active[4]!.hash;
+      const stream = [
+        ...active,
+        event("n2", "zone-known", { proposal, party: 2 }),
+        event("alice", "destroyed", { proposal }),
+      ].map((message, index) => ({ ...message, seq: index + 1 }));
+      await rm(snapshotFile());
+      const { state } = await status(stream);
+      expect(state).to.have.nested.property("[0][0].dealing.knowZone.size", 1);
+      expect(state).to.have.nested.property("[1].deleted.size", 1);
+      await run(stream);
+      expect(await status(stream)).to.deep.equal({ replayed: 0, state });
+    });
+
+    it("stays unchanged if status finds that the stream differs", async () => {
+      const before = await readFile(snapshotFile());
+      expect((await status(messages)).replayed).to.equal(tail);
+      const rebuilt = messages.map((one) => ({ ...one, time: "2027-01-01T00:00:00.000Z" }));
+      expect((await status(rebuilt)).replayed).to.equal(messages.length);
+      afterDays(8);
+      await status(messages);
+      expect(await readFile(snapshotFile())).to.deep.equal(before);
+    });
   });
 });

@@ -39,19 +39,21 @@ import type { StreamReader } from "../../streams/read.js";
 import { allKeys, parseSubject, streamNames } from "../../streams/wire/subjects.js";
 import { TokenObjects, type ObjectsState } from "../../streams/wire/token-objects.js";
 import { isStep } from "../../streams/wire/keys.js";
-import { SnapshotFile } from "../../streams/snapshot-file.js";
-import { Snapshots } from "../../streams/snapshots.js";
+import type { SnapshotFile } from "../../streams/snapshot-file.js";
+import { Snapshots, type Snapshot } from "../../streams/snapshots.js";
 import { encodings, hashes, type KeyInfo, type RateLimit, type RecordedBackup } from "../api.js";
 import { needsPreimage } from "../../keys/policy.js";
 import { policyOfLimits } from "../keygen/policy-limits.js";
 import type { RosterTracker } from "../../keys/roster-tracker.js";
 import { cachedKeyOf } from "../../keys/threshold-key.js";
 
-interface ClientKeyState {
+export interface ClientKeyState {
   readonly keys: TrackerState;
   readonly objects: ObjectsState;
   readonly sequences: Map<string, number[]>;
 }
+
+export type KeysSnapshotFile = SnapshotFile<Snapshot<ClientKeyState>>;
 
 export class KeyRecords {
   readonly #cluster: Cluster;
@@ -70,7 +72,7 @@ export class KeyRecords {
     connection: NatsConnection,
     reader: StreamReader,
     log: Logger,
-    snapshotPath?: string,
+    snapshotFile?: KeysSnapshotFile,
   ) {
     this.#cluster = cluster;
     this.#lives = new KeyTracker(cluster, {
@@ -87,7 +89,7 @@ export class KeyRecords {
       stream: streamNames.keys,
       filter: allKeys,
       log,
-      snapshots: snapshotPath === undefined ? undefined : this.#snapshotsAt(snapshotPath),
+      snapshots: snapshotFile && this.#snapshotsIn(snapshotFile),
       apply: (message) => {
         if (!this.#take(message)) {
           log.warn(
@@ -105,9 +107,9 @@ export class KeyRecords {
   /** Certificates and data. */
   readonly objects: TokenObjects;
 
-  #snapshotsAt(path: string): Snapshots<ClientKeyState> {
+  #snapshotsIn(file: KeysSnapshotFile): Snapshots<ClientKeyState> {
     return new Snapshots<ClientKeyState>({
-      file: new SnapshotFile(path, this.#cluster, "client"),
+      file,
       reader: this.#reader,
       log: this.#log,
       projection: {

@@ -6,9 +6,9 @@ import { silentLogger } from "../../log.js";
 import type { OpenMember } from "../../members/member.js";
 import { listenForHeartbeats, reportsOf } from "../../streams/heartbeats.js";
 import { StreamReader } from "../../streams/read.js";
-import { snapshotPath } from "../../streams/snapshot-file.js";
+import { clientSnapshotFile } from "../../streams/snapshot-file.js";
 import { isRejected } from "../../keys/roster-tracker.js";
-import { KeyRecords } from "./key-records.js";
+import { KeyRecords, type KeysSnapshotFile } from "./key-records.js";
 
 export interface RosterProgress {
   /** The nodes that have approved the proposal, while it is open. */
@@ -35,7 +35,7 @@ export class RosterWatch {
   ): Promise<RosterWatch> {
     const { name, cluster, connection } = member;
     listenForHeartbeats(cluster, connection, () => undefined);
-    const snapshot = await snapshotPath(`keys.${name}`, cluster);
+    const snapshot: KeysSnapshotFile | undefined = await clientSnapshotFile(name, cluster);
     return new RosterWatch(
       member,
       new KeyRecords(cluster, connection, new StreamReader(connection), silentLogger, snapshot),

@@ -2,6 +2,7 @@
 import { nodesWithShare } from "../../keys/dealing.js";
 import { retentionOf } from "../../keys/destruction.js";
 import { guardInForce } from "../../keys/guard-record.js";
+import type { KeyTimes } from "../../keys/key-times.js";
 import type { KeyRecord, KeyState } from "../../keys/key-record.js";
 import { needsRecord, type KeySummary } from "../../keys/key-summary.js";
 import { unconfirmedNodes } from "../../keys/settlement.js";
@@ -17,7 +18,6 @@ import {
 import { custodyOf, type KeyCustody } from "./backups.js";
 import { deletionNotesOf } from "./deletions.js";
 import { withNewestProofs } from "./joint-keys.js";
-import type { KeyHistory } from "./key-history.js";
 import type { KeysRead } from "./key-state.js";
 import { notesOnProposals } from "./rosters.js";
 import type { OlderShares, RecentEvent } from "./types.js";
@@ -37,7 +37,7 @@ export interface KeyOverview {
   /** Most are outlines. */
   readonly records: readonly NamedRecord[];
   readonly summaries: readonly KeySummary[];
-  readonly times: Pick<KeyHistory, "backups" | "deleted">;
+  readonly times: Pick<KeyTimes, "backups" | "deleted">;
   /** The newest first. */
   readonly events: readonly RecentEvent[];
   readonly deletions: readonly string[];

@@ -1,67 +1,69 @@
-/** @module Reads the state of all keys once, for `thsm status`, starting from a snapshot if it can. */
-import { HsmError } from "../../errors.js";
+/** @module Reads the state of all keys once, for `thsm status`, starting from its own snapshot or that of the host's service. */
+import { unlessRefused } from "../../errors.js";
+import type { KeyTimes } from "../../keys/key-times.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
 import { silentLogger } from "../../log.js";
+import type { NodeState } from "../../streams/logged-history.js";
 import type { StreamReader } from "../../streams/read.js";
-import { SnapshotFile, snapshotPath } from "../../streams/snapshot-file.js";
-import { Snapshots } from "../../streams/snapshots.js";
+import {
+  clientSnapshotFile,
+  nodeSnapshotFile,
+  SnapshotFile,
+  snapshotPath,
+} from "../../streams/snapshot-file.js";
+import { Snapshots, type Snapshot } from "../../streams/snapshots.js";
 import { allKeys, streamNames } from "../../streams/wire/subjects.js";
-import { applyNoting, newHistory, type KeyHistory } from "./key-history.js";
 import type { Viewer } from "./viewer.js";
 
 export interface KeysRead {
   readonly tracker: KeyTracker;
-  readonly history: KeyHistory;
+  readonly history: KeyTimes;
 }
 
-/** @throws HsmError `ERR_BROKER_UNREACHABLE` */
+/** Status writes the first form, and a client's snapshot includes it. */
+type State = { readonly keys: TrackerState } | NodeState<TrackerState>;
+
+/** `stateDirectory` is a client's, and `dataDir` a node's. @throws HsmError `ERR_BROKER_UNREACHABLE` */
 export async function readKeys(
   { cluster, name }: Pick<Viewer, "cluster" | "name">,
   reader: StreamReader,
   stateDirectory: string | undefined,
+  dataDir?: string,
 ): Promise<KeysRead> {
-  let history = newHistory();
   // Skip `ready` events. They matter only to the dealer, and make up two in five of a key's events.
   const tracker = new KeyTracker(cluster, {
     needs: (type) => type !== "ready",
     shrinksErased: true,
   });
   const path = await snapshotPath(`status.${name}`, cluster, stateDirectory);
-  const snapshots =
-    path === undefined
-      ? undefined
-      : new Snapshots<{ keys: TrackerState; history: KeyHistory }>({
-          file: new SnapshotFile(path, cluster, "status"),
-          projection: {
-            snapshot: () => {
-              const keys = tracker.snapshot();
-              return keys && { keys, history };
-            },
-            restore: (state) => {
-              if (!tracker.restore(state.keys)) return false;
-              ({ history } = state);
-              return true;
-            },
-          },
-          reader,
-          log: silentLogger,
-        });
+  const snapshots = new Snapshots<State>({
+    file: path === undefined ? undefined : new SnapshotFile(path, cluster, "status"),
+    borrowed:
+      dataDir === undefined
+        ? await clientSnapshotFile<Snapshot<State>>(name, cluster, stateDirectory)
+        : nodeSnapshotFile<Snapshot<State>>(dataDir, cluster, name),
+    projection: {
+      snapshot: () => {
+        const keys = tracker.snapshot();
+        return keys && { keys };
+      },
+      restore: (state) => tracker.restore("keys" in state ? state.keys : state.directory.keys),
+    },
+    reader,
+    log: silentLogger,
+  });
   try {
-    const applied = (await snapshots?.resume()) ?? 0;
+    const applied = await snapshots.resume();
     const last = await reader.lastSeq(streamNames.keys, allKeys);
     for await (const entry of reader.replay(streamNames.keys, applied + 1, last)) {
       if (!("message" in entry)) continue;
-      snapshots?.note(entry.message);
-      try {
-        applyNoting(history, tracker, cluster, entry.message);
-      } catch (error) {
-        // An invalid event changes no key. The audit reports it.
-        if (!(error instanceof HsmError)) throw error;
-      }
+      snapshots.note(entry.message);
+      // An invalid event changes no key. The audit reports it.
+      unlessRefused(() => tracker.apply(entry.message));
     }
-    snapshots?.saveIfDue();
-    return { tracker, history };
+    snapshots.saveIfDue();
+    return { tracker, history: tracker.times };
   } finally {
-    await snapshots?.close();
+    await snapshots.close();
   }
 }

@@ -92,7 +92,12 @@ export async function observe(
   {
     isQuick,
     stateDirectory,
-  }: { readonly isQuick: boolean; readonly stateDirectory: string | undefined },
+    dataDir,
+  }: {
+    readonly isQuick: boolean;
+    readonly stateDirectory: string | undefined;
+    readonly dataDir?: string | undefined;
+  },
 ): Promise<Observed> {
   const { connection, role, cluster, tls } = viewer;
   const reader = new StreamReader(connection);
@@ -102,7 +107,7 @@ export async function observe(
   const [blames, keys, streams, expiries, overdue, retiredConsumers, archives, agents, machines] =
     await Promise.all([
       unlessUnreachable(blamesOf(viewer, reader)),
-      unlessUnreachable(readKeys(viewer, reader, stateDirectory)),
+      unlessUnreachable(readKeys(viewer, reader, stateDirectory, dataDir)),
       lookAtStreams(viewer, isEveryServerUp),
       tls === undefined
         ? []

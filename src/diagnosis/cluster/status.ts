@@ -2,7 +2,9 @@
  * @module Collects the state of a cluster, as far as the asking member may see it. It only reads, and gives a
  * verdict even if everything is down.
  */
+import { NodeDataConfig } from "../../approvals/mailbox.js";
 import { HsmError } from "../../errors.js";
+import { readConfig } from "../../identity/settings-file.js";
 import { explainFailure } from "../../streams/connect-failure.js";
 import { greetings, type Greeting, addressOf } from "../../streams/greetings.js";
 import { clusterDigest } from "../../streams/wire/cluster-digest.js";
@@ -111,6 +113,10 @@ export async function statusWith(
   // The doctor, not the status, reports an invalid client.toml.
   const own =
     role === "client" ? await readClientConfig(configFile).catch(() => undefined) : undefined;
+  const node =
+    role === "node"
+      ? await readConfig(NodeDataConfig, configFile, true).catch(() => undefined)
+      : undefined;
   const requestMs = (own ?? new ClientConfig()).timeoutMs;
   const greeted = await greetings(cluster.servers, greetMs);
   const servers = greeted.flatMap(({ server, absence }) =>
@@ -147,6 +153,7 @@ export async function statusWith(
       ...options,
       requestMs,
       stateDirectory: own?.outboxDirectory,
+      dataDir: node?.dataDir,
       acceptKeyLoss: config?.acceptKeyLoss,
       acceptCustodians: config?.acceptCustodians,
       generator: own && (await generatorOf(own, cluster)),
@@ -176,6 +183,8 @@ interface Viewpoint extends Required<LocalStatusOptions> {
   readonly requestMs: number;
   /** Where a client keeps its snapshots. */
   readonly stateDirectory: string | undefined;
+  /** Where a node keeps its snapshot. */
+  readonly dataDir: string | undefined;
   readonly acceptKeyLoss: readonly string[] | undefined;
   readonly acceptCustodians: readonly string[] | undefined;
   readonly makesNoBackups: boolean;

@@ -1,4 +1,5 @@
 /** @module The result of `clusterStatus`, which `thsm status --json` prints. */
+import type { RecentEvent } from "../../keys/key-times.js";
 import type { Role } from "../../identity/cluster.js";
 import type { KeyState } from "../../keys/key-record.js";
 import type { ZoneApproval } from "./approvals.js";
@@ -117,15 +118,7 @@ export interface Deadline {
   readonly machine?: string;
 }
 
-export interface RecentEvent {
-  readonly kind: "restore" | "destruction" | "revival" | "roster";
-  /** By the clock of NATS. */
-  readonly time: string;
-  readonly keyId?: string;
-  readonly label?: string;
-  readonly name?: string;
-  readonly text: string;
-}
+export type { RecentEvent };
 
 export interface ClusterStatus {
   readonly version: 1;

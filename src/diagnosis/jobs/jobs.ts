@@ -1,13 +1,15 @@
-/** @module The checks that talk to NATS. Their arguments and results are plain data, so that they can run in another process. */
+/** @module The checks that talk to NATS, or decode a node's files. Their arguments and results are plain data, so that they can run in another process. */
 import { statusWith, UnseenStatusError, type LocalStatusOptions } from "../cluster/status.js";
 import type { Standing } from "../cluster/health.js";
 import { asHsmError, describeError, isDenial, type HsmError } from "../../errors.js";
 import { tryLogins } from "./logins.js";
+import { listNodeShares } from "./node-shares.js";
 import { publishOwnReport } from "./publish.js";
 import { findZoneKeys } from "./zone-keys.js";
 
 interface Signatures {
   readonly logins: typeof tryLogins;
+  readonly nodeShares: typeof listNodeShares;
   readonly publish: typeof publishOwnReport;
   readonly zoneKeys: typeof findZoneKeys;
   readonly status: (
@@ -21,6 +23,7 @@ export type JobResult<N extends JobName> = Awaited<ReturnType<Signatures[N]>>;
 
 export const jobs: { readonly [N in JobName]: (input: JobInput<N>) => Promise<JobResult<N>> } = {
   logins: tryLogins,
+  nodeShares: listNodeShares,
   publish: publishOwnReport,
   zoneKeys: findZoneKeys,
   status: (options) => statusWith(options.configFile, options),

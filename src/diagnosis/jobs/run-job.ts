@@ -10,6 +10,7 @@ import { jobs, type JobFailure, type JobInput, type JobName, type JobResult } fr
 /** The first status of a cluster with tens of thousands of keys takes minutes. */
 const limitsMs: Readonly<Record<JobName, number>> = {
   logins: 90_000,
+  nodeShares: 1_800_000,
   publish: 30_000,
   zoneKeys: 40_000,
   status: 1_800_000,

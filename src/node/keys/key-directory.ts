@@ -86,7 +86,7 @@ export class KeyDirectory {
       verify,
       capacity,
       shrinksErased: true,
-      needs: (type, sender) => isNeeded(type, sender === node),
+      needs: isNeeded,
       onRejudged: (record, before) => {
         this.#update(record, before);
         for (const entry of this.#entriesOf(record)) options.onChange(entry);
@@ -251,7 +251,7 @@ export class KeyDirectory {
         `${event.type} of key ${event.key} names the unknown node ${unknown}`,
       );
     const before = this.#lives.get(event.key);
-    const { record } = this.#lives.take(event, message.hash);
+    const { record } = this.#lives.take(event, message.hash, message.time);
     this.#refused.delete(message.hash);
     if (isOwn) this.#remember(event, true);
     if (record === undefined) return;
@@ -328,9 +328,7 @@ function stepName(event: KeyEvent): string | undefined {
   return isKept ? event.proposal + event.type : undefined;
 }
 
-/** Skips the nodes' events that no rule depends on, except those that this node must remember having published. */
-function isNeeded(type: string, isOwn: boolean): boolean {
-  if (!isKeyEventType(type)) return false;
-  const step = stepOf({ type });
-  return step === "acknowledge" || step === "enforce-zone" ? isOwn : step !== "ready";
+/** Skips only what status skips too, because status starts from the node's snapshot. */
+function isNeeded(type: string): boolean {
+  return isKeyEventType(type) && stepOf({ type }) !== "ready";
 }

@@ -1,8 +1,9 @@
 /** @module Feeds THSM_KEY to the node's key log and key directory, starting from the node's snapshot if it can. */
-import { join } from "node:path";
 import type { Cluster } from "../../identity/cluster.js";
+import type { TrackerState } from "../../keys/key-tracker.js";
 import { StreamFollower, type FollowOptions } from "../../streams/follow.js";
-import { nodeSnapshotName, SnapshotFile } from "../../streams/snapshot-file.js";
+import type { NodeState } from "../../streams/logged-history.js";
+import { nodeSnapshotFile } from "../../streams/snapshot-file.js";
 import { Snapshots, type Projection } from "../../streams/snapshots.js";
 import { allKeys, streamNames } from "../../streams/wire/subjects.js";
 import type { DirectoryState, KeyDirectory } from "./key-directory.js";
@@ -21,16 +22,14 @@ export interface KeyFollowerOptions extends Pick<
   readonly snapshotInterval?: number | undefined;
 }
 
-export interface NodeKeyState {
+export interface NodeKeyState extends NodeState<TrackerState> {
   readonly directory: DirectoryState;
-  /** The key log's length, up to which it holds the snapshot's events. */
-  readonly logBytes: number;
 }
 
 export function followKeys(options: KeyFollowerOptions): StreamFollower {
   const { cluster, node, dataDir, keyLog, directory, reader, log } = options;
   const snapshots = new Snapshots<NodeKeyState>({
-    file: new SnapshotFile(join(dataDir, nodeSnapshotName), cluster, `node ${node}`),
+    file: nodeSnapshotFile(dataDir, cluster, node),
     projection: nodeProjection(options),
     interval: options.snapshotInterval,
     reader,

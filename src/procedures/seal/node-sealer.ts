@@ -6,11 +6,11 @@ import { timingSafeEqual } from "node:crypto";
 import { dirname, join } from "node:path";
 import { statfs } from "node:fs/promises";
 import { isUtf8 } from "node:buffer";
+import { runJob } from "../../diagnosis/jobs/run-job.js";
 import { HsmError } from "../../errors.js";
-import { readCluster } from "../../identity/cluster.js";
 import { newRecoveryCode } from "../../identity/recovery-code.js";
 import {
-  checkShares,
+  checkListedShares,
   Conversion,
   fetchSealingKey,
   hasCredential,
@@ -152,9 +152,11 @@ export class NodeSealer {
 
   /** The file may be a wrong or an older one. After a conversion with that, the right one would open nothing. */
   async #requireOwnSecret(): Promise<void> {
-    const { dataDir, name, cluster } = this.#config;
+    const { dataDir, name: node, cluster: clusterFile } = this.#config;
+    // A process that can return to root must not decode the node's snapshot.
+    const listed = await runJob(this.#user, "nodeShares", { dataDir, node, clusterFile });
     const { verified, unverified, unusable, isLocked } = await asOwner(this.#user, async () =>
-      checkShares(dataDir, name, await readCluster(cluster), await this.#conversion.inspect()),
+      checkListedShares(await this.#conversion.inspect(), listed),
     );
     const damaged = unusable.find(({ cause }) => cause === "damaged");
     // A recovery must not depend on the key log.

@@ -1,8 +1,10 @@
 import { existsSync } from "node:fs";
+import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { silentLogger } from "../../../src/log.js";
-import { TestCluster } from "../../support/dev-cluster.js";
+import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
+import { run } from "../../support/run.js";
 import { until } from "../../support/until.js";
 
 describe("a cluster whose key was refreshed twenty times", function () {
@@ -41,6 +43,19 @@ describe("a cluster whose key was refreshed twenty times", function () {
       const hasLoaded = async (): Promise<boolean> =>
         (await cluster.log(name)).includes("snapshot-loaded");
       await until(`${name} starts from its snapshot`, hasLoaded);
+    }
+
+    // After a replay of so many events, status would have saved a snapshot of its own.
+    for (const config of ["client/client.toml", "nodes/n1/node.toml"]) {
+      const cache = cluster.path("empty-cache");
+      await rm(join(cluster.dir, "client/status.c1.snapshot"), { force: true });
+      const env = { ...cluster.env, XDG_CACHE_HOME: cache };
+      const status = ["--json", "--config", join(cluster.dir, config), "status"];
+      const { stdout } = await run(process.execPath, [thsmProgram, ...status], { env });
+      expect(JSON.parse(String(stdout)).keys, config).to.deep.equal(before.keys);
+      const files = await readdir(cluster.dir, { recursive: true });
+      const cached = await readdir(cache, { recursive: true }).catch(() => []);
+      expect([...files, ...cached].join(), config).to.not.match(/status\.(c1|n1)\./);
     }
 
     const events: unknown[] = [];
