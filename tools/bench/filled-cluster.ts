@@ -3,8 +3,8 @@
  * has a roster and an agent, but no archiving auditor, which would reject the synthetic history.
  */
 import { existsSync } from "node:fs";
-import { readFile, stat, symlink, writeFile } from "node:fs/promises";
-import { dirname, join, resolve } from "node:path";
+import { readdir, readFile, rm, stat, symlink, writeFile } from "node:fs/promises";
+import { basename, dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parse, stringify } from "smol-toml";
 import { bringUp, startNats } from "../../src/procedures/dev/cluster.js";
@@ -221,11 +221,23 @@ export class FilledCluster {
   }
 
   /** Returns the milliseconds that `thsm status` takes. It warns of the missing archive. */
-  async status(): Promise<number> {
+  status(): Promise<number> {
+    return this.#time(["status"]);
+  }
+
+  /** Returns the milliseconds that a command takes without the snapshots of earlier commands. `config` is a relative path. */
+  async firstRun(config: string, command: string): Promise<number> {
+    const { dir } = this.cluster;
+    for (const file of await readdir(`${dir}/`, { recursive: true }))
+      if (/^(status|receipts)\..*\.snapshot$/.test(basename(file))) await rm(join(dir, file));
+    return await this.#time(["--config", join(dir, config), command]);
+  }
+
+  async #time(args: readonly string[]): Promise<number> {
     const beganMs = performance.now();
     const options = { env: this.cluster.env, timeoutMs: longestMs };
-    const { code, text } = await run(process.execPath, [thsmProgram, "status"], options);
-    if (code !== 0 && code !== 3) throw new Error(`thsm status: ${text.slice(-2000)}`);
+    const { code, text } = await run(process.execPath, [thsmProgram, ...args], options);
+    if (code !== 0 && code !== 3) throw new Error(`thsm ${args.join(" ")}: ${text.slice(-2000)}`);
     return performance.now() - beganMs;
   }
 

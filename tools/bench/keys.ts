@@ -12,12 +12,13 @@ import { childrenMs, processorMs, quantile } from "./measure.js";
 import { startBuild } from "./other-build.js";
 import { usageByKind } from "./usage.js";
 
-const parts = ["fill", "sign", "find", "generate", "spread", "idle", "starts", "builds"];
+const parts = ["fill", "sign", "find", "generate", "spread", "idle", "starts", "doctor", "builds"];
 const usage = `npm run bench -- keys [--live 2000] [--erased 1000] [--parties 5] [--dir DIR] [--builds DIR,DIR] [--only LIST]
-    [--seconds 3] [--rounds 3] [--warm-up 10] [--idle 60]
+    [--few 100] [--seconds 3] [--rounds 3] [--warm-up 10] [--idle 60]
 
-  --live N       the P-256 keys of the large cluster; the small one has 100
+  --live N       the P-256 keys of the large cluster
   --erased N     its keys that were destroyed and erased
+  --few N        the P-256 keys of the small cluster
   --parties N    the nodes of each cluster
   --dir DIR      keeps the large cluster in this new directory, or uses the one that it holds
   --builds LIST  built checkouts or releases with which to compare a signature and a generation
@@ -27,11 +28,12 @@ const usage = `npm run bench -- keys [--live 2000] [--erased 1000] [--parties 5]
   --warm-up N    how many seconds each kind of call is first repeated, so that Node.js has compiled its code
   --idle N       how many seconds the clusters idle`;
 
-const fewKeys = 100;
+const usualFewKeys = 100;
 const spreadKeys = 500;
 const callers = 64;
 
 interface Options extends FillPlan {
+  readonly fewKeys: number;
   readonly dir: string | undefined;
   readonly builds: readonly string[];
   readonly only: readonly string[];
@@ -46,9 +48,22 @@ type Row = readonly string[];
 
 const flags = readFlags(
   usage,
-  ["live", "erased", "parties", "dir", "builds", "only", "seconds", "rounds", "warm-up", "idle"],
+  [
+    "live",
+    "erased",
+    "few",
+    "parties",
+    "dir",
+    "builds",
+    "only",
+    "seconds",
+    "rounds",
+    "warm-up",
+    "idle",
+  ],
   (typed): Options => ({
-    live: typed.number("live", 2000, 1_000_000, fewKeys),
+    live: typed.number("live", 2000, 1_000_000, usualFewKeys),
+    fewKeys: typed.number("few", usualFewKeys, usualFewKeys, 1),
     erased: typed.number("erased", 1000, 1_000_000, 0),
     parties: typed.number("parties", 5, 7, 3),
     dir: typed.text("dir"),
@@ -67,7 +82,7 @@ if (flags !== undefined) {
 }
 
 async function compareSizes(options: Options): Promise<void> {
-  const { live, erased, parties, dir, only } = options;
+  const { live, erased, fewKeys, parties, dir, only } = options;
   const few = new FilledCluster({ live: fewKeys, erased: 0, parties });
   const many = new FilledCluster({ live, erased, parties });
   try {
@@ -97,12 +112,14 @@ async function compareSizes(options: Options): Promise<void> {
     await both(applications, (one) => one.stop());
     for (const one of pair) one.stopScraping();
     if (only.includes("starts")) print(await measureStarts(pair, options));
+    if (only.includes("doctor")) print(await measureDoctor(pair, options));
   } finally {
     await Promise.all([few.close(), many.close()]);
   }
 }
 
 async function measureCalls([few, many]: Pair<Application>, options: Options): Promise<Row[]> {
+  const { fewKeys } = options;
   const rows: Row[] = [];
   const add = async (name: string, calls: Calls, ofMany: Calls = calls): Promise<void> => {
     if (!options.only.includes(calls.action)) return;
@@ -144,18 +161,41 @@ async function peaksOf(pair: Pair<FilledCluster>, when: string): Promise<Row[]> 
 async function measureStarts(pair: Pair<FilledCluster>, { rounds }: Options): Promise<Row[]> {
   const spentBy = async ({ cluster }: FilledCluster, name: string): Promise<number> =>
     await processorMs(await cluster.pidOf(name));
-  // Each returns the elapsed time and the CPU time.
-  const starts: Record<string, (one: FilledCluster) => Promise<Pair<number>>> = {
+  return await timeAll(pair, rounds, {
     "Restart of a node": async (one) => [await one.restartNode("n1"), await spentBy(one, "n1")],
     "Restart of the daemon": async (one) => [
       await one.restartDaemon(),
       await spentBy(one, "pkcs11d"),
     ],
-    async "`thsm status`"(one) {
-      const before = await childrenMs();
-      return [await one.status(), (await childrenMs()) - before];
-    },
-  };
+    "`thsm status`": (one) => withChildren(() => one.status()),
+  });
+}
+
+/** Every run is a first one: it finds only the snapshots of the services. */
+function measureDoctor(pair: Pair<FilledCluster>, { rounds }: Options): Promise<Row[]> {
+  const first =
+    (config: string, command: string) =>
+    (one: FilledCluster): Promise<Pair<number>> =>
+      withChildren(() => one.firstRun(config, command));
+  return timeAll(pair, rounds, {
+    "First `thsm doctor` on a node": first("nodes/n1/node.toml", "doctor"),
+    "First `thsm doctor` on a client": first("client/client.toml", "doctor"),
+    "First `thsm status` on a node": first("nodes/n1/node.toml", "status"),
+    "First `thsm status` on a client": first("client/client.toml", "status"),
+  });
+}
+
+async function withChildren(elapsedMs: () => Promise<number>): Promise<Pair<number>> {
+  const before = await childrenMs();
+  return [await elapsedMs(), (await childrenMs()) - before];
+}
+
+/** Each of `starts` returns the elapsed time and the CPU time. */
+async function timeAll(
+  pair: Pair<FilledCluster>,
+  rounds: number,
+  starts: Record<string, (one: FilledCluster) => Promise<Pair<number>>>,
+): Promise<Row[]> {
   const rows: Row[] = [];
   for (const [name, start] of Object.entries(starts)) {
     note(name);
