@@ -35,6 +35,7 @@ import type { LocalFiles } from "./local-files.js";
 import type { Pace } from "./pace.js";
 import { ReplicaRepair } from "./replica/repair.js";
 import { ReplicaWatch } from "./replica/watch.js";
+import { RequestConsumers } from "./request-consumers.js";
 import { StreamKeeper, type StreamGoal } from "./stream-keeper.js";
 import { moveStreams } from "./stream-mover.js";
 import { Trimmer } from "./trimmer.js";
@@ -173,6 +174,7 @@ async function tasksOf(
     );
   context.livePeers = livePeers;
   const placer = new LeaderPlacer(connection, log);
+  const consumers = new RequestConsumers({ connection, manager, cluster, log });
   const replica = {
     files,
     connection,
@@ -200,6 +202,15 @@ async function tasksOf(
       context.warnings.set("when-full", whenFullWarning(context.loaded, peers));
       const republishes = isRepublishing(files.dir);
       await keeper.maintain({ ...goalOf(context.loaded, peers), republishes });
+    },
+    "maintain the consumers of THSM_REQ": async () => {
+      if (context.loaded === undefined) return;
+      const peers = livePeers();
+      await consumers.pass({
+        nodes: context.loaded.agent.nodes,
+        agents: peers.length === files.config.hosts.length - 1 ? peers : undefined,
+        mayLead: mayLead(context, peers),
+      });
     },
     "check or repair its copy of THSM_KEY": async () => {
       const slow = setTimeout(warn, slowCheckMs, "it is still checking its copy of THSM_KEY");

@@ -119,51 +119,31 @@ export class StreamKeeper {
     await syncDirectory(dirname(this.#marker));
   }
 
-  /** A new consumer starts at the oldest request. Its node skips those that it has answered and those that have expired. */
+  /** `RequestConsumers` creates those on THSM_REQ. */
   async #consumerSteps({ agent, isRosterAgreed }: StreamGoal): Promise<(() => Promise<void>)[]> {
     const { consumers } = this.#manager;
     const steps = [];
     for (const stream of [streamNames.deals, streamNames.requests]) {
-      const present = await this.#consumersOf(stream);
-      for (const [of, settings] of agent.nodes.flatMap(nodeConsumers)) {
+      const present = await consumersOf(this.#connection, stream);
+      for (const [of, settings] of agent.nodes.flatMap((node) =>
+        nodeConsumers(node, [streamNames.deals]),
+      )) {
         const consumer = settings.durable_name ?? "";
         if (of !== stream || present.includes(consumer)) continue;
         steps.push(async () => {
           await consumers.add(stream, settings);
-          this.#log.info(
-            { event: "consumer-created", stream, consumer },
-            "created a node's consumer",
-          );
+          this.#log.info({ event: "consumer-created", stream, consumer }, "created a consumer");
         });
       }
       for (const consumer of agent.formerNodes.map(nodeConsumer)) {
         if (!isRosterAgreed || !present.includes(consumer)) continue;
         steps.push(async () => {
           await consumers.delete(stream, consumer);
-          this.#log.info(
-            { event: "consumer-removed", stream, consumer },
-            "removed a retired node's consumer",
-          );
+          this.#log.info({ event: "consumer-removed", stream, consumer }, "removed a consumer");
         });
       }
     }
     return steps;
-  }
-
-  /** The library's list would ask each consumer's leader, and leave out those that have none. */
-  async #consumersOf(stream: string): Promise<unknown[]> {
-    const reply = await this.#connection.request(`$JS.API.CONSUMER.NAMES.${stream}`, "", {
-      timeout: 5000,
-    });
-    const { consumers, error } = reply.json<{
-      consumers?: unknown;
-      error?: { description?: string };
-    }>();
-    if (error === undefined) return Array.isArray(consumers) ? consumers : [];
-    throw new HsmError(
-      "ERR_BROKER",
-      `cannot list the consumers of ${stream}: ${error.description}`,
-    );
   }
 
   #growthSteps(
@@ -233,6 +213,17 @@ export class StreamKeeper {
     const discard = discardFor(stream, mode);
     await this.#manager.streams.update(stream, { ...more, max_msgs: -1, discard });
   }
+}
+
+/** The library's list would ask each consumer's leader, and leave out those that have none. */
+export async function consumersOf(connection: NatsConnection, stream: string): Promise<unknown[]> {
+  const reply = await connection.request(`$JS.API.CONSUMER.NAMES.${stream}`, "", { timeout: 5000 });
+  const { consumers, error } = reply.json<{
+    consumers?: unknown;
+    error?: { description?: string };
+  }>();
+  if (error === undefined) return Array.isArray(consumers) ? consumers : [];
+  throw new HsmError("ERR_BROKER", `cannot list the consumers of ${stream}: ${error.description}`);
 }
 
 export async function existingStreams(

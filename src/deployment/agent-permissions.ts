@@ -44,6 +44,13 @@ export const placementCalls = {
   stepDown: "$JS.API.STREAM.LEADER.STEPDOWN.THSM_REQ",
 } as const;
 
+export const sharedConsumerCalls = {
+  create: "$JS.API.CONSUMER.CREATE.THSM_REQ.nodes.thsm.v1.req.>",
+  info: "$JS.API.CONSUMER.INFO.THSM_REQ.nodes",
+  delete: "$JS.API.CONSUMER.DELETE.THSM_REQ.nodes",
+  stepDown: "$JS.API.CONSUMER.LEADER.STEPDOWN.THSM_REQ.nodes",
+} as const;
+
 export const keyStepDown = "$JS.API.STREAM.LEADER.STEPDOWN.THSM_KEY";
 
 const anybody = reportSubjects("*");
@@ -88,6 +95,8 @@ export function agentPermissions(agent: AgentInput): NatsPermissions {
         ]),
         ...rotatedStreams.map((stream) => `$JS.API.STREAM.PURGE.${stream}`),
         ...deletions(agent.formerNodes),
+        ...agent.nodes.map((node) => `$JS.API.CONSUMER.DELETE.THSM_REQ.node-${node}`),
+        ...Object.values(sharedConsumerCalls),
         statusProbeSubject,
         own.report,
         own.ask,

@@ -42,7 +42,7 @@ export function nodePermissions(name: string): NatsPermissions {
           `$JS.ACK._.*.${stream}.node-${name}.>`,
         ]),
         ...keyDirectory,
-        // To read requests while its consumer has no leader, and the request that the history guard remembers.
+        // To read the requests that no consumer has delivered, and the request that the history guard remembers.
         "$JS.API.DIRECT.GET.THSM_REQ",
         ...own.map((subject) => directGet(subject)),
         // After a crash, a server can fail to deliver messages that are in its work queue.
@@ -54,7 +54,7 @@ export function nodePermissions(name: string): NatsPermissions {
     subscribe: {
       allow: [
         inbox(name),
-        // Only nodes of release 0.3.0 subscribe to this.
+        // The shared consumer delivers here.
         "thsm.v1.stored.req.>",
         "thsm.v1.stored.key.>",
         `thsm.v1.round.*.${name}.>`,

@@ -8,8 +8,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../errors.js";
 import { toBase64url } from "../util/encoding.js";
 import type { IdentityKey } from "../identity/identity-key.js";
-import type { Logger } from "../log.js";
-import { consume, type Junk } from "../streams/consume.js";
+import { consume } from "../streams/consume.js";
 import { Publisher } from "../streams/publish.js";
 import { StreamReader } from "../streams/read.js";
 import { Receipts } from "../streams/receipts.js";
@@ -58,7 +57,7 @@ import { RequestHandler } from "./signing/request-handler.js";
 import { Rounds } from "./signing/rounds.js";
 import { ShareWatch } from "./keys/share-watch.js";
 import { reconcile } from "./storage/reconcile.js";
-import { UndeliveredRequests } from "./signing/undelivered.js";
+import { receiveRequests, progressOf, type RequestSources } from "./signing/request-sources.js";
 import { keepRosters, type RosterKeeper } from "../identity/roster-files.js";
 import { type SigningKeys, SigningPool } from "./vault/index.js";
 
@@ -257,6 +256,7 @@ interface Signer {
   readonly keys: SigningKeys;
   readonly custody: Custody;
   readonly handler: RequestHandler;
+  readonly stopping: AbortController;
 }
 
 /** Creates the parts that store, redeal and refresh shares, and sign with them. */
@@ -300,6 +300,7 @@ async function makeSigner(
     now: clock.now,
     clockToleranceMs,
   };
+  const stopping = new AbortController();
   const handler = new RequestHandler({
     ...shared,
     guardChecks: custody.guardChecks,
@@ -312,8 +313,9 @@ async function makeSigner(
     requestsBefore,
     maxRequestLifetimeMs,
     takesParts: config.multiKeyRequests,
+    signal: stopping.signal,
   });
-  return { boot, pool, keys, rounds, custody, handler };
+  return { boot, pool, keys, rounds, custody, handler, stopping };
 }
 
 interface Parts extends Files, NatsParts, History, Signer {
@@ -325,18 +327,10 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   const { config, key, log, onFailure } = options;
   const { now } = options.clock;
   const { connection, outbox, answers, checkpoints, custody, handler, ignored } = parts;
-  const { boot, rounds } = parts;
+  const { boot, rounds, stopping } = parts;
   const { name: node } = config;
-  const stopping = new AbortController();
-  const undelivered = new UndeliveredRequests({
-    reader: parts.reader,
-    cluster: options.cluster,
-    log,
-    after: parts.requestsBefore,
-    handle: (one) => handler.handle(one),
-    signal: stopping.signal,
-  });
-  const health = await watchHealth(options, parts, undelivered);
+  let sources: RequestSources | undefined;
+  const health = await watchHealth(options, parts, () => sources);
   const snapshot = (): NodeSnapshot => snapshotOf({ ...parts, node, health });
   const announcements = new Announcements({
     node,
@@ -386,7 +380,8 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     forget: [forgetMs, forget],
   };
   undo.push(options.clock.repeat(jobs));
-  const consumers = consumeAll(node, parts, undelivered, log, stopping.signal);
+  sources = startRequests(options, parts);
+  const deals = consumeDeals(options, parts);
   undo.push(() => stopping.abort());
   void watchConnection(
     connection,
@@ -405,7 +400,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
     snapshot,
     async stop() {
       stopping.abort();
-      const drained = Promise.all([...consumers, handler.idle(), custody.idle()])
+      const drained = Promise.all([deals, handler.idle(), custody.idle()])
         .then(() => Promise.all([announcements.publishIgnored(), custody.checkState()]))
         .catch(logFailure);
       await Promise.race([drained, delay(drainMs, undefined, { ref: false })]);
@@ -418,7 +413,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
 async function watchHealth(
   { config, cluster, log }: NodeOptions,
   parts: Parts,
-  requests: UndeliveredRequests,
+  requests: () => RequestSources | undefined,
 ): Promise<Health> {
   const { name: node, maxRequestLifetimeMs } = config;
   const { connection, directory, vault, store, keys, pool, outbox, custody } = parts;
@@ -428,7 +423,7 @@ async function watchHealth(
   const path = new PathWatch({
     node,
     connection,
-    requests,
+    requests: () => progressOf(requests(), parts.requestsBefore),
     hasAgents: cluster.roster !== undefined,
     nodes: () => cluster.parties.length,
     threads: () => pool.progress,
@@ -449,46 +444,47 @@ async function watchHealth(
   });
 }
 
-/** Consumes signing requests, and the shares that are dealt to this node. */
-function consumeAll(
-  node: string,
-  { connection, ignored, checkpoints, custody, handler }: Parts,
-  undelivered: UndeliveredRequests,
-  log: Logger,
-  signal: AbortSignal,
-): Promise<void>[] {
-  const consumer = {
+function startRequests(
+  { config, cluster, log }: NodeOptions,
+  { connection, reader, ignored, checkpoints, handler, requestsBefore, stopping }: Parts,
+): RequestSources {
+  const seen = checkpoints.tree.size;
+  return receiveRequests({
+    node: config.name,
     connection,
-    consumer: nodeConsumer(node),
+    reader,
+    cluster,
     log,
-    signal,
-    ignore: (error: HsmError, junk: Junk) => {
+    signal: stopping.signal,
+    stored: requestsBefore,
+    seen,
+    isOver: (time) => handler.isOver(time),
+    record: (entry, time) => checkpoints.take(entry, time),
+    handle(entry) {
+      if ("message" in entry) handler.handle(entry.message);
+      // An earlier run has counted the junk that it saw.
+      else if (entry.seq > seen) ignored.count(entry.junk.code, entry.junk.message);
+    },
+  });
+}
+
+/** Consumes the shares that are dealt to this node. */
+function consumeDeals(
+  { config, log }: NodeOptions,
+  { connection, ignored, custody, stopping }: Parts,
+): Promise<void> {
+  return consume({
+    connection,
+    log,
+    signal: stopping.signal,
+    stream: streamNames.deals,
+    consumer: nodeConsumer(config.name),
+    handle: (one) => custody.handle(one),
+    ignore(error, junk) {
       ignored.count(error.code, error.message);
       junk.ack();
     },
-  };
-  return [
-    consume({
-      ...consumer,
-      stream: streamNames.requests,
-      pending: (count) => undelivered.pending(count),
-      silent: (isSilent) => undelivered.silent(isSilent),
-      handle: (one) => {
-        undelivered.delivered(one.message.seq);
-        checkpoints.take(one, (known) => handler.handle(known));
-      },
-      ignore: (error, junk) => {
-        undelivered.delivered(junk.seq);
-        ignored.count(error.code, error.message);
-        checkpoints.takeJunk(junk);
-      },
-    }),
-    consume({
-      ...consumer,
-      stream: streamNames.deals,
-      handle: (one) => custody.handle(one),
-    }),
-  ];
+  });
 }
 
 /** Asks the stream's leader, because a lagging replica may show a destroyed key as active. */

@@ -1,29 +1,37 @@
 /**
- * @module Reads a node's durable consumer, which delivers every stored message in order and repeats it until it
- * is acknowledged. The provisioner creates the consumer, and the node cannot change it.
+ * @module Receives what consumers deliver: a node's own durable consumer, which repeats each message until it is
+ * acknowledged, and the shared consumer, which sends each request once to all nodes. A node can change neither.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { jetstream, type ConsumerMessages, type JsMsg } from "@nats-io/jetstream";
-import type { NatsConnection } from "nats";
+import {
+  jetstream,
+  JetStreamApiCodes,
+  JetStreamApiError,
+  type ConsumerMessages,
+  type JsMsg,
+} from "@nats-io/jetstream";
+import type { Msg, NatsConnection, Subscription } from "nats";
 import { describeError, HsmError, reasonOf } from "../errors.js";
 import type { Logger } from "../log.js";
 import { assembleMessage, type StoredMessage } from "./wire/envelope.js";
 import { hidesStream, signatureOf } from "./headers.js";
-import { parseSubject, type StreamName } from "./wire/subjects.js";
+import type { Entry } from "./replies.js";
+import { pushedRequests, sharedConsumerName } from "./settings.js";
+import { parseSubject, streamNames, type StreamName } from "./wire/subjects.js";
 
 const retryMs = 500;
+/** How often an optional consumer is looked for while it does not exist. */
+const absentMs = 30_000;
 /** Messages delivered ahead of their acknowledgement. */
 const prefetch = 256;
-/** Lifetime of a pull request on the server. A lost pull request delays delivery by this long. */
-const pullExpiryMs = 6000;
-/** Interval of the server's idle heartbeats. After two are missed, the pull is repeated until they resume. */
-const heartbeatMs = 500;
+/** Lifetime of a pull request on the server. */
+const pullExpiryMs = 30_000;
+/** Interval of the server's idle heartbeats. After two are missed, the pull is repeated. Direct reads bridge that time. */
+const defaultHeartbeatMs = 2000;
 
 /** A message that has not been acknowledged yet. */
 export interface Delivery {
   readonly message: StoredMessage;
-  /** It was read from the stream, possibly before earlier messages. The consumer will deliver it again. */
-  readonly isReadAhead?: boolean;
   readonly ack: () => void;
   /** Asks for redelivery after `delayMs`. */
   readonly retry: (delayMs: number) => void;
@@ -44,17 +52,20 @@ export interface ConsumeOptions {
   readonly handle: (delivery: Delivery) => void;
   /** Called for a malformed message, which must still be acknowledged. */
   readonly ignore: (error: HsmError, junk: Junk) => void;
-  /** Called repeatedly with true while the consumer does not respond, and with false when it responds again. */
-  readonly silent?: (isSilent: boolean) => void;
   /** Called with the number of messages that the consumer has yet to deliver. */
   readonly pending?: (count: number) => void;
+  /** It is no fault if the consumer does not exist, or is removed. */
+  readonly isOptional?: boolean;
+  readonly heartbeatMs?: number;
 }
 
 /** Consumes until the signal fires, across NATS outages. */
 export async function consume(options: ConsumeOptions): Promise<void> {
-  const { connection, stream, consumer, log, signal, silent } = options;
+  const { connection, stream, consumer, log, signal, isOptional = false } = options;
+  const { heartbeatMs = defaultHeartbeatMs } = options;
   let lastReason = "";
   while (!signal.aborted && !connection.isClosed()) {
+    let waitMs = retryMs;
     try {
       const source = await jetstream(connection).consumers.get(stream, consumer);
       const messages = await source.consume({
@@ -70,7 +81,7 @@ export async function consume(options: ConsumeOptions): Promise<void> {
       signal.addEventListener("abort", stop);
       // It may have fired while the consumer was looked up.
       if (signal.aborted) stop();
-      void listen(messages, options);
+      if (isOptional) void stopIfGone(messages);
       const timer = setInterval(() => followClock(messages), heartbeatMs).unref();
       const failure = await messages.closed().finally(() => clearInterval(timer));
       signal.removeEventListener("abort", stop);
@@ -78,16 +89,20 @@ export async function consume(options: ConsumeOptions): Promise<void> {
     } catch (error) {
       if (signal.aborted || connection.isClosed()) return;
       const reason = describeError(error);
-      if (reason !== lastReason)
+      if (isOptional && isAbsent(error)) waitMs = absentMs;
+      else if (reason !== lastReason)
         log.warn(
           { event: "cannot-consume", stream, consumer, error: reason },
           "cannot read from the consumer; retrying",
         );
       lastReason = reason;
-      silent?.(true);
     }
-    await delay(retryMs, undefined, { signal }).catch(() => undefined);
+    await delay(waitMs, undefined, { signal }).catch(() => undefined);
   }
+}
+
+export function isAbsent(error: unknown): boolean {
+  return error instanceof JetStreamApiError && error.code === JetStreamApiCodes.ConsumerNotFound;
 }
 
 /** The library times heartbeats by the wall clock. If that is set back during an outage, it would not repeat its pull. */
@@ -97,36 +112,79 @@ function followClock(messages: ConsumerMessages): void {
     monitor.last = Math.min(Number(monitor.last), Date.now());
 }
 
-async function listen(messages: ConsumerMessages, { silent }: ConsumeOptions): Promise<void> {
-  for await (const { type } of messages.status()) {
-    if (type === "heartbeats_missed") silent?.(true);
-    if (type === "heartbeat") silent?.(false);
-  }
+/** The library would pull from a removed consumer for ever. */
+async function stopIfGone(messages: ConsumerMessages): Promise<void> {
+  for await (const { type } of messages.status())
+    if (type === "consumer_deleted" || type === "heartbeats_missed") messages.stop();
 }
 
 function deliver(received: JsMsg, { stream, handle, ignore, pending }: ConsumeOptions): void {
-  let message: StoredMessage;
-  const { seq, timestamp: time } = received;
+  const { seq, timestamp: time, info } = received;
   const ack = (): void => received.ack();
   const retry = (delayMs: number): void => received.nak(delayMs);
+  pending?.(info.pending);
+  const entry = entryIn(received, info.stream, { stream, seq, time });
+  if ("message" in entry) handle({ message: entry.message, ack, retry });
+  else ignore(entry.junk, { seq, time, ack, retry });
+}
+
+/** A request as the shared consumer has sent it. */
+export interface Pushed {
+  readonly seq: number;
+  readonly subject: string;
+  readonly time: string;
+  /** How many requests the consumer has yet to send. */
+  readonly pending: number;
+  /** Parses and hashes it, which a node spares itself during a flood. */
+  readonly read: () => Entry;
+}
+
+/**
+ * Stream, consumer, deliveries, sequence number, the consumer's own number, time in nanoseconds, and backlog. From
+ * nats-server 2.16 on, the domain ("_" for none) and a hash of the account come first.
+ */
+const pushReply = new RegExp(
+  String.raw`^\$JS\.ACK\.(?:_\.\w+\.)?${streamNames.requests}\.${sharedConsumerName}\.\d+\.([1-9]\d{0,14})\.\d+\.(\d{1,15})\d{6}\.(\d+)(?:\.\w+)?$`,
+);
+
+/**
+ * A member can have NATS send other messages to this subject, by naming it as a reply subject. But only the shared consumer's
+ * deliveries have its name in their own reply subject, so all others are dropped.
+ */
+export function onPushedRequest(
+  connection: Pick<NatsConnection, "subscribe">,
+  listener: (pushed: Pushed) => void,
+): Subscription {
+  return connection.subscribe(pushedRequests, {
+    callback: (error, received) => {
+      const [, number, ms, pending] =
+        (error === null && pushReply.exec(received.reply ?? "")) || [];
+      if (number === undefined) return;
+      const [stream, seq] = [streamNames.requests, Number(number)];
+      const time = new Date(Number(ms)).toISOString();
+      const read = (): Entry => entryIn(received, stream, { stream, seq, time });
+      listener({ seq, subject: received.subject, time, pending: Number(pending), read });
+    },
+  });
+}
+
+function entryIn(
+  received: Pick<Msg, "subject" | "data"> & { readonly headers?: Msg["headers"] },
+  from: string,
+  { stream, seq, time }: Pick<StoredMessage, "seq" | "time"> & { readonly stream: StreamName },
+): Entry {
   try {
-    pending?.(received.info.pending);
     // The audit reads the same entry by direct get, where the subject is a header's value and so is trimmed.
     const subject = received.subject.trim();
     parseSubject(subject);
     if (hidesStream(received.headers, stream)) {
       throw new HsmError("ERR_INVALID_MESSAGE", "the header block does not end with an empty line");
     }
-    if (received.info.stream !== stream) {
-      throw new HsmError("ERR_BROKER", `expected ${stream}, got ${received.info.stream}`);
-    }
+    if (from !== stream) throw new HsmError("ERR_BROKER", `expected ${stream}, got ${from}`);
     const signed = assembleMessage(stream, subject, received.data, signatureOf(received.headers));
-    message = Object.assign(signed, { seq, time });
+    return { seq, message: Object.assign(signed, { seq, time }) };
   } catch (error) {
-    const known = error instanceof HsmError;
-    const reason = known ? error : new HsmError("ERR_INTERNAL", reasonOf(error));
-    ignore(reason, { seq, time, ack, retry });
-    return;
+    const isKnown = error instanceof HsmError;
+    return { seq, junk: isKnown ? error : new HsmError("ERR_INTERNAL", reasonOf(error)) };
   }
-  handle({ message, ack, retry });
 }

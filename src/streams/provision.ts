@@ -15,6 +15,7 @@ import { formatBytes } from "../util/byte-sizes.js";
 import { HsmError, reasonOf } from "../errors.js";
 import { evicts } from "./eviction.js";
 import {
+  consumedStreams,
   developmentLimits,
   nodeConsumers,
   sizedStreams,
@@ -207,7 +208,7 @@ async function ensureConsumers(
   const served: string[] = [];
   for (const node of nodes) {
     try {
-      for (const [stream, wanted] of nodeConsumers(node)) {
+      for (const [stream, wanted] of nodeConsumers(node, consumedStreams(hasAgents))) {
         const name = wanted.durable_name ?? "";
         const what = `consumer ${name} of ${stream}`;
         const found = await policyOf(manager, stream, name);

@@ -177,23 +177,48 @@ export function nodeConsumer(node: string): string {
   return `node-${node}`;
 }
 
-/** The consumers of one node, by stream. */
-export function nodeConsumers(node: string): [StreamName, Partial<ConsumerConfig>][] {
-  const common: Partial<ConsumerConfig> = {
-    durable_name: nodeConsumer(node),
-    ack_policy: AckPolicy.Explicit,
-    ack_wait: 5 * secondsInNanos,
-    max_ack_pending: 1024,
-  };
-  return [
-    // Deliver from the first request, even to a node that joins later, because checkpoints cover all requests.
-    [
-      streamNames.requests,
-      { ...common, filter_subject: allRequests, deliver_policy: DeliverPolicy.All },
-    ],
-    [
-      streamNames.deals,
-      { ...common, filter_subject: dealsTo(node), deliver_policy: DeliverPolicy.All },
-    ],
-  ];
+/**
+ * The consumers of one node, by stream. Each delivery costs them several disk writes on every server. So with agents, only a
+ * node of release 0.4.0 has one on THSM_REQ.
+ */
+export function nodeConsumers(
+  node: string,
+  streams: readonly StreamName[] = [streamNames.requests, streamNames.deals],
+): [StreamName, Partial<ConsumerConfig>][] {
+  return streams.map((stream) => [
+    stream,
+    {
+      durable_name: nodeConsumer(node),
+      ack_policy: AckPolicy.Explicit,
+      ack_wait: 5 * secondsInNanos,
+      max_ack_pending: 1024,
+      filter_subject: stream === streamNames.requests ? allRequests : dealsTo(node),
+      // Also to a node that joins later, because checkpoints cover all requests.
+      deliver_policy: DeliverPolicy.All,
+    },
+  ]);
 }
+
+/** The streams on which every node needs a consumer of its own. */
+export function consumedStreams(hasAgents: boolean): StreamName[] {
+  return hasAgents ? [streamNames.deals] : [streamNames.requests, streamNames.deals];
+}
+
+export const sharedConsumerName = "nodes";
+/** Every server.conf lets nodes subscribe to it, so they can be upgraded before the servers. Nobody may publish to it. */
+export const pushedRequests = "thsm.v1.stored.req.all";
+
+/**
+ * Sends each stored request to all nodes at once. It waits for no node and writes nothing, because each node knows its own
+ * position, and reads what it has missed.
+ */
+export const sharedConsumer: Partial<ConsumerConfig> = {
+  durable_name: sharedConsumerName,
+  filter_subject: allRequests,
+  deliver_subject: pushedRequests,
+  deliver_policy: DeliverPolicy.New,
+  ack_policy: AckPolicy.None,
+  mem_storage: true,
+  // It pauses while no node listens, and would send the whole backlog to the first one.
+  inactive_threshold: 300 * secondsInNanos,
+};

@@ -377,7 +377,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
         onFailure: (error) => expect.fail(error.message),
       });
     const first = await open();
-    await first.takeRead((await reader.at("THSM_REQ", 200))!);
+    await first.take((await reader.at("THSM_REQ", 200))!);
     const resume = new CheckpointResume(cluster, reader, first);
     await resume.tick();
     await resume.tick();

@@ -73,7 +73,7 @@ describe("the doctor's reading of Knot's tools", () => {
 });
 
 describe("the doctor's look at a NATS store", () => {
-  const config = 'accounts {\n  THSM {\n    "$JS.API.CONSUMER.INFO.THSM_REQ.node-n1"\n';
+  const config = 'accounts {\n  THSM {\n    "$JS.API.CONSUMER.INFO.THSM_DEAL.node-n1"\n';
 
   async function look(folders: readonly string[], text = config): Promise<string[]> {
     const store = await mkdtemp(join(tmpdir(), "thsm-store-"));
@@ -89,11 +89,11 @@ describe("the doctor's look at a NATS store", () => {
   }
 
   it("tells the cluster's store from an empty, an incomplete and a foreign one", async () => {
-    expect(await look([...keptStreams, "THSM_REQ/obs/node-n1"])).to.deep.equal([]);
+    expect(await look([...keptStreams, "THSM_DEAL/obs/node-n1"])).to.deep.equal([]);
     expect((await look([])).join()).to.match(/^STREAM_MISSING .* has none of .* → findmnt /);
     const others = keptStreams.filter((name) => name !== "THSM_KEY");
     expect((await look(others)).join()).to.include("lacks the streams THSM_KEY.");
-    expect((await look([...keptStreams, "THSM_REQ/obs/node-x"])).join()).to.include(
+    expect((await look([...keptStreams, "THSM_DEAL/obs/node-x"])).join()).to.include(
       "another cluster",
     );
   });

@@ -22,7 +22,6 @@ import { silentLogger } from "../../src/log.js";
 import { Checkpoints } from "../../src/node/storage/checkpoints.js";
 import { LeafFile, type Leaf } from "../../src/node/storage/leaf-file.js";
 import { RequestLog } from "../../src/node/storage/request-log.js";
-import type { Delivery } from "../../src/streams/consume.js";
 import { HistoryBuilder } from "../audit/history.js";
 import { failure } from "../support/errors.js";
 import { eventually } from "../support/eventually.js";
@@ -206,19 +205,10 @@ describe("a node's checkpoints", () => {
     });
     return checkpoints;
   }
-  /** Resolves when the request is acknowledged. */
-  const take = (to: Checkpoints, seq: number, time: number, history = ""): Promise<void> =>
-    new Promise((resolve, reject) => {
-      const message = {
-        ...noMessage,
-        seq,
-        hash: hashOf(seq, history),
-        time: new Date(time).toISOString(),
-      };
-      const retry = (): void => reject(new Error("delivered again"));
-      const delivery: Delivery = { message, ack: resolve, retry };
-      to.take(delivery, ({ ack }) => ack());
-    });
+  const take = (to: Checkpoints, seq: number, ms: number, history = ""): Promise<void> => {
+    const [hash, time] = [hashOf(seq, history), new Date(ms).toISOString()];
+    return to.take({ seq, message: { ...noMessage, seq, hash, time } });
+  };
   const heads = (): object[] =>
     said.map(({ note }) => {
       const read = parseNote(String(note));

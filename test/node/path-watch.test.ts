@@ -36,7 +36,7 @@ describe("a node's check of the path of a request", () => {
     const watch = new PathWatch({
       node: "n1",
       connection: { request, options: {} } as unknown as NatsConnection,
-      requests: { newest: 7, mayRead: true },
+      requests: () => ({ newest: 7, mayRead: true, isPolling: false }),
       threads: () => idle,
       journal: () => idle,
     });
@@ -44,13 +44,14 @@ describe("a node's check of the path of a request", () => {
     expect([asked, watch.faults]).to.deep.equal([6, []]);
   });
 
-  function begin(mayRead = true) {
-    const node = { newest: 7, mayRead, threads: idle, journal: idle };
+  function begin(mayRead = true, hasAgents = false) {
+    const node = { newest: 7, mayRead, isPolling: false, threads: idle, journal: idle };
     let now = 0;
     const watch = new PathWatch({
       node: "n1",
       connection: {} as NatsConnection,
-      requests: node,
+      hasAgents,
+      requests: () => node,
       threads: () => node.threads,
       journal: () => node.journal,
       monotonic: () => now,
@@ -103,6 +104,13 @@ describe("a node's check of the path of a request", () => {
     expect(look()).to.match(/^node-stalled signing requests in THSM_REQ do not reach it/);
     node.newest = 7;
     expect(look()).to.equal("");
+  });
+
+  it("reports that it only polls, which does not stop signing", () => {
+    const { node, look } = begin(true, true);
+    expect(look({ reader: undefined })).to.equal("");
+    node.isPolling = true;
+    expect(look({ reader: undefined })).to.match(/^consumer-missing nothing .* polls THSM_REQ/);
   });
 
   it("finds a consumer that waits for acknowledgements", () => {

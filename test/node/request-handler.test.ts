@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setImmediate as turn } from "node:timers/promises";
+import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
@@ -68,17 +68,16 @@ describe("the request handler", () => {
   /** The requests that the history guard remembers. */
   let seen: Map<string, number>;
   let now: number;
-  let onPublish: () => void;
+  let catchUp: () => Promise<void>;
 
   async function begin(encodings: readonly string[], takesParts = true): Promise<void> {
     now = noon;
     dataDir = mkdtempSync(join(tmpdir(), "thsm-handler-"));
     published = [];
-    onPublish = () => undefined;
+    catchUp = () => Promise.resolve();
     const publisher = {
       publish(message: SignedMessage, _options: PublishLimits): Promise<Stored> {
         published.push(message);
-        onPublish();
         return Promise.resolve({ seq: published.length });
       },
     };
@@ -184,7 +183,8 @@ describe("the request handler", () => {
       clockToleranceMs: 30_000,
       requestsBefore: 3,
       takesParts,
-      catchUp: () => Promise.resolve(),
+      catchUp: () => catchUp(),
+      signal: new AbortController().signal,
       now: () => now,
     });
   }
@@ -197,15 +197,10 @@ describe("the request handler", () => {
   };
   afterEach(end);
 
-  /** Delivers messages side by side; returns how each delivery ended, in the order of its end. */
-  const deliver = async (...messages: StoredMessage[]): Promise<string[]> => {
-    const ends: string[] = [];
-    for (const message of messages) {
-      const ack = (): void => void ends.push("ack");
-      handler.handle({ message, ack, retry: () => void ends.push("retry") });
-    }
+  /** Delivers messages side by side. */
+  const deliver = async (...messages: StoredMessage[]): Promise<void> => {
+    for (const message of messages) handler.handle(message);
     await handler.idle();
-    return ends;
   };
   const answer = async (message: StoredMessage): Promise<ShareMessage> => {
     published = [];
@@ -232,8 +227,8 @@ describe("the request handler", () => {
 
   it("says one thing for a request, however often and however much at once it comes", async () => {
     const message = request();
-    expect(await deliver(message, message, message)).to.deep.equal(["ack", "ack", "ack"]);
-    expect(await deliver(message)).to.deep.equal(["ack"]);
+    await deliver(message, message, message);
+    await deliver(message);
     expect(new Set(published.map(({ hash }) => hash)).size).to.equal(1);
     expect(published.length).to.equal(4);
     expect(journal.last?.n).to.equal(1);
@@ -243,7 +238,7 @@ describe("the request handler", () => {
     const message = request();
     await deliver(message);
     const { hash } = request();
-    expect(await deliver({ ...message, hash })).to.deep.equal(["ack"]);
+    await deliver({ ...message, hash });
     expect(published).to.have.length(1);
     expect(ignored.take()).to.deep.equal(["ERR_CONFLICT 1"]);
   });
@@ -285,7 +280,7 @@ describe("the request handler", () => {
 
     await end();
     await begin(["pkcs1v15"], false);
-    expect(await deliver(stored(known))).to.deep.equal(["ack"]);
+    await deliver(stored(known));
     expect([published, ignored.take()]).to.deep.equal([[], ["ERR_INVALID_MESSAGE 1"]]);
   });
 
@@ -309,7 +304,7 @@ describe("the request handler", () => {
     expect(published.map(({ hash }) => hash)).to.deep.equal([refusal?.hash, refusal?.hash]);
     // Nor when it remembers no more, as after a restart.
     answers.delete(requestName(readRequest(message)));
-    expect(await deliver(message)).to.deep.equal(["ack"]);
+    await deliver(message);
     expect(published).to.have.length(2);
   });
 
@@ -320,22 +315,16 @@ describe("the request handler", () => {
     const copy = { ...message, seq: 5, time: at(540_000) };
     // It would be in time, and the answer is forgotten.
     answers.delete(requestName(readRequest(message)));
-    expect(await deliver(copy)).to.deep.equal(["ack"]);
+    await deliver(copy);
     expect(published).to.have.length(1);
     expect(ignored.take()).to.deep.equal(["ERR_CONFLICT 1"]);
   });
 
-  it("gives no second answer when the consumer delivers what was read ahead long ago", async () => {
-    const message = { ...request(), seq: 50_000 };
-    handler.handle({ message, isReadAhead: true, ack: () => {}, retry: () => {} });
-    await handler.idle();
-    now = noon + 600_000;
-    answers.forgetExpired(now);
-    // The consumer's backlog has displaced it.
-    seen.clear();
-    expect(await deliver(message)).to.deep.equal(["ack"]);
+  it("does not publish again what it answered before its start", async () => {
+    const message = { ...request(), seq: 3 };
+    await deliver(message);
+    await deliver(message);
     expect(published).to.have.length(1);
-    expect((await answer({ ...request(), seq: 50_001 })).code).to.equal("ERR_EXPIRED");
   });
 
   it("remembers so many refusals of that kind, and no more", async () => {
@@ -345,42 +334,23 @@ describe("the request handler", () => {
     expect(answers.get("far 4")).to.equal(undefined);
   });
 
-  it("leaves the server room to deliver other tokens' requests, however many one has open", async () => {
-    const begun = Array.from({ length: 600 }, () => request());
-    let acknowledged = 0;
-    let release = (): void => undefined;
-    const held = new Promise<void>((resolve) => (release = resolve));
-    pool.sign = async () => {
-      await held;
-      throw new HsmError("ERR_DEADLINE", "not in this test");
-    };
-    for (const message of begun) {
-      handler.handle({ message, ack: () => acknowledged++, retry: () => undefined });
-    }
-    await eventually("the early acknowledgements", () => acknowledged >= 100);
-    await turn();
-    expect(acknowledged).to.equal(100);
-    release();
-    await handler.idle();
-    expect(acknowledged).to.equal(600);
-    expect(published).to.have.length(600);
-  }).timeout(60_000);
+  it("tries a request again after a failure, until it has certainly expired", async () => {
+    let failures = 0;
+    catchUp = () => Promise.reject(new HsmError("ERR_BROKER_UNREACHABLE", `${++failures}`));
+    await deliver(request({ key: "f".repeat(32) }));
+    await eventually("the second try", () => failures === 2);
+    now = noon + 150_001;
+    await delay(1100);
+    expect(failures).to.equal(2);
+  }).timeout(30_000);
 
-  it("gives no second answer when an outage outlasts the request and its acknowledgement is lost", async () => {
+  it("gives no second answer when an outage outlasts the request", async () => {
     const message = { ...request(), seq: 4 };
     await deliver(message);
     now = noon + 60_000;
     answers.forgetExpired(now);
-    expect(await deliver(message)).to.deep.equal(["ack"]);
+    await deliver(message);
     expect(published).to.have.length(1);
-  });
-
-  it("acknowledges after the stream has the answer", async () => {
-    const ends: string[] = [];
-    onPublish = () => ends.push("published");
-    handler.handle({ message: request(), ack: () => ends.push("ack"), retry: () => undefined });
-    await handler.idle();
-    expect(ends).to.deep.equal(["published", "ack"]);
   });
 
   it("signs checkpoints of its own with keys for checkpoints, and nothing else", async () => {
@@ -431,7 +401,7 @@ describe("the request handler", () => {
 
   it("does not answer what expired before it started", async () => {
     now = noon + 20_000;
-    expect(await deliver({ ...request(), seq: 3 })).to.deep.equal(["ack"]);
+    await deliver({ ...request(), seq: 3 });
     expect(published).to.have.length(0);
     expect(ignored.take()).to.deep.equal(["ERR_EXPIRED 1"]);
     // What came later is answered, though this node's clock may say that it is from before.

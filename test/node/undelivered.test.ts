@@ -3,18 +3,13 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
-import { HsmError } from "../../src/errors.js";
-import { silentLogger } from "../../src/log.js";
-import { UndeliveredRequests } from "../../src/node/signing/undelivered.js";
 import { eventually } from "../support/eventually.js";
 import { testKey } from "../support/keys.js";
 import { NatsProxy } from "../support/proxy.js";
 import { startHarness, startServing, type Harness, type NodeProcess } from "./harness.js";
-import { VirtualClock } from "../support/virtual-clock.js";
 
 describe("requests that no consumer delivers", function () {
   this.timeout(60_000);
-  const clock = new VirtualClock();
   let harness: Harness;
   let proxy: NatsProxy;
   let isSilent = false;
@@ -88,28 +83,5 @@ describe("requests that no consumer delivers", function () {
       return info.num_pending + info.num_ack_pending === 0;
     });
     expect((await alice.answerOf("n1", request))?.message.hash).to.equal(message.hash);
-  });
-
-  it("are left to the consumer where nodes may not read the stream", async () => {
-    clock.install();
-    let asked = 0;
-    const undelivered = new UndeliveredRequests({
-      reader: {
-        nextEntry: () => {
-          asked += 1;
-          return Promise.reject(new HsmError("ERR_BROKER", "not permitted"));
-        },
-      },
-      cluster: harness.cluster,
-      log: silentLogger,
-      after: 0,
-      handle: () => expect.fail("there is nothing to handle"),
-      signal: new AbortController().signal,
-    });
-    for (let i = 0; i < 3; i++) {
-      undelivered.silent(true);
-      await clock.advance(1000);
-    }
-    expect(asked).to.equal(1);
   });
 });

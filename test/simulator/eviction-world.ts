@@ -52,7 +52,7 @@ export class EvictionWorld {
   /** Called before a node reads requests from this number on. */
   onRead: (from: number) => void = () => undefined;
   readonly #directory: string;
-  /** Node → the last request that its consumer has delivered. */
+  /** Node → the last request that the shared consumer has sent. */
   readonly #delivered = new Map<string, number>();
   #nowMs = Date.parse("2030-01-01T00:00:00Z");
 
@@ -95,7 +95,7 @@ export class EvictionWorld {
     }
   }
 
-  /** The node's consumer skips the requests so far, as if they had been too far ahead of its tree. */
+  /** The shared consumer does not deliver the requests so far to this node. */
   acknowledge(node: string): void {
     this.#delivered.set(node, this.requests.length);
   }
@@ -164,12 +164,7 @@ export class EvictionWorld {
     this.#delivered.set(node, this.requests.length);
     const taking = this.requests
       .slice(Math.max(delivered, this.#first - 1))
-      .map(
-        (message) =>
-          new Promise<void>((ack, retry) =>
-            checkpoints.take({ message, ack, retry }, (one) => one.ack()),
-          ),
-      );
+      .map((message) => checkpoints.take({ seq: message.seq, message }));
     await Promise.all(taking);
   }
 

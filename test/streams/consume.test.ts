@@ -18,7 +18,7 @@ describe("a node whose consumer does not respond", () => {
     const [servers, loginFile] = [[`nats://127.0.0.1:${proxy.port}`], join(cluster.dir, "n1.nk")];
     const connection = await connectNats({ servers, name: "n1", loginFile, log });
     const [stop, now] = [new AbortController(), Date.now];
-    let [pulls, isHeard] = [0, false];
+    let pulls = 0;
     proxy.lie = (packet) => {
       if (!packet.subject.includes(".MSG.NEXT.") || ++pulls > 1) return [packet];
       replace.value(Date, "now", () => now() - 7_200_000);
@@ -32,11 +32,11 @@ describe("a node whose consumer does not respond", () => {
       signal: stop.signal,
       handle: () => undefined,
       ignore: () => undefined,
-      silent: (isSilent) => (isHeard = !isSilent),
+      heartbeatMs: 500,
     });
     try {
-      await eventually("a heartbeat of the consumer", () => isHeard);
-      expect(pulls).to.be.above(1);
+      await eventually("a second pull", () => pulls > 1);
+      expect(Date.now()).to.be.below(now());
     } finally {
       stop.abort();
       await consuming;

@@ -150,7 +150,10 @@ export class AgentCluster {
     await this.applied();
     const manager = await this.manager();
     await this.until("the consumers", () =>
-      manager.consumers.info("THSM_REQ", "node-n3").catch(() => undefined),
+      Promise.all([
+        manager.consumers.info("THSM_DEAL", "node-n3"),
+        manager.consumers.info("THSM_REQ", "nodes"),
+      ]).catch(() => undefined),
     );
     // That agent gives up its right to create streams, and a request during the reload may find no responder.
     await this.until("the reload after the streams", () => {

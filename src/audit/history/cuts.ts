@@ -4,6 +4,7 @@ import type { NatsConnection } from "nats";
 import { HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { nodeConsumer } from "../../streams/settings.js";
+import { Witnesses } from "../../streams/witnesses.js";
 import { Ledger } from "../../evidence/ledger.js";
 import type { HistorySource } from "./sources.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
@@ -55,9 +56,12 @@ export async function planCuts(
       [last - options.keepMessages, `the minimum of ${options.keepMessages} entries`],
     ];
     if (stream === "THSM_REQ") {
+      // With agents, nodes have no consumers of their own.
+      const signed = cluster.roster && (await checkpointsOf(exported, cluster));
       for (const { name } of cluster.parties) {
         if (options.without?.includes(name) === true) continue;
-        limits.push([await ackedBy(manager, name), `node ${name}, which has not read any further`]);
+        const read = signed ? (signed.of(name)?.size ?? 0) : await ackedBy(manager, name);
+        limits.push([read, `node ${name}, which has not read any further`]);
       }
     }
     if (stream === "THSM_AUDIT") {
@@ -107,6 +111,14 @@ async function ackedBy(manager: JetStreamManager, node: string): Promise<number>
     const text = `cannot determine how far node ${node} has read THSM_REQ: ${reasonOf(cause)}`;
     throw new HsmError("ERR_BROKER", text, { cause });
   }
+}
+
+async function checkpointsOf(source: HistorySource, cluster: Cluster): Promise<Witnesses> {
+  const witnesses = new Witnesses(cluster);
+  for await (const entry of source.entries("THSM_AUDIT"))
+    if ("message" in entry && entry.message.subject.endsWith(".checkpoint"))
+      witnesses.add(entry.message);
+  return witnesses;
 }
 
 /** Clients read these reports from the stream, so open ones must not be purged. */

@@ -144,7 +144,7 @@ export async function observe(
           : undefined,
       ]);
       const report = reports.get(node);
-      const lag = consumers === undefined ? report?.lag : consumers.lag;
+      const lag = (cluster.roster && report?.lag) ?? consumers?.lag ?? report?.lag;
       const status = nodeStatusOf(
         node,
         heard.get(node),

@@ -19,7 +19,7 @@ import { enlargeKeys, streamOf, consumerFaultsOf } from "../../streams/faults.js
 import { probeHeaders } from "../../streams/probe.js";
 import { StreamReader } from "../../streams/read.js";
 import { lastsMs } from "../../streams/stream-usage.js";
-import { nodeConsumer, nodeConsumers } from "../../streams/settings.js";
+import { consumedStreams, nodeConsumer, nodeConsumers } from "../../streams/settings.js";
 import {
   keptStreams,
   sharesTo,
@@ -303,10 +303,14 @@ export interface ConsumersSeen {
   readonly findings: readonly StatusFinding[];
 }
 
-export async function lookAtConsumers({ connection }: Asker, node: string): Promise<ConsumersSeen> {
+export async function lookAtConsumers(
+  { connection, cluster }: Asker,
+  node: string,
+): Promise<ConsumersSeen> {
   const manager = await jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
   let lag: number | undefined;
   let isAnswered = true;
+  const needed = consumedStreams(cluster.roster !== undefined);
   const faults = nodeConsumers(node).map(async ([stream]) => {
     try {
       const info = await manager.consumers.info(stream, nodeConsumer(node));
@@ -314,7 +318,7 @@ export async function lookAtConsumers({ connection }: Asker, node: string): Prom
       return consumerFaultsOf(node, stream, info);
     } catch (error) {
       if (isApiError(error, JetStreamApiCodes.ConsumerNotFound))
-        return consumerFaultsOf(node, stream, "absent");
+        return needed.includes(stream) ? consumerFaultsOf(node, stream, "absent") : [];
       isAnswered &&= isApiError(error, JetStreamApiCodes.StreamNotFound);
       return [];
     }

@@ -32,8 +32,8 @@ export async function checkStore(
   // The findings on the directory already explain why it cannot be read.
   if (streams === undefined) return;
   const missing = keptStreams.filter((name) => !streams.includes(name));
-  const consumers = (await list(streamNames.requests, "obs")) ?? [];
-  const named = new Set(config.match(/(?<=THSM_REQ\.)[\w-]+/g));
+  const consumers = (await list(streamNames.deals, "obs")) ?? [];
+  const named = new Set(config.match(/(?<=THSM_DEAL\.)[\w-]+/g));
   const isForeign = consumers.length > 0 && !consumers.some((name) => named.has(name));
   if (missing.length === 0 && !isForeign) return;
   const state = isForeign

@@ -13,6 +13,7 @@ import { PermissionViolationError, type NatsConnection } from "nats";
 import { streamFaultsOf, consumerFaultsOf, recreateConsumer } from "../../streams/faults.js";
 import { nodeConsumer } from "../../streams/settings.js";
 import { streamNames, type StreamName } from "../../streams/wire/subjects.js";
+import type { RequestProgress } from "../signing/request-sources.js";
 import type { Fault } from "../../streams/wire/fault-line.js";
 
 const answerMs = 3000;
@@ -23,6 +24,12 @@ const silentNanos = 5e9;
 /** NATS logs each denied request, so the node rarely repeats one. */
 const askAgainMs = 3_600_000;
 
+const pollingFault: Fault = {
+  code: "consumer-missing",
+  stops: "nothing",
+  text: "no consumer delivers its requests, so it polls THSM_REQ, which delays each signature: check that every NATS server's agent runs",
+};
+
 /** Whether work is waiting, and a number that changes whenever some is finished. */
 export interface Progress {
   readonly isWaiting: boolean;
@@ -32,8 +39,7 @@ export interface Progress {
 export interface PathWatchOptions {
   readonly node: string;
   readonly connection: NatsConnection;
-  /** The newest request that has reached the node, and whether it may read requests without its consumer. */
-  readonly requests: { readonly newest: number; readonly mayRead: boolean };
+  readonly requests: () => RequestProgress;
   readonly hasAgents?: boolean;
   readonly nodes?: () => number;
   readonly threads: () => Progress;
@@ -47,7 +53,7 @@ type Answer<T> = T | "absent" | undefined;
 
 export class PathWatch {
   faults: readonly Fault[] = [];
-  /** Requests that the consumer has not delivered, or that the node has not acknowledged. */
+  /** The stored requests after the newest one that has reached the node. */
   lag: number | undefined;
   /** How many NATS servers do not replicate THSM_REQ. Undefined while the stream's leader does not answer. */
   serversDown: number | undefined;
@@ -67,7 +73,7 @@ export class PathWatch {
   }
 
   async #check(): Promise<void> {
-    const { connection, node } = this.#options;
+    const { connection, node, hasAgents } = this.#options;
     const manager = jetstreamManager(connection, { checkAPI: false, timeout: answerMs });
     const stream = async (name: StreamName): Promise<Answer<StreamInfo>> => {
       if (performance.now() < (this.#deniedUntilMs.get(name) ?? 0)) return undefined;
@@ -85,7 +91,7 @@ export class PathWatch {
       stream(streamNames.keys),
       stream(streamNames.shares),
       stream(streamNames.audit),
-      consumer(streamNames.requests),
+      hasAgents ? undefined : consumer(streamNames.requests),
       consumer(streamNames.deals),
     ]);
     try {
@@ -98,11 +104,12 @@ export class PathWatch {
 
   /** Derives the faults from what NATS has answered. */
   judge(answers: PathAnswers): void {
-    const { requests, keys, shares, audit, reader } = answers;
+    const { requests, keys, shares, audit } = answers;
     const { hasAgents = false, nodes } = this.#options;
     const away = typeof requests === "object" ? silentReplicas(requests) : undefined;
     this.serversDown = away?.length;
-    this.lag = typeof reader === "object" ? reader.num_pending + reader.num_ack_pending : undefined;
+    const last = typeof requests === "object" ? requests.state.last_seq : undefined;
+    this.lag = last && Math.max(0, last - this.#options.requests().newest);
     const ofConsumers = this.#consumerFaults(answers);
     const isExplained = ofConsumers.some(
       ({ code, stops }) => code === "node-stalled" && stops === "signing",
@@ -126,18 +133,18 @@ export class PathWatch {
 
   #consumerFaults({ requests, reader, deals }: PathAnswers): Fault[] {
     if (requests === "absent") return [];
-    const {
-      node,
-      requests: { mayRead },
-    } = this.#options;
+    const { node, hasAgents } = this.#options;
+    const { mayRead, isPolling } = this.#options.requests();
     return [
+      ...(isPolling && hasAgents ? [pollingFault] : []),
       ...(reader ? consumerFaultsOf(node, streamNames.requests, reader, mayRead) : []),
       ...(deals ? consumerFaultsOf(node, streamNames.deals, deals) : []),
     ];
   }
 
   #stalls({ requests, reader }: PathAnswers): string[] {
-    const { requests: received, threads, journal } = this.#options;
+    const { threads, journal, hasAgents } = this.#options;
+    const received = this.#options.requests();
     const state = typeof requests === "object" ? requests.state : undefined;
     const consumer = typeof reader === "object" ? reader : undefined;
     const limit = consumer?.config.max_ack_pending ?? 0;
@@ -149,13 +156,11 @@ export class PathWatch {
       isWaiting: consumer !== undefined && limit > 0 && consumer.num_ack_pending >= limit,
       done: consumer?.delivered.stream_seq ?? 0,
     };
+    const advice = hasAgents ? ": run thsm doctor on the NATS servers" : ` ${recreateConsumer}`;
     const stalls: Record<string, boolean> = {
       "its consumer on THSM_REQ delivers nothing, because too many requests are unacknowledged: check its $JS.ACK permissions in server.conf":
         this.#isStalled("acknowledgements", acknowledgements),
-      [`requests in THSM_REQ do not reach it ${recreateConsumer}`]: this.#isStalled(
-        "deliveries",
-        deliveries,
-      ),
+      [`requests in THSM_REQ do not reach it${advice}`]: this.#isStalled("deliveries", deliveries),
       "its signing threads do not finish their work: restart the node": this.#isStalled(
         "threads",
         threads(),
@@ -183,7 +188,7 @@ export interface PathAnswers {
   readonly keys: Answer<StreamInfo>;
   readonly shares?: Answer<StreamInfo>;
   readonly audit?: Answer<StreamInfo>;
-  /** The node's consumers on THSM_REQ and THSM_DEAL. */
+  /** The node's consumers on THSM_REQ, which it needs only without agents, and on THSM_DEAL. */
   readonly reader: Answer<ConsumerInfo>;
   readonly deals: Answer<ConsumerInfo>;
 }

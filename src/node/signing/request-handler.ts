@@ -1,10 +1,7 @@
-/**
- * @module Answers each stored request once, with signature shares or a refusal. The answer is journaled, then
- * published, and only then is the request acknowledged. A request beyond its token's quota is acknowledged at once.
- */
+/** @module Answers each stored request once, with signature shares or a refusal. The answer is journaled, and then published. */
+import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
 import { Counts } from "../../metrics/measures.js";
-import type { Delivery } from "../../streams/consume.js";
 import type { StoredMessage } from "../../streams/wire/envelope.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import { readRequests, verifySender } from "../../streams/wire/open.js";
@@ -23,7 +20,6 @@ import { parseJson } from "../../validation/validate.js";
 import { requestName, type RememberedAnswer, type Answers } from "./answers.js";
 import { Decision, failureOf, type DecisionOptions } from "./decisions.js";
 import type { HistoryGuard } from "../storage/history-guard.js";
-import { FairQuota } from "../../util/fair-quota.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import { readEntry } from "../../streams/journal-segments.js";
 import type { KeyDirectory, KeyEntry } from "../keys/key-directory.js";
@@ -31,11 +27,6 @@ import type { NodeOutbox, JournaledMessage } from "../storage/outbox.js";
 import { SharedRound } from "./shared-round.js";
 
 const retryMs = 1000;
-/**
- * Limits the requests that are unacknowledged until answered. It is below `max_ack_pending`, at which the
- * server stops delivering, so that other tokens' requests still arrive.
- */
-const maxOpen = 1000;
 
 export interface RequestHandlerOptions extends DecisionOptions {
   readonly node: string;
@@ -55,6 +46,8 @@ export interface RequestHandlerOptions extends DecisionOptions {
   readonly catchUp: () => Promise<void>;
   /** Off while an auditor may be unable to read a request with parts, because a client could sign unseen with one. */
   readonly takesParts: boolean;
+  /** Ends the retries. */
+  readonly signal: AbortSignal;
 }
 
 /** A request's parts. An ordinary request has one. */
@@ -65,9 +58,6 @@ export class RequestHandler {
   readonly answers: Counts = new Counts();
   readonly #options: RequestHandlerOptions;
   readonly #inFlight = new Set<Promise<void>>();
-  readonly #open = new FairQuota(maxOpen);
-  /** Each client's newest request that was read ahead. Its answer may be forgotten before the consumer delivers it. */
-  readonly #readAhead = new Map<string, number>();
 
   constructor(options: RequestHandlerOptions) {
     this.#options = options;
@@ -78,17 +68,22 @@ export class RequestHandler {
   }
 
   /** Starts to handle a request. Requests are handled concurrently. */
-  handle(delivery: Delivery): void {
-    const work = this.#handle(delivery).catch((error: unknown) => {
-      const { log } = this.#options;
-      log.warn(
-        { event: "cannot-answer-now", seq: delivery.message.seq, error: describeError(error) },
+  handle(message: StoredMessage): void {
+    const work = this.#handle(message).catch((error: unknown) => {
+      this.#options.log.warn(
+        { event: "cannot-answer-now", seq: message.seq, error: describeError(error) },
         "cannot answer a request; retrying",
       );
-      delivery.retry(retryMs);
+      void this.#retry(message);
     });
     this.#inFlight.add(work);
     void work.then(() => this.#inFlight.delete(work));
+  }
+
+  /** Whether a request that was stored at this time has expired, whatever it says itself. */
+  isOver(storedAt: string): boolean {
+    const { now, maxRequestLifetimeMs, clockToleranceMs } = this.#options;
+    return Date.parse(storedAt) + maxRequestLifetimeMs + clockToleranceMs < now();
   }
 
   /** Resolves when all accepted requests are answered, and the answers are stored. */
@@ -96,9 +91,13 @@ export class RequestHandler {
     while (this.#inFlight.size > 0) await Promise.all(this.#inFlight);
   }
 
-  async #handle(delivery: Delivery): Promise<void> {
+  async #retry(message: StoredMessage): Promise<void> {
+    await delay(retryMs, undefined, { ref: false });
+    if (!this.#options.signal.aborted && !this.isOver(message.time)) this.handle(message);
+  }
+
+  async #handle(message: StoredMessage): Promise<void> {
     const { answers, guard, ignored } = this.#options;
-    const { message } = delivery;
     guard.noteDelivered(message, this.#isSigned);
     let parts: Parts;
     try {
@@ -108,44 +107,28 @@ export class RequestHandler {
           "ERR_INVALID_MESSAGE",
           "the request has parts, but multiKeyRequests is off",
         );
-      if (splitParts("request", plain).every(this.#isForOtherParties)) {
-        delivery.ack();
-        return;
-      }
+      if (splitParts("request", plain).every(this.#isForOtherParties)) return;
       parts = readRequests(message, plain);
     } catch (error) {
       ignored.count("ERR_INVALID_MESSAGE", describeError(error));
-      delivery.ack();
       return;
     }
     const [first] = parts;
     const name = first.message.whole ?? requestName(first.body);
     const before = answers.get(name);
-    if (before !== undefined) {
-      await this.#repeat(before, delivery);
-      return;
-    }
-    const owner = this.#ownerOf(first.body);
-    const isWithinQuota = this.#open.take(owner, 1);
-    // A request over its token's quota is not redelivered after a crash. Its client then asks another node.
-    if (!isWithinQuota) delivery.ack();
-    try {
-      await this.#answerOnce(delivery, name, parts);
-    } finally {
-      if (isWithinQuota) this.#open.give(owner, 1);
-    }
-    if (isWithinQuota) delivery.ack();
+    if (before === undefined) await this.#answerOnce(message, name, parts);
+    else await this.#repeat(before, message);
   }
 
-  async #answerOnce(delivery: Delivery, name: string, parts: Parts): Promise<void> {
+  async #answerOnce(message: StoredMessage, name: string, parts: Parts): Promise<void> {
     const { answers } = this.#options;
-    const answer = this.#answer(delivery, parts);
+    const answer = this.#answer(message, parts);
     const pendingEntry = answer.then((one) => one?.entry);
     // Avoids an unhandled rejection. The failure is thrown below, and to any redelivery that awaits the entry.
     pendingEntry.catch(() => undefined);
     const { until, expiresTooFarAhead } = this.#retentionOf(parts[0].body);
     const remember = (what: RememberedAnswer["entry"]): void => {
-      const one = { request: delivery.message.hash, until, entry: what };
+      const one = { request: message.hash, until, entry: what };
       if (expiresTooFarAhead) answers.setFar(name, one);
       else answers.set(name, one);
     };
@@ -159,13 +142,6 @@ export class RequestHandler {
       answers.delete(name);
       throw error;
     }
-  }
-
-  /** The owner for quotas, which is the key's token. A client cannot use up the quota of a token that it may not use. */
-  #ownerOf({ key, client }: SignRequest): string {
-    const { directory, cluster } = this.#options;
-    const token = directory.find(key)?.record.proposal.token;
-    return token !== undefined && cluster.mayUse(client, token) ? token : `client ${client}`;
   }
 
   readonly #isSigned = (message: StoredMessage): boolean =>
@@ -184,27 +160,24 @@ export class RequestHandler {
     return key !== undefined && Array.isArray(plain.parties) && !plain.parties.includes(key.party);
   };
 
-  /** A redelivered request gets the same bytes again, never a second answer. */
-  async #repeat(given: RememberedAnswer, delivery: Delivery): Promise<void> {
-    const { ignored, outbox } = this.#options;
-    const { message } = delivery;
+  /** A repeated request gets the same bytes again, never a second answer. */
+  async #repeat(given: RememberedAnswer, message: StoredMessage): Promise<void> {
+    const { ignored, outbox, requestsBefore } = this.#options;
     if (given.request !== message.hash) {
       ignored.count(
         "ERR_CONFLICT",
         `the request on ${message.subject} reuses the id of another request`,
       );
-    } else {
-      const entry = "path" in given.entry ? await readEntry(given.entry) : await given.entry;
-      if (entry !== undefined) await outbox.publish(entry);
+      return;
     }
-    delivery.ack();
+    // At its start, the node has already published what the stream lacked.
+    if (message.seq <= requestsBefore) return;
+    const entry = "path" in given.entry ? await readEntry(given.entry) : await given.entry;
+    if (entry !== undefined) await outbox.publish(entry);
   }
 
   /** Undefined if the request is ignored. */
-  async #answer(
-    { message, isReadAhead }: Delivery,
-    parts: Parts,
-  ): Promise<JournaledMessage | undefined> {
+  async #answer(message: StoredMessage, parts: Parts): Promise<JournaledMessage | undefined> {
     const { cluster, catchUp, guard, ignored, outbox, node, rounds } = this.#options;
     // Only the fields that all parts have in common are used.
     const [{ body: request, message: first }] = parts;
@@ -216,8 +189,6 @@ export class RequestHandler {
       return undefined;
     }
     const seen = guard.noteVerified(message);
-    const handledUpTo = this.#readAhead.get(request.client) ?? this.#options.requestsBefore;
-    if (isReadAhead) this.#readAhead.set(request.client, Math.max(handledUpTo, message.seq));
     if (seen === "copy") {
       // The original has been handled, so answering the copy could produce a second answer.
       ignored.count("ERR_CONFLICT", `request ${message.seq} is a duplicate of an earlier one`);
@@ -236,8 +207,8 @@ export class RequestHandler {
     );
     const [one, ...others] = decisions;
     if (one === undefined) return undefined;
-    const isNew = seen === "new" && message.seq > handledUpTo;
-    if (!isNew && this.#isOver(message, request)) {
+    const isNew = seen === "new" && message.seq > this.#options.requestsBefore;
+    if (!isNew && this.#hasExpired(message, request)) {
       // It expired while this node or NATS was down. No client is waiting, and it may have been answered
       // already.
       ignored.count("ERR_EXPIRED", `the request expired at ${request.expires}`);
@@ -302,10 +273,8 @@ export class RequestHandler {
    * Whether a redelivered request has expired, or was refused because it expired too far ahead. Its answer may
    * have been forgotten, and must not be followed by another.
    */
-  #isOver(message: StoredMessage, { expires }: SignRequest): boolean {
-    const { now, maxRequestLifetimeMs, clockToleranceMs } = this.#options;
-    const longest = Date.parse(message.time) + maxRequestLifetimeMs + clockToleranceMs;
-    return !(Date.parse(expires) > now()) || longest < now();
+  #hasExpired(message: StoredMessage, { expires }: SignRequest): boolean {
+    return !(Date.parse(expires) > this.#options.now()) || this.isOver(message.time);
   }
 
   /** How long to remember the request's answer. */

@@ -130,7 +130,7 @@ export class CheckpointResume {
     this.#stalledMs = undefined;
   }
 
-  /** Requests that were too far ahead of the tree have been acknowledged, so the consumer never delivers them again. */
+  /** No consumer repeats the requests that this node has missed, or that were too far ahead of its tree. */
   async #readMissing(): Promise<void> {
     for (let next = 1; ;) {
       const { first = 1, last = 0 } = (await this.#reader.state(streamNames.requests)) ?? {};
@@ -143,7 +143,7 @@ export class CheckpointResume {
         for await (const entry of this.#reader.replay(streamNames.requests, at, to))
           entries.push(entry);
       }
-      await Promise.all(entries.map((entry) => this.#checkpoints.takeRead(entry)));
+      await Promise.all(entries.map((entry) => this.#checkpoints.take(entry)));
     }
   }
 }

@@ -22,7 +22,6 @@ import type {
   NodeInconsistent,
   NodeTree,
 } from "../../streams/wire/audit-events.js";
-import type { Delivery, Junk } from "../../streams/consume.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import type { Entry } from "../../streams/read.js";
 import { formatSubject, streamNames } from "../../streams/wire/subjects.js";
@@ -41,7 +40,8 @@ import { RequestLog, type TimedLeaf } from "./request-log.js";
 
 /** How many of its latest checkpoints a node will also sign with the cluster's key. */
 const keptHeads = 64;
-const retryMs = 1000;
+/** A node reads a request that it has missed within a few seconds, so only a longer lack is logged. */
+const missingTicks = 5;
 /** An interval without a later request is closed this long after its end, to allow for clock skew. */
 const graceMs = 2000;
 
@@ -54,7 +54,7 @@ export interface CheckpointsOptions {
   readonly log: Logger;
   readonly onFailure: (error: HsmError) => void;
   readonly now: () => number;
-  /** How long request hashes are collected for one disk write, which delays their acknowledgements. */
+  /** How long request hashes are collected for one disk write. */
   readonly gatherMs?: number;
 }
 
@@ -71,8 +71,8 @@ export class Checkpoints {
   #last: RequestTree;
   #log!: RequestLog;
   #conflict: string;
-  /** The first missing entry, as last logged. */
-  #missing: number | undefined;
+  /** The first missing entry, and for how many ticks it has been missing. */
+  #missing: { readonly seq: number | undefined; ticks: number } = { seq: undefined, ticks: 0 };
   /** The interval of the newest entry in the tree. */
   #interval = 0;
   #outbox: Pick<NodeOutbox, "append"> | undefined;
@@ -128,24 +128,13 @@ export class Checkpoints {
     this.#outbox = outbox;
   }
 
-  /** Passes a request to `handle`, and delays its acknowledgement until its hash is on disk. */
-  take(delivery: Delivery, handle: (delivery: Delivery) => void): void {
-    const { seq, hash, time } = delivery.message;
-    this.#take({ seq, hash, storedAt: Date.parse(time) }, delivery, (ack) =>
-      handle({ ...delivery, ack }),
-    );
-  }
-
-  /** A malformed entry still gets a leaf in the tree. */
-  takeJunk(junk: Junk): void {
-    const { seq, time } = junk;
-    this.#take({ seq, hash: "", storedAt: Date.parse(time) }, junk, (ack) => ack());
-  }
-
-  /** Records an entry that the consumer has not delivered. Resolves when its hash is on disk. */
-  async takeRead(entry: Entry): Promise<void> {
-    const { hash = "", time = "" } = "message" in entry ? entry.message : {};
-    const seen = { seq: entry.seq, hash, storedAt: Date.parse(time) };
+  /**
+   * Resolves when the entry's hash is on disk. A malformed entry also gets a leaf, and `time` says when it was stored.
+   * @throws HsmError `ERR_JOURNAL`
+   */
+  async take(entry: Entry, time: string = ""): Promise<void> {
+    const { hash, time: stored } = "message" in entry ? entry.message : { hash: "", time };
+    const seen = { seq: entry.seq, hash, storedAt: Date.parse(stored) };
     await this.#log.take(seen).catch((error: unknown) => this.#contradicted(error, seen));
   }
 
@@ -219,9 +208,8 @@ export class Checkpoints {
     const { intervalMs, now, log } = this.#options;
     if (this.#interval < Math.floor((now() - graceMs) / intervalMs)) this.#sign(this.#log.tree);
     const { missing } = this.#log;
-    if (missing === this.#missing) return;
-    this.#missing = missing;
-    if (missing !== undefined)
+    if (missing !== this.#missing.seq) this.#missing = { seq: missing, ticks: 0 };
+    if (missing !== undefined && ++this.#missing.ticks === missingTicks)
       log.warn(
         { event: "thsm-req-lacks-an-entry", missing },
         "no checkpoints are signed while an entry of THSM_REQ is missing",
@@ -236,18 +224,6 @@ export class Checkpoints {
   async close(): Promise<void> {
     await this.idle();
     await this.#log.close();
-  }
-
-  #take(
-    seen: TimedLeaf,
-    { ack, retry }: Pick<Delivery, "ack" | "retry">,
-    handOn: (ack: () => void) => void,
-  ): void {
-    const kept = this.#log.take(seen).catch((error: unknown) => this.#contradicted(error, seen));
-    // Avoids an unhandled rejection. A failure still triggers the retry below, and `onFailure` ends the
-    // process.
-    kept.catch(() => undefined);
-    handOn(() => void kept.then(ack, () => retry(retryMs)));
   }
 
   #contradicted(error: unknown, { seq, hash }: TimedLeaf): void {

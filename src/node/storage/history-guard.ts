@@ -166,7 +166,7 @@ export class HistoryGuard {
       this.#forgotten = Math.max(this.#forgotten, oldest);
     }
     if (first !== undefined && first !== seq) return "copy";
-    return isOld || first === seq ? "again" : "new";
+    return isOld || first === seq || before === hash ? "again" : "new";
   }
 
   /**

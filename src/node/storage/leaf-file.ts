@@ -1,7 +1,6 @@
 /**
  * @module Stores the hash of each message of THSM_REQ in a fixed-size record with a checksum, indexed by
- * sequence number. A record torn by a crash is ignored: its request was never acknowledged, and is delivered
- * again.
+ * sequence number. A record torn by a crash is ignored: the node reads its request again.
  */
 import { constants } from "node:fs";
 import { open, type FileHandle } from "node:fs/promises";
@@ -16,8 +15,8 @@ const hashLength = 32;
 const recordLength = 2 * hashLength;
 const domain = "thsm/v1 leaf\0";
 /**
- * One sync covers all records of this period, which leaves the disk free for the journal. Only acknowledgements
- * wait for it, so a crash causes at most this period's requests to be redelivered.
+ * One sync covers all records of this period, which leaves the disk free for the journal. No answer waits
+ * for it.
  */
 const defaultGatherMs = 250;
 const recordsAtOnce = 4096;

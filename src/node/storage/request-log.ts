@@ -1,7 +1,6 @@
 /**
- * @module The Merkle tree over THSM_REQ as this node has seen it. Requests may arrive twice or, after a crash,
- * out of order. Each hash is on disk before the request is acknowledged, so none is missed. A different message
- * at a known position means that the stream was altered.
+ * @module The Merkle tree over THSM_REQ as this node has seen it. Requests may arrive twice or out of order, and
+ * `missing` names the first one that must be read again. A different message at a known position means that the stream was altered.
  */
 import { leafOfMessage, emptyLeaf } from "../../checkpoint/checkpoint.js";
 import type { RequestTree } from "../../checkpoint/request-tree.js";
@@ -9,8 +8,8 @@ import { HsmError } from "../../errors.js";
 import { LeafFile, type Leaf, type LeafFileOptions } from "./leaf-file.js";
 
 /**
- * How many entries after a gap are kept, which is more than arrive during one redelivery. A node that is
- * further behind has missed the start of the stream, and waits for it (`--accept-history`, or `CheckpointResume`).
+ * How many entries after a gap are kept. A node that is further behind reads the later ones again (`CheckpointResume`), or
+ * gets them from its own consumer.
  */
 const farthest = 1 << 16;
 

@@ -98,7 +98,7 @@ export class NodeReport {
   @MayBeAbsent() @IsList(/^[0-9a-f]{8}$/, 0, mostGrants, 8) readonly grants?: string[];
   /** Its `maxRequestLifetimeMs`. */
   @IsCount() readonly lifetimeMs!: number;
-  /** The backlog of its consumer on THSM_REQ. */
+  /** How many of the newest requests have not reached it. */
   @MayBeAbsent() @IsCount() readonly lag?: number;
   /** Active keys whose record names this node as a holder, although it cannot use a share of that dealing. */
   @IsList(/^[0-9a-f]{32}$/, 0, maxListedKeys, 32) readonly missing!: string[];

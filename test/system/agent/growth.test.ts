@@ -36,7 +36,7 @@ for (const binary of natsServers.filter((one) => !versionOf(one).startsWith("2.9
       site.startServer("s1");
       site.startAgent("s1");
       await site.until("the consumers", () =>
-        /consumer-created.*THSM_REQ.*node-n3/.test(site.logs.get("agent-s1") ?? ""),
+        /consumer-created.*THSM_DEAL.*node-n3/.test(site.logs.get("agent-s1") ?? ""),
       );
       const n1 = await site.connect("n1");
       for (let count = 0; count < 300; count++)

@@ -247,7 +247,7 @@ describe("an agent that is killed", function () {
     process.kill(agent!.pid, "SIGKILL");
     const { consumers } = await site.manager();
     await site.until("the consumers", () =>
-      consumers.info("THSM_REQ", "node-n3").catch(() => undefined),
+      consumers.info("THSM_REQ", "nodes").catch(() => undefined),
     );
     await site.adopt({ retire: ["bob"] });
     await site.applied();

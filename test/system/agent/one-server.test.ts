@@ -69,18 +69,18 @@ describe("an agent", function () {
     await site.adopt({ retire: ["c0", "c1", "c2"] });
   });
 
-  step("blocks, unlocks, and recreates a consumer from the first request", async () => {
+  step("blocks, unlocks, and recreates a consumer from the first share", async () => {
     const { streams, consumers } = await site.manager("provisioner");
     const update = () =>
       streams.update("THSM_AUDIT", { description: "changed" }).then(() => "done", String);
     expect(await update()).to.match(/permission/i);
-    await (await site.connect("alice")).request("thsm.v1.req.alice.x", "", { timeout: 30_000 });
+    await (await site.connect("alice")).request("thsm.v1.deal.n1.x", "", { timeout: 30_000 });
     await set(0, "--block", "bob", "--unlock");
     await isRefused("bob");
     expect(await update()).to.equal("done");
-    await consumers.delete("THSM_REQ", "node-n1");
+    await consumers.delete("THSM_DEAL", "node-n1");
     const created = await site.until("the consumer", () =>
-      consumers.info("THSM_REQ", "node-n1").catch(() => undefined),
+      consumers.info("THSM_DEAL", "node-n1").catch(() => undefined),
     );
     expect(created.num_pending).to.equal(1);
     await set(0, "--unblock", "bob", "--lock");

@@ -106,10 +106,13 @@ for (const binary of all) {
       }
       expect(kept.map(({ info }) => info!.client_id)).to.deep.equal(ids);
       const { consumers } = await site.manager();
-      for (const stream of ["THSM_REQ", "THSM_DEAL"]) {
+      for (const [stream, expected] of [
+        ["THSM_REQ", "nodes"],
+        ["THSM_DEAL", "node-n1,node-n2,node-n4"],
+      ] as const) {
         await site.until(`the consumers of ${stream}`, async () => {
           const names = (await consumers.list(stream).next()).map(({ name }) => name);
-          return names.toSorted().join() === "node-n1,node-n2,node-n4";
+          return names.toSorted().join() === expected;
         });
       }
     });

@@ -81,16 +81,16 @@ describe("a cluster whose NATS servers change", function () {
     }
   }
 
-  /** The first entry and the one at `last`, with their times, and the position of a consumer. */
+  /** The first entry and the one at `last`, with their times. */
   const sample = (last: Record<string, number>) =>
-    asAuditor(async ({ direct, streams, consumers }) => {
+    asAuditor(async ({ direct, streams }) => {
       const found = [];
       for (const stream of keptStreams)
         for (const seq of [1, (last[stream] ??= (await streams.info(stream)).state.last_seq)]) {
           const { subject, timestamp, data } = (await direct.getMessage(stream, { seq }))!;
           found.push([stream, seq, subject, timestamp, Buffer.from(data).toString()]);
         }
-      return [found, (await consumers.info(streamNames.requests, "node-n3")).ack_floor.stream_seq];
+      return found;
     });
   const last: Record<string, number> = {};
 
@@ -138,52 +138,49 @@ describe("a cluster whose NATS servers change", function () {
     await sign();
   });
 
-  step(
-    "copies every entry and consumer to three servers, although one dies meanwhile",
-    async () => {
-      await machines.stop("n3");
-      entries = await sample(last);
-      await machines.join("s1", (await machines.codeOn("s1"))!);
-      await machines.stop("s1");
-      singleStore = await filesOfSingleStore();
-      for (const victim of isSlow ? ["s1", "s2", "s3", "s1", "s2", "s1"] : ["s1"]) {
-        const before = (await machines.log("s1")).length;
-        await machines.start("s1");
-        const hasBegun = async () =>
-          /stream-copying.*THSM_REQ/.test((await machines.log("s1")).slice(before));
-        await eventually("the copy", hasBegun, 120_000).catch(async () =>
-          expect.fail((await machines.log("s1")).slice(-3000)),
-        );
-        await delay(isSlow ? randomInt(200) : 0);
-        process.kill(
-          Number(await readFile(machines.at(`${victim}-state`, "nats-server.pid"), "utf8")),
-          "SIGKILL",
-        );
-        await machines.stop("s1");
-        if (victim !== "s1") await machines.start(victim);
-      }
+  step("copies every entry to three servers, although one dies meanwhile", async () => {
+    await machines.stop("n3");
+    entries = await sample(last);
+    await machines.join("s1", (await machines.codeOn("s1"))!);
+    await machines.stop("s1");
+    singleStore = await filesOfSingleStore();
+    for (const victim of isSlow ? ["s1", "s2", "s3", "s1", "s2", "s1"] : ["s1"]) {
+      const before = (await machines.log("s1")).length;
       await machines.start("s1");
-      await eventually(
-        "the end of the copy",
-        () => servers.every((name) => !existsSync(machines.at(name, "agent.await-streams"))),
-        120_000,
-      ).catch(async () => expect.fail((await machines.log("s1")).slice(-3000)));
-      await machines.status(/servers: 3 of 3/);
-      expect(await sample(last)).to.deep.equal(entries);
-      await machines.start("n3");
-      await sign();
-      await asAuditor(async ({ streams, consumers }) => {
-        for (const stream of keptStreams)
-          expect((await streams.info(stream)).cluster?.replicas).to.have.length(2);
-        for (const node of nodes)
-          expect(
-            (await consumers.info(streamNames.requests, `node-${node}`)).cluster?.replicas,
-          ).to.have.length(2);
-      });
-      for (const node of nodes) expect(await machines.log(node)).to.not.include("history-");
-      expect(await filesOfSingleStore()).to.deep.equal(singleStore);
-    },
-  );
+      const hasBegun = async () =>
+        /stream-copying.*THSM_REQ/.test((await machines.log("s1")).slice(before));
+      await eventually("the copy", hasBegun, 120_000).catch(async () =>
+        expect.fail((await machines.log("s1")).slice(-3000)),
+      );
+      await delay(isSlow ? randomInt(200) : 0);
+      process.kill(
+        Number(await readFile(machines.at(`${victim}-state`, "nats-server.pid"), "utf8")),
+        "SIGKILL",
+      );
+      await machines.stop("s1");
+      if (victim !== "s1") await machines.start(victim);
+    }
+    await machines.start("s1");
+    await eventually(
+      "the end of the copy",
+      () => servers.every((name) => !existsSync(machines.at(name, "agent.await-streams"))),
+      120_000,
+    ).catch(async () => expect.fail((await machines.log("s1")).slice(-3000)));
+    await machines.status(/servers: 3 of 3/);
+    expect(await sample(last)).to.deep.equal(entries);
+    await machines.start("n3");
+    await sign();
+    await asAuditor(async ({ streams, consumers }) => {
+      for (const stream of keptStreams)
+        expect((await streams.info(stream)).cluster?.replicas).to.have.length(2);
+      for (const node of nodes)
+        expect(
+          (await consumers.info(streamNames.deals, `node-${node}`)).cluster?.replicas,
+        ).to.have.length(2);
+    });
+    for (const node of nodes) expect(await machines.log(node)).to.not.include("history-");
+    expect(await filesOfSingleStore()).to.deep.equal(singleStore);
+  });
 
   needs(slow).using(step)("keeps both stores after NATS has looked for orphans", async () => {
     await delay(40_000);

@@ -1,0 +1,175 @@
+/**
+ * @module Maintains the consumers of THSM_REQ: the one that all nodes share, and one for each node of release 0.4.0. Only the
+ * agent of the stream's leader acts. Nodes poll the stream while they have no consumer, so a mistake here only delays signing.
+ */
+import type { ConsumerInfo, JetStreamManager } from "@nats-io/jetstream";
+import type { NatsConnection } from "nats";
+import { sharedConsumerCalls } from "../deployment/agent-permissions.js";
+import { unlessRefused } from "../errors.js";
+import type { Cluster } from "../identity/cluster.js";
+import type { Logger } from "../log.js";
+import type { AgentBeat } from "../streams/agent-beats.js";
+import { keepsUp } from "../streams/replicas.js";
+import { canChooseLeader } from "../streams/server-versions.js";
+import {
+  nodeConsumer,
+  nodeConsumers,
+  sharedConsumer,
+  sharedConsumerName,
+} from "../streams/settings.js";
+import { Heartbeat } from "../streams/wire/beats.js";
+import { verifySender } from "../streams/wire/open.js";
+import { streamNames } from "../streams/wire/subjects.js";
+import { hearNodes } from "./node-beats.js";
+import { consumersOf, existingStreams } from "./stream-keeper.js";
+
+const stream = streamNames.requests;
+const checkMs = 10_000;
+/** How often the agent listens for a node that has returned to release 0.4.0. */
+const listenMs = 30_000;
+/** Longer than an election. */
+const brokenMs = 25_000;
+const handOverMs = 60_000;
+
+export interface ConsumerParts {
+  readonly connection: NatsConnection;
+  readonly manager: JetStreamManager;
+  readonly cluster: Cluster;
+  readonly log: Logger;
+  /** Default: `performance.now`. */
+  readonly monotonic?: () => number;
+}
+
+export interface ConsumerGoal {
+  readonly nodes: readonly string[];
+  /** The other agents. Undefined while one is silent. */
+  readonly agents: readonly Pick<AgentBeat, "software">[] | undefined;
+  readonly mayLead: boolean;
+}
+
+export class RequestConsumers {
+  readonly #parts: ConsumerParts;
+  readonly #dueMs = { check: 0, listen: 0, handOver: 0 };
+  /** The run of the server, and the nodes, at the last complete check. */
+  #checked = "";
+  #brokenSinceMs: number | undefined;
+  #delivered = 0;
+
+  constructor(parts: ConsumerParts) {
+    this.#parts = parts;
+  }
+
+  /** Call this about once a second. It asks NATS less often. @throws what JetStream throws */
+  async pass(goal: ConsumerGoal): Promise<void> {
+    const { connection, manager } = this.#parts;
+    const { server_id: run = "", server_name: server = "" } = connection.info ?? {};
+    // A single server forgets the shared consumer when it restarts.
+    const situation = [run, ...goal.nodes].join();
+    if (situation === this.#checked && this.#now < this.#dueMs.check) return;
+    if (situation !== this.#checked) this.#dueMs.listen = 0;
+    // The stream keeper reports a stream that is missing or does not answer.
+    const info = (await existingStreams(manager, [stream]).catch(() => undefined))?.get(stream);
+    if (info === undefined || (info.cluster !== undefined && !info.cluster.leader)) return;
+    if (info.cluster === undefined || info.cluster.leader === server) {
+      const present = await consumersOf(connection, stream);
+      if (present.includes(sharedConsumerName)) await this.#watchShared(goal, server);
+      else await this.#create(sharedConsumer);
+      await this.#fitNodes(goal, present);
+    } else this.#brokenSinceMs = undefined;
+    [this.#checked, this.#dueMs.check] = [situation, this.#now + checkMs];
+  }
+
+  get #now(): number {
+    return this.#parts.monotonic?.() ?? performance.now();
+  }
+
+  /** The consumer holds nothing of value, so replacing it is the remedy for every fault. */
+  async #watchShared({ mayLead }: ConsumerGoal, server: string): Promise<void> {
+    const { manager } = this.#parts;
+    const info = await manager.consumers.info(stream, sharedConsumerName).catch(() => undefined);
+    const { state } = await manager.streams.info(stream);
+    const before = this.#delivered;
+    this.#delivered = info?.delivered.stream_seq ?? before;
+    const isStuck = info?.push_bound === true && info.num_pending > 0 && this.#delivered === before;
+    if (info === undefined || isStuck || !delivers(info, state.last_seq)) {
+      this.#brokenSinceMs ??= this.#now;
+      if (this.#now < this.#brokenSinceMs + brokenMs) return;
+      await this.#remove(sharedConsumerName);
+      await this.#create(sharedConsumer);
+    } else if (mayLead) await this.#takeLead(info, server);
+    this.#brokenSinceMs = undefined;
+  }
+
+  /** Another leader learns of each request only after the stream's leader has stored it, which adds up to a round trip. */
+  async #takeLead({ cluster }: ConsumerInfo, server: string): Promise<void> {
+    const { connection, log } = this.#parts;
+    const { leader, replicas = [] } = cluster ?? {};
+    const isReady = replicas.some(({ name }) => name === server) && replicas.every(keepsUp);
+    const canChoose = canChooseLeader(connection.info?.version ?? "");
+    if (!isReady || !canChoose || this.#now < this.#dueMs.handOver) return;
+    this.#dueMs.handOver = this.#now + handOverMs;
+    log.info(
+      { event: "consumer-handover", stream, consumer: sharedConsumerName, leader },
+      "the shared consumer's leader hands over to this server, which leads the stream",
+    );
+    const body = JSON.stringify({ placement: { preferred: server } });
+    // The next check shows whether it has worked.
+    await connection.request(sharedConsumerCalls.stepDown, body, { timeout: 5000 }).catch(() => {});
+  }
+
+  /** A silent node keeps what it has. A new consumer starts at the oldest request, and its node skips those that it has answered. */
+  async #fitNodes({ nodes, agents }: ConsumerGoal, present: readonly unknown[]): Promise<void> {
+    const has = (node: string): boolean => present.includes(nodeConsumer(node));
+    // An agent of release 0.4.0 would create the consumer again.
+    const mayRemove = agents?.every(({ software }) => sharesConsumer(software)) === true;
+    if (this.#now < this.#dueMs.listen && !(mayRemove && nodes.some(has))) return;
+    this.#dueMs.listen = this.#now + listenMs;
+    for (const [node, software] of await this.#releasesOf(nodes)) {
+      if (!sharesConsumer(software) && !has(node))
+        for (const [, settings] of nodeConsumers(node, [stream])) await this.#create(settings);
+      if (sharesConsumer(software) && has(node) && mayRemove)
+        await this.#remove(nodeConsumer(node));
+    }
+  }
+
+  async #releasesOf(nodes: readonly string[]): Promise<Map<string, string>> {
+    const { connection, cluster } = this.#parts;
+    const releases = new Map<string, string>();
+    for (const { message, body } of await hearNodes(connection, nodes)) {
+      if (!(body instanceof Heartbeat) || !nodes.includes(body.node)) continue;
+      unlessRefused(() => {
+        verifySender(cluster, message, body, "node");
+        releases.set(body.node, body.software ?? "");
+      });
+    }
+    return releases;
+  }
+
+  async #create(settings: typeof sharedConsumer): Promise<void> {
+    const { manager, log } = this.#parts;
+    // The library mutates its argument.
+    const { name: consumer } = await manager.consumers.add(stream, { ...settings });
+    log.info({ event: "consumer-created", stream, consumer }, "created a consumer");
+  }
+
+  async #remove(consumer: string): Promise<void> {
+    const { manager, log } = this.#parts;
+    await manager.consumers.delete(stream, consumer);
+    log.info({ event: "consumer-removed", stream, consumer }, "removed a consumer");
+  }
+}
+
+/** A consumer that is ahead of its stream, as after a restore of the stream, would skip the next requests. */
+function delivers({ config, cluster, delivered, paused }: ConsumerInfo, last: number): boolean {
+  const isAsDeclared = (
+    ["deliver_subject", "filter_subject", "ack_policy", "headers_only"] as const
+  ).every((field) => (config[field] || undefined) === sharedConsumer[field]);
+  const isLed = cluster === undefined || Boolean(cluster.leader);
+  return isAsDeclared && isLed && paused !== true && delivered.stream_seq <= last;
+}
+
+/** Releases from 0.5.0 on do. */
+function sharesConsumer(software: string): boolean {
+  const [major = 0, minor = 0] = software.split(".").map(Number);
+  return major > 0 || minor >= 5;
+}

@@ -1,0 +1,160 @@
+/**
+ * @module Passes each stored request to the node, whichever way it arrives. No source is trusted to be complete: the feed
+ * notices a jump in the sequence numbers, and reads those of the missed requests that can still be answered. For the
+ * checkpoints, `CheckpointResume` or the node's own consumer supplies the older ones.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import { describeError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import type { Logger } from "../../log.js";
+import { ReadDenied } from "../../streams/questions.js";
+import type { Entry, StreamReader } from "../../streams/read.js";
+import { streamNames } from "../../streams/wire/subjects.js";
+
+/** A client's further requests in a window are read later, so that its flood delays no other client. */
+const windowMs = 250;
+const maxPerWindow = 512;
+/** Missed requests are read at a few thousand a second at most, which leaves time for the new ones. */
+const rangeSize = 32;
+const rangePauseMs = 10;
+const retryMs = 500;
+/** So many of the requests that an earlier run has seen may have been in progress when it ended. */
+const maybeUnanswered = 1024;
+/** A repetition of one of so many newest requests is dropped. The handler copes with the others. */
+const remembered = 4096;
+
+export interface FeedOptions {
+  readonly reader: Pick<StreamReader, "state" | "replay">;
+  readonly cluster: Pick<Cluster, "members" | "roster">;
+  readonly log: Logger;
+  /** The last request that was stored before the node's start, and the last one that it had seen without a gap. */
+  readonly stored: number;
+  readonly seen: number;
+  /** Whether a request that was stored at this time has certainly expired. */
+  readonly isOver: (time: string) => boolean;
+  /** Resolves when the entry's hash is on disk. It is also called for repetitions. */
+  readonly record: (entry: Entry, time?: string) => Promise<void>;
+  readonly handle: (entry: Entry) => void;
+  readonly signal: AbortSignal;
+}
+
+interface Gap {
+  readonly from: number;
+  to: number;
+}
+
+export class RequestFeed {
+  /** False under a server.conf of 0.1.0, which lets no node read this stream. */
+  mayRead: boolean = true;
+  /** The highest sequence number that has reached the node, or that was stored before its start. */
+  newest: number;
+  readonly #options: FeedOptions;
+  readonly #gaps: Gap[] = [];
+  /** By sequence number modulo `remembered`. */
+  readonly #recent = new Map<number, { readonly seq: number; readonly hash: string }>();
+  /** Client → its requests in the current window. */
+  readonly #counts = new Map<string, number>();
+  #windowEndMs = 0;
+  #isReading = false;
+
+  /** Starts to read what an earlier run has missed or left unanswered. */
+  constructor(options: FeedOptions) {
+    const { stored, seen } = options;
+    this.#options = options;
+    this.newest = stored;
+    this.#miss(Math.max(0, Math.min(seen, stored) - maybeUnanswered) + 1, stored);
+  }
+
+  /** Counts a request against its sender's rate. After false, the feed reads the request later. Otherwise call `take`. */
+  admits(seq: number, subject: string): boolean {
+    const nowMs = performance.now();
+    if (nowMs >= this.#windowEndMs) {
+      this.#counts.clear();
+      this.#windowEndMs = nowMs + windowMs;
+    }
+    // Invented names share one count.
+    const [, , , named] = subject.split(".", 4);
+    const sender = this.#options.cluster.members.find(({ name }) => name === named)?.name ?? "";
+    const count = (this.#counts.get(sender) ?? 0) + 1;
+    this.#counts.set(sender, count);
+    if (count <= maxPerWindow) return true;
+    this.#miss(this.newest + 1, seq);
+    this.newest = Math.max(this.newest, seq);
+    return false;
+  }
+
+  /** Resolves with whether the entry's hash has reached the disk. Never rejects. */
+  take(entry: Entry, time?: string): Promise<boolean> {
+    const { seq } = entry;
+    this.#miss(this.newest + 1, seq - 1);
+    this.newest = Math.max(this.newest, seq);
+    const recorded = this.#options.record(entry, time).then(
+      () => true,
+      () => false,
+    );
+    // Another message at a known position is no repetition: the handler must see that the stream was altered.
+    const hash = "message" in entry ? entry.message.hash : "";
+    const before = this.#recent.get(seq % remembered);
+    if (before?.seq === seq && before.hash === hash) return recorded;
+    if (seq >= (before?.seq ?? 0)) this.#recent.set(seq % remembered, { seq, hash });
+    this.#options.handle(entry);
+    return recorded;
+  }
+
+  /** Call this if a read has failed. Only a denial ends the reading, and not where an agent restores the permission. */
+  readFailed(error: unknown): void {
+    const hasAgents = this.#options.cluster.roster !== undefined;
+    if (!this.mayRead || hasAgents || !(error instanceof ReadDenied)) return;
+    this.mayRead = false;
+    this.#gaps.length = 0;
+    this.#options.log.info(
+      { event: "requests-come-by-the-consumer-alone", error: describeError(error) },
+      "cannot read THSM_REQ directly; receiving requests only through the consumer",
+    );
+  }
+
+  #miss(from: number, to: number): void {
+    if (from > to || !this.mayRead) return;
+    const last = this.#gaps.at(-1);
+    if (last?.to === from - 1) last.to = to;
+    else this.#gaps.push({ from, to });
+    if (!this.#isReading) void this.#readGaps();
+  }
+
+  async #readGaps(): Promise<void> {
+    const { signal } = this.#options;
+    this.#isReading = true;
+    for (let gap = this.#gaps.shift(); gap && !signal.aborted; gap = this.#gaps.shift()) {
+      try {
+        await this.#read(gap);
+      } catch (error) {
+        // At the end of the queue, an entry that NATS cannot return holds back no other gap.
+        this.#gaps.push(gap);
+        this.readFailed(error);
+        await delay(retryMs, undefined, { ref: false });
+      }
+    }
+    this.#isReading = false;
+  }
+
+  /** Reads backwards until the requests have expired, so a long absence costs no more than a short one. */
+  async #read(gap: Gap): Promise<void> {
+    const { reader, isOver, signal } = this.#options;
+    const { first = 1, last = 0 } = (await reader.state(streamNames.requests)) ?? {};
+    const lowest = Math.max(first, gap.from);
+    for (gap.to = Math.min(gap.to, last); gap.to >= lowest; gap.to -= rangeSize) {
+      let [isFound, isOld] = [false, false];
+      const from = Math.max(lowest, gap.to - rangeSize + 1);
+      for await (const entry of reader.replay(streamNames.requests, from, gap.to)) {
+        if (signal.aborted) return;
+        isFound = true;
+        isOld = "message" in entry && isOver(entry.message.time);
+        // Its hash tells the checkpoints how far the stream reaches.
+        if (isOld) this.#options.record(entry).catch(() => undefined);
+        else void this.take(entry);
+      }
+      if (isOld || !isFound) return;
+      if (from > lowest) await delay(rangePauseMs, undefined, { ref: false });
+    }
+  }
+}

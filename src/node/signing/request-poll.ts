@@ -1,0 +1,122 @@
+/**
+ * @module Polls THSM_REQ while no consumer delivers its requests in time. A consumer is silent while it elects its leader,
+ * which can take ten seconds, and the shared one does not repeat what it sent during a reconnection. A node's own consumer
+ * is far behind after a flood. Each client's requests are then polled separately, so that the server skips the flood.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import type { Cluster } from "../../identity/cluster.js";
+import type { StreamReader } from "../../streams/read.js";
+import { allRequests, streamNames } from "../../streams/wire/subjects.js";
+import type { RequestFeed } from "./request-feed.js";
+
+/** The poll's period without a delivery, and its period for `hurryMs` after it has found a request. */
+const quietMs = 1000;
+const pollMs = 100;
+const hurryMs = 10_000;
+/** With many clients, polling must stay far below the node's budget. */
+const pollMsPerClient = 5;
+/** A consumer needs at least half a second for this many entries. */
+const maxPending = 2048;
+/** Longer than an election, and than the agents need to replace a consumer. */
+const faultMs = 60_000;
+
+export interface PollOptions {
+  readonly reader: Pick<StreamReader, "nextEntry">;
+  readonly cluster: Pick<Cluster, "members">;
+  readonly feed: RequestFeed;
+  readonly signal: AbortSignal;
+}
+
+export class RequestPoll {
+  readonly #options: PollOptions;
+  /** The filters that are being polled. */
+  readonly #filters = new Set<string>();
+  #deliveredMs = -Infinity;
+  /** When the poll found its first and its last request since the last delivery. */
+  #found: { readonly firstMs: number; readonly lastMs: number } | undefined;
+  #isBehind = false;
+
+  constructor(options: PollOptions) {
+    this.#options = options;
+  }
+
+  /** Whether requests keep arriving, but through no consumer. */
+  get isOnlySource(): boolean {
+    const { firstMs = 0, lastMs = 0 } = this.#found ?? {};
+    return lastMs - firstMs >= faultMs && performance.now() < lastMs + faultMs;
+  }
+
+  /** Call this for each delivery, before the feed gets it. `pending` is the consumer's backlog. */
+  delivered(seq: number, pending: number): void {
+    // A consumer that repeats old requests does not deliver the new ones yet.
+    if (seq >= this.#options.feed.newest) {
+      this.#deliveredMs = performance.now();
+      this.#found = undefined;
+    }
+    const wasBehind = this.#isBehind;
+    this.#isBehind = pending > maxPending;
+    if (this.#isBehind && !wasBehind) this.#pollClients();
+  }
+
+  /** Runs until the signal fires. */
+  async run(): Promise<void> {
+    const { feed } = this.#options;
+    while (this.#mayPoll) {
+      const leftMs = this.#deliveredMs + quietMs - performance.now();
+      if (leftMs > 0) await pause(leftMs);
+      else if ((await this.#take(allRequests, feed.newest)) !== undefined) this.#noteFound();
+      else if (performance.now() < (this.#found?.lastMs ?? -Infinity) + hurryMs)
+        await pause(pollMs);
+      else await pause(quietMs);
+    }
+  }
+
+  get #mayPoll(): boolean {
+    return this.#options.feed.mayRead && !this.#options.signal.aborted;
+  }
+
+  #noteFound(): void {
+    const [lastMs, before] = [performance.now(), this.#found];
+    const isRun = before !== undefined && lastMs < before.lastMs + faultMs;
+    this.#found = { firstMs: isRun ? before.firstMs : lastMs, lastMs };
+  }
+
+  #pollClients(): void {
+    const { members } = this.#options.cluster;
+    const clients = members.filter(({ role, retired }) => role === "client" && !retired);
+    const waitMs = Math.max(pollMs, pollMsPerClient * clients.length);
+    for (const { name } of clients)
+      void this.#pollClient(allRequests.replace(">", `${name}.>`), waitMs);
+  }
+
+  async #pollClient(filter: string, waitMs: number): Promise<void> {
+    if (this.#filters.has(filter)) return;
+    this.#filters.add(filter);
+    for (let after = this.#options.feed.newest; this.#isBehind && this.#mayPoll;) {
+      const seq = await this.#take(filter, after);
+      if (seq === undefined) await pause(waitMs);
+      else after = seq;
+    }
+    this.#filters.delete(filter);
+  }
+
+  /** Passes the next request to the feed, and returns its number. Never rejects. */
+  async #take(filter: string, after: number): Promise<number | undefined> {
+    const { reader, feed, signal } = this.#options;
+    try {
+      const entry = await reader.nextEntry(streamNames.requests, filter, after + 1);
+      if (entry === undefined || entry.seq <= after || signal.aborted) return undefined;
+      const subject = "message" in entry ? entry.message.subject : filter;
+      if (!feed.admits(entry.seq, subject)) return undefined;
+      void feed.take(entry);
+      return entry.seq;
+    } catch (error) {
+      feed.readFailed(error);
+      return undefined;
+    }
+  }
+}
+
+function pause(ms: number): Promise<void> {
+  return delay(ms, undefined, { ref: false });
+}

@@ -1,0 +1,76 @@
+/** @module Connects the request feed to its sources: the shared consumer, the node's own consumer, and the poll. */
+import type { NatsConnection } from "nats";
+import type { Cluster } from "../../identity/cluster.js";
+import { consume, onPushedRequest, type Junk } from "../../streams/consume.js";
+import type { Entry, StreamReader } from "../../streams/read.js";
+import { nodeConsumer } from "../../streams/settings.js";
+import { streamNames } from "../../streams/wire/subjects.js";
+import { RequestFeed, type FeedOptions } from "./request-feed.js";
+import { RequestPoll } from "./request-poll.js";
+
+const retryMs = 1000;
+/** Requests must resume soon after the consumer's leader has changed, because polling is slow. */
+const heartbeatMs = 500;
+
+export interface SourceOptions extends FeedOptions {
+  readonly node: string;
+  readonly connection: NatsConnection;
+  readonly reader: StreamReader;
+  readonly cluster: Cluster;
+}
+
+export interface RequestSources {
+  readonly feed: RequestFeed;
+  readonly poll: RequestPoll;
+}
+
+/**
+ * Receives requests until the signal fires. A node has a consumer of its own only in a cluster without agents, and until
+ * all agents are upgraded. It acknowledges a request there once the hash is on disk, which tells a rotation what it may purge.
+ */
+export function receiveRequests(options: SourceOptions): RequestSources {
+  const { node, connection, cluster, log, signal } = options;
+  const feed = new RequestFeed(options);
+  const poll = new RequestPoll({ ...options, feed });
+  const pushes = onPushedRequest(connection, ({ seq, subject, time, pending, read }) => {
+    if (signal.aborted) return;
+    poll.delivered(seq, pending);
+    if (feed.admits(seq, subject)) void feed.take(read(), time);
+  });
+  signal.addEventListener("abort", () => pushes.unsubscribe());
+  let backlog = 0;
+  const take = (entry: Entry, { time, ack, retry }: Omit<Junk, "seq">): void => {
+    poll.delivered(entry.seq, backlog);
+    void feed.take(entry, time).then((isKept) => {
+      if (!connection.isClosed()) return isKept ? ack() : retry(retryMs);
+    });
+  };
+  void consume({
+    connection,
+    log,
+    signal,
+    stream: streamNames.requests,
+    consumer: nodeConsumer(node),
+    isOptional: cluster.roster !== undefined,
+    heartbeatMs,
+    pending: (count) => (backlog = count),
+    handle: ({ message, ...rest }) => take({ seq: message.seq, message }, { ...message, ...rest }),
+    ignore: (junk, rest) => take({ seq: rest.seq, junk }, rest),
+  });
+  void poll.run();
+  return { feed, poll };
+}
+
+export interface RequestProgress {
+  /** The newest request that has reached the node. */
+  readonly newest: number;
+  /** Whether the node may read requests without a consumer, and whether it gets them only in that way. */
+  readonly mayRead: boolean;
+  readonly isPolling: boolean;
+}
+
+/** `sources` is undefined until the node serves. */
+export function progressOf(sources: RequestSources | undefined, stored: number): RequestProgress {
+  const { newest = stored, mayRead = true } = sources?.feed ?? {};
+  return { newest, mayRead, isPolling: sources?.poll.isOnlySource === true };
+}

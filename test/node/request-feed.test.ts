@@ -1,0 +1,230 @@
+/** @module Which requests reach a node, when its sources lose, repeat and reorder them. The stream and the clock are simulated. */
+import { expect } from "chai";
+import * as fc from "fast-check";
+import { HsmError } from "../../src/errors.js";
+import type { Cluster } from "../../src/identity/cluster.js";
+import { silentLogger } from "../../src/log.js";
+import { RequestFeed } from "../../src/node/signing/request-feed.js";
+import { RequestPoll } from "../../src/node/signing/request-poll.js";
+import { ReadDenied } from "../../src/streams/questions.js";
+import type { Entry, StreamReader } from "../../src/streams/read.js";
+import type { StoredMessage } from "../../src/streams/wire/envelope.js";
+import { VirtualClock } from "../support/virtual-clock.js";
+
+const members = ["alice", "bob"].map((name) => ({ name, role: "client" }));
+const upTo = (last: number, first = 1): number[] =>
+  Array.from({ length: last - first + 1 }, (_, at) => first + at);
+
+class World {
+  readonly stream: StoredMessage[] = [];
+  /** Of the current run of the node. */
+  handled: number[] = [];
+  readonly recorded = new Set<number>();
+  first = 1;
+  /** Requests up to this one have expired. */
+  expired = 0;
+  failure: Error | undefined;
+  reads = 0;
+  feed!: RequestFeed;
+  poll!: RequestPoll;
+  #run = new AbortController();
+
+  store(count = 1, client = "alice"): number {
+    for (let i = 0; i < count; i++) {
+      const seq = this.stream.length + 1;
+      const subject = `thsm.v1.req.${client}.session.${seq}`;
+      this.stream.push({ seq, subject, hash: `hash ${seq}`, time: `${seq}` } as StoredMessage);
+    }
+    return this.stream.length;
+  }
+
+  start(seen = 0, hasAgents = true): this {
+    this.stop();
+    [this.#run, this.handled] = [new AbortController(), []];
+    const cluster = { members, roster: hasAgents ? {} : undefined } as unknown as Cluster;
+    const common = { cluster, reader: this.#reader(), signal: this.#run.signal };
+    this.feed = new RequestFeed({
+      ...common,
+      log: silentLogger,
+      stored: this.stream.length,
+      seen,
+      isOver: (time) => Number(time) <= this.expired,
+      record: ({ seq }) => Promise.resolve(void this.recorded.add(seq)),
+      handle: ({ seq }) => this.handled.push(seq),
+    });
+    this.poll = new RequestPoll({ ...common, feed: this.feed });
+    void this.poll.run();
+    return this;
+  }
+
+  stop(): void {
+    this.#run.abort();
+  }
+
+  push(seq: number, changes: Partial<StoredMessage> = {}, pending = 0): void {
+    const message = { ...this.stream[seq - 1]!, ...changes };
+    this.poll.delivered(seq, pending);
+    if (this.feed.admits(seq, message.subject)) void this.feed.take({ seq, message });
+  }
+
+  get sorted(): number[] {
+    return this.handled.toSorted((one, other) => one - other);
+  }
+
+  #reader(): StreamReader {
+    const read = (from: number, to = Infinity): Entry[] => {
+      this.reads += 1;
+      if (this.failure) throw this.failure;
+      const found = this.stream.slice(Math.max(from, this.first) - 1, to);
+      return found.map((message) => ({ seq: message.seq, message }));
+    };
+    return {
+      state: () => Promise.resolve({ first: this.first, last: this.stream.length }),
+      replay: (_stream: string, from: number, to: number) => read(from, to),
+      nextEntry: (_stream: string, filter: string, from: number) =>
+        Promise.resolve(
+          read(from).find(({ seq }) =>
+            this.stream[seq - 1]!.subject.startsWith(filter.slice(0, -1)),
+          ),
+        ),
+    } as unknown as StreamReader;
+  }
+}
+
+describe("the requests that reach a node", () => {
+  const clock = new VirtualClock();
+  let world: World;
+  beforeEach(() => {
+    clock.install();
+    world = new World();
+  });
+  afterEach(() => world.stop());
+
+  it("are all of the stored ones, each once, whatever is lost, repeated or unreadable for a while", async () => {
+    const steps = fc.array(
+      fc.tuple(fc.constantFrom("push", "lose", "repeat", "fail", "heal", "wait"), fc.nat(700)),
+      { maxLength: 25 },
+    );
+    const property = fc.asyncProperty(steps, async (all) => {
+      world.stop();
+      world = new World().start();
+      for (const [step, size] of all) {
+        const before = world.stream.length;
+        if (step === "push") for (const seq of upTo(world.store(size), before + 1)) world.push(seq);
+        if (step === "lose") world.store(size % 50);
+        if (step === "repeat" && before > 0) world.push(before - (size % before));
+        if (step === "fail") world.failure = new HsmError("ERR_BROKER_UNREACHABLE", "no answer");
+        if (step === "heal") world.failure = undefined;
+        if (step === "wait") await clock.advance(size);
+      }
+      world.failure = undefined;
+      await clock.advance(10_000);
+      expect(world.sorted).to.deep.equal(upTo(world.stream.length));
+      expect(world.recorded.size).to.equal(world.stream.length);
+    });
+    await fc.assert(property, { numRuns: 8 });
+  }).timeout(60_000);
+
+  it("include those that an earlier run saw, but may not have answered", async () => {
+    world.store(3000);
+    world.start(2990);
+    await clock.advance(1000);
+    expect(world.sorted).to.deep.equal(upTo(3000, 2990 - 1023));
+  });
+
+  it("cost no more reads after a long absence than after a short one", async () => {
+    world.expired = world.store(100_000) - 40;
+    world.start(10);
+    await clock.advance(900);
+    expect(world.sorted).to.deep.equal(upTo(100_000, 99_961));
+    expect(world.reads).to.be.below(6);
+  });
+
+  it("show the checkpoints how far the stream reaches, although all have expired", async () => {
+    world.expired = world.store(100);
+    world.start();
+    await clock.advance(100);
+    expect([world.handled, world.recorded.has(100)]).to.deep.equal([[], true]);
+  });
+
+  it("leave out those that the stream has removed", async () => {
+    world.start();
+    world.store(100);
+    world.first = 90;
+    world.push(100);
+    await clock.advance(100);
+    expect(world.sorted).to.deep.equal(upTo(100, 90));
+  });
+
+  it("include another message at a known position, which shows that the stream was altered", () => {
+    world.start().push(world.store());
+    world.push(1);
+    world.push(1, { hash: "other" });
+    expect(world.handled).to.deep.equal([1, 1]);
+  });
+
+  for (const flooder of ["bob", "invented names"]) {
+    it(`reach it at once during a flood from ${flooder}, which is read later`, async () => {
+      world.start();
+      for (let i = 0; i < 3000; i++)
+        world.push(world.store(1, flooder === "bob" ? "bob" : `x${i}`));
+      world.push(world.store());
+      expect(world.handled).to.deep.equal([...upTo(512), 3001]);
+      await clock.advance(2000);
+      expect(world.sorted).to.deep.equal(upTo(3001));
+    });
+  }
+
+  it("are polled by client while a consumer is far behind", async () => {
+    world.start();
+    world.store(50_000, "bob");
+    world.push(1, {}, 49_999);
+    const asked = world.store();
+    await clock.advance(200);
+    expect(world.handled).to.include(asked).and.to.have.length.below(5000);
+  });
+
+  it("are polled once a second while idle, quickly while a consumer is silent, and not while it delivers", async () => {
+    world.start();
+    await clock.advance(9500);
+    expect(world.reads).to.equal(10);
+    world.store();
+    await clock.advance(1000);
+    world.store();
+    await clock.advance(100);
+    expect(world.handled).to.deep.equal([1, 2]);
+    world.push(world.store());
+    world.reads = 0;
+    for (let i = 0; i < 10; i++) {
+      await clock.advance(500);
+      world.push(world.store());
+    }
+    expect(world.reads).to.equal(0);
+  });
+
+  it("count as a fault if they come only by the poll for a minute", async () => {
+    world.start();
+    const states = [];
+    for (let i = 0; i < 5; i++) {
+      world.store();
+      await clock.advance(25_000);
+      states.push(world.poll.isOnlySource);
+    }
+    world.push(world.store());
+    expect([...states, world.poll.isOnlySource].join()).to.equal(
+      "false,false,false,true,true,false",
+    );
+  });
+
+  it("are left to the consumer where nodes may not read the stream, unless an agent restores the permission", async () => {
+    world.failure = new ReadDenied("THSM_REQ");
+    world.start(0, false);
+    await clock.advance(5000);
+    expect([world.reads, world.feed.mayRead]).to.deep.equal([1, false]);
+    world.start().store();
+    await clock.advance(5000);
+    world.failure = undefined;
+    await clock.advance(1000);
+    expect(world.handled).to.deep.equal([1]);
+  });
+});
