@@ -36,8 +36,6 @@ export interface ConsumerParts {
   readonly manager: JetStreamManager;
   readonly cluster: Cluster;
   readonly log: Logger;
-  /** Default: `performance.now`. */
-  readonly monotonic?: () => number;
 }
 
 export interface ConsumerGoal {
@@ -65,7 +63,7 @@ export class RequestConsumers {
     const { server_id: run = "", server_name: server = "" } = connection.info ?? {};
     // A single server forgets the shared consumer when it restarts.
     const situation = [run, ...goal.nodes].join();
-    if (situation === this.#checked && this.#now < this.#dueMs.check) return;
+    if (situation === this.#checked && performance.now() < this.#dueMs.check) return;
     if (situation !== this.#checked) this.#dueMs.listen = 0;
     // The stream keeper reports a stream that is missing or does not answer.
     const info = (await existingStreams(manager, [stream]).catch(() => undefined))?.get(stream);
@@ -76,11 +74,7 @@ export class RequestConsumers {
       else await this.#create(sharedConsumer);
       await this.#fitNodes(goal, present);
     } else this.#brokenSinceMs = undefined;
-    [this.#checked, this.#dueMs.check] = [situation, this.#now + checkMs];
-  }
-
-  get #now(): number {
-    return this.#parts.monotonic?.() ?? performance.now();
+    [this.#checked, this.#dueMs.check] = [situation, performance.now() + checkMs];
   }
 
   /** The consumer holds nothing of value, so replacing it is the remedy for every fault. */
@@ -92,8 +86,8 @@ export class RequestConsumers {
     this.#delivered = info?.delivered.stream_seq ?? before;
     const isStuck = info?.push_bound === true && info.num_pending > 0 && this.#delivered === before;
     if (info === undefined || isStuck || !delivers(info, state.last_seq)) {
-      this.#brokenSinceMs ??= this.#now;
-      if (this.#now < this.#brokenSinceMs + brokenMs) return;
+      this.#brokenSinceMs ??= performance.now();
+      if (performance.now() < this.#brokenSinceMs + brokenMs) return;
       await this.#remove(sharedConsumerName);
       await this.#create(sharedConsumer);
     } else if (mayLead) await this.#takeLead(info, server);
@@ -106,8 +100,8 @@ export class RequestConsumers {
     const { leader, replicas = [] } = cluster ?? {};
     const isReady = replicas.some(({ name }) => name === server) && replicas.every(keepsUp);
     const canChoose = canChooseLeader(connection.info?.version ?? "");
-    if (!isReady || !canChoose || this.#now < this.#dueMs.handOver) return;
-    this.#dueMs.handOver = this.#now + handOverMs;
+    if (!isReady || !canChoose || performance.now() < this.#dueMs.handOver) return;
+    this.#dueMs.handOver = performance.now() + handOverMs;
     log.info(
       { event: "consumer-handover", stream, consumer: sharedConsumerName, leader },
       "the shared consumer's leader hands over to this server, which leads the stream",
@@ -122,8 +116,8 @@ export class RequestConsumers {
     const has = (node: string): boolean => present.includes(nodeConsumer(node));
     // An agent of release 0.4.0 would create the consumer again.
     const mayRemove = agents?.every(({ software }) => sharesConsumer(software)) === true;
-    if (this.#now < this.#dueMs.listen && !(mayRemove && nodes.some(has))) return;
-    this.#dueMs.listen = this.#now + listenMs;
+    if (performance.now() < this.#dueMs.listen && !(mayRemove && nodes.some(has))) return;
+    this.#dueMs.listen = performance.now() + listenMs;
     for (const [node, software] of await this.#releasesOf(nodes)) {
       if (!sharesConsumer(software) && !has(node))
         for (const [, settings] of nodeConsumers(node, [stream])) await this.#create(settings);

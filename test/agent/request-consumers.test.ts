@@ -1,0 +1,136 @@
+/** @module What the agent of the stream's leader does to the consumers of THSM_REQ. NATS and the clock are simulated. */
+import type { JetStreamManager } from "@nats-io/jetstream";
+import { expect } from "chai";
+import type { NatsConnection } from "nats";
+import { RequestConsumers, type ConsumerGoal } from "../../src/agent/request-consumers.js";
+import { silentLogger } from "../../src/log.js";
+import { messageHeaders } from "../../src/streams/headers.js";
+import { sharedConsumer } from "../../src/streams/settings.js";
+import { signMessage } from "../../src/streams/wire/envelope.js";
+import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
+import { VirtualClock } from "../support/virtual-clock.js";
+
+const nodes = ["n1", "n2", "n3"];
+const [previous, current] = ["0.4.0", "0.5.0-dev"];
+const cluster = rosterCluster({ node: nodes.map(entryOf), roster: { quorum: 2 } });
+
+describe("the consumers of THSM_REQ", () => {
+  const clock = new VirtualClock();
+  let present: Set<string>;
+  let calls: string[];
+  let leader: string;
+  let shared: object | undefined;
+  /** Node → its release, and the node whose key signs its heartbeat. */
+  let running: Record<string, [software: string, signer?: string]>;
+  let goal: ConsumerGoal;
+  let keeper: RequestConsumers;
+
+  beforeEach(() => {
+    clock.install();
+    [present, calls, leader, shared, running] = [new Set(["nodes"]), [], "s1", {}, {}];
+    goal = { nodes, agents: [{ software: current }, { software: current }], mayLead: true };
+    const connection = {
+      info: { server_id: "run", server_name: "s1", version: "2.15.3" },
+      request(subject: string, body: string) {
+        if (subject.includes("STEPDOWN")) calls.push(`step down ${body}`);
+        return Promise.resolve({ json: () => ({ consumers: [...present] }) });
+      },
+      subscribe(subject: string, { callback }: { callback: (...args: unknown[]) => void }) {
+        const node = subject.split(".").at(-1)!;
+        const [software, signer = node] = running[node] ?? [];
+        const counts = { beat: 1, queued: 0, activeKeys: 0 };
+        const body = { version: 1, node, boot: "A".repeat(22), ...counts, software, time: new Date().toISOString() };
+        const message = signMessage(keyOf(signer), "", subject, body);
+        if (software) callback(null, { subject, data: message.payload, headers: messageHeaders(message) });
+        return { unsubscribe: () => undefined };
+      },
+    } as unknown as NatsConnection;
+    const manager = {
+      streams: { info: () => Promise.resolve({ cluster: { leader }, state: { last_seq: 9 } }) },
+      consumers: {
+        info() {
+          const healthy = { config: sharedConsumer, delivered: { stream_seq: 9 }, num_pending: 0 };
+          return shared ? Promise.resolve({ ...healthy, ...shared }) : Promise.reject(new Error("timeout"));
+        },
+        add(_stream: string, { durable_name: name }: { durable_name: string }) {
+          calls.push(`create ${name}`);
+          present.add(name);
+          shared = {};
+          return Promise.resolve({ name });
+        },
+        delete(_stream: string, name: string) {
+          calls.push(`remove ${name}`);
+          return Promise.resolve(present.delete(name));
+        },
+      },
+    } as unknown as JetStreamManager;
+    keeper = new RequestConsumers({ connection, manager, cluster, log: silentLogger });
+  });
+
+  /** Returns the changes of that time. */
+  async function run(seconds: number): Promise<string[]> {
+    let passing: Promise<void> | undefined;
+    for (let second = 0; second < seconds || passing; second++) {
+      if (second < seconds) passing ??= keeper.pass(goal).finally(() => (passing = undefined));
+      await clock.advance(1000);
+    }
+    return calls.splice(0);
+  }
+
+  it("are created only by the agent of the stream's leader", async () => {
+    [present, leader] = [new Set(), "s2"];
+    expect(await run(15)).to.deep.equal([]);
+    leader = "s1";
+    expect(await run(15)).to.deep.equal(["create nodes"]);
+  });
+
+  it("follow each node's release, and stay while a node is silent", async () => {
+    for (const node of nodes) present.add(`node-${node}`);
+    running = { n1: [current], n2: [previous] };
+    expect(await run(5)).to.deep.equal(["remove node-n1"]);
+    running = { n1: [previous], n2: [current] };
+    expect(await run(15)).to.deep.equal(["create node-n1", "remove node-n2"]);
+  });
+
+  it("ignore a heartbeat that another node has signed", async () => {
+    present.add("node-n1");
+    running = { n1: [current, "n3"], n2: [previous, "n3"] };
+    expect(await run(40)).to.deep.equal([]);
+  });
+
+  it("stay while an agent of the previous release, or a silent one, might create them again", async () => {
+    present.add("node-n1");
+    running = { n1: [current] };
+    for (const agents of [[{ software: current }, { software: previous }], undefined]) {
+      goal = { ...goal, agents };
+      expect(await run(40)).to.deep.equal([]);
+    }
+  });
+
+  const faults = {
+    "does not answer": undefined,
+    "has no leader": { cluster: {} },
+    "is ahead of its stream": { delivered: { stream_seq: 10 } },
+    "is paused": { paused: true },
+    "delivers only headers": { config: { ...sharedConsumer, headers_only: true } },
+    "is stuck": { push_bound: true, num_pending: 3 },
+  };
+  for (const [fault, info] of Object.entries(faults)) {
+    it(`include a new shared one if that ${fault} for longer than an election`, async () => {
+      shared = info;
+      expect(await run(20)).to.deep.equal([]);
+      expect(await run(30)).to.deep.equal(["remove nodes", "create nodes"]);
+    });
+  }
+
+  it("include a shared one that follows the stream's leader, at most once a minute and only with placement", async () => {
+    const replicas = ["s1", "s3"].map((name) => ({ name, active: 1e6 }));
+    shared = { cluster: { leader: "s2", replicas } };
+    goal = { ...goal, mayLead: false };
+    expect(await run(15)).to.deep.equal([]);
+    goal = { ...goal, mayLead: true };
+    expect(await run(55)).to.deep.equal(['step down {"placement":{"preferred":"s1"}}']);
+    shared = { cluster: { leader: "s2", replicas: [replicas[0], { name: "s3", offline: true }] } };
+    expect(await run(70)).to.deep.equal([]);
+  });
+});

@@ -1,0 +1,149 @@
+/** How requests reach the nodes of a cluster with agents: through the shared consumer, and when that fails them. */
+import { randomBytes } from "node:crypto";
+import { readdir } from "node:fs/promises";
+import type { JetStreamManager } from "@nats-io/jetstream";
+import { expect } from "chai";
+import { headers, type NatsConnection } from "nats";
+import { connect, type HsmClient } from "../../../src/client/index.js";
+import { sharedConsumerCalls } from "../../../src/deployment/agent-permissions.js";
+import { silentLogger } from "../../../src/log.js";
+import { onPushedRequest } from "../../../src/streams/consume.js";
+import { StreamReader } from "../../../src/streams/read.js";
+import { canChooseLeader } from "../../../src/streams/server-versions.js";
+import { nodeConsumers, pushedRequests } from "../../../src/streams/settings.js";
+import { AgentCluster } from "../../support/agents.js";
+import { natsServers, versionOf } from "../../support/nats-servers.js";
+import { needs, slow } from "../../support/needs.js";
+import { procedure } from "../../support/steps.js";
+
+const nodes = ["n1", "n2", "n3"];
+
+for (const binary of natsServers) {
+  describe(`the delivery of requests on nats-server ${versionOf(binary)}`, function () {
+    this.timeout(300_000);
+    const site = new AgentCluster({ servers: 3, binary });
+    const step = procedure();
+    let client: HsmClient | undefined;
+    let operator: NatsConnection;
+    let manager: JetStreamManager;
+    /** With a key that needs every node. */
+    let sign: () => Promise<unknown>;
+    after(async () => {
+      await client?.close();
+      await site.close();
+    });
+
+    const consumers = async (): Promise<string> =>
+      (await manager.consumers.list("THSM_REQ").next()).map(({ name }) => name).join();
+    const shared = () => manager.consumers.info("THSM_REQ", "nodes").catch(() => undefined);
+    const last = async (): Promise<number> => (await manager.streams.info("THSM_REQ")).state.last_seq;
+    const starts = (node: string): number => site.logs.get(node)?.split('"serving"').length ?? 1;
+    async function restart(node: string): Promise<void> {
+      const before = starts(node);
+      site.startNodes([node]);
+      await site.until(`${node} to serve`, () => starts(node) > before);
+    }
+
+    step("needs one consumer, which keeps no file", async () => {
+      await site.install();
+      await site.start();
+      await Promise.all(nodes.map(restart));
+      [operator, manager] = [await site.connect("op"), await site.manager()];
+      client = await connect({ configFile: site.at("alice/client.toml"), log: silentLogger });
+      const key = { token: "zones", label: "k", algorithm: "rsa", bits: 1024, threshold: 3 } as const;
+      const { keyId } = await client.generateKey(key);
+      const session = await client.openSession("zones", "test");
+      const input = { keyId, encoding: "pkcs1v15", hash: "sha256" } as const;
+      sign = () => session.sign({ ...input, data: randomBytes(32) }, { timeoutMs: 100_000 });
+      await sign();
+      expect(await consumers()).to.equal("nodes");
+      await site.until("the delivery", async () => (await shared())?.delivered.stream_seq === (await last()));
+      const folder = site.at("s1/store/jetstream/THSM/streams/THSM_REQ/obs");
+      expect(await readdir(folder).catch(() => [])).to.deep.equal([]);
+    });
+
+    step("cannot be forged by a member that has NATS reply to the nodes", async () => {
+      const [listener, bob, n1] = await Promise.all(
+        ["n2", "bob", "n1"].map((name) => site.connect(name)),
+      );
+      const [accepted, arrived]: [number[], string[]] = [[], []];
+      onPushedRequest(listener!, ({ seq }) => accepted.push(seq));
+      listener!.subscribe(pushedRequests, { callback: (_, { reply }) => void arrived.push(reply ?? "") });
+      await listener!.flush();
+      const claim = "$JS.ACK.THSM_REQ.nodes.1.999.999.1700000000000000000.0";
+      const forged = headers();
+      forged.set("Nats-Sequence", "999");
+      // A route carries a delivery's subject in its reply subject, after an "@".
+      await bob!.request(`thsm.v1.req.bob.x@${claim}`, "", { headers: forged, timeout: 30_000 });
+      bob!.publish("$JS.API.DIRECT.GET.THSM_REQ.thsm.v1.req.bob.>", "", { reply: pushedRequests });
+      n1!.publish("$JS.API.CONSUMER.INFO.THSM_DEAL.node-n1", "", { reply: pushedRequests });
+      await site.until("the redirected replies", () => arrived.filter((one) => one === "").length >= 2);
+      await sign();
+      const newest = await last();
+      await site.until("the real delivery", () => accepted.includes(newest));
+      expect(Math.max(...accepted)).to.equal(newest);
+      await listener!.close();
+    });
+
+    step("includes the request that a node received just before its crash", async () => {
+      const before = await last();
+      site.processes.get("n3")!.kill("SIGSTOP");
+      const signing = sign();
+      await site.until("the delivery", async () => (await shared())!.delivered.stream_seq > before);
+      await site.stop("n3");
+      await restart("n3");
+      await signing;
+      const entry = await new StreamReader(await site.connect("aud")).at("THSM_REQ", before + 1);
+      const answer = (entry as { message: { subject: string } }).message.subject.replace(".req.", ".share.n3.");
+      const { state } = await manager.streams.info("THSM_SHARE", { subjects_filter: answer });
+      expect(state.subjects).to.have.property(answer);
+    });
+
+    step("removes the consumer that an upgraded node has left", async () => {
+      const [, settings] = nodeConsumers("n1")[0]!;
+      await (await site.manager("provisioner")).consumers.add("THSM_REQ", settings);
+      await sign();
+      await site.until("the removal", async () => (await consumers()) === "nodes");
+      await sign();
+    });
+
+    needs(slow).using(step)("starts at the server that leads the stream", async () => {
+      if (!canChooseLeader(versionOf(binary))) return expect(await consumers()).to.equal("nodes");
+      const isPlaced = async (): Promise<boolean> =>
+        (await shared())?.cluster?.leader === (await manager.streams.info("THSM_REQ")).cluster!.leader;
+      await site.until("the first handover", isPlaced);
+      await operator.request(sharedConsumerCalls.stepDown, "", { timeout: 30_000 });
+      await site.until("another leader", async () => !(await isPlaced()));
+      await sign();
+      await site.until("the handover", isPlaced);
+    });
+
+    step("continues when the consumer's leader crashes", async () => {
+      const leader = await site.until("a leader", async () => (await shared())?.cluster?.leader);
+      await site.stop(leader);
+      await sign();
+      site.startServer(leader);
+    });
+
+    needs(slow).using(step)("resumes after all servers have lost the consumer's state", async () => {
+      for (const server of site.servers) await site.stop(server);
+      for (const server of site.servers) site.startServer(server);
+      await sign();
+      await site.until("a delivery", async () => {
+        await sign();
+        const info = await shared();
+        return info?.push_bound && info.delivered.consumer_seq > 0 && info.num_pending === 0;
+      });
+    });
+
+    step("leaves one answer for each request, and a clean audit", async () => {
+      await client!.close();
+      const auditor = site.at("aud/auditor.toml");
+      const { text } = await site.thsm("aud/auditor.toml", "audit", "verify", "--auditor", auditor);
+      // Bob's junk is the only finding.
+      expect(new Set(text.match(/AUDIT_[A-Z_]+/g))).to.have.length.below(2);
+      expect(text).to.match(/signatures/).and.not.match(/node n\d/);
+      if (process.env["X"]) console.log(text);
+    });
+  });
+}
