@@ -39,9 +39,17 @@ describe("the consumers of THSM_REQ", () => {
         const node = subject.split(".").at(-1)!;
         const [software, signer = node] = running[node] ?? [];
         const counts = { beat: 1, queued: 0, activeKeys: 0 };
-        const body = { version: 1, node, boot: "A".repeat(22), ...counts, software, time: new Date().toISOString() };
+        const body = {
+          version: 1,
+          node,
+          boot: "A".repeat(22),
+          ...counts,
+          software,
+          time: new Date().toISOString(),
+        };
         const message = signMessage(keyOf(signer), "", subject, body);
-        if (software) callback(null, { subject, data: message.payload, headers: messageHeaders(message) });
+        if (software)
+          callback(null, { subject, data: message.payload, headers: messageHeaders(message) });
         return { unsubscribe: () => undefined };
       },
     } as unknown as NatsConnection;
@@ -50,7 +58,9 @@ describe("the consumers of THSM_REQ", () => {
       consumers: {
         info() {
           const healthy = { config: sharedConsumer, delivered: { stream_seq: 9 }, num_pending: 0 };
-          return shared ? Promise.resolve({ ...healthy, ...shared }) : Promise.reject(new Error("timeout"));
+          return shared
+            ? Promise.resolve({ ...healthy, ...shared })
+            : Promise.reject(new Error("timeout"));
         },
         add(_stream: string, { durable_name: name }: { durable_name: string }) {
           calls.push(`create ${name}`);

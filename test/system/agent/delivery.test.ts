@@ -11,9 +11,11 @@ import { onPushedRequest } from "../../../src/streams/consume.js";
 import { StreamReader } from "../../../src/streams/read.js";
 import { canChooseLeader } from "../../../src/streams/server-versions.js";
 import { nodeConsumers, pushedRequests } from "../../../src/streams/settings.js";
+import { readShare } from "../../../src/streams/wire/open.js";
 import { AgentCluster } from "../../support/agents.js";
+import { eventually } from "../../support/eventually.js";
 import { natsServers, versionOf } from "../../support/nats-servers.js";
-import { needs, slow } from "../../support/needs.js";
+import { need, needs, slow } from "../../support/needs.js";
 import { procedure } from "../../support/steps.js";
 
 const nodes = ["n1", "n2", "n3"];
@@ -36,7 +38,8 @@ for (const binary of natsServers) {
     const consumers = async (): Promise<string> =>
       (await manager.consumers.list("THSM_REQ").next()).map(({ name }) => name).join();
     const shared = () => manager.consumers.info("THSM_REQ", "nodes").catch(() => undefined);
-    const last = async (): Promise<number> => (await manager.streams.info("THSM_REQ")).state.last_seq;
+    const last = async (): Promise<number> =>
+      (await manager.streams.info("THSM_REQ")).state.last_seq;
     const starts = (node: string): number => site.logs.get(node)?.split('"serving"').length ?? 1;
     async function restart(node: string): Promise<void> {
       const before = starts(node);
@@ -50,14 +53,23 @@ for (const binary of natsServers) {
       await Promise.all(nodes.map(restart));
       [operator, manager] = [await site.connect("op"), await site.manager()];
       client = await connect({ configFile: site.at("alice/client.toml"), log: silentLogger });
-      const key = { token: "zones", label: "k", algorithm: "rsa", bits: 1024, threshold: 3 } as const;
+      const key = {
+        token: "zones",
+        label: "k",
+        algorithm: "rsa",
+        bits: 1024,
+        threshold: 3,
+      } as const;
       const { keyId } = await client.generateKey(key);
       const session = await client.openSession("zones", "test");
       const input = { keyId, encoding: "pkcs1v15", hash: "sha256" } as const;
       sign = () => session.sign({ ...input, data: randomBytes(32) }, { timeoutMs: 100_000 });
       await sign();
       expect(await consumers()).to.equal("nodes");
-      await site.until("the delivery", async () => (await shared())?.delivered.stream_seq === (await last()));
+      await site.until(
+        "the delivery",
+        async () => (await shared())?.delivered.stream_seq === (await last()),
+      );
       const folder = site.at("s1/store/jetstream/THSM/streams/THSM_REQ/obs");
       expect(await readdir(folder).catch(() => [])).to.deep.equal([]);
     });
@@ -68,7 +80,9 @@ for (const binary of natsServers) {
       );
       const [accepted, arrived]: [number[], string[]] = [[], []];
       onPushedRequest(listener!, ({ seq }) => accepted.push(seq));
-      listener!.subscribe(pushedRequests, { callback: (_, { reply }) => void arrived.push(reply ?? "") });
+      listener!.subscribe(pushedRequests, {
+        callback: (_, { reply }) => void arrived.push(reply ?? ""),
+      });
       await listener!.flush();
       const claim = "$JS.ACK.THSM_REQ.nodes.1.999.999.1700000000000000000.0";
       const forged = headers();
@@ -77,7 +91,10 @@ for (const binary of natsServers) {
       await bob!.request(`thsm.v1.req.bob.x@${claim}`, "", { headers: forged, timeout: 30_000 });
       bob!.publish("$JS.API.DIRECT.GET.THSM_REQ.thsm.v1.req.bob.>", "", { reply: pushedRequests });
       n1!.publish("$JS.API.CONSUMER.INFO.THSM_DEAL.node-n1", "", { reply: pushedRequests });
-      await site.until("the redirected replies", () => arrived.filter((one) => one === "").length >= 2);
+      await site.until(
+        "the redirected replies",
+        () => arrived.filter((one) => one === "").length >= 2,
+      );
       await sign();
       const newest = await last();
       await site.until("the real delivery", () => accepted.includes(newest));
@@ -93,10 +110,21 @@ for (const binary of natsServers) {
       await site.stop("n3");
       await restart("n3");
       await signing;
-      const entry = await new StreamReader(await site.connect("aud")).at("THSM_REQ", before + 1);
-      const answer = (entry as { message: { subject: string } }).message.subject.replace(".req.", ".share.n3.");
-      const { state } = await manager.streams.info("THSM_SHARE", { subjects_filter: answer });
-      expect(state.subjects).to.have.property(answer);
+      // The client may also have sent another request.
+      const reader = new StreamReader(await site.connect("aud"));
+      let answers: string[] = [];
+      const isAnswered = async (): Promise<boolean> => {
+        answers = [];
+        const { last: end } = (await reader.state("THSM_SHARE"))!;
+        for await (const entry of reader.replay("THSM_SHARE", 1, end)) {
+          const { node, reqSeq, kind, code } = "message" in entry ? readShare(entry.message) : {};
+          answers.push(`${node} ${reqSeq} ${code ?? kind}`);
+        }
+        return answers.includes(`n3 ${before + 1} shares`);
+      };
+      await eventually("the answer", isAnswered).catch(() =>
+        expect.fail(`n3 did not answer request ${before + 1}: ${answers.join(", ")}`),
+      );
     });
 
     step("removes the consumer that an upgraded node has left", async () => {
@@ -107,10 +135,11 @@ for (const binary of natsServers) {
       await sign();
     });
 
-    needs(slow).using(step)("starts at the server that leads the stream", async () => {
-      if (!canChooseLeader(versionOf(binary))) return expect(await consumers()).to.equal("nodes");
+    const canChoose = need(canChooseLeader(versionOf(binary)), "nats-server 2.11 or later");
+    needs(slow, canChoose).using(step)("starts at the server that leads the stream", async () => {
       const isPlaced = async (): Promise<boolean> =>
-        (await shared())?.cluster?.leader === (await manager.streams.info("THSM_REQ")).cluster!.leader;
+        (await shared())?.cluster?.leader ===
+        (await manager.streams.info("THSM_REQ")).cluster!.leader;
       await site.until("the first handover", isPlaced);
       await operator.request(sharedConsumerCalls.stepDown, "", { timeout: 30_000 });
       await site.until("another leader", async () => !(await isPlaced()));
@@ -125,25 +154,26 @@ for (const binary of natsServers) {
       site.startServer(leader);
     });
 
-    needs(slow).using(step)("resumes after all servers have lost the consumer's state", async () => {
-      for (const server of site.servers) await site.stop(server);
-      for (const server of site.servers) site.startServer(server);
-      await sign();
-      await site.until("a delivery", async () => {
+    needs(slow).using(step)(
+      "resumes after all servers have lost the consumer's state",
+      async () => {
+        for (const server of site.servers) await site.stop(server);
+        for (const server of site.servers) site.startServer(server);
         await sign();
-        const info = await shared();
-        return info?.push_bound && info.delivered.consumer_seq > 0 && info.num_pending === 0;
-      });
-    });
+        await site.until("a delivery", async () => {
+          await sign();
+          const info = await shared();
+          return info?.push_bound && info.delivered.consumer_seq > 0 && info.num_pending === 0;
+        });
+      },
+    );
 
     step("leaves one answer for each request, and a clean audit", async () => {
       await client!.close();
       const auditor = site.at("aud/auditor.toml");
       const { text } = await site.thsm("aud/auditor.toml", "audit", "verify", "--auditor", auditor);
       // Bob's junk is the only finding.
-      expect(new Set(text.match(/AUDIT_[A-Z_]+/g))).to.have.length.below(2);
-      expect(text).to.match(/signatures/).and.not.match(/node n\d/);
-      if (process.env["X"]) console.log(text);
+      expect(text.match(/^FINDING \w+/gm), text).to.deep.equal(["FINDING AUDIT_BAD_MESSAGE"]);
     });
   });
 }
