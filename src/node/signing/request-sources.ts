@@ -39,11 +39,12 @@ export function receiveRequests(options: SourceOptions): RequestSources {
   });
   signal.addEventListener("abort", () => pushes.unsubscribe());
   let backlog = 0;
-  const take = (entry: Entry, { time, ack, retry }: Omit<Junk, "seq">): void => {
+  const take = async (entry: Entry, { time, ack, retry }: Omit<Junk, "seq">): Promise<void> => {
     poll.delivered(entry.seq, backlog);
-    void feed.take(entry, time).then((isKept) => {
-      if (!connection.isClosed()) return isKept ? ack() : retry(retryMs);
-    });
+    const isKept = await feed.take(entry, time);
+    if (connection.isClosed()) return;
+    if (isKept) ack();
+    else retry(retryMs);
   };
   void consume({
     connection,
@@ -54,8 +55,9 @@ export function receiveRequests(options: SourceOptions): RequestSources {
     isOptional: cluster.roster !== undefined,
     heartbeatMs,
     pending: (count) => (backlog = count),
-    handle: ({ message, ...rest }) => take({ seq: message.seq, message }, { ...message, ...rest }),
-    ignore: (junk, rest) => take({ seq: rest.seq, junk }, rest),
+    handle: ({ message, ...rest }) =>
+      void take({ seq: message.seq, message }, { ...rest, time: message.time }),
+    ignore: (junk, rest) => void take({ seq: rest.seq, junk }, rest),
   });
   void poll.run();
   return { feed, poll };

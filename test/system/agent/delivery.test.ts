@@ -16,12 +16,12 @@ import { AgentCluster } from "../../support/agents.js";
 import { eventually } from "../../support/eventually.js";
 import { natsServers, versionOf } from "../../support/nats-servers.js";
 import { need, needs, slow } from "../../support/needs.js";
-import { isSlow } from "../../support/slow.js";
+import { runsAll } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 
 const nodes = ["n1", "n2", "n3"];
 
-for (const binary of isSlow ? natsServers : natsServers.slice(-1)) {
+for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
   describe(`the delivery of requests on nats-server ${versionOf(binary)}`, function () {
     this.timeout(300_000);
     const site = new AgentCluster({ servers: 3, binary });
