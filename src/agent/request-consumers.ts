@@ -24,12 +24,16 @@ import { hearNodes } from "./node-beats.js";
 import { consumersOf, existingStreams } from "./stream-keeper.js";
 
 const stream = streamNames.requests;
-const checkMs = 10_000;
+const checkMs = 5000;
 /** How often the agent listens for a node that has returned to release 0.4.0. */
 const listenMs = 30_000;
 /** Longer than an election. */
 const brokenMs = 25_000;
 const handOverMs = 60_000;
+/** Nodes read such a backlog faster themselves, and skip what has expired. */
+const maxPending = 2048;
+/** An older heartbeat may be a replay. */
+const freshMs = 600_000;
 
 export interface ConsumerParts {
   readonly connection: NatsConnection;
@@ -57,7 +61,7 @@ export class RequestConsumers {
     this.#parts = parts;
   }
 
-  /** Call this about once a second. It asks NATS less often. @throws what JetStream throws */
+  /** Asks NATS at most every five seconds, unless something has changed. @throws what JetStream throws */
   async pass(goal: ConsumerGoal): Promise<void> {
     const { connection, manager } = this.#parts;
     const { server_id: run = "", server_name: server = "" } = connection.info ?? {};
@@ -84,7 +88,8 @@ export class RequestConsumers {
     const { state } = await manager.streams.info(stream);
     const before = this.#delivered;
     this.#delivered = info?.delivered.stream_seq ?? before;
-    const isStuck = info?.push_bound === true && info.num_pending > 0 && this.#delivered === before;
+    const isStuck =
+      info?.push_bound === true && info.num_pending > (this.#delivered === before ? 0 : maxPending);
     if (info === undefined || isStuck || !delivers(info, state.last_seq)) {
       this.#brokenSinceMs ??= performance.now();
       if (performance.now() < this.#brokenSinceMs + brokenMs) return;
@@ -131,6 +136,7 @@ export class RequestConsumers {
     const releases = new Map<string, string>();
     for (const { message, body } of await hearNodes(connection, nodes)) {
       if (!(body instanceof Heartbeat) || !nodes.includes(body.node)) continue;
+      if (!(Math.abs(Date.now() - Date.parse(body.time)) < freshMs)) continue;
       unlessRefused(() => {
         verifySender(cluster, message, body, "node");
         releases.set(body.node, body.software ?? "");

@@ -203,15 +203,18 @@ async function tasksOf(
       const republishes = isRepublishing(files.dir);
       await keeper.maintain({ ...goalOf(context.loaded, peers), republishes });
     },
-    "maintain the consumers of THSM_REQ": async () => {
-      if (context.loaded === undefined) return;
-      const peers = livePeers();
-      await consumers.pass({
-        nodes: context.loaded.agent.nodes,
-        agents: peers.length === files.config.hosts.length - 1 ? peers : undefined,
-        mayLead: mayLead(context, peers),
-      });
-    },
+    "maintain the consumers of THSM_REQ": [
+      context.traffic,
+      async () => {
+        if (context.loaded === undefined) return;
+        const peers = livePeers();
+        await consumers.pass({
+          nodes: context.loaded.agent.nodes,
+          agents: peers.length === files.config.hosts.length - 1 ? peers : undefined,
+          mayLead: mayLead(context, peers),
+        });
+      },
+    ],
     "check or repair its copy of THSM_KEY": async () => {
       const slow = setTimeout(warn, slowCheckMs, "it is still checking its copy of THSM_KEY");
       await watch.check().finally(() => clearTimeout(slow));

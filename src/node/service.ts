@@ -193,7 +193,9 @@ async function resumeJournal(
   );
   const backlog = await readBacklog(journal, markerPath, log);
   const answers = new Answers();
-  await answers.restore(journal, now(), config.maxRequestLifetimeMs + config.clockToleranceMs);
+  const lifetimeMs = config.maxRequestLifetimeMs + config.clockToleranceMs;
+  await answers.restore(journal, now(), lifetimeMs);
+  await answers.restoreNewest(journal, now(), lifetimeMs);
   const publisher = new Publisher(connection, reader, node, cluster.roster && "node", cluster);
   undo.push(() => publisher.close());
   // After a confirmation the other nodes erase their earlier shares, so the dealing's record must be on this disk.
@@ -371,7 +373,7 @@ async function serve(options: NodeOptions, parts: Parts, undo: Undo): Promise<Ru
   const jobs: Jobs = {
     prune: [pruneMs, () => void prune().catch(logFailure)],
     beat: [beatMs, () => announcements.beat()],
-    health: [checkMs, () => void health.check()],
+    health: [checkMs, () => void health.check(true)],
     ...custodyJobs(parts, logFailure),
     checkpoints: [beatMs, () => checkpoints.tick()],
     // `checkpoints.tick` logs the missing request, and the next call tries again.

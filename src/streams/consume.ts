@@ -27,7 +27,7 @@ const prefetch = 256;
 /** Lifetime of a pull request on the server. */
 const pullExpiryMs = 30_000;
 /** Interval of the server's idle heartbeats. After two are missed, the pull is repeated. Direct reads bridge that time. */
-const defaultHeartbeatMs = 2000;
+const defaultHeartbeatMs = 3000;
 
 /** A message that has not been acknowledged yet. */
 export interface Delivery {
@@ -133,6 +133,7 @@ export interface Pushed {
   readonly seq: number;
   readonly subject: string;
   readonly time: string;
+  readonly bytes: number;
   /** How many requests the consumer has yet to send. */
   readonly pending: number;
   /** Parses and hashes it, which a node spares itself during a flood. */
@@ -163,7 +164,8 @@ export function onPushedRequest(
       const [stream, seq] = [streamNames.requests, Number(number)];
       const time = new Date(Number(ms)).toISOString();
       const read = (): Entry => entryIn(received, stream, { stream, seq, time });
-      listener({ seq, subject: received.subject, time, pending: Number(pending), read });
+      const { subject, data } = received;
+      listener({ seq, subject, time, bytes: data.length, pending: Number(pending), read });
     },
   });
 }

@@ -219,6 +219,8 @@ export const sharedConsumer: Partial<ConsumerConfig> = {
   deliver_policy: DeliverPolicy.New,
   ack_policy: AckPolicy.None,
   mem_storage: true,
+  // A flood must not fill the nodes' links. It makes the consumer fall behind instead, and nodes then poll for each client.
+  rate_limit_bps: 16_000_000,
   // It pauses while no node listens, and would send the whole backlog to the first one.
   inactive_threshold: 300 * secondsInNanos,
 };

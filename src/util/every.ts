@@ -11,13 +11,10 @@ export function every(
   run: () => void,
   { ref = false }: { readonly ref?: boolean } = {},
 ): () => void {
-  const stepMs = Math.min(intervalMs, gridMs);
   let timer: NodeJS.Timeout | undefined;
   const schedule = (): void => {
-    const nowMs = performance.now();
-    const dueMs = Math.round((nowMs + intervalMs) / stepMs) * stepMs;
     clearInterval(timer);
-    timer = setInterval(fire, Math.ceil(dueMs - nowMs));
+    timer = setInterval(fire, untilGrid(intervalMs));
     if (!ref) timer.unref();
   };
   const fire = (): void => {
@@ -26,4 +23,10 @@ export function every(
   };
   schedule();
   return () => clearInterval(timer);
+}
+
+/** The wait of about `intervalMs` after which `every` calls. */
+export function untilGrid(intervalMs: number): number {
+  const [nowMs, stepMs] = [performance.now(), Math.min(intervalMs, gridMs)];
+  return Math.ceil(Math.round((nowMs + intervalMs) / stepMs) * stepMs - nowMs);
 }

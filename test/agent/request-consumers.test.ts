@@ -20,8 +20,8 @@ describe("the consumers of THSM_REQ", () => {
   let calls: string[];
   let leader: string;
   let shared: object | undefined;
-  /** Node → its release, and the node whose key signs its heartbeat. */
-  let running: Record<string, [software: string, signer?: string]>;
+  /** Node → its release, and the node whose key signs its heartbeat, and that heartbeat's age. */
+  let running: Record<string, [software: string, signer?: string, ageMs?: number]>;
   let goal: ConsumerGoal;
   let keeper: RequestConsumers;
 
@@ -37,7 +37,7 @@ describe("the consumers of THSM_REQ", () => {
       },
       subscribe(subject: string, { callback }: { callback: (...args: unknown[]) => void }) {
         const node = subject.split(".").at(-1)!;
-        const [software, signer = node] = running[node] ?? [];
+        const [software, signer = node, ageMs = 0] = running[node] ?? [];
         const counts = { beat: 1, queued: 0, activeKeys: 0 };
         const body = {
           version: 1,
@@ -45,7 +45,7 @@ describe("the consumers of THSM_REQ", () => {
           boot: "A".repeat(22),
           ...counts,
           software,
-          time: new Date().toISOString(),
+          time: new Date(Date.now() - ageMs).toISOString(),
         };
         const message = signMessage(keyOf(signer), "", subject, body);
         if (software)
@@ -108,6 +108,11 @@ describe("the consumers of THSM_REQ", () => {
     expect(await run(40)).to.deep.equal([]);
   });
 
+  it("ignore a replayed heartbeat", async () => {
+    running = { n1: [previous, "n1", 3_600_000] };
+    expect(await run(40)).to.deep.equal([]);
+  });
+
   it("stay while an agent of the previous release, or a silent one, might create them again", async () => {
     present.add("node-n1");
     running = { n1: [current] };
@@ -123,6 +128,13 @@ describe("the consumers of THSM_REQ", () => {
     "is ahead of its stream": { delivered: { stream_seq: 10 } },
     "is paused": { paused: true },
     "delivers only headers": { config: { ...sharedConsumer, headers_only: true } },
+    "is far behind": {
+      push_bound: true,
+      num_pending: 5000,
+      get delivered() {
+        return { stream_seq: Math.floor(clock.elapsedMs / 5000) % 9 };
+      },
+    },
     "is stuck": { push_bound: true, num_pending: 3 },
   };
   for (const [fault, info] of Object.entries(faults)) {

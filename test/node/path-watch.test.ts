@@ -63,7 +63,7 @@ describe("a node's check of the path of a request", () => {
       watch.judge({ ...streams, reader: consumer(), deals: consumer({}, 1), ...changes });
       return watch.faults.map(formatFault).join("\n");
     };
-    return { node, look };
+    return { node, look, watch, wait: (ms: number) => (now += ms) };
   }
 
   const silent = { name: "s2", current: false, offline: false, active: 6e9 };
@@ -104,6 +104,22 @@ describe("a node's check of the path of a request", () => {
     expect(look()).to.match(/^node-stalled signing requests in THSM_REQ do not reach it/);
     node.newest = 7;
     expect(look()).to.equal("");
+  });
+
+  it("rests for a while only if all is well and nothing happens", () => {
+    const { node, look, watch, wait } = begin();
+    const rests = (change: () => unknown): boolean => {
+      [node.newest, node.journal] = [7, idle];
+      look();
+      change();
+      return watch.mayRest;
+    };
+    expect(rests(() => wait(10_000))).to.equal(true);
+    expect(rests(() => wait(15_000))).to.equal(false);
+    expect(rests(() => (node.newest = 8))).to.equal(false);
+    expect(rests(() => (node.journal = { isWaiting: true, done: 0 }))).to.equal(false);
+    expect(rests(() => look({ requests: undefined }))).to.equal(false);
+    expect(rests(() => look({ deals: "absent" }))).to.equal(false);
   });
 
   it("reports that it only polls, which does not stop signing", () => {

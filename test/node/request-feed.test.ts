@@ -175,6 +175,31 @@ describe("the requests that reach a node", () => {
     });
   }
 
+  it("include a lost one at once, however long a flood has lasted", async () => {
+    world.start();
+    for (let i = 0; i < 20_000; i++) world.push(world.store(1, i % 50 === 0 ? "alice" : "bob"));
+    const lost = world.store();
+    world.push(world.store());
+    await clock.advance(30);
+    expect(world.handled).to.include(lost).and.to.have.length.below(2000);
+  });
+
+  it("include those of many gaps", async () => {
+    world.start();
+    for (let i = 0; i < 200; i++) world.push(world.store(2));
+    await clock.advance(2000);
+    expect(world.sorted).to.deep.equal(upTo(400));
+  });
+
+  it("are polled by client while a consumer is a few large requests behind", async () => {
+    world.start();
+    world.store(100, "bob");
+    world.poll.delivered(1, 99, 100_000);
+    const asked = world.store();
+    await clock.advance(200);
+    expect(world.handled).to.include(asked);
+  });
+
   it("are polled by client while a consumer is far behind", async () => {
     world.start();
     world.store(50_000, "bob");
@@ -187,7 +212,7 @@ describe("the requests that reach a node", () => {
   it("are polled once a second while idle, quickly while a consumer is silent, and not while it delivers", async () => {
     world.start();
     await clock.advance(9500);
-    expect(world.reads).to.equal(10);
+    expect(world.reads).to.be.within(10, 11);
     world.store();
     await clock.advance(1000);
     world.store();

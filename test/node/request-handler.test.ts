@@ -320,6 +320,19 @@ describe("the request handler", () => {
     expect(ignored.take()).to.deep.equal(["ERR_CONFLICT 1"]);
   });
 
+  it("gives no second answer after a restart that has corrected its clock", async () => {
+    const message = { ...request(), seq: 3 };
+    now = noon - 600_000;
+    expect((await answer(message)).code).to.equal("ERR_EXPIRED");
+    now = noon + 1000;
+    answers.delete(requestName(readRequest(message)));
+    await answers.restore(journal, now, 150_000);
+    await answers.restoreNewest(journal, now, 150_000);
+    answers.forgetExpired(now);
+    await deliver(message);
+    expect(journal.last?.n).to.equal(1);
+  });
+
   it("does not publish again what it answered before its start", async () => {
     const message = { ...request(), seq: 3 };
     await deliver(message);

@@ -113,8 +113,8 @@ export class Health {
     ];
   }
 
-  /** Resolves with false at once if a check has just started. Never rejects. */
-  async check(): Promise<boolean> {
+  /** Resolves with false at once if a check has just started. Never rejects. A routine check may spare NATS. */
+  async check(isRoutine: boolean = false): Promise<boolean> {
     const { shares, path, denials, cluster, certFile } = this.#parts;
     if (performance.now() - this.#checkedMs < minPauseMs) return false;
     this.#checkedMs = performance.now();
@@ -123,7 +123,7 @@ export class Health {
     await Promise.all([
       denials.probe(this.#hasRounds),
       shares.check(),
-      path.check(),
+      isRoutine && path.mayRest ? undefined : path.check(),
       this.#checkGuards(),
     ]);
     if (cluster.roster && certFile)

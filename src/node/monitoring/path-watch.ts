@@ -17,6 +17,8 @@ import type { RequestProgress } from "../signing/request-sources.js";
 import type { Fault } from "../../streams/wire/fault-line.js";
 
 const answerMs = 3000;
+/** So an idle node asks NATS at every third routine check. Status makes it ask at once. */
+const restMs = 12_000;
 /** A stage is stalled if work has waited for this long while nothing was finished. */
 const stalledMs = 8000;
 /** A leader is in contact with each replica every second. */
@@ -62,9 +64,23 @@ export class PathWatch {
   /** Until when the node does not ask about a stream. An older server.conf permits only THSM_REQ and THSM_KEY. */
   readonly #deniedUntilMs = new Map<StreamName, number>();
   #checking: Promise<void> | undefined;
+  /** The last check, if NATS answered it and all was well. */
+  #healthy: { readonly atMs: number; readonly newest: number } | undefined;
 
   constructor(options: PathWatchOptions) {
     this.#options = options;
+  }
+
+  /** Whether a routine check can wait: all was well recently, and the node has had no work since. */
+  get mayRest(): boolean {
+    const { requests, threads, journal } = this.#options;
+    const { atMs = -Infinity, newest } = this.#healthy ?? {};
+    const isIdle = newest === requests().newest && !threads().isWaiting && !journal().isWaiting;
+    return isIdle && this.#nowMs < atMs + restMs;
+  }
+
+  get #nowMs(): number {
+    return this.#options.monotonic?.() ?? performance.now();
   }
 
   /** Joins a check that is in progress. Never rejects. */
@@ -129,6 +145,9 @@ export class PathWatch {
         return { code: "node-stalled", stops: "signing", text };
       }),
     ];
+    const isWell = this.lag === 0 && this.faults.length === 0 && this.#waiting.size === 0;
+    const { newest } = this.#options.requests();
+    this.#healthy = isWell ? { atMs: this.#nowMs, newest } : undefined;
   }
 
   #consumerFaults({ requests, reader, deals }: PathAnswers): Fault[] {
@@ -174,7 +193,7 @@ export class PathWatch {
   }
 
   #isStalled(stage: string, { isWaiting, done }: Progress): boolean {
-    const now = this.#options.monotonic?.() ?? performance.now();
+    const now = this.#nowMs;
     const before = this.#waiting.get(stage);
     if (isWaiting && before?.done === done) return now - before.sinceMs >= stalledMs;
     if (isWaiting) this.#waiting.set(stage, { done, sinceMs: now });

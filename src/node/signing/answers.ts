@@ -25,6 +25,8 @@ type Named = Pick<SignRequest, "client" | "session" | "rid">;
 
 /** Limits the remembered refusals of requests that expire too far ahead, because any client can send many. */
 const maxFar = 10_000;
+/** Twice the number of requests that a starting node reads again. */
+const newestMessages = 2048;
 
 /** Request ids are scoped to a client's session. If a client reuses one in ordinary requests, only the first is answered. */
 export function requestName({ client, session, rid }: Named): string {
@@ -44,17 +46,29 @@ export class Answers {
    * `lifetimeMs` must be the maximum lifetime.
    */
   async restore(journal: Journal, now: number, lifetimeMs: number): Promise<void> {
-    const entries = journal.read({
-      from: (stream) => (stream === streamNames.shares ? 1 : Infinity),
-      since: new Date(now - lifetimeMs).toISOString(),
-      onGap: () => (this.hasGaps = true),
-    });
+    const since = new Date(now - lifetimeMs).toISOString();
+    const onGap = (): void => void (this.hasGaps = true);
+    await this.#restore(journal.read({ from: answersFrom(1), since, onGap }), lifetimeMs, 0);
+  }
+
+  /** The node reads its last requests again. A clock that was wrong must not hide the answers to them, so their time is ignored. */
+  async restoreNewest(journal: Journal, now: number, lifetimeMs: number): Promise<void> {
+    const from = answersFrom(Math.max(1, journal.end.n - newestMessages));
+    await this.#restore(journal.read({ from }), lifetimeMs, now);
+  }
+
+  async #restore(
+    entries: ReturnType<Journal["read"]>,
+    lifetimeMs: number,
+    earliest: number,
+  ): Promise<void> {
     for await (const { message, time, place } of entries) {
       const body = parseJson(message.payload);
       if (parseSubject(message.subject).kind !== "share" || !namesRequest(body)) continue;
       const name = hasParts(body) ? body.request : requestName(body);
       if (this.#answers.has(name)) continue;
-      this.set(name, { request: body.request, entry: place, until: Date.parse(time) + lifetimeMs });
+      const until = Math.max(earliest, Date.parse(time)) + lifetimeMs;
+      this.set(name, { request: body.request, entry: place, until });
     }
   }
 
@@ -88,6 +102,10 @@ export class Answers {
       if (until < now) this.delete(name);
     }
   }
+}
+
+function answersFrom(n: number): (stream: string) => number {
+  return (stream) => (stream === streamNames.shares ? n : Infinity);
 }
 
 function namesRequest(body: unknown): body is Named & { request: string } {

@@ -18,6 +18,8 @@ const maxPerWindow = 512;
 const rangeSize = 32;
 const rangePauseMs = 10;
 const retryMs = 500;
+/** Beyond this number, the oldest gaps are merged. */
+const maxGaps = 64;
 /** So many of the requests that an earlier run has seen may have been in progress when it ended. */
 const maybeUnanswered = 1024;
 /** A repetition of one of so many newest requests is dropped. The handler copes with the others. */
@@ -39,8 +41,10 @@ export interface FeedOptions {
 }
 
 interface Gap {
-  readonly from: number;
+  from: number;
   to: number;
+  /** It has been cut to what the stream holds, and its reading has begun. */
+  isStarted?: boolean;
 }
 
 export class RequestFeed {
@@ -49,7 +53,9 @@ export class RequestFeed {
   /** The highest sequence number that has reached the node, or that was stored before its start. */
   newest: number;
   readonly #options: FeedOptions;
-  readonly #gaps: Gap[] = [];
+  /** What has not arrived, oldest first, and what was skipped during a flood or could not be read. */
+  readonly #lost: Gap[] = [];
+  readonly #skipped: Gap[] = [];
   /** By sequence number modulo `remembered`. */
   readonly #recent = new Map<number, { readonly seq: number; readonly hash: string }>();
   /** Client → its requests in the current window. */
@@ -78,7 +84,8 @@ export class RequestFeed {
     const count = (this.#counts.get(sender) ?? 0) + 1;
     this.#counts.set(sender, count);
     if (count <= maxPerWindow) return true;
-    this.#miss(this.newest + 1, seq);
+    this.#miss(this.newest + 1, seq - 1);
+    this.#skip(seq);
     this.newest = Math.max(this.newest, seq);
     return false;
   }
@@ -106,7 +113,6 @@ export class RequestFeed {
     const hasAgents = this.#options.cluster.roster !== undefined;
     if (!this.mayRead || hasAgents || !(error instanceof ReadDenied)) return;
     this.mayRead = false;
-    this.#gaps.length = 0;
     this.#options.log.info(
       { event: "requests-come-by-the-consumer-alone", error: describeError(error) },
       "cannot read THSM_REQ directly; receiving requests only through the consumer",
@@ -115,21 +121,40 @@ export class RequestFeed {
 
   #miss(from: number, to: number): void {
     if (from > to || !this.mayRead) return;
-    const last = this.#gaps.at(-1);
-    if (last?.to === from - 1) last.to = to;
-    else this.#gaps.push({ from, to });
-    if (!this.#isReading) void this.#readGaps();
+    const [oldest, next] = this.#lost;
+    if (this.#lost.length >= maxGaps && oldest && next) {
+      const both = { from: Math.min(oldest.from, next.from), to: Math.max(oldest.to, next.to) };
+      this.#lost.splice(0, 2, both);
+    }
+    this.#lost.push({ from, to });
+    void this.#readGaps();
   }
 
+  /** The range also covers the other clients' requests in between, which then come as repetitions. */
+  #skip(seq: number): void {
+    const last = this.#skipped.at(-1);
+    if (last === undefined || last.isStarted) this.#skipped.push({ from: seq, to: seq });
+    else [last.from, last.to] = [Math.min(last.from, seq), Math.max(last.to, seq)];
+    void this.#readGaps();
+  }
+
+  /** The newest loss comes first, because its client still waits. A flood comes last. */
   async #readGaps(): Promise<void> {
-    const { signal } = this.#options;
+    if (this.#isReading) return;
     this.#isReading = true;
-    for (let gap = this.#gaps.shift(); gap && !signal.aborted; gap = this.#gaps.shift()) {
+    while (this.mayRead && !this.#options.signal.aborted) {
+      const gaps = this.#lost.length > 0 ? this.#lost : this.#skipped;
+      const gap = gaps === this.#lost ? gaps.at(-1) : gaps[0];
+      if (gap === undefined) break;
+      const remove = (): boolean =>
+        gaps.includes(gap) && gaps.splice(gaps.indexOf(gap), 1).length > 0;
       try {
-        await this.#read(gap);
+        if (await this.#readRange(gap)) await delay(rangePauseMs, undefined, { ref: false });
+        else remove();
       } catch (error) {
-        // At the end of the queue, an entry that NATS cannot return holds back no other gap.
-        this.#gaps.push(gap);
+        // An entry that NATS cannot return must not hold back the other gaps.
+        gap.isStarted = false;
+        if (remove()) this.#skipped.push(gap);
         this.readFailed(error);
         await delay(retryMs, undefined, { ref: false });
       }
@@ -137,24 +162,27 @@ export class RequestFeed {
     this.#isReading = false;
   }
 
-  /** Reads backwards until the requests have expired, so a long absence costs no more than a short one. */
-  async #read(gap: Gap): Promise<void> {
+  /**
+   * Reads the end of the gap, and returns whether to go on. Reading backwards until the requests have expired makes a long
+   * absence cost no more than a short one.
+   */
+  async #readRange(gap: Gap): Promise<boolean> {
     const { reader, isOver, signal } = this.#options;
-    const { first = 1, last = 0 } = (await reader.state(streamNames.requests)) ?? {};
-    const lowest = Math.max(first, gap.from);
-    for (gap.to = Math.min(gap.to, last); gap.to >= lowest; gap.to -= rangeSize) {
-      let [isFound, isOld] = [false, false];
-      const from = Math.max(lowest, gap.to - rangeSize + 1);
-      for await (const entry of reader.replay(streamNames.requests, from, gap.to)) {
-        if (signal.aborted) return;
-        isFound = true;
-        isOld = "message" in entry && isOver(entry.message.time);
-        // Its hash tells the checkpoints how far the stream reaches.
-        if (isOld) this.#options.record(entry).catch(() => undefined);
-        else void this.take(entry);
-      }
-      if (isOld || !isFound) return;
-      if (from > lowest) await delay(rangePauseMs, undefined, { ref: false });
+    if (!gap.isStarted) {
+      gap.isStarted = true;
+      const { first = 1, last = 0 } = (await reader.state(streamNames.requests)) ?? {};
+      [gap.from, gap.to] = [Math.max(first, gap.from), Math.min(last, gap.to)];
     }
+    const from = Math.max(gap.from, gap.to - rangeSize + 1);
+    let isCurrent = false;
+    for await (const entry of reader.replay(streamNames.requests, from, gap.to)) {
+      if (signal.aborted) return false;
+      isCurrent = !("message" in entry && isOver(entry.message.time));
+      if (isCurrent) void this.take(entry);
+      // Its hash tells the checkpoints how far the stream reaches.
+      else this.#options.record(entry).catch(() => undefined);
+    }
+    gap.to = from - 1;
+    return isCurrent && gap.to >= gap.from;
   }
 }

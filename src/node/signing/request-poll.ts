@@ -1,12 +1,13 @@
 /**
  * @module Polls THSM_REQ while no consumer delivers its requests in time. A consumer is silent while it elects its leader,
- * which can take ten seconds, and the shared one does not repeat what it sent during a reconnection. A node's own consumer
- * is far behind after a flood. Each client's requests are then polled separately, so that the server skips the flood.
+ * which can take ten seconds, and the shared one does not repeat what it sent during a reconnection. A consumer
+ * is far behind during a flood. Each client's requests are then polled separately, so that the server skips the flood.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Cluster } from "../../identity/cluster.js";
 import type { StreamReader } from "../../streams/read.js";
 import { allRequests, streamNames } from "../../streams/wire/subjects.js";
+import { untilGrid } from "../../util/every.js";
 import type { RequestFeed } from "./request-feed.js";
 
 /** The poll's period without a delivery, and its period for `hurryMs` after it has found a request. */
@@ -15,8 +16,10 @@ const pollMs = 100;
 const hurryMs = 10_000;
 /** With many clients, polling must stay far below the node's budget. */
 const pollMsPerClient = 5;
-/** A consumer needs at least half a second for this many entries. */
+/** A consumer needs about half a second for this many entries, or bytes. It has caught up below `minPending`. */
 const maxPending = 2048;
+const maxPendingBytes = 1 << 20;
+const minPending = 4;
 /** Longer than an election, and than the agents need to replace a consumer. */
 const faultMs = 60_000;
 
@@ -46,15 +49,17 @@ export class RequestPoll {
     return lastMs - firstMs >= faultMs && performance.now() < lastMs + faultMs;
   }
 
-  /** Call this for each delivery, before the feed gets it. `pending` is the consumer's backlog. */
-  delivered(seq: number, pending: number): void {
+  /** Call this for each delivery, before the feed gets it. `pending` is the consumer's backlog, whose size is judged by this request's. */
+  delivered(seq: number, pending: number, bytes: number = 0): void {
     // A consumer that repeats old requests does not deliver the new ones yet.
     if (seq >= this.#options.feed.newest) {
       this.#deliveredMs = performance.now();
       this.#found = undefined;
     }
     const wasBehind = this.#isBehind;
-    this.#isBehind = pending > maxPending;
+    this.#isBehind = wasBehind
+      ? pending >= minPending
+      : pending > maxPending || pending * bytes > maxPendingBytes;
     if (this.#isBehind && !wasBehind) this.#pollClients();
   }
 
@@ -67,7 +72,7 @@ export class RequestPoll {
       else if ((await this.#take(allRequests, feed.newest)) !== undefined) this.#noteFound();
       else if (performance.now() < (this.#found?.lastMs ?? -Infinity) + hurryMs)
         await pause(pollMs);
-      else await pause(quietMs);
+      else await pause(untilGrid(quietMs));
     }
   }
 

@@ -15,8 +15,9 @@ import type { Checkpoints } from "./checkpoints.js";
 const batchSize = 1024;
 /** Requests per read. The search for an entry that has just been evicted takes many calls, so a hole ends the batch. */
 const rangeSize = 64;
-/** While no request is missing, only one in this many calls of `tick` reads from NATS. */
+/** While no request is missing, only one in this many calls of `tick` reads from NATS. Without new requests, even fewer do. */
 const idleTicks = 5;
+const restingTicks = 30;
 /** Added to two intervals, within which healthy nodes sign the same tree. */
 const slackMs = 10_000;
 
@@ -35,6 +36,8 @@ export class CheckpointResume {
   #stalledMs: number | undefined;
   #missing: number | undefined;
   #ticks = 0;
+  /** The tree's size, and the tick since which nothing has happened. */
+  #quiet = { size: -1, since: 0 };
   #isBusy = false;
 
   constructor(
@@ -57,7 +60,11 @@ export class CheckpointResume {
     this.#missing = missing;
     if (this.#cluster.roster === undefined || this.#isBusy || conflict !== "") return;
     const isLacking = missing !== undefined && missing === before;
-    if (this.#ticks++ % idleTicks > 0 && !isLacking) return;
+    const { size } = this.#checkpoints.tree;
+    if (size !== this.#quiet.size || this.#stalledMs !== undefined || missing !== undefined)
+      this.#quiet = { size, since: this.#ticks };
+    const period = this.#ticks < this.#quiet.since + restingTicks ? idleTicks : restingTicks;
+    if (this.#ticks++ % period > 0 && !isLacking) return;
     this.#isBusy = true;
     try {
       const state = await this.#reader.state(streamNames.requests);

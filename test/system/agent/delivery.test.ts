@@ -123,8 +123,8 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
         }
         return answers.includes(`n3 ${before + 1} shares`);
       };
-      await eventually("the answer", isAnswered).catch(() =>
-        expect.fail(`n3 did not answer request ${before + 1}: ${answers.join(", ")}`),
+      await eventually("the answer", isAnswered).catch((error: unknown) =>
+        expect.fail(`${String(error)} of n3 to request ${before + 1}: ${answers.join(", ")}`),
       );
     });
 
