@@ -6,10 +6,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
 import { fromBase64url, fromHex, toBase64url } from "../../src/util/encoding.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { silentLogger } from "../../src/log.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";
 import type { Signer, ThresholdKey } from "../../src/scheme/index.js";
-import { consume } from "../../src/streams/consume.js";
 import { signMessage, type StoredMessage } from "../../src/streams/wire/envelope.js";
 import { readRequest } from "../../src/streams/wire/open.js";
 import {
@@ -18,13 +16,13 @@ import {
   signRoundMessage,
   type SignedRoundMessage,
 } from "../../src/streams/wire/rounds.js";
-import { nodeConsumer } from "../../src/streams/settings.js";
 import {
   answerSubject,
   formatSubject,
   streamNames,
   roundMessagesTo,
 } from "../../src/streams/wire/subjects.js";
+import { onRequestTo } from "../support/requests-to.js";
 import type { Harness } from "../node/harness.js";
 import { messageHeaders, signatureOf } from "../../src/streams/headers.js";
 
@@ -102,17 +100,8 @@ export class FrostLiar {
     });
     const timer = setInterval(() => this.#beat(), 500);
     signal.addEventListener("abort", () => clearInterval(timer));
-    void consume({
-      connection,
-      stream: streamNames.requests,
-      consumer: nodeConsumer(node),
-      log: silentLogger,
-      signal,
-      ignore: (_, junk) => junk.ack(),
-      handle: ({ message, ack }) => {
-        ack();
-        this.#answering = Promise.all([this.#answering, this.#answer(message)]);
-      },
+    onRequestTo({ cluster: this.#harness.cluster, connection, node, signal }, (message) => {
+      this.#answering = Promise.all([this.#answering, this.#answer(message)]);
     });
   }
 

@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import type { NatsConnection } from "nats";
 import type { KeyInfo } from "../../src/client/index.js";
-import { readCluster } from "../../src/identity/cluster.js";
+import { readCluster, type Cluster } from "../../src/identity/cluster.js";
 import { fromHex, toBase64url } from "../../src/util/encoding.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
@@ -22,7 +22,6 @@ import {
   type Hash,
 } from "../../src/scheme/index.js";
 import { connectNats } from "../../src/streams/connection.js";
-import { consume } from "../../src/streams/consume.js";
 import {
   assembleMessage,
   signMessage,
@@ -34,11 +33,11 @@ import { readRequest } from "../../src/streams/wire/open.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
-import { nodeConsumer } from "../../src/streams/settings.js";
 import type { ShareMessage } from "../../src/streams/wire/shares.js";
 import { answerSubject, formatSubject, streamNames } from "../../src/streams/wire/subjects.js";
 import { messageHeaders } from "../../src/streams/headers.js";
 import { thresholdKeyOf } from "../../src/keys/threshold-key.js";
+import { onRequestTo } from "./requests-to.js";
 import type { TestCluster } from "./dev-cluster.js";
 import { bodyOf, readHistory } from "./history.js";
 
@@ -93,7 +92,8 @@ export class Liar {
   /** Takes the place of n2, which must not run. */
   static async start(cluster: TestCluster, key: Pick<KeyInfo, "keyId">): Promise<Liar> {
     const at = join(cluster.dir, "nodes", name);
-    const { servers } = await readCluster(join(at, "cluster.toml"));
+    const members = await readCluster(join(at, "cluster.toml"));
+    const { servers } = members;
     const identity = (await readIdentityFile(join(at, "identity.json"))).openUnprotected();
     const history = await readHistory(cluster);
     const proposed = history.find(
@@ -116,7 +116,7 @@ export class Liar {
     const signer = new ShareSigner(group, share);
     const isProving = bodyOf(proposed)["proofs"] === "always";
     const liar = new Liar(connection, identity, group, signer, isProving, chain);
-    liar.#run();
+    liar.#run(members);
     return liar;
   }
 
@@ -149,7 +149,7 @@ export class Liar {
     await this.#connection.close();
   }
 
-  #run(): void {
+  #run(members: Cluster): void {
     const boot = toBase64url(Buffer.alloc(16, 7));
     const [key, connection] = [this.#identity, this.#connection];
     const pulse = new HeartbeatSender({ node: name, boot, key, connection, now: Date.now });
@@ -160,18 +160,8 @@ export class Liar {
     const timer = setInterval(beat, 500);
     this.#stop.signal.addEventListener("abort", () => clearInterval(timer));
     beat();
-    void consume({
-      connection: this.#connection,
-      stream: streamNames.requests,
-      consumer: nodeConsumer(name),
-      log: silentLogger,
-      signal: this.#stop.signal,
-      ignore: (_, junk) => junk.ack(),
-      handle: ({ message, ack }) => {
-        ack();
-        this.#answer(message);
-      },
-    });
+    const receiver = { cluster: members, connection, node: name, signal: this.#stop.signal };
+    onRequestTo(receiver, (message) => this.#answer(message));
   }
 
   #answer(message: StoredMessage): void {

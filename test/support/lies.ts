@@ -21,15 +21,11 @@ const ack =
 export const sharesToClient: Aim = ({ way, subject }, member) =>
   way === "down" && !isNode(member) && subject.startsWith("thsm.v1.share.");
 
-/** Asked once in many seconds: told for longer, and apart from the table. */
-export const pulls: Aim = up("$JS.API.CONSUMER.MSG.NEXT.THSM_REQ.");
-
 export const aims: Readonly<Record<string, Aim>> = {
   "requests on their way to the stream": up("thsm.v1.req."),
   "acknowledgements of requests": ack("THSM_REQ"),
   "requests on their way to nodes": ({ way, reply }) =>
     way === "down" && reply.startsWith("$JS.ACK.THSM_REQ."),
-  "nodes' acknowledgements of requests": up("$JS.ACK.THSM_REQ."),
   "words between nodes": up("thsm.v1.round."),
   "shares on their way to the stream": up("thsm.v1.share."),
   "acknowledgements of shares": ack("THSM_SHARE"),

@@ -51,7 +51,7 @@ ${softHsmHelp}`;
 /** The streams get room for this many signatures per second. */
 const maxRate = 1000;
 /** Members write their positions and results for a few seconds after the last signature. */
-const settleMs = 5000;
+const settleMs = 20_000;
 
 interface Options {
   readonly keys: readonly string[];

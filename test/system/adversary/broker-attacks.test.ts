@@ -9,7 +9,6 @@ import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
-import { jetstreamManager } from "@nats-io/jetstream";
 import { fromSeed } from "@nats-io/nkeys";
 import { headers as newHeaders, type NatsConnection } from "nats";
 import { findNatsServer } from "../../../src/procedures/dev/programs.js";
@@ -20,7 +19,6 @@ import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection.js";
 import { assembleMessage, verifyMessage } from "../../../src/streams/wire/envelope.js";
 import { StreamReader } from "../../../src/streams/read.js";
-import { nodeConsumer } from "../../../src/streams/settings.js";
 import { formatSubject, streamNames } from "../../../src/streams/wire/subjects.js";
 import { failure } from "../../support/errors.js";
 import { TestCluster } from "../../support/dev-cluster.js";
@@ -90,16 +88,14 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
 
     /** A signature does not wait for a node that is late: its answer would seem to come of the next attack. */
     async function lateAnswers(): Promise<void> {
-      const manager = await jetstreamManager(await login("auditor", "auditor"), {
-        checkAPI: false,
-        timeout: responseTimeoutMs,
+      await until("each request has an answer", async () => {
+        const history = await readHistory(cluster);
+        const shares = history.filter(({ stream }) => stream === "THSM_SHARE").map(bodyOf);
+        const given = new Set(shares.map(({ request }) => request));
+        const isOwed = (message: (typeof history)[number]): boolean =>
+          message.stream === "THSM_REQ" && "parties" in bodyOf(message) && !given.has(message.hash);
+        return !history.some(isOwed);
       });
-      for (const node of nodes) {
-        await until(`no request waits for ${node}`, async () => {
-          const info = await manager.consumers.info(streamNames.requests, nodeConsumer(node));
-          return info.num_pending + info.num_ack_pending === 0;
-        });
-      }
     }
 
     /** Requests that nodes have given shares for. */
@@ -191,7 +187,8 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
           { stream_name: "THSM_REQ", config: { deliver_subject: "thsm.v1.share.n2.x" } },
         ],
         ["CONSUMER.CREATE.THSM_SHARE.x.thsm.v1.share.>", {}],
-        ["CONSUMER.DELETE.THSM_REQ.node-n1", {}],
+        ["CONSUMER.DELETE.THSM_REQ.nodes", {}],
+        ["CONSUMER.DELETE.THSM_DEAL.node-n1", {}],
         ["STREAM.UPDATE.THSM_REQ", { name: "THSM_REQ", max_msgs: 1, discard: "old" }],
         ["STREAM.PURGE.THSM_AUDIT", {}],
         ["STREAM.DELETE.THSM_KEY", {}],
@@ -239,7 +236,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       const asNode = await login("nodes/n3", "n3");
       const pull = JSON.stringify({ batch: 1, expires: 3_000_000_000 });
       for (const reply of places) {
-        asNode.publish("$JS.API.CONSUMER.MSG.NEXT.THSM_REQ.node-n3", pull, { reply });
+        asNode.publish("$JS.API.CONSUMER.MSG.NEXT.THSM_DEAL.node-n3", pull, { reply });
       }
       await Promise.all([asClient.flush(), asNode.flush()]);
       await expectSigning();

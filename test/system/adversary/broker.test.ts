@@ -14,17 +14,8 @@ import { inputOf, signText } from "../../support/sign-text.js";
 import { until } from "../../support/until.js";
 import { scenarios } from "../../support/scenarios.js";
 import { nodeNames, startBehindProxy, type BehindProxy } from "./behind-proxy.js";
-import {
-  aims,
-  harmful,
-  harmless,
-  lying,
-  pulls,
-  sharesToClient,
-  type Aim,
-} from "../../support/lies.js";
+import { aims, harmful, harmless, lying, sharesToClient, type Aim } from "../../support/lies.js";
 import { runsAll } from "../../support/slow.js";
-import { needs, slow } from "../../support/needs.js";
 
 // All of the table in test:all. In the gate, of each kind one that does no harm and two that do.
 const quickly = new Set(["comes in another order", "is dropped", "comes with another byte"]);
@@ -186,17 +177,12 @@ describe("a lying broker", function () {
     expect(watch.reused).to.deep.equal([]);
   });
 
-  needs(slow).using(scenario)(
-    "nodes' questions for requests dropped for longer than they live: asked again",
+  scenario(
+    "requests that are never delivered: the nodes read them, and signing goes on",
     async () => {
-      const count = { told: 0 };
-      place.proxy.lie = lying(pulls, () => [], count);
-      await until("ten pulls are dropped", async () => {
-        await Promise.all(keys.map((key) => attempt(key, "pulls are dropped")));
-        return count.told >= 10;
-      });
-      place.proxy.lie = undefined;
-      await expectRecovery("pulls are dropped");
+      const aim = aims["requests on their way to nodes"]!;
+      const outcomes = await tell("no deliveries", aim, () => [], responseTimeoutMs);
+      expect(outcomes.filter((error) => error !== undefined)).to.deep.equal([]);
     },
   );
 });

@@ -29,6 +29,13 @@ function isShown({ way, reply }: Packet, { member }: Link): boolean {
   return isDelivery && member === victim;
 }
 
+/** The node would otherwise read the true requests itself. */
+function isRead({ way, subject }: Packet, { member }: Link): boolean {
+  return (
+    way === "up" && member === victim && subject === `$JS.API.DIRECT.GET.${streamNames.requests}`
+  );
+}
+
 describe("a broker that shows one node another history", function () {
   this.timeout(600_000);
   // The second step leaves the node with a wrong history for good.
@@ -84,7 +91,8 @@ describe("a broker that shows one node another history", function () {
     "none: the others sign, its checkpoints stay behind, and it catches up when it is shown all",
     async () => {
       await expectWitnesses(nodeNames.length);
-      place.proxy.lie = (packet, link) => (isShown(packet, link) ? [] : [packet]);
+      place.proxy.lie = (packet, link) =>
+        isShown(packet, link) || isRead(packet, link) ? [] : [packet];
       for (let i = 0; i < 4; i++) await sign();
       await expectWitnesses(nodeNames.length - 1);
       expect(await witnessed(nodeNames.length)).to.be.lessThan(await stored());
@@ -101,7 +109,7 @@ describe("a broker that shows one node another history", function () {
       let swapped = 0;
       const known = await stored();
       place.proxy.lie = (packet, link) => {
-        // NATS may still redeliver what the first step has dropped.
+        if (isRead(packet, link)) return [];
         if (!isShown(packet, link) || Number(packet.reply.split(".")[5]) <= known) return [packet];
         if (held === undefined) {
           held = packet;
@@ -116,13 +124,14 @@ describe("a broker that shows one node another history", function () {
         await sign();
         return swapped > 0 && held === undefined;
       });
-      place.proxy.lie = undefined;
+      place.proxy.lie = (packet, link) => (isRead(packet, link) ? [] : [packet]);
       await expectWitnesses(nodeNames.length - 1);
       await until(
         "its checkpoint is on record",
         async () => (await auditOf(place.cluster)).codes.includes("AUDIT_CHECKPOINT_WRONG_ROOT"),
         longMs,
       );
+      place.proxy.lie = undefined;
       const { findings } = await auditOf(place.cluster);
       const real = findings.filter(({ severity }) => severity === "finding");
       expect(new Set(real.map(({ node }) => node))).to.deep.equal(new Set([victim]));

@@ -35,9 +35,9 @@ const writing = [
   ["stream", "edit", "THSM_REQ", "--max-msgs", "5", "-f"],
   ["stream", "add", "OTHER", "--subjects", "other", "--defaults"],
   ["consumer", "add", "THSM_REQ", "mine", "--pull", "--defaults"],
-  ["consumer", "edit", "THSM_REQ", "node-n1", "--max-pending", "1", "-f"],
-  ["consumer", "rm", "THSM_REQ", "node-n1", "-f"],
-  ["consumer", "next", "THSM_REQ", "node-n1"],
+  ["consumer", "edit", "THSM_DEAL", "node-n1", "--max-pending", "1", "-f"],
+  ["consumer", "rm", "THSM_REQ", "nodes", "-f"],
+  ["consumer", "next", "THSM_DEAL", "node-n1"],
 ];
 const mirror = /```json\n(\{.*?\})\n```/s.exec(docs("nats/README.md"))?.[1] ?? "";
 

@@ -217,16 +217,22 @@ describe("nonces of elliptic keys", function () {
       for (const message of turned(requests).map((one) => asker.signed(one))) {
         const packet = delivered.get(message.subject);
         if (packet === undefined) throw new Error("it was not delivered");
-        link.pass({ ...packet, sid });
-        const headers = `NATS/1.0\r\nThsm-Sig: ${message.signature}\r\n\r\n`;
         // Under a number that nothing has yet.
-        const reply = packet.reply.replace(/(THSM_REQ\.[^.]+\.\d+)\.\d+/, `$1.${unused++}`);
-        unacknowledged.add(reply);
-        link.pass({ ...packet, sid, headers, reply, payload: Buffer.from(message.payload) });
+        const renumbered = (): string => {
+          const reply = packet.reply.replace(/(THSM_REQ\.[^.]+\.\d+)\.\d+/, `$1.${unused++}`);
+          unacknowledged.add(reply);
+          return reply;
+        };
+        link.pass({ ...packet, sid });
+        link.pass({ ...packet, sid, reply: renumbered() });
+        const headers = `NATS/1.0\r\nThsm-Sig: ${message.signature}\r\n\r\n`;
+        const payload = Buffer.from(message.payload);
+        link.pass({ ...packet, sid, headers, reply: renumbered(), payload });
       }
       await eventually("the same answers", () => said.length >= 2 || undefined);
-      // A node acknowledges a request when it has said all that it will say about it.
       await eventually("the acknowledgements", () => unacknowledged.size === 0);
+      // The journal keeps the order, so a second answer would precede this one.
+      await ask(requestFor(kinds[1]));
       expect(new Set(said)).to.deep.equal(before);
     }
     expect(watch.reused).to.deep.equal([]);
