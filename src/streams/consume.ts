@@ -133,7 +133,6 @@ export interface Pushed {
   readonly seq: number;
   readonly subject: string;
   readonly time: string;
-  readonly bytes: number;
   /** How many requests the consumer has yet to send. */
   readonly pending: number;
   /** Parses and hashes it, which a node spares itself during a flood. */
@@ -164,8 +163,7 @@ export function onPushedRequest(
       const [stream, seq] = [streamNames.requests, Number(number)];
       const time = new Date(Number(ms)).toISOString();
       const read = (): Entry => entryIn(received, stream, { stream, seq, time });
-      const { subject, data } = received;
-      listener({ seq, subject, time, bytes: data.length, pending: Number(pending), read });
+      listener({ seq, subject: received.subject, time, pending: Number(pending), read });
     },
   });
 }

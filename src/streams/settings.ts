@@ -210,7 +210,7 @@ export const pushedRequests = "thsm.v1.stored.req.all";
 
 /**
  * Sends each stored request to all nodes at once. It waits for no node and writes nothing, because each node knows its own
- * position, and reads what it has missed.
+ * position, and reads what it has missed. It must have no `rate_limit_bps`: with that, a request of the maximum size stops it.
  */
 export const sharedConsumer: Partial<ConsumerConfig> = {
   durable_name: sharedConsumerName,
@@ -219,8 +219,6 @@ export const sharedConsumer: Partial<ConsumerConfig> = {
   deliver_policy: DeliverPolicy.New,
   ack_policy: AckPolicy.None,
   mem_storage: true,
-  // A flood must not fill the nodes' links. It makes the consumer fall behind instead, and nodes then poll for each client.
-  rate_limit_bps: 16_000_000,
   // It pauses while no node listens, and would send the whole backlog to the first one.
   inactive_threshold: 300 * secondsInNanos,
 };

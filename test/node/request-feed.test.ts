@@ -191,13 +191,27 @@ describe("the requests that reach a node", () => {
     expect(world.sorted).to.deep.equal(upTo(400));
   });
 
-  it("are polled by client while a consumer is a few large requests behind", async () => {
+  it("include a lost one before a flood, although its first read has failed", async () => {
     world.start();
-    world.store(100, "bob");
-    world.poll.delivered(1, 99, 100_000);
+    const lost = world.store();
+    world.failure = new HsmError("ERR_BROKER_UNREACHABLE", "no answer");
+    for (let i = 0; i < 20_000; i++) world.push(world.store(1, "bob"));
+    await clock.advance(100);
+    world.failure = undefined;
+    await clock.advance(500);
+    expect(world.handled).to.include(lost).and.to.have.length.below(2000);
+  });
+
+  it("are polled by client during a flood that no consumer delivers, and not for long afterwards", async () => {
+    world.start();
+    world.store(5000, "bob");
     const asked = world.store();
-    await clock.advance(200);
-    expect(world.handled).to.include(asked);
+    await clock.advance(1500);
+    expect(world.handled.slice(0, 1000)).to.include(asked);
+    await clock.advance(30_000);
+    world.reads = 0;
+    await clock.advance(5000);
+    expect(world.reads).to.be.within(4, 6);
   });
 
   it("are polled by client while a consumer is far behind", async () => {

@@ -66,9 +66,9 @@ export class Answers {
       const body = parseJson(message.payload);
       if (parseSubject(message.subject).kind !== "share" || !namesRequest(body)) continue;
       const name = hasParts(body) ? body.request : requestName(body);
-      if (this.#answers.has(name)) continue;
-      const until = Math.max(earliest, Date.parse(time)) + lifetimeMs;
-      this.set(name, { request: body.request, entry: place, until });
+      const known = this.#answers.get(name) ?? { request: body.request, entry: place, until: 0 };
+      const until = Math.max(known.until, Math.max(earliest, Date.parse(time)) + lifetimeMs);
+      this.set(name, { ...known, until });
     }
   }
 

@@ -20,6 +20,8 @@ const rangePauseMs = 10;
 const retryMs = 500;
 /** Beyond this number, the oldest gaps are merged. */
 const maxGaps = 64;
+/** After so many failed reads, a gap waits like a flood. */
+const maxFailures = 20;
 /** So many of the requests that an earlier run has seen may have been in progress when it ended. */
 const maybeUnanswered = 1024;
 /** A repetition of one of so many newest requests is dropped. The handler copes with the others. */
@@ -45,6 +47,7 @@ interface Gap {
   to: number;
   /** It has been cut to what the stream holds, and its reading has begun. */
   isStarted?: boolean;
+  failures?: number;
 }
 
 export class RequestFeed {
@@ -152,9 +155,14 @@ export class RequestFeed {
         if (await this.#readRange(gap)) await delay(rangePauseMs, undefined, { ref: false });
         else remove();
       } catch (error) {
-        // An entry that NATS cannot return must not hold back the other gaps.
         gap.isStarted = false;
-        if (remove()) this.#skipped.push(gap);
+        gap.failures = (gap.failures ?? 0) + 1;
+        // An entry that NATS cannot return must not hold back the other gaps.
+        const isUrgent = gaps === this.#lost && gap.failures < maxFailures;
+        if (remove()) {
+          if (isUrgent) this.#lost.unshift(gap);
+          else this.#skipped.push(gap);
+        }
         this.readFailed(error);
         await delay(retryMs, undefined, { ref: false });
       }

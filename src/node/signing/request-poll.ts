@@ -1,7 +1,7 @@
 /**
  * @module Polls THSM_REQ while no consumer delivers its requests in time. A consumer is silent while it elects its leader,
- * which can take ten seconds, and the shared one does not repeat what it sent during a reconnection. A consumer
- * is far behind during a flood. Each client's requests are then polled separately, so that the server skips the flood.
+ * which can take ten seconds, and the shared one does not repeat what it sent during a reconnection. A node's own consumer,
+ * or the poll itself, falls far behind during a flood. Each client's requests are then polled separately, so that the server skips the flood.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Cluster } from "../../identity/cluster.js";
@@ -16,10 +16,10 @@ const pollMs = 100;
 const hurryMs = 10_000;
 /** With many clients, polling must stay far below the node's budget. */
 const pollMsPerClient = 5;
-/** A consumer needs about half a second for this many entries, or bytes. It has caught up below `minPending`. */
+/** A consumer needs at least half a second for this many entries. */
 const maxPending = 2048;
-const maxPendingBytes = 1 << 20;
-const minPending = 4;
+/** The poll reads one entry per round trip. If it finds so many without a pause, it may not keep up. */
+const maxRun = 64;
 /** Longer than an election, and than the agents need to replace a consumer. */
 const faultMs = 60_000;
 
@@ -37,7 +37,7 @@ export class RequestPoll {
   #deliveredMs = -Infinity;
   /** When the poll found its first and its last request since the last delivery. */
   #found: { readonly firstMs: number; readonly lastMs: number } | undefined;
-  #isBehind = false;
+  #behindUntilMs = -Infinity;
 
   constructor(options: PollOptions) {
     this.#options = options;
@@ -49,30 +49,29 @@ export class RequestPoll {
     return lastMs - firstMs >= faultMs && performance.now() < lastMs + faultMs;
   }
 
-  /** Call this for each delivery, before the feed gets it. `pending` is the consumer's backlog, whose size is judged by this request's. */
-  delivered(seq: number, pending: number, bytes: number = 0): void {
+  /** Call this for each delivery, before the feed gets it. `pending` is the consumer's backlog. */
+  delivered(seq: number, pending: number): void {
     // A consumer that repeats old requests does not deliver the new ones yet.
     if (seq >= this.#options.feed.newest) {
       this.#deliveredMs = performance.now();
       this.#found = undefined;
     }
-    const wasBehind = this.#isBehind;
-    this.#isBehind = wasBehind
-      ? pending >= minPending
-      : pending > maxPending || pending * bytes > maxPendingBytes;
-    if (this.#isBehind && !wasBehind) this.#pollClients();
+    if (pending > maxPending) this.#pollClients();
   }
 
   /** Runs until the signal fires. */
   async run(): Promise<void> {
     const { feed } = this.#options;
-    while (this.#mayPoll) {
+    for (let run = 0; this.#mayPoll;) {
       const leftMs = this.#deliveredMs + quietMs - performance.now();
-      if (leftMs > 0) await pause(leftMs);
-      else if ((await this.#take(allRequests, feed.newest)) !== undefined) this.#noteFound();
-      else if (performance.now() < (this.#found?.lastMs ?? -Infinity) + hurryMs)
-        await pause(pollMs);
-      else await pause(untilGrid(quietMs));
+      if (leftMs <= 0 && (await this.#take(allRequests, feed.newest)) !== undefined) {
+        this.#noteFound();
+        if (++run >= maxRun) this.#pollClients();
+        continue;
+      }
+      run = 0;
+      const isHurried = performance.now() < (this.#found?.lastMs ?? -Infinity) + hurryMs;
+      await pause(leftMs > 0 ? leftMs : isHurried ? pollMs : untilGrid(quietMs));
     }
   }
 
@@ -86,7 +85,15 @@ export class RequestPoll {
     this.#found = { firstMs: isRun ? before.firstMs : lastMs, lastMs };
   }
 
+  get #isBehind(): boolean {
+    return performance.now() < this.#behindUntilMs;
+  }
+
+  /** They are polled until `hurryMs` after the last call. */
   #pollClients(): void {
+    const wasBehind = this.#isBehind;
+    this.#behindUntilMs = performance.now() + hurryMs;
+    if (wasBehind) return;
     const { members } = this.#options.cluster;
     const clients = members.filter(({ role, retired }) => role === "client" && !retired);
     const waitMs = Math.max(pollMs, pollMsPerClient * clients.length);

@@ -32,9 +32,9 @@ export function receiveRequests(options: SourceOptions): RequestSources {
   const { node, connection, cluster, log, signal } = options;
   const feed = new RequestFeed(options);
   const poll = new RequestPoll({ ...options, feed });
-  const pushes = onPushedRequest(connection, ({ seq, subject, time, bytes, pending, read }) => {
+  const pushes = onPushedRequest(connection, ({ seq, subject, time, pending, read }) => {
     if (signal.aborted) return;
-    poll.delivered(seq, pending, bytes);
+    poll.delivered(seq, pending);
     if (feed.admits(seq, subject)) void feed.take(read(), time);
   });
   signal.addEventListener("abort", () => pushes.unsubscribe());

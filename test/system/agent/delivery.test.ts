@@ -103,6 +103,19 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       await listener!.close();
     });
 
+    step("continues after a request of the maximum size", async () => {
+      const { max_msg_size: size } = (await manager.streams.info("THSM_REQ")).config;
+      const [bob, junk] = [await site.connect("bob"), Buffer.alloc(size)];
+      const ack = await bob.request("thsm.v1.req.bob.x", junk, { timeout: 30_000 });
+      const { created } = (await shared())!;
+      await sign();
+      await site.until(
+        "the delivery",
+        async () => (await shared())!.delivered.stream_seq > ack.json<{ seq: number }>().seq,
+      );
+      expect((await shared())!.created).to.equal(created);
+    });
+
     step("includes the request that a node received just before its crash", async () => {
       const before = await last();
       site.processes.get("n3")!.kill("SIGSTOP");
@@ -174,7 +187,9 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       const auditor = site.at("aud/auditor.toml");
       const { text } = await site.thsm("aud/auditor.toml", "audit", "verify", "--auditor", auditor);
       // Bob's junk is the only finding.
-      expect(text.match(/^FINDING \w+/gm), text).to.deep.equal(["FINDING AUDIT_BAD_MESSAGE"]);
+      expect([...new Set(text.match(/^FINDING \w+/gm))], text).to.deep.equal([
+        "FINDING AUDIT_BAD_MESSAGE",
+      ]);
     });
   });
 }
