@@ -63,11 +63,12 @@ export interface ConsumeOptions {
 export async function consume(options: ConsumeOptions): Promise<void> {
   const { connection, stream, consumer, log, signal, isOptional = false } = options;
   const { heartbeatMs = defaultHeartbeatMs } = options;
-  let lastReason = "";
+  let [lastReason, wasAbsent] = ["", false];
   while (!signal.aborted && !connection.isClosed()) {
     let waitMs = retryMs;
     try {
       const source = await jetstream(connection).consumers.get(stream, consumer);
+      wasAbsent = false;
       const messages = await source.consume({
         max_messages: prefetch,
         expires: pullExpiryMs,
@@ -89,7 +90,9 @@ export async function consume(options: ConsumeOptions): Promise<void> {
     } catch (error) {
       if (signal.aborted || connection.isClosed()) return;
       const reason = describeError(error);
-      if (isOptional && isAbsent(error)) waitMs = absentMs;
+      // An outage does not make it likelier that the consumer exists.
+      wasAbsent ||= isOptional && isAbsent(error);
+      if (wasAbsent) waitMs = absentMs;
       else if (reason !== lastReason)
         log.warn(
           { event: "cannot-consume", stream, consumer, error: reason },
@@ -101,7 +104,7 @@ export async function consume(options: ConsumeOptions): Promise<void> {
   }
 }
 
-export function isAbsent(error: unknown): boolean {
+function isAbsent(error: unknown): boolean {
   return error instanceof JetStreamApiError && error.code === JetStreamApiCodes.ConsumerNotFound;
 }
 
