@@ -26,6 +26,8 @@ export async function serverOnSmallDisk(
   const text = `#!/bin/sh
 STORE="$(dirname "$2")/store-${index}"
 mkdir -p "$STORE"
+# The agent runs outside the namespace, and would take the empty folder for a damaged store.
+ln -sfn "/proc/$$/root$STORE/jetstream" "$STORE/jetstream"
 exec ${launcher.join(" ").replace("'$STORE'", '"$STORE"')} '${binary}' "$@"
 `;
   await writeFile(script, text);
