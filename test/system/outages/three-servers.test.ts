@@ -10,7 +10,7 @@ import { expect } from "chai";
 import { connect, type HsmClient } from "../../../src/client/index.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection.js";
-import { nodeConsumer } from "../../../src/streams/settings.js";
+import { nodeConsumer, sharedConsumerName } from "../../../src/streams/settings.js";
 import { streamNames } from "../../../src/streams/wire/subjects.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { oldestAndNewest } from "../../support/nats-servers.js";
@@ -117,9 +117,8 @@ async function untilAllGroups(
   const { requests, deals } = streamNames;
   const groups = [
     ...Object.values(streamNames).map((stream) => () => manager.streams.info(stream)),
-    ...[requests, deals].flatMap((stream) =>
-      nodeNames.map((node) => () => manager.consumers.info(stream, nodeConsumer(node))),
-    ),
+    () => manager.consumers.info(requests, sharedConsumerName),
+    ...nodeNames.map((node) => () => manager.consumers.info(deals, nodeConsumer(node))),
   ];
   try {
     for (const ask of groups) {
