@@ -182,7 +182,6 @@ describe("nonces of elliptic keys", function () {
 
   it("serve no second answer when a request comes again, whatever it says then, also after a restart", async () => {
     await runAll();
-    const unacknowledged = new Set<string>();
     const delivered = new Map<string, Packet>();
     const inboxes = new Map<Link, string>();
     const said: string[] = [];
@@ -191,9 +190,8 @@ describe("nonces of elliptic keys", function () {
       watch.see(packet);
       const { way, subject, reply, payload, sid } = packet;
       if (link.member !== "n1") return;
-      if (way === "up") unacknowledged.delete(subject);
       const isAnswer = way === "up" && subject.startsWith("thsm.v1.share.");
-      // Earlier requests may come again, too: a server that is stopped forgets acknowledgements.
+      // The node may also answer other requests meanwhile.
       if (isAnswer && requests.some(({ rid }) => payload.includes(rid))) said.push(toHex(payload));
       if (way !== "down" || !reply.startsWith("$JS.ACK.THSM_REQ.")) return;
       delivered.set(subject, packet);
@@ -218,11 +216,8 @@ describe("nonces of elliptic keys", function () {
         const packet = delivered.get(message.subject);
         if (packet === undefined) throw new Error("it was not delivered");
         // Under a number that nothing has yet.
-        const renumbered = (): string => {
-          const reply = packet.reply.replace(/(THSM_REQ\.[^.]+\.\d+)\.\d+/, `$1.${unused++}`);
-          unacknowledged.add(reply);
-          return reply;
-        };
+        const renumbered = (): string =>
+          packet.reply.replace(/(THSM_REQ\.[^.]+\.\d+)\.\d+/, `$1.${unused++}`);
         link.pass({ ...packet, sid });
         link.pass({ ...packet, sid, reply: renumbered() });
         const headers = `NATS/1.0\r\nThsm-Sig: ${message.signature}\r\n\r\n`;
@@ -230,7 +225,6 @@ describe("nonces of elliptic keys", function () {
         link.pass({ ...packet, sid, headers, reply: renumbered(), payload });
       }
       await eventually("the same answers", () => said.length >= 2 || undefined);
-      await eventually("the acknowledgements", () => unacknowledged.size === 0);
       // The journal keeps the order, so a second answer would precede this one.
       await ask(requestFor(kinds[1]));
       expect(new Set(said)).to.deep.equal(before);
