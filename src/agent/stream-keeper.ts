@@ -125,11 +125,10 @@ export class StreamKeeper {
     const steps = [];
     for (const stream of [streamNames.deals, streamNames.requests]) {
       const present = await consumersOf(this.#connection, stream);
-      for (const [of, settings] of agent.nodes.flatMap((node) =>
-        nodeConsumers(node, [streamNames.deals]),
-      )) {
+      const needing = stream === streamNames.deals ? agent.nodes : [];
+      for (const [, settings] of needing.flatMap((node) => nodeConsumers(node, [stream]))) {
         const consumer = settings.durable_name ?? "";
-        if (of !== stream || present.includes(consumer)) continue;
+        if (present.includes(consumer)) continue;
         steps.push(async () => {
           await consumers.add(stream, settings);
           this.#log.info({ event: "consumer-created", stream, consumer }, "created a consumer");

@@ -115,7 +115,7 @@ function followClock(messages: ConsumerMessages): void {
     monitor.last = Math.min(Number(monitor.last), Date.now());
 }
 
-/** The library would pull from a removed consumer for ever. */
+/** The library never stops pulling from a removed consumer. */
 async function stopIfGone(messages: ConsumerMessages): Promise<void> {
   for await (const { type } of messages.status())
     if (type === "consumer_deleted" || type === "heartbeats_missed") messages.stop();

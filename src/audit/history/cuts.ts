@@ -116,8 +116,7 @@ async function ackedBy(manager: JetStreamManager, node: string): Promise<number>
 async function checkpointsOf(source: HistorySource, cluster: Cluster): Promise<Witnesses> {
   const witnesses = new Witnesses(cluster);
   for await (const entry of source.entries("THSM_AUDIT"))
-    if ("message" in entry && entry.message.subject.endsWith(".checkpoint"))
-      witnesses.add(entry.message);
+    if ("message" in entry) witnesses.add(entry.message);
   return witnesses;
 }
 

@@ -1,7 +1,7 @@
 /**
  * @module Obtains the signatures for one batch. It asks the k parties that should be fastest, and asks others
  * if one is late, refuses or sends an invalid share (`attempt-strategies.ts`). A node that may still answer is not
- * asked again, because its durable consumer keeps the request. A node's unproven accusation becomes a dispute,
+ * asked again, because it reads the requests that it missed. A node's unproven accusation becomes a dispute,
  * which counts equally against both sides.
  */
 import { randomBytes } from "node:crypto";
