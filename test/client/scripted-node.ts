@@ -7,6 +7,8 @@ import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { fromBase64url, fromHex, toBase64url } from "../../src/util/encoding.js";
 import { silentLogger } from "../../src/log.js";
+import { receiveRequests } from "../../src/node/signing/request-sources.js";
+import { softwareVersion } from "../../src/package.js";
 import {
   encodeMessage,
   type GroupKey,
@@ -15,7 +17,11 @@ import {
   ShareSigner,
 } from "../../src/scheme/index.js";
 import { consume } from "../../src/streams/consume.js";
-import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
+import {
+  signMessage,
+  type SignedMessage,
+  type StoredMessage,
+} from "../../src/streams/wire/envelope.js";
 import { StreamFollower } from "../../src/streams/follow.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
@@ -101,21 +107,32 @@ export class ScriptedNode {
     this.publisher = new Publisher(connection, reader, this.name);
     const common = { connection, consumer: nodeConsumer(this.name), log: silentLogger };
     const { signal } = this.#stop;
-    void consume({
-      ...common,
-      stream: streamNames.requests,
-      signal,
-      ignore: (_, junk) => junk.ack(),
-      handle: ({ message, ack }) => {
-        ack();
-        if (this.#seen.has(message.hash) || Date.parse(message.time) < this.#resetMs) return;
-        this.#seen.add(message.hash);
-        const request = readRequest(message);
-        if (!request.parties.includes(this.party)) return;
-        this.asked.push(request);
-        this.#answer(request, message.hash, message.seq).catch(() => undefined);
-      },
-    });
+    const { cluster } = this.#cluster;
+    if (cluster.roster === undefined)
+      void consume({
+        ...common,
+        stream: streamNames.requests,
+        signal,
+        ignore: (_, junk) => junk.ack(),
+        handle: ({ message, ack }) => {
+          ack();
+          this.#take(message);
+        },
+      });
+    // Agents give a node of this release no consumer of its own.
+    else
+      receiveRequests({
+        ...common,
+        node: this.name,
+        reader,
+        cluster,
+        signal,
+        stored: 0,
+        seen: 0,
+        isOver: () => false,
+        record: () => Promise.resolve(),
+        handle: (entry) => "message" in entry && this.#take(entry.message),
+      });
     void consume({
       ...common,
       stream: streamNames.deals,
@@ -161,6 +178,7 @@ export class ScriptedNode {
       beat: ++this.#beat,
       queued: 0,
       activeKeys: 1,
+      software: softwareVersion,
       time: now(),
     };
     const subject = formatSubject({ kind: "beat", node: this.name });
@@ -175,6 +193,15 @@ export class ScriptedNode {
     this.#stop.abort();
     void this.#follower.close();
     this.publisher.close();
+  }
+
+  #take(message: StoredMessage): void {
+    if (this.#seen.has(message.hash) || Date.parse(message.time) < this.#resetMs) return;
+    this.#seen.add(message.hash);
+    const request = readRequest(message);
+    if (!request.parties.includes(this.party)) return;
+    this.asked.push(request);
+    this.#answer(request, message.hash, message.seq).catch(() => undefined);
   }
 
   async #answer(request: SignRequest, hash: string, reqSeq: number): Promise<void> {
