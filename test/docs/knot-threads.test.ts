@@ -21,6 +21,18 @@ describe("Knot's signing threads", () => {
       .flatMap((text) => text.match(/^policy:\n( .*\n)+/gm) ?? [])
       .filter((policy) => policy.includes("keystore:"));
     expect(policies).to.have.length.of.at.least(6);
-    for (const policy of policies) expect(policy).to.include(`    signing-threads: ${threads}\n`);
+    for (const policy of policies)
+      expect(policy).to.match(new RegExp(`^ {4}signing-threads: ${threads}( #.*)?$`, "m"));
+  });
+
+  // There the threads take turns, so in an outage each waits for its own timeout.
+  it("come with a warning for older releases of Knot wherever the manual sets them", () => {
+    const lines = readdirSync("docs", { recursive: true, encoding: "utf8" })
+      .filter((file) => file.endsWith(".md"))
+      .flatMap(
+        (file) => readFileSync(`docs/${file}`, "utf8").match(/^ +signing-threads:.*/gm) ?? [],
+      );
+    expect(lines).to.have.length.of.at.least(4);
+    for (const line of lines) expect(line).to.include("before Knot 3.3.2");
   });
 });
