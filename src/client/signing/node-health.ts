@@ -37,8 +37,8 @@ const newestWeight = 1 / 8;
 
 const missesToReport = 3;
 /**
- * A node is reported only after this much silence. When a NATS server fails, electing a new leader for the
- * node's consumer and the node's next pull take up to 15 s, during which other nodes are served.
+ * A node is reported only after this much silence. When a NATS server fails, a node needs up to 15 s to
+ * reconnect and to find a consumer with a leader, during which other nodes may be served.
  */
 const silenceToReportMs = 20_000;
 /** Storing a request takes this long only during an outage. */
@@ -240,7 +240,7 @@ export class NodeHealth {
     this.#responseTimeout.learn(elapsedMs);
   }
 
-  /** Records how long publishing a request took. An outage restarts each node's silence timer, because nodes must find their consumers again. */
+  /** Records how long publishing a request took. An outage restarts each node's silence timer, because nodes must reconnect and read what they missed. */
   stored(elapsedMs: number): void {
     this.distance.learn(elapsedMs);
     if (elapsedMs < outageMs) return;
