@@ -4,8 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { connect } from "nats";
-import { planCuts } from "../../src/audit/history/cuts.js";
+import { planCuts, type Cut } from "../../src/audit/history/cuts.js";
 import type { Mark } from "../../src/audit/history/positions.js";
+import { Cluster } from "../../src/identity/cluster.js";
 import { startNatsServer } from "../support/nats-server.js";
 import { audited, memoryHistory } from "./audited.js";
 import { noteOf, publish } from "./checkpoint-notes.js";
@@ -164,6 +165,35 @@ describe("entries that an operator let go of", () => {
       expect(await cutOfAudit()).to.equal(seq - 1);
       const last = history.store("oda", "THSM_AUDIT", subject, { ...word, time: history.time() });
       expect(await cutOfAudit()).to.equal(last.seq);
+    } finally {
+      await connection.close();
+      await server.stop();
+      await rm(dir, { recursive: true });
+    }
+  });
+
+  it("include, with a roster, no request after a node's last checkpoint", async () => {
+    const history = honestHistory();
+    for (const [node, size] of [
+      ["ada", 5],
+      ["bob", 3],
+    ] as const)
+      publish(history, node, noteOf(history, node, size), size);
+    const cluster = new Cluster({ ...history.clusterFile(), roster: { quorum: 2 } }, "/");
+    const dir = await mkdtemp(join(tmpdir(), "thsm-rotated-"));
+    const server = await startNatsServer({ dir });
+    const connection = await connect({ servers: server.url });
+    const cutOfRequests = async (...without: string[]): Promise<Cut | undefined> => {
+      const options = { keepMs: 0, keepMessages: 0, without };
+      const cuts = await planCuts(memoryHistory(history.streams), cluster, connection, options);
+      return cuts.find(({ stream }) => stream === "THSM_REQ");
+    };
+    try {
+      const held = await cutOfRequests();
+      expect(held?.upTo).to.equal(0);
+      expect(held?.heldBy).to.match(/^node cyd, .* no later checkpoint.* --without cyd$/);
+      expect(await cutOfRequests("cyd")).to.include({ upTo: 3 });
+      expect(await cutOfRequests("cyd", "bob")).to.include({ upTo: 5 });
     } finally {
       await connection.close();
       await server.stop();

@@ -15,7 +15,7 @@ export interface KeepOptions {
   readonly keepMs: number;
   /** This many of the newest exported entries are kept, regardless of age. */
   readonly keepMessages: number;
-  /** Lost nodes. Requests may be purged although these nodes have not read them. */
+  /** Nodes that are lost, or cannot sign checkpoints. Requests may be purged although these nodes have not read them. */
   readonly without?: readonly string[];
 }
 
@@ -61,7 +61,10 @@ export async function planCuts(
       for (const { name } of cluster.parties) {
         if (options.without?.includes(name) === true) continue;
         const read = signed ? (signed.of(name)?.size ?? 0) : await ackedBy(manager, name);
-        limits.push([read, `node ${name}, which has not read any further`]);
+        const why = signed
+          ? `has signed no later checkpoint; if it cannot sign any, add --without ${name}`
+          : "has not read any further";
+        limits.push([read, `node ${name}, which ${why}`]);
       }
     }
     if (stream === "THSM_AUDIT") {

@@ -40,7 +40,7 @@ export function addRotateCommand(program: Command, audit: Command): void {
     )
     .option(
       "--without <node...>",
-      "also purge requests that these permanently lost nodes have not read",
+      "do not keep requests for these nodes, which are permanently lost or cannot sign checkpoints",
       parseList,
     )
     .option(
