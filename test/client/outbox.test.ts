@@ -106,6 +106,40 @@ describe("a client's outbox", () => {
     expect(stored).to.have.lengthOf(4);
   });
 
+  describe("under steady load", () => {
+    /** Enqueues within one tick, so that no timer runs in between. */
+    function load(one: ClientOutbox, chain: SessionChain, count: number): SignedMessage[] {
+      const events = Array.from({ length: count }, () =>
+        chain.sign(key, { ...failed, rid: history.id() }),
+      );
+      for (const event of events) void one.enqueue(event);
+      return events;
+    }
+
+    it("publishes the first events at once, and the others together and in order", async () => {
+      const events = load(outbox(), new SessionChain("knot", history.id()), 50);
+      expect(stored.length).to.be.within(32, 49);
+      await eventually("the burst", () => stored.length === 50 || undefined);
+      expect(stored).to.deep.equal(events);
+    });
+
+    it("publishes an event that waits although no acknowledgement follows", async () => {
+      isSilent = true;
+      const events = load(outbox(), new SessionChain("knot", history.id()), 33);
+      isSilent = false;
+      await eventually("the burst", () => stored.length > 0 || undefined);
+      expect(stored).to.deep.equal(events.slice(32));
+    });
+
+    it("does not let a session's end wait, or overtake its results", () => {
+      const [one, chain] = [outbox(), new SessionChain("knot", history.id())];
+      const events = load(one, chain, 50);
+      const end = chain.sign(key, { type: "session-closed", requests: 50 });
+      void one.publish(end);
+      expect(stored).to.deep.equal([...events, end]);
+    });
+  });
+
   it("closes a session that was longer than the file tells by the stream, and not by what it says again", async () => {
     isSilent = true;
     const asked = history.openSession();

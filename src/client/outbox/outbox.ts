@@ -26,6 +26,12 @@ const maxRefusals = 10;
 const defaultMaxBytes = 32 << 20;
 /** The longest wait for a disk write. */
 const diskMs = 100;
+/**
+ * Each message that arrives alone costs every NATS server a sync. So after this many without a pause of `burstMs`, background
+ * messages are published together, once in that time.
+ */
+const maxSingles = 32;
+const burstMs = 100;
 
 export interface ClientOutboxOptions {
   readonly publisher: Pick<Publisher, "publish">;
@@ -64,6 +70,9 @@ export class ClientOutbox {
   readonly #closing = new AbortController();
   #bytes = 0;
   #idle: (() => void)[] = [];
+  /** The number of background messages since the last pause, and the time of the newest. */
+  #streak = { count: 0, lastMs: -Infinity };
+  #burst: NodeJS.Timeout | undefined;
 
   constructor(options: ClientOutboxOptions) {
     this.#options = options;
@@ -84,7 +93,12 @@ export class ClientOutbox {
   /** Publishes in the background. Resolves once the message is on disk, or after `diskMs`. */
   async enqueue(message: SignedMessage): Promise<void> {
     const kept = this.#keep(message);
-    this.#deliver(message).catch((error: unknown) => this.#lost(message, error));
+    const nowMs = performance.now();
+    const count = nowMs < this.#streak.lastMs + burstMs ? this.#streak.count + 1 : 1;
+    this.#streak = { count, lastMs: nowMs };
+    const delivered = count > maxSingles ? this.#queue(message) : this.#deliver(message);
+    delivered.catch((error: unknown) => this.#lost(message, error));
+    if (count > maxSingles) this.#burst ??= setTimeout(() => this.#flush(), burstMs).unref();
     await atMost(diskMs, [kept]);
   }
 
@@ -155,6 +169,7 @@ export class ClientOutbox {
   /** Resolves when all messages are stored, or after `timeMs`. */
   async drain(timeMs: number): Promise<void> {
     if (this.#open.size === 0) return;
+    this.#flush();
     const idle = new Promise<void>((resolve) => this.#idle.push(resolve));
     await Promise.race([idle, delay(timeMs, undefined, { ref: false })]);
   }
@@ -198,12 +213,23 @@ export class ClientOutbox {
     );
   }
 
+  /** Publishes the message after those that are queued for its stream. */
   #deliver(message: SignedMessage): Promise<Stored> {
+    const stored = this.#queue(message);
+    this.#pump(this.#lane(message.stream));
+    return stored;
+  }
+
+  #queue(message: SignedMessage): Promise<Stored> {
     return new Promise((resolve, reject) => {
-      const lane = this.#lane(message.stream);
-      lane.queue.push({ message, resolve, reject, refusals: 0 });
-      this.#pump(lane);
+      this.#lane(message.stream).queue.push({ message, resolve, reject, refusals: 0 });
     });
+  }
+
+  #flush(): void {
+    clearTimeout(this.#burst);
+    this.#burst = undefined;
+    for (const lane of this.#lanes.values()) this.#pump(lane);
   }
 
   #lane(stream: StreamName | ""): StreamQueue {
