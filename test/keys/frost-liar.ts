@@ -22,6 +22,7 @@ import {
   streamNames,
   roundMessagesTo,
 } from "../../src/streams/wire/subjects.js";
+import { softwareVersion } from "../../src/package.js";
 import { onRequestTo } from "../support/requests-to.js";
 import type { Harness } from "../node/harness.js";
 import { messageHeaders, signatureOf } from "../../src/streams/headers.js";
@@ -107,7 +108,7 @@ export class FrostLiar {
 
   #beat(): void {
     const subject = formatSubject({ kind: "beat", node });
-    const numbers = { beat: this.#beats++, queued: 0, activeKeys: 1 };
+    const numbers = { beat: this.#beats++, queued: 0, activeKeys: 1, software: softwareVersion };
     const time = new Date().toISOString();
     const body = { version: 1, node, boot: "b".repeat(22), ...numbers, time };
     const message = signMessage(this.#harness.key(node), "", subject, body);

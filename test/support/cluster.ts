@@ -18,8 +18,13 @@ import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { silentLogger } from "../../src/log.js";
 import { connectNats } from "../../src/streams/connection.js";
 import { provision } from "../../src/streams/provision.js";
-import { streamSettings, type StreamLimits } from "../../src/streams/settings.js";
+import {
+  sharedConsumerName,
+  streamSettings,
+  type StreamLimits,
+} from "../../src/streams/settings.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
+import { eventually } from "./eventually.js";
 import { startNatsServer, type NatsServer } from "./nats-server.js";
 import { reservePorts } from "./ports.js";
 import { majorityOf } from "../../src/util/threshold.js";
@@ -184,6 +189,7 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     const rules = { isTrimmed: managed !== undefined };
     if (!isBare) await provisionWhenReady(await connect(provisioner), limits, nodes, copies, rules);
     await managed?.startAgents(await writeConfig(auditorName, []));
+    if (managed !== undefined && !isBare) await untilRequestsArePushed({ connect });
   } catch (error) {
     // A server that is left running keeps mocha from exiting.
     await stop();
@@ -204,6 +210,18 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     configure: (name, ...lines) => writeConfig(name, [`dataDir = "data-${name}"`, ...lines]),
     stop,
   };
+}
+
+/** An agent creates the shared consumer some seconds after each start of a single server. Until then, nodes poll. */
+export async function untilRequestsArePushed(cluster: Pick<TestCluster, "connect">): Promise<void> {
+  const connection = await cluster.connect(operatorName);
+  const { consumers } = await jetstreamManager(connection, { checkAPI: false });
+  await eventually(
+    "the shared consumer",
+    () => consumers.info(streamNames.requests, sharedConsumerName).catch(() => undefined),
+    60_000,
+  );
+  await connection.close();
 }
 
 /** What cluster.toml says once these nodes are retired. */

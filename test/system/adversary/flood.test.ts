@@ -8,11 +8,13 @@ import { createHash, verify } from "node:crypto";
 import { readFile, readdir, writeFile } from "node:fs/promises";
 import { connect as connectSocket, type Socket } from "node:net";
 import { join } from "node:path";
+import { jetstreamManager } from "@nats-io/jetstream";
 import { createUser, fromSeed } from "@nats-io/nkeys";
 import { connect, headers as newHeaders, nkeyAuthenticator, type NatsConnection } from "nats";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { FrameReader } from "../../../src/pkcs11-bridge/rpc/framing.js";
+import { sharedConsumer } from "../../../src/streams/settings.js";
 import { succeed, type Outcome } from "../../support/run.js";
 import { Chance, seed } from "../../support/random.js";
 import { nodeProgram, TestCluster } from "../../support/dev-cluster.js";
@@ -75,6 +77,9 @@ describe(`floods (THSM_SEED=${seed})`, function () {
     pids = await pidsNow();
     frames = await recordFrames();
     const connection = await login("", "intruder");
+    // No agent runs here, and without the consumer the nodes would only poll.
+    const { consumers } = await jetstreamManager(connection, { checkAPI: false });
+    await consumers.add("THSM_REQ", { ...sharedConsumer });
     seen = (await overhear(connection)).filter(isAimable);
     await connection.close();
     // The daemon drops these after ten seconds, which pass while the other tests run.

@@ -21,7 +21,11 @@ for (const binary of natsServers.filter((one) => !versionOf(one).startsWith("2.9
             timeout: 5000,
           });
           const { config, state } = reply.json<Record<"config" | "state", object>>();
-          return [{ ...config, num_replicas: 0, metadata: 0 }, state];
+          // The shared consumer is in memory, so the agents create it again after the copy.
+          return [
+            { ...config, num_replicas: 0, metadata: 0 },
+            { ...state, consumer_count: 0 },
+          ];
         }),
       );
     };

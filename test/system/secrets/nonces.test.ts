@@ -23,6 +23,7 @@ import {
   type Harness,
   type NodeProcess,
 } from "../../node/harness.js";
+import { untilRequestsArePushed } from "../../support/cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { timeFromNow } from "../../support/ids.js";
 import { NatsProxy, type Link, type Packet } from "../../support/proxy.js";
@@ -86,6 +87,7 @@ describe("nonces of elliptic keys", function () {
   async function restore(): Promise<void> {
     await copyAll("before", ".");
     await harness.server.restart();
+    await untilRequestsArePushed(harness);
   }
   const runAll = (): Promise<unknown> => Promise.all(nodeNames.map((name) => run(name)));
 
