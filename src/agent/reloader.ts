@@ -50,11 +50,18 @@ export class Reloader {
     const { probe, pidFile } = agent;
     const isNew = await this.#install(text);
     if (isNew === "outdated") return false;
-    const isUp = connection !== undefined && isConnected(connection);
-    if (!isNew && isUp && (await echoes(connection, probe))) {
+    const isLoaded =
+      !isNew &&
+      connection !== undefined &&
+      isConnected(connection) &&
+      (await echoes(connection, probe));
+    if (isLoaded) {
       this.#pending = undefined;
       return true;
     }
+    // A slow server may have lost the connection meanwhile. It would then seem to lack JetStream, and be restarted.
+    const info = connection && isConnected(connection) ? connection.info : undefined;
+    const isUp = info !== undefined;
     const now = clock();
     if (isNew || this.#pending?.probe !== probe)
       this.#pending = { probe, since: now, signalledAt: -Infinity };
@@ -67,7 +74,7 @@ export class Reloader {
       // A reload would delete the list of streams when it disables JetStream, and later remove the members' JetStream API.
       const restart = isNew || isUp ? "SIGTERM" : 0;
       // An earlier run of the agent may have replaced the file.
-      const isIsolated = (isNew && this.#wasIsolated) || (isUp && !connection.info?.jetstream);
+      const isIsolated = (isNew && this.#wasIsolated) || (isUp && !info.jetstream);
       const signal = isolates(text) || isIsolated ? restart : "SIGHUP";
       await signalServer(pidFile, isStarting ? 0 : signal);
       if (!isStarting) this.#pending.signalledAt = now;

@@ -72,6 +72,33 @@ describe("an agent that finds the right server.conf, which the server has not lo
   }
 });
 
+describe("an agent whose server hangs for a moment", () => {
+  it("sends it no signal because the connection is lost during the probe", async () => {
+    const dir = await mkdtemp(join(tmpdir(), "thsm-reload-"));
+    const [file, pidFile] = [join(dir, "server.conf"), join(dir, "pid")];
+    const conf = { text: "", agent: { probe: "probe", pidFile } } as ServerConf;
+    const lost = {
+      info: { jetstream: true } as object | undefined,
+      isClosed: () => false,
+      subscribe: () => ({ unsubscribe: () => undefined }),
+      publish: () => undefined,
+      // The library forgets the server's greeting when it dials again.
+      flush: () => Promise.resolve((lost.info = undefined)),
+    };
+    const server = spawn("bash", ["-c", "echo; read"], { argv0: "nats-server" });
+    const ended = once(server, "exit");
+    try {
+      await once(server.stdout, "data");
+      await Promise.all([writeFile(file, ""), writeFile(pidFile, String(server.pid))]);
+      await new Reloader(file, silentLogger).apply(conf, lost as unknown as NatsConnection);
+    } finally {
+      server.stdin.end("\n");
+      await rm(dir, { recursive: true });
+    }
+    expect(await ended).to.deep.equal([0, null]);
+  });
+});
+
 describe("an agent whose settings change while it tests a new server.conf", () => {
   it("keeps the file that thsm join has written", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-reload-"));
