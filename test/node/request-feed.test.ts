@@ -175,6 +175,36 @@ describe("the requests that reach a node", () => {
     });
   }
 
+  describe("during a flood that was stored faster than the node reads", () => {
+    /** Bob's requests were stored `apartMs` apart, and the node needs a millisecond for each. */
+    async function admitted(count: number, apartMs: number, fromMs = 0): Promise<number> {
+      let sum = 0;
+      for (let i = 0; i < count; i++) {
+        const time = new Date(fromMs + i * apartMs).toISOString();
+        if (world.feed.admits(world.store(1, "bob"), "thsm.v1.req.bob.session.0", time)) sum++;
+        if (i % 100 === 99) await clock.advance(100);
+      }
+      return sum;
+    }
+
+    it("are only the first ones, until the flood has ended", async () => {
+      world.start();
+      expect(await admitted(1900, 0.4)).to.equal(512);
+      await clock.advance(2000);
+      expect(await admitted(10, 1, 10_000)).to.equal(10);
+    });
+
+    it("are all those of a client that stays within the limit", async () => {
+      world.start();
+      expect(await admitted(1900, 0.5)).to.equal(1900);
+    });
+
+    it("keep coming if the stream's clock stands still", async () => {
+      world.start();
+      expect(await admitted(4000, 0)).to.equal(1024);
+    });
+  });
+
   it("include a lost one at once, however long a flood has lasted", async () => {
     world.start();
     for (let i = 0; i < 20_000; i++) world.push(world.store(1, i % 50 === 0 ? "alice" : "bob"));

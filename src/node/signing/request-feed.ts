@@ -11,9 +11,14 @@ import { ReadDenied } from "../../streams/questions.js";
 import type { Entry, StreamReader } from "../../streams/read.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 
-/** A client's further requests in a window are read later, so that its flood delays no other client. */
+/**
+ * A client's further requests in a window are read later, so that its flood delays no other client. The windows follow the
+ * stream's timestamps: by its own clock, a node that is too slow for the flood would never reach the limit.
+ */
 const windowMs = 250;
 const maxPerWindow = 512;
+/** By the node's clock, in case the timestamps are absent or stand still. */
+const longestWindowMs = 2000;
 /** Missed requests are read at a few thousand a second at most, which leaves time for the new ones. */
 const rangeSize = 32;
 const rangePauseMs = 10;
@@ -50,6 +55,13 @@ interface Gap {
   failures?: number;
 }
 
+interface Window {
+  count: number;
+  readonly limit: number;
+  readonly storedMs: number;
+  readonly endMs: number;
+}
+
 export class RequestFeed {
   /** False under a server.conf of 0.1.0, which lets no node read this stream. */
   mayRead: boolean = true;
@@ -61,9 +73,8 @@ export class RequestFeed {
   readonly #skipped: Gap[] = [];
   /** By sequence number modulo `remembered`. */
   readonly #recent = new Map<number, { readonly seq: number; readonly hash: string }>();
-  /** Client → its requests in the current window. */
-  readonly #counts = new Map<string, number>();
-  #windowEndMs = 0;
+  /** By client. */
+  readonly #windows = new Map<string, Window>();
   #isReading = false;
 
   /** Starts to read what an earlier run has missed or left unanswered. */
@@ -75,18 +86,20 @@ export class RequestFeed {
   }
 
   /** Counts a request against its sender's rate. After false, the feed reads the request later. Otherwise call `take`. */
-  admits(seq: number, subject: string): boolean {
-    const nowMs = performance.now();
-    if (nowMs >= this.#windowEndMs) {
-      this.#counts.clear();
-      this.#windowEndMs = nowMs + windowMs;
-    }
+  admits(seq: number, subject: string, time: string = ""): boolean {
     // Invented names share one count.
     const [, , , named] = subject.split(".", 4);
     const sender = this.#options.cluster.members.find(({ name }) => name === named)?.name ?? "";
-    const count = (this.#counts.get(sender) ?? 0) + 1;
-    this.#counts.set(sender, count);
-    if (count <= maxPerWindow) return true;
+    const [nowMs, storedMs] = [performance.now(), Date.parse(time)];
+    let window = this.#windows.get(sender);
+    if (!window || nowMs >= window.endMs || Math.abs(storedMs - window.storedMs) >= windowMs) {
+      // A flood that continues is read later as a whole.
+      const goesOn = window !== undefined && window.count > maxPerWindow && nowMs < window.endMs;
+      const limit = goesOn ? 0 : maxPerWindow;
+      window = { count: 0, limit, storedMs, endMs: nowMs + longestWindowMs };
+      this.#windows.set(sender, window);
+    }
+    if (++window.count <= window.limit) return true;
     this.#miss(this.newest + 1, seq - 1);
     this.#skip(seq);
     this.newest = Math.max(this.newest, seq);

@@ -118,8 +118,8 @@ export class RequestPoll {
     try {
       const entry = await reader.nextEntry(streamNames.requests, filter, after + 1);
       if (entry === undefined || entry.seq <= after || signal.aborted) return undefined;
-      const subject = "message" in entry ? entry.message.subject : filter;
-      if (!feed.admits(entry.seq, subject)) return undefined;
+      const { subject, time } = "message" in entry ? entry.message : { subject: filter, time: "" };
+      if (!feed.admits(entry.seq, subject, time)) return undefined;
       void feed.take(entry);
       return entry.seq;
     } catch (error) {

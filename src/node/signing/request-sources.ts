@@ -35,7 +35,7 @@ export function receiveRequests(options: SourceOptions): RequestSources {
   const pushes = onPushedRequest(connection, ({ seq, subject, time, pending, read }) => {
     if (signal.aborted) return;
     poll.delivered(seq, pending);
-    if (feed.admits(seq, subject)) void feed.take(read(), time);
+    if (feed.admits(seq, subject, time)) void feed.take(read(), time);
   });
   signal.addEventListener("abort", () => pushes.unsubscribe());
   let backlog = 0;
