@@ -5,15 +5,15 @@ import { natsServers } from "../../support/nats-servers.js";
 
 const expected: Readonly<Record<string, readonly RegExp[]>> = {
   "Start a development cluster": [],
-  "Generate a key": [/^example\.com\. DS \d+ 15 2 [0-9A-F]{64}$/m],
+  "Generate a key": [/^example\.com\. DS \d+ 13 2 [0-9A-F]{64}$/m],
   "Configure Knot": [],
   "Sign the zone": [/^Zone fully signed:/m],
   "Lose a node": [
-    /^SIGNING WORKS; nodes: 2 of 3 work, none may fail, away: n1;/m,
+    /^SIGNING WORKS; nodes: 3 of 4 work, none may fail, away: n1;/m,
     /^Zone fully signed:/m,
   ],
   "Verify the audit log": [
-    /\(knotd\[\d+\]\) "csk" .* signed by n2,n3 /,
+    /\(knotd\[\d+\]\) "csk" .* signed by n2,n3,n4 /,
     /^0 findings,/m,
     /^8 RRSIGs: 8 are recorded, 0 findings$/m,
   ],
