@@ -19,6 +19,7 @@ import {
 } from "../../src/procedures/dev/cluster.js";
 import { Processes } from "../../src/procedures/dev/processes.js";
 import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js";
+import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { silentLogger, type Logger } from "../../src/log.js";
 import type { StreamLimits } from "../../src/streams/settings.js";
 import { withCheapPin } from "./cheap-pin.js";
@@ -54,6 +55,15 @@ export interface ClusterOptions {
   readonly agent?: boolean;
   /** False for tests of the recovery passphrase, which programs open only at the product's scrypt cost. */
   readonly cheapPin?: boolean;
+  /** Replaces the eight digits of a development cluster. */
+  readonly pin?: string;
+}
+
+async function changePin(dir: string, pin: string): Promise<void> {
+  const file = join(dir, "client", "pin");
+  const identity = await readIdentityFile(join(dir, "client", "identity.json"));
+  await identity.changePin((await readFile(file, "utf8")).trim(), pin);
+  await writeFile(file, `${pin}\n`);
 }
 
 const living = new Set<TestCluster>();
@@ -122,6 +132,7 @@ export class TestCluster {
       onStep,
       onCreated: async () => {
         if (this.#options.roundTags === false) await removeRoundTags(this.dir);
+        if (this.#options.pin !== undefined) await changePin(this.dir, this.#options.pin);
         await prepare?.(this);
       },
       daemon,

@@ -15,6 +15,9 @@ const docs = fileURLToPath(new URL("../../../../docs", import.meta.url));
 /** The first line of a block that is a file: a comment with its path and nothing else. */
 const fileLine = /^(?:#|\/\/|<!--) ([\w./-]+)(?: -->)?\n/;
 
+/** As from `openssl rand -base64 18`, which the manual advises. It has both characters that are neither letters nor digits. */
+export const advisedPin = "q7/Zk2+VhT0mXc9LwB4sRy1e";
+
 export interface Running {
   /** What it has said so far. */
   readonly said: string;

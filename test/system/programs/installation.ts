@@ -6,7 +6,7 @@ import { expect } from "chai";
 import type { HsmClient } from "../../../src/client/index.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { succeed } from "../../support/run.js";
-import { Guide } from "./guide.js";
+import { advisedPin, Guide } from "./guide.js";
 import { Machine } from "./machine.js";
 
 const buildDeb = fileURLToPath(new URL("../../../../packaging/build-deb", import.meta.url));
@@ -32,6 +32,7 @@ export async function startInstallation(): Promise<Installation> {
   const cluster = new TestCluster({
     parties: 3,
     threshold: 2,
+    pin: advisedPin,
     // What ods-hsmspeed and ods-hsmutil sign with.
     prepare: ({ dir }) => appendFile(`${dir}/client/pkcs11d.toml`, "\nallowSha1 = true\n"),
   });
