@@ -183,6 +183,14 @@ describe("name servers of Debian", function () {
         await move.follow("Keep the same Knot");
         await sh(`sed -i 's/manual: on/keystore: hsm/' ${conf}; knotc reload`);
         expect(await sh(`knotc conf-read 'policy[${zone}].keystore'`)).to.contain("= hsm");
+        // "Undo the move": without the keystore, Knot signs with its key files again.
+        const requests = async (): Promise<number> =>
+          (await cluster.thsm("audit", "list")).text.split("\n").length;
+        await sh(`sed -i 's/keystore: hsm/manual: off/' ${conf}; knotc -b reload`);
+        const signedBefore = await requests();
+        await sh(`knotc -b -t 120 zone-sign ${zone}`);
+        expect(await requests()).to.equal(signedBefore);
+        await sh(`sed -i 's/manual: off/keystore: hsm/' ${conf}; knotc -b reload`);
         await sh("touch /var/lib/knot/keys/keys/other.pem");
         await move.follow("Remove Knot's key files");
         expect(await sh("ls /var/lib/knot/keys/keys")).to.equal("other.pem\n");
