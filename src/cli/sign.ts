@@ -21,7 +21,7 @@ export function addSignCommand(program: Command): void {
     .command("sign")
     .description("sign a file, and write a binary signature that OpenSSL can verify")
     .argument("<file>", "the file to sign; - reads standard input")
-    .requiredOption("--key <key>", "the key's label, id or id prefix (required)")
+    .requiredOption("--key <key>", "the key's label, id, id prefix, CKA_ID or key tag (required)")
     .option("--token <name>", "search only this token")
     .addOption(
       new Option(

@@ -1,6 +1,9 @@
 /** @module Finds the token, key or backups that a command's arguments name. */
 import type { HsmClient, KeyInfo, KeySummary, RecordedBackup } from "../client/index.js";
+import { possibleDnskeys, type Dnskey } from "../dns/dnskey.js";
 import { HsmError } from "../errors.js";
+import { dnskeyOf, publicKeyObject } from "../keys/public-key.js";
+import { keysNamed, tagTest } from "./key-name.js";
 
 /** Returns the named token, or else the client's only token. */
 export function chooseToken(client: HsmClient, name: string | undefined): string {
@@ -22,31 +25,35 @@ export function chooseToken(client: HsmClient, name: string | undefined): string
 }
 
 /**
- * Finds an active key by its label, id or id prefix.
+ * Finds an active key by its label, id, id prefix, CKA_ID or key tag. A step that is hard to undo sets `byTag` to false:
+ * among a thousand keys, a mistyped tag often belongs to another key.
  * @throws HsmError `ERR_UNKNOWN_KEY`; `ERR_INVALID_ARGUMENT` if several keys match
  */
 export async function chooseKey(
-  client: HsmClient,
+  client: Pick<HsmClient, "tokens" | "keyCatalog" | "keys">,
   token: string | undefined,
   wanted: string,
+  { byTag = true }: { readonly byTag?: boolean } = {},
 ): Promise<KeyInfo> {
   const tokens = token === undefined ? client.tokens : [token];
   const catalog = await client.keyCatalog();
-  const active = (test: (key: KeySummary) => boolean): KeyInfo[] =>
-    [...catalog.summaries()].flatMap((key) =>
-      test(key) && tokens.includes(key.token) ? (catalog.get(key.keyId) ?? []) : [],
-    );
   // This throws the error for a token that the client may not use.
   if (token !== undefined && !client.tokens.includes(token)) await client.keys(token);
-  const byLabel = active(({ label }) => label === wanted);
-  const id = wanted.trim().toLowerCase();
-  const byId = /^[0-9a-f]{4,32}$/.test(id) ? active(({ keyId }) => keyId.startsWith(id)) : [];
-  const found = byLabel.length > 0 ? byLabel : byId;
+  const active = [...catalog.summaries()].filter(
+    (key) => key.state === "active" && tokens.includes(key.token),
+  );
+  const infosOf = (keys: readonly KeySummary[]): KeyInfo[] =>
+    keys.flatMap(({ keyId }) => catalog.get(keyId) ?? []);
+  let found = infosOf(keysNamed(active, wanted));
+  const hasTag = tagTest(wanted);
+  if (found.length === 0 && byTag && hasTag !== undefined)
+    found = infosOf(active).filter((key) => dnskeysOf(key).some(hasTag));
   const [key, another] = found;
   if (key === undefined) {
+    const hint = byTag || hasTag === undefined ? "" : ". This command takes no key tag";
     throw new HsmError(
       "ERR_UNKNOWN_KEY",
-      `no active key has the label or id ${JSON.stringify(wanted)}; see: thsm key list`,
+      `no active key has the label or id ${JSON.stringify(wanted)}; see: thsm key list${hint}`,
     );
   }
   if (another !== undefined) {
@@ -57,6 +64,12 @@ export async function chooseKey(
     );
   }
   return key;
+}
+
+/** The token stores neither a DNSKEY's flags nor its algorithm. */
+function dnskeysOf(key: KeyInfo): Dnskey[] {
+  const dnskey = dnskeyOf(publicKeyObject(key), key.policy.hashes);
+  return [256, 257].flatMap((flags) => possibleDnskeys({ ...dnskey, flags }, key.policy));
 }
 
 /** Returns all recorded backups of this client's keys. */

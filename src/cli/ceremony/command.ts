@@ -115,9 +115,9 @@ and refuses a plan that would break the zone.
 It also reports where each ZSK comes from. Approvers are warned unless the nodes
 generated the key, or this host dealt it for other clients only.
 
-A role is KEY or KEY@FROM..UNTIL, where KEY is a label or id, and FROM or UNTIL
-may be empty. A time is in UTC, such as 2027-03-01 or 2027-03-01T12:00, or
-counts from the start of the KSR, such as +30d or +6mo. With --publish and
+A role is KEY or KEY@FROM..UNTIL, where KEY is a label, id or CKA_ID, and FROM
+or UNTIL may be empty. A time is in UTC, such as 2027-03-01 or 2027-03-01T12:00,
+or counts from the start of the KSR, such as +30d or +6mo. With --publish and
 --cds, KEY may also be a file with the DNSKEY record of a KSK that is held
 elsewhere.
 
@@ -137,7 +137,9 @@ ${exitCodes}`,
           ? undefined
           : await readKeyFile(flags.previous, "SignedKeyResponse");
       const { plan, signers, origins } = await withClient(options, async (client) => {
-        const findKey = (name: string): Promise<KeyInfo> => chooseKey(client, flags.token, name);
+        // A name such as Kexample.com.+013+12345.key is the file of a KSK that is held elsewhere.
+        const findKey = (name: string): Promise<KeyInfo> =>
+          chooseKey(client, flags.token, name, { byTag: false });
         const planned = await planWith(findKey, request, previous, flags);
         return {
           ...planned,

@@ -26,7 +26,7 @@ export function addGuard(parent: Command, program: Command): void {
   parent
     .command("guard")
     .description("set or replace the guard of a KSK, which then signs only what approvers allow")
-    .argument("<key>", "the key's label, id or id prefix")
+    .argument("<key>", "the key's label, id, id prefix or CKA_ID")
     .requiredOption("--dir <dir>", "directory for the statement and its approvals (required)")
     .option("--token <name>", "search only this token")
     .option("--zone <name>", "the KSK's zone", parseZone)
@@ -84,7 +84,7 @@ ${exitCodes}`,
       const options = program.opts<GlobalOptions>();
       const approvers = list === undefined ? {} : { approvers: await readApprovers(list) };
       await withClient(options, async (client) => {
-        const found = await chooseKey(client, token, wanted);
+        const found = await chooseKey(client, token, wanted, { byTag: false });
         const { keyId, guard } = found;
         const draft = await saveDraft(
           dir,

@@ -12,7 +12,7 @@ export function addKeyCertificate(key: Command, program: Command): void {
   key
     .command("certificate")
     .description("export the proof that the nodes generated a key without a dealer")
-    .argument("<key>", "the key's label, id or id prefix")
+    .argument("<key>", "the key's label, id, id prefix, CKA_ID or key tag")
     .option("--token <name>", "search only this token")
     .option("--out <file>", "write the certificate to this file instead of standard output")
     .addHelpText(

@@ -8,18 +8,16 @@ import { showProgress } from "../progress.js";
 import { printMessage } from "../../process/terminal.js";
 import { oneLine } from "../../util/one-line.js";
 import { describeDestruction, warningsAfterDestruction } from "../../reports/key/changes.js";
-import { requireToken, chooseDestroyed, destroyedKeys } from "../../procedures/key/select.js";
+import { idToDestroy, chooseDestroyed, destroyedKeys } from "../../procedures/key/select.js";
 import { backupsOf, chooseKey } from "../../procedures/choose-key.js";
 import { withClient } from "../../procedures/member-config.js";
-
-const fullId = /^[0-9a-f]{32}$/;
 
 export function addKeyDestroy(key: Command, program: Command): void {
   key
     .command("destroy")
     .description("stop a key from signing; each node erases its share after its deletion delay")
     .usage("[options] <key>")
-    .argument("[key]", "the key's label, id or id prefix")
+    .argument("[key]", "the key's label, id, id prefix or CKA_ID")
     .option("--token <name>", "search only this token")
     .option("--wait [seconds]", "wait until every node has erased its share or started its delay")
     .addHelpText(
@@ -46,10 +44,7 @@ Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
       const options = program.opts<GlobalOptions>();
       await withClient(options, async (client) => {
         await login(options, client);
-        // A destroyed key is not listed in any token, but its full id still selects it.
-        const isFullId = fullId.test(wanted);
-        const keyId = isFullId ? wanted : (await chooseKey(client, flags.token, wanted)).keyId;
-        if (isFullId && flags.token !== undefined) await requireToken(client, flags.token, keyId);
+        const keyId = await idToDestroy(client, flags.token, wanted);
         const backups = await backupsOf(client);
         const hasBackup = backups.some((one) => one.keyId === keyId);
         const progress = showProgress();
@@ -100,7 +95,7 @@ export function addKeyKeep(key: Command, program: Command): void {
   key
     .command("keep")
     .description("cancel the pending deletion of a key, or revive a destroyed key")
-    .argument("<key>", "the key's label, id or id prefix")
+    .argument("<key>", "the key's label, id, id prefix or CKA_ID")
     .option("--token <name>", "search only this token")
     .addHelpText(
       "after",

@@ -83,7 +83,7 @@ export function addKeyRedeal(key: Command, program: Command): void {
     key
       .command("redeal")
       .description("give keys new shares, to change their nodes, threshold, clients or custodians")
-      .argument("[keys...]", "the keys' labels, ids or id prefixes")
+      .argument("[keys...]", "the keys' labels, ids, id prefixes, CKA_IDs or key tags")
       .option("--all", "select all keys of this client's tokens; --token narrows this")
       .addOption(resumeOption())
       .option(

@@ -42,7 +42,7 @@ export function addKeyRefresh(key: Command, program: Command): void {
     .description(
       "replace the shares of a key without reconstructing it, so that leaked shares become useless",
     )
-    .argument("[keys...]", "the keys' labels, ids or id prefixes")
+    .argument("[keys...]", "the keys' labels, ids, id prefixes, CKA_IDs or key tags")
     .option("--all", "select all keys of this client's tokens; --token narrows this")
     .option(
       "--older-than <days>",

@@ -23,7 +23,7 @@ export function addKeyShow(key: Command, program: Command): void {
   key
     .command("show")
     .description("show a key's attributes, public key, DS record or DNSKEY record")
-    .argument("<key>", "the key's label, id or id prefix")
+    .argument("<key>", "the key's label, id, id prefix, CKA_ID or key tag")
     .option("--token <name>", "search only this token")
     .addOption(
       new Option("--pem", "print only the public key, as a PEM SubjectPublicKeyInfo").conflicts(

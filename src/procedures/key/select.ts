@@ -15,6 +15,8 @@ import { readCluster } from "../../identity/cluster.js";
 import { maxListedKeys } from "../../streams/wire/beats.js";
 import { keysText } from "../../util/key-groups.js";
 import { oneLine } from "../../util/one-line.js";
+import { chooseKey } from "../choose-key.js";
+import { keysNamed } from "../key-name.js";
 
 export async function inTokens<T>(
   { tokens }: Pick<HsmClient, "tokens">,
@@ -103,8 +105,24 @@ export function idsNeedingRestore(
     .map(({ keyId }) => keyId);
 }
 
+/**
+ * A destroyed key is not listed in any token, but its full id still selects it. OpenDNSSEC's labels and CKA_IDs look like ids.
+ * @throws as `chooseKey`
+ */
+export async function idToDestroy(
+  client: HsmClient,
+  token: string | undefined,
+  wanted: string,
+): Promise<string> {
+  const known = [...(await client.keyCatalog()).summaries()];
+  if (!known.some(({ keyId }) => keyId === wanted))
+    return (await chooseKey(client, token, wanted, { byTag: false })).keyId;
+  if (token !== undefined) await requireToken(client, token, wanted);
+  return wanted;
+}
+
 /** A key whose generation is unfinished is in no token's list. It passes, because only its id can select it. */
-export async function requireToken(client: HsmClient, token: string, keyId: string): Promise<void> {
+async function requireToken(client: HsmClient, token: string, keyId: string): Promise<void> {
   for (const name of new Set([token, ...client.tokens])) {
     const keys = [...(await client.keys(name)), ...(await client.destroyedKeys(name))];
     if (name === token || !keys.some((one) => one.keyId === keyId)) continue;
@@ -113,16 +131,22 @@ export async function requireToken(client: HsmClient, token: string, keyId: stri
   }
 }
 
-/** A label or the beginning of an id selects a destroyed key only if no active key fits. */
+/** A name selects a destroyed key only if no active key fits. */
 export async function chooseDestroyed(
   client: HsmClient,
   token: string | undefined,
   wanted: string,
 ): Promise<DestroyedKey | undefined> {
-  const matches = ({ keyId, label }: Pick<DestroyedKey, "keyId" | "label">): boolean =>
-    label === wanted || (/^[0-9a-f]{4,32}$/.test(wanted) && keyId.startsWith(wanted));
-  const active = await activeKeys(client, token);
-  const all = (await destroyedKeys(client, token)).filter(matches);
+  const [active, destroyed] = [await activeKeys(client, token), await destroyedKeys(client, token)];
+  const listed = new Set([...active, ...destroyed].map(({ keyId }) => keyId));
+  const summaries = [...(await client.keyCatalog()).summaries()];
+  const named = keysNamed(
+    summaries.filter(({ keyId }) => listed.has(keyId)),
+    wanted,
+  );
+  const matches = ({ keyId }: { readonly keyId: string }): boolean =>
+    named.some((one) => one.keyId === keyId);
+  const all = destroyed.filter(matches);
   const revivable = all.filter(({ isRevivable }) => isRevivable);
   if (active.some(matches)) {
     for (const { keyId } of revivable)

@@ -11,6 +11,7 @@ import { dnskeyOf, publicKeyObject } from "../../keys/public-key.js";
 import { toHex } from "../../util/encoding.js";
 import { listText } from "../../util/key-groups.js";
 import { decodeText, readSmallFile } from "../../util/small-file.js";
+import { keysNamed, tagTest } from "../key-name.js";
 
 export interface ZoneKey {
   readonly zone: string;
@@ -68,15 +69,12 @@ export function namedKey(
   { zone, flags, algorithm }: { zone: string; flags: number; algorithm: number | undefined },
 ): ZoneKey {
   const matches = keys.flatMap((saved) => {
-    const isNamed = namesOf(saved).some(
-      ({ key, label, id }) =>
-        label === name ||
-        id === name.toLowerCase() ||
-        (name.length >= 8 && key.startsWith(name.toLowerCase())),
-    );
+    const names = namesOf(saved).map(({ key, label, id }) => ({ keyId: key, label, id }));
+    // A shorter prefix could be another key's tag.
+    const isNamed = keysNamed(names, name, 8).length > 0;
     return dnskeysOf(saved, flags)
       .filter((one) => one.algorithm === (algorithm ?? one.algorithm))
-      .filter((one) => isNamed || (/^\d{1,5}$/.test(name) && keyTagOf(one) === Number(name)))
+      .filter((one) => isNamed || tagTest(name)?.(one) === true)
       .map((dnskey) => ({ zone: absolute(zone, "."), dnskey, saved }));
   });
   const living = matches.filter(({ saved }) => !isDestroyed(saved.states));

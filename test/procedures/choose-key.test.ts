@@ -1,0 +1,50 @@
+/** @module A key is found by every name that thsm or a signer prints for it. */
+import { expect } from "chai";
+import type { HsmClient } from "../../src/client/index.js";
+import { keyTagOf } from "../../src/dns/dnskey.js";
+import { chooseKey } from "../../src/procedures/choose-key.js";
+import { chooseDestroyed, idToDestroy } from "../../src/procedures/key/select.js";
+import { failure } from "../support/errors.js";
+
+function keyWith(digit: string, label: string, id: string, state: string = "active") {
+  const point = Buffer.alloc(32, digit);
+  const policy = { encodings: [], hashes: [] };
+  return { keyId: digit.repeat(32), label, id, state, token: "dns", point, policy };
+}
+
+describe("the names of a key", () => {
+  const ksk = keyWith("a", "example.com. KSK", "0f".repeat(20));
+  const zsk = keyWith("b", "zsk", "1e".repeat(16));
+  const old = keyWith("c", "old", "2d".repeat(20), "destroyed");
+  const keys = [ksk, zsk, old, keyWith("d", "other", zsk.keyId)];
+  const tag = keyTagOf({ flags: 257, algorithm: 15, key: ksk.point });
+  const client = {
+    tokens: ["dns"],
+    keyCatalog: async () => ({
+      summaries: () => keys,
+      get: (id: string) => keys.find(({ keyId }) => keyId === id),
+    }),
+    keys: async () => keys.filter((one) => one !== old),
+    destroyedKeys: async () => [{ ...old, isRevivable: true }],
+  } as unknown as HsmClient;
+
+  it("are its label, id, CKA_ID and key tag", async () => {
+    const tags = ["", "example.com KSK ", "Kexample.com.+015+", "example.com/ED25519/"];
+    const ids = ["AAAA", ksk.id, Array(20).fill("0F").join(":")];
+    for (const name of [ksk.label, ...ids, ...tags.map((start) => `${start}${tag}`)])
+      expect((await chooseKey(client, undefined, name)).keyId, name).to.equal(ksk.keyId);
+    for (const name of ["", "aaa", "0f0f", old.id, `${tag + 7}`])
+      await failure(chooseKey(client, undefined, name), "ERR_UNKNOWN_KEY");
+  });
+
+  it("do not let a CKA_ID hide another key's id", async () => {
+    expect((await chooseKey(client, undefined, zsk.keyId)).keyId).to.equal(zsk.keyId);
+  });
+
+  it("select a key to destroy or revive, except for the tag", async () => {
+    expect(await idToDestroy(client, undefined, zsk.id)).to.equal(zsk.keyId);
+    expect(await idToDestroy(client, undefined, old.keyId)).to.equal(old.keyId);
+    await failure(idToDestroy(client, undefined, `${tag}`), "ERR_UNKNOWN_KEY");
+    expect((await chooseDestroyed(client, undefined, old.id))?.keyId).to.equal(old.keyId);
+  });
+});
