@@ -179,7 +179,7 @@ async function filesOf(
   return { backups, revived: flags.asNew === true ? backups : [], published };
 }
 
-function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> {
+export function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> {
   const { exchange, nodes, threshold, lost, without, wait, token, client: clients } = flags;
   const {
     rehearse: isRehearsal = false,
@@ -187,7 +187,8 @@ function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "backups"> 
     locked = false,
     undestroyable = false,
   } = flags;
-  const { reason = isRehearsal ? "a rehearsal" : "too many nodes are lost" } = flags;
+  const loss = asNew ? "the keys are destroyed or unrecorded" : "too many nodes are lost";
+  const { reason = isRehearsal ? "a rehearsal" : loss } = flags;
   return {
     exchange,
     reason,

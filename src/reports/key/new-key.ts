@@ -67,7 +67,7 @@ export function notesOn({ dnskeys, copies }: Pick<ImportedKey, "dnskeys" | "copi
   return [
     `the DNSKEY is unchanged: ${dnskeys.map(dnskeyText).join(", or ")}`,
     "Warning: anyone who has a copy of the private key can sign without the nodes.",
-    "Once the zone is signed through the token, destroy all copies:",
+    `Once the zone is signed through the token, destroy all copies${copies.length > 0 ? ":" : "."}`,
     ...copies.map((copy) => `  shred -u ${shellWord(copy)}`),
     "Remember backups, snapshots, the old signer's disk, and the token that the key was exported from.",
   ];

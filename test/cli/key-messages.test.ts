@@ -1,0 +1,15 @@
+/** @module Sentences of the key commands that depend on the case. */
+import { expect } from "chai";
+import { restoreOptionsOf } from "../../src/cli/key/restore.js";
+import { notesOn } from "../../src/reports/key/new-key.js";
+
+describe("the messages of the key commands", () => {
+  it("do not tell the custodians of lost nodes when a destroyed key is restored", () => {
+    expect(restoreOptionsOf({ asNew: true } as never).reason).to.include("destroyed");
+    expect(restoreOptionsOf({} as never).reason).to.include("nodes are lost");
+  });
+
+  it("announce no list of copies after an import from standard input", () => {
+    expect(notesOn({ dnskeys: [], copies: [] }).join()).not.to.include("copies:");
+  });
+});
