@@ -136,6 +136,12 @@ export function codeOf(error: unknown): string {
   return error instanceof Error && "code" in error ? String(error.code) : "";
 }
 
+/** The system's error for an open file does not name the file. */
+export function withPath(error: unknown, path: string): unknown {
+  const isUnnamed = error instanceof Error && "syscall" in error && !("path" in error);
+  return isUnnamed ? Object.assign(error, { path }) : error;
+}
+
 /** Whether this process or machine lacked memory, processes or file descriptors, which says nothing about the task's input. */
 export function isExhaustion(error: unknown): boolean {
   if (!(error instanceof Error)) return false;

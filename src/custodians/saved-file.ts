@@ -1,6 +1,6 @@
 /** @module Reads the JSON files that people carry by mail and on removable media: key files, backups and their state files, requests and answers. */
 import { HsmError } from "../errors.js";
-import { normalizedText, readSmallFile } from "../util/small-file.js";
+import { beginningOf, normalizedText, readSmallFile } from "../util/small-file.js";
 
 type Kind = "key file" | "backup" | "key state" | "answer" | "request";
 
@@ -26,6 +26,18 @@ export async function readSavedFile(path: string, kind: Kind): Promise<Buffer> {
     throw new HsmError("ERR_INVALID_ARGUMENT", `not a valid ${kind}: ${faultOf(text)}`);
   }
   return Buffer.from(text, "utf8");
+}
+
+const types = { backup: "thsm-key-backup", answer: "thsm-restore-answer" } as const;
+
+/**
+ * Whether a file in a directory is of this kind. Mail programs and people rename files, so the content counts too. The usual
+ * name suffices, so that a damaged file is reported. A draft of an interrupted write is not in use.
+ */
+export async function isSavedFile(path: string, kind: keyof typeof types): Promise<boolean> {
+  if (path.endsWith(`.${kind}`)) return true;
+  if (path.endsWith(".tmp")) return false;
+  return new RegExp(`^\\s*\\{[^{]*"type":\\s*"${types[kind]}"`).test(await beginningOf(path));
 }
 
 function faultOf(text: string): string {

@@ -8,6 +8,14 @@ const advice: Readonly<Record<string, string>> = {
   EEXIST: "it already exists (EEXIST). Specify another path",
   EACCES: "permission denied (EACCES). Specify a path to which this user has access",
   EROFS: "its file system is read-only (EROFS). Specify another path",
+  EPERM: "operation not permitted (EPERM). Check its owner, its attributes and its file system",
+  ELOOP: "too many symbolic links (ELOOP). Correct the path",
+  ENAMETOOLONG: "the name is too long (ENAMETOOLONG). Correct the path",
+  ENXIO: "no such device or address (ENXIO). Specify a file",
+  ENOSPC: "no space left on device (ENOSPC). Free some space, or specify another path",
+  EDQUOT: "disk quota exceeded (EDQUOT). Free some space, or specify another path",
+  EFBIG: "file too large (EFBIG). Raise the limit, or specify another path",
+  EIO: "input/output error (EIO). Check the device",
 };
 
 /** Returns any other error unchanged. */

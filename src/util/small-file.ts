@@ -1,6 +1,6 @@
 /** @module Reads a file that must fit in memory, up to a limit, and decodes text as editors save it. */
-import { open, type FileHandle } from "node:fs/promises";
-import { HsmError, reasonOf } from "../errors.js";
+import { constants, open, stat, type FileHandle } from "node:fs/promises";
+import { HsmError, reasonOf, withPath } from "../errors.js";
 
 /** Bookmarks are the longest: 400,000 numbers at most. */
 const defaultMaxBytes = 16 << 20;
@@ -50,7 +50,23 @@ export async function readOpenFile(
     }
   } catch (error) {
     buffer.fill(0);
-    throw error;
+    throw withPath(error, path);
+  }
+}
+
+/** Enough text to recognise a file by its content. Empty unless it is a regular file that can be read. */
+export async function beginningOf(path: string): Promise<string> {
+  const bytes = Buffer.alloc(1024);
+  try {
+    if (!(await stat(path)).isFile()) return "";
+    // A named pipe may replace the file meanwhile.
+    const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
+    const { bytesRead } = await file.read(bytes).finally(() => file.close());
+    return decodeText(bytes.subarray(0, bytesRead));
+  } catch {
+    return "";
+  } finally {
+    bytes.fill(0);
   }
 }
 

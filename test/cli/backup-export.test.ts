@@ -139,6 +139,13 @@ describe("thsm backup export", function () {
     expect(await signedWith(out)).to.deep.equal([dsOf(zone, ksk)]);
   });
 
+  it("takes an answer under any name", async () => {
+    const asked = await asking(exporting(["--zone", zone, "--ksk", "ksk"]).start);
+    for (const [i, one] of [anna, bert].entries())
+      await approve(asked, [...one, "--out", join(dirname(asked.file), `mail${i}.txt`)]);
+    expect((await asked.outcome).code).to.equal(0);
+  });
+
   it("ignores the answers to another request for the same key", async () => {
     const [first, second] = [1, 2].map(() => exporting(["--zone", zone, "--ksk", "ksk"]));
     let screen = "";

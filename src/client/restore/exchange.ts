@@ -11,7 +11,7 @@ import {
   type ReleasedPart,
   type RestoreAnswer,
 } from "../../custodians/restore-request.js";
-import { readSavedFile } from "../../custodians/saved-file.js";
+import { isSavedFile, readSavedFile } from "../../custodians/saved-file.js";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import { requestFingerprint } from "../../identity/approvals.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
@@ -115,8 +115,8 @@ export class Exchange {
       throw new HsmError("ERR_KEY_ABANDONED", text);
     }
     for (const name of await this.#list()) {
-      if (!name.endsWith(".answer")) continue;
-      const answer = await this.#read(join(this.#directory, name));
+      const path = join(this.#directory, name);
+      const answer = (await isSavedFile(path, "answer")) ? await this.#read(path) : undefined;
       if (answer !== undefined) this.#sort(answer);
     }
     for (const hash of due) {

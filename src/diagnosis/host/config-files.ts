@@ -171,12 +171,12 @@ function isKnotDatabase(path: string): boolean {
 }
 
 function kindOf(path: string, text: string): ConfigFile["kind"] | undefined {
-  if (path.endsWith(".xml")) return text.includes("libthsm-pkcs11") ? "opendnssec" : undefined;
-  if (path.endsWith(".conf")) {
-    if (/^jetstream \{/m.test(text)) return "server";
-    if (/^(server|zone|keystore):/m.test(text)) return "knot";
-    return /^[ \t]*socket[ \t]*=/im.test(text) ? "module" : undefined;
-  }
+  if (path.endsWith(".xml") || /^\s*</.test(text))
+    return text.includes("libthsm-pkcs11") ? "opendnssec" : undefined;
+  if (/^jetstream \{/m.test(text)) return "server";
+  if (/^(server|zone|keystore):/m.test(text)) return "knot";
+  // Only the name tells the module's file from a damaged pkcs11d.toml.
+  if (path.endsWith(".conf")) return /^[ \t]*socket[ \t]*=/im.test(text) ? "module" : undefined;
   try {
     const fields = parseToml(text);
     if ("loginFile" in fields) return "member";

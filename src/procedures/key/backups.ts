@@ -12,7 +12,7 @@ import {
   type BackupFile,
 } from "../../custodians/joint-backup.js";
 import { isStateFile } from "../../custodians/key-state.js";
-import { readSavedFile } from "../../custodians/saved-file.js";
+import { isSavedFile, readSavedFile } from "../../custodians/saved-file.js";
 import { custodianSetText } from "../../identity/custodian.js";
 import { groupKeys } from "../../util/key-groups.js";
 import { cannotRead } from "../../util/small-file.js";
@@ -33,8 +33,10 @@ export async function backupFiles(paths: readonly string[]): Promise<string[]> {
 
 async function filesAt(path: string): Promise<string[]> {
   if (!(await stat(path)).isDirectory()) return [path];
-  const names = await readdir(path);
-  return names.filter((name) => name.endsWith(".backup")).map((name) => join(path, name));
+  const files: string[] = [];
+  for (const file of (await readdir(path)).map((name) => join(path, name)))
+    if (!isStateFile(file) && (await isSavedFile(file, "backup"))) files.push(file);
+  return files;
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, also if there is no backup file */

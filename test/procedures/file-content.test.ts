@@ -1,0 +1,37 @@
+/** @module Files are recognised by their content. */
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { basename, join } from "node:path";
+import { expect } from "chai";
+import { findConfigFiles } from "../../src/diagnosis/host/config-files.js";
+import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
+import { backupFiles } from "../../src/procedures/key/backups.js";
+import { succeed } from "../support/run.js";
+
+describe("a file with an unusual name", () => {
+  let dir: string;
+  beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "thsm-file-content-"))));
+  afterEach(() => rmSync(dir, { recursive: true }));
+
+  it("is found as a backup, unless it is a draft, a request or a named pipe", async () => {
+    const backup = JSON.stringify({ version: 1, type: "thsm-key-backup" }, undefined, 1);
+    for (const [name, content] of Object.entries({
+      "a.backup": "damaged",
+      "b.backup.txt": backup,
+      "c.BAC": Buffer.from(`\ufeff${backup}`, "utf16le"),
+      "d.backup.0a.tmp": backup,
+      "e.request": JSON.stringify({ type: "thsm-restore-request", restores: [{ backup }] }),
+    }))
+      writeFileSync(join(dir, name), content);
+    mkdirSync(join(dir, "folder"));
+    await succeed("mkfifo", [join(dir, "pipe")]);
+    const found = (await backupFiles([dir])).map((path) => basename(path));
+    expect(found).to.deep.equal(["a.backup", "b.backup.txt", "c.BAC"]);
+  });
+
+  it("is examined by the doctor as Knot's configuration", async () => {
+    const path = join(dir, "knot.yaml");
+    writeFileSync(path, "keystore:\n  - id: hsm\n");
+    expect(await findConfigFiles(new DoctorRun(), [path])).to.deep.equal([{ kind: "knot", path }]);
+  });
+});
