@@ -4,14 +4,30 @@
  * @module
  */
 import { inspect } from "node:util";
-import { describeError, ErrorWithLog, HsmError, codeOf } from "../errors.js";
+import { describeError, ErrorWithLog, HsmError, codeOf, withPath } from "../errors.js";
 import { oneLine, printable } from "../util/one-line.js";
 import { withUserHint } from "../process/service-user.js";
 import { withFileAdvice } from "../process/file-errors.js";
 import { withDashedValues, withHelp } from "./parse.js";
 import { addCommands, createProgram } from "./program.js";
+import { rootWriterFlag, serveAsRootWriter } from "./root-writer.js";
+
+// Without these, Node.js prints a stack trace and exits with 1, which means a usage error.
+process.on("uncaughtException", (error) => {
+  report(error);
+  process.exit(2);
+});
+process.stdout.on("error", (error) => {
+  // The reader of a pipe has left, as `head` does. A command with a listener of its own takes that for its end.
+  if (codeOf(error) !== "EPIPE") report(withPath(error, "standard output"));
+  else if (process.stdout.listenerCount("error") > 1) return;
+  process.exit(2);
+});
+// A lost message is no reason to interrupt a change of keys.
+process.stderr.on("error", () => undefined);
 
 export async function runCommand(): Promise<void> {
+  if (process.connected && process.argv[2] === rootWriterFlag) return serveAsRootWriter();
   const program = createProgram();
   try {
     const argv = withDashedValues(process.argv);
@@ -19,16 +35,20 @@ export async function runCommand(): Promise<void> {
     await addCommands(program, name);
     await program.parseAsync(program.getOptionValue("helpAll") === true ? withHelp(argv) : argv);
   } catch (cause) {
-    const error = withUserHint(withFileAdvice(cause));
-    // A library's error or a quoted log may have several lines. In any other error, a line feed comes from a user's text.
-    const escape =
-      error instanceof HsmError && !(error instanceof ErrorWithLog) ? oneLine : printable;
-    process.stderr.write(`thsm: ${escape(describeError(error))}\n`);
-    if (program.opts<{ debug?: boolean }>().debug === true && error instanceof Error) {
-      process.stderr.write(`${printable(inspect(error))}\n`);
-    }
+    const code = report(cause);
     process.exitCode = 2;
-    if (!(await (await import("./explain-failure.js")).explainFailure(codeOf(error))))
-      process.exit();
+    if (!(await (await import("./explain-failure.js")).explainFailure(code))) process.exit();
   }
+}
+
+/** Returns the error's code. */
+function report(cause: unknown): string {
+  const error = withUserHint(withFileAdvice(cause));
+  // A library's error or a quoted log may have several lines. In any other error, a line feed comes from a user's text.
+  const escape =
+    error instanceof HsmError && !(error instanceof ErrorWithLog) ? oneLine : printable;
+  process.stderr.write(`thsm: ${escape(describeError(error))}\n`);
+  if (process.argv.includes("--debug") && error instanceof Error)
+    process.stderr.write(`${printable(inspect(error))}\n`);
+  return codeOf(error);
 }

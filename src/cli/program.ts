@@ -2,6 +2,7 @@
 import { Command } from "commander";
 import { softwareVersion } from "../package.js";
 import { arrangeHelp, pathOf } from "./help.js";
+import { prepareOutputs } from "./outputs.js";
 
 type Add = (parent: Command) => Promise<unknown>;
 
@@ -109,6 +110,7 @@ export function createProgram(): Command {
     .option("--help-all", "like --help, with the superseded commands and flags")
     .hook("preAction", warnOfUnusedConfig)
     .hook("preAction", checkRepeatedFlags)
+    .hook("preAction", prepareOutputs)
     .showHelpAfterError("(add --help to see the usage)");
 }
 

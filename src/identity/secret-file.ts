@@ -17,9 +17,15 @@ import {
 } from "node:fs/promises";
 /* oxlint-enable no-restricted-imports */
 import { dirname, join } from "node:path";
-import { codeOf, HsmError, reasonOf, withDetail } from "../errors.js";
+import { codeOf, HsmError, reasonOf, withDetail, withPath } from "../errors.js";
 import { readOpenFile } from "../util/small-file.js";
-import { byDirectoryOwner, renamed, requireMayWrite, byCaller } from "../process/files.js";
+import {
+  byDirectoryOwner,
+  orByRoot,
+  renamed,
+  requireMayWrite,
+  byCaller,
+} from "../process/files.js";
 
 /** Far above the largest secret, which is a key share. */
 const maxSecretBytes = 1 << 20;
@@ -160,7 +166,11 @@ export async function writeSecretFile(path: string, bytes: Content): Promise<voi
  */
 export function writeFileDurably(path: string, bytes: Content, mode?: number): Promise<void> {
   const isPrivate = mode !== undefined && (mode & 0o077) === 0;
-  return (isPrivate ? byCaller : byDirectoryOwner)(path, (at) => replaceFile(at, bytes, mode));
+  const write = (at: string): Promise<void> => replaceFile(at, bytes, mode);
+  if (isPrivate) return byCaller(path, write);
+  const isWhole = typeof bytes === "string" || bytes instanceof Uint8Array;
+  const attempt = byDirectoryOwner(path, write);
+  return isWhole ? orByRoot(attempt, { path, content: bytes, mode }) : attempt;
 }
 
 async function replaceFile(path: string, bytes: Content, mode: number | undefined): Promise<void> {
@@ -185,7 +195,7 @@ async function replaceFile(path: string, bytes: Content, mode: number | undefine
     await unlink(temporary)
       .then(() => overwrite(file))
       .catch(() => undefined);
-    throw renamed(error, temporary, path);
+    throw withPath(renamed(error, temporary, path), path);
   } finally {
     await file.close();
   }

@@ -10,7 +10,7 @@ import * as sync from "node:fs";
 import * as files from "node:fs/promises";
 /* oxlint-enable no-restricted-imports */
 import { basename, dirname, join } from "node:path";
-import { HsmError } from "../errors.js";
+import { codeOf, HsmError, withPath } from "../errors.js";
 import { hasService, namesOf, resolvePath } from "./trust.js";
 import { asOwner, userWith } from "./users.js";
 
@@ -86,6 +86,32 @@ async function delegate(path: string, write: (path: string) => Promise<void>): P
   }
 }
 
+/** The replacement of a public file or, without `content`, its removal. */
+export interface PublicChange {
+  readonly path: string;
+  readonly content?: string | Uint8Array | undefined;
+  /** Without one, the umask decides. */
+  readonly mode?: number | undefined;
+}
+
+/** Returns undefined for a file that root has not named. */
+type RootWriter = (change: PublicChange) => Promise<void> | undefined;
+let rootWriter: RootWriter | undefined;
+
+/** For a command that root has started, and that goes on as a service's user. */
+export function setRootWriter(writer: RootWriter): void {
+  rootWriter = writer;
+}
+
+/** If this user is denied the change, root may still make it. */
+export function orByRoot(attempt: Promise<void>, change: PublicChange): Promise<void> {
+  if (rootWriter === undefined) return attempt;
+  return attempt.catch(
+    (error: unknown) =>
+      (codeOf(error) === "EACCES" ? rootWriter?.(change) : undefined) ?? Promise.reject(error),
+  );
+}
+
 /** Makes an error name the path that the user knows, instead of an internal one. */
 export function renamed(error: unknown, internal: string, known: string): unknown {
   if (!(error instanceof Error)) return error;
@@ -100,7 +126,12 @@ export function writeFile(
   data: string | Uint8Array,
   options?: Parameters<typeof files.writeFile>[2],
 ): Promise<void> {
-  return byDirectoryOwner(path, (at) => byCaller(at, () => files.writeFile(at, data, options)));
+  const write = (at: string): Promise<void> =>
+    files
+      .writeFile(at, data, options)
+      .catch((error: unknown) => Promise.reject(withPath(error, at)));
+  const attempt = byDirectoryOwner(path, (at) => byCaller(at, write));
+  return options === undefined ? orByRoot(attempt, { path, content: data }) : attempt;
 }
 
 export function appendFile(path: string, text: string): Promise<void> {
@@ -157,7 +188,10 @@ export function rm(path: string, options?: sync.RmOptions): Promise<void> {
 
 /** Removes a file that `byDirectoryOwner` has written, if it exists. */
 export function removePublicFile(path: string): Promise<void> {
-  return byDirectoryOwner(path, (at) => rm(at, { force: true }));
+  return orByRoot(
+    byDirectoryOwner(path, (at) => rm(at, { force: true })),
+    { path },
+  );
 }
 
 export function truncate(path: string, length: number): Promise<void> {

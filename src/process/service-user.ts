@@ -23,6 +23,12 @@ const maxBytes = 4 << 20;
 
 let used: string | undefined;
 let become: Owner | undefined;
+let lastStep: (() => void) | undefined;
+
+/** Runs `step` just before `actingFor` gives up root's privileges, if it does. */
+export function beforeLeavingRoot(step: () => void): void {
+  lastStep = step;
+}
 
 /**
  * Root acts as the user who can modify the configuration or replace one of the `paths` that it names, or else as the owner
@@ -68,7 +74,9 @@ export function actingFor(configFile: string, ...others: readonly string[]): str
     throw new HsmError("ERR_UNTRUSTED_FILE", text);
   }
   const [user] = users;
-  if (user !== undefined && user.uid !== 0) becomeUser((become = user));
+  if (user === undefined || user.uid === 0) return configFile;
+  lastStep?.();
+  becomeUser((become = user));
   return configFile;
 }
 

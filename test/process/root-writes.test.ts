@@ -1,5 +1,6 @@
 /** @module Root changes nothing in a service's directory, whatever links that has, and can still write everywhere else. */
-import { execFileSync } from "node:child_process";
+import { execFileSync, fork } from "node:child_process";
+import { once } from "node:events";
 import {
   chmodSync,
   chownSync,
@@ -28,7 +29,10 @@ import {
 } from "../../src/identity/secret-file.js";
 import * as files from "../../src/process/files.js";
 import { asCaller, asOwner, userWith } from "../../src/process/users.js";
+import { honestHistory } from "../audit/history.js";
+import { AuditCommand } from "../cli/audit-command.js";
 import { programOf } from "../support/agents.js";
+import { thsmProgram } from "../support/commands.js";
 import { failure } from "../support/errors.js";
 import { needs, otherUsers } from "../support/needs.js";
 import { run, type Outcome } from "../support/run.js";
@@ -252,6 +256,45 @@ needs(otherUsers).describe("root", function () {
         for (const line of some) await expectExit(2, `${line} service/${name}`, "EACCES");
       }
       expectUntouched();
+    });
+
+    it("writes the output that it names, in a directory that is closed to the service", async () => {
+      const audit = await AuditCommand.over(honestHistory());
+      try {
+        execFileSync("chown", ["-R", `${nobody}:${nobody}`, audit.path("")]);
+        const source = `--auditor ${audit.path("auditor.toml")} --offline ${audit.path("export")}`;
+        await expectExit(0, `thsm audit verify ${source} --metrics roots/thsm.prom`);
+        expect(readFileSync(at("roots/thsm.prom"), "utf8")).to.include("thsm_audit_findings 0");
+        expect(ownerAt("roots/thsm.prom")).to.equal(0);
+        untouched = listing("roots");
+        await expectExit(2, `thsm audit verify ${source} --metrics service/folder/file`);
+        expectUntouched();
+      } finally {
+        await audit.close();
+      }
+    });
+
+    it("keeps its rights only for the named files, and for requests to the custodians", async () => {
+      const words = ["--root-writer", at("roots"), at("named")];
+      const child = fork(thsmProgram, words, { execArgv: [] });
+      const answerTo = async (name: string, content?: string): Promise<unknown> => {
+        child.send({ path: at(name), content });
+        return (await once(child, "message"))[0];
+      };
+      try {
+        for (const name of ["roots/file", "other", "service/restore-1a2b.request"])
+          for (const content of ["x", undefined])
+            expect(await answerTo(name, content)).to.include("has not named");
+        expectUntouched();
+        for (const name of ["named", "roots/restore-1a2b.request"])
+          for (const content of ["x", undefined]) {
+            expect(await answerTo(name, content)).to.equal("");
+            expect(existsSync(at(name))).to.equal(content !== undefined);
+          }
+      } finally {
+        child.disconnect();
+        await once(child, "exit");
+      }
     });
 
     it("does not recover with the logins of two users", async () => {

@@ -1,0 +1,47 @@
+/** @module The rules for the output files that a command's flags name. They apply before the command runs. */
+import { resolve } from "node:path";
+import type { Command } from "commander";
+import { HsmError } from "../errors.js";
+import { beforeLeavingRoot } from "../process/service-user.js";
+import { printWarning } from "../process/terminal.js";
+import { stampOf } from "../util/file-stamp.js";
+import { beginningOf } from "../util/small-file.js";
+import { startRootWriter } from "./root-writer.js";
+
+/** These flags name a public file. For a new passphrase, see `withPassphraseFile`. */
+const outputFlag = /--(out|output|html|metrics) <file>$/;
+
+const secrets: Readonly<Record<string, RegExp>> = {
+  "a private key":
+    /^-----BEGIN [A-Z ]*PRIVATE KEY-----|^Private-key-format:|^SU[A-Z2-7]{56}$|"thsm-custodian-key"|"protection":\s*"(pin|none)"/m,
+  "a key share": /^THSMKS/,
+  "a key's backup": /^\s*\{[^{]*"thsm-key-backup"/,
+  "a passphrase": /^\w{5}(-\w{5}){5}\s*$/,
+};
+
+/** @throws HsmError `ERR_CONFLICT` if an output would replace a secret */
+export async function prepareOutputs(_: Command, action: Command): Promise<void> {
+  const files: string[] = [];
+  const inputs = [...action.args];
+  for (const option of action.options) {
+    const value: unknown = action.getOptionValue(option.attributeName());
+    if (typeof value !== "string") continue;
+    if (outputFlag.test(option.flags)) files.push(resolve(value));
+    else if (option.flags.endsWith("<file>")) inputs.push(value);
+  }
+  for (const file of files) {
+    const text = await beginningOf(file);
+    const [secret] = Object.entries(secrets).find(([, form]) => form.test(text)) ?? [];
+    if (secret !== undefined) {
+      const reason = `${file} holds ${secret}, and was not overwritten: specify another output file`;
+      throw new HsmError("ERR_CONFLICT", reason);
+    }
+    if (text !== "" && inputs.some((input) => stampOf(input) === stampOf(file)))
+      printWarning(`${file} is also an input of this command, and the output replaces it`);
+  }
+  const given: unknown = action.getOptionValue("exchange");
+  const exchange = typeof given === "string" ? resolve(given) : "";
+  beforeLeavingRoot(() => {
+    if (files.length > 0 || exchange !== "") startRootWriter({ files, exchange });
+  });
+}

@@ -1,0 +1,20 @@
+/** @module A failure on a file that is already open names that file, and has a code. */
+import { expect } from "chai";
+import { describeError } from "../../src/errors.js";
+import { withFileAdvice } from "../../src/process/file-errors.js";
+import { writeFile } from "../../src/process/files.js";
+import { readSmallFile } from "../../src/util/small-file.js";
+
+const described = (error: unknown): string => describeError(withFileAdvice(error));
+
+describe("a failure after a file was opened", () => {
+  it("names the file that is full", async () => {
+    expect(await writeFile("/dev/full", "x").catch(described)).to.match(
+      /^cannot use \/dev\/full: .*ENOSPC.*\(ERR_INVALID_ARGUMENT\)$/,
+    );
+  });
+
+  it("names the directory that was given as a file", async () => {
+    expect(await readSmallFile("test").catch(described)).to.match(/^cannot use test: .*EISDIR/);
+  });
+});
