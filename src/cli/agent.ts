@@ -9,6 +9,7 @@ import {
   changeAgentSettings,
   type AgentSettings,
 } from "../procedures/agent-settings.js";
+import { typedSeconds } from "../procedures/typed-duration.js";
 import { parseBytes } from "./bytes.js";
 import { whenFullOption } from "./cluster-flags.js";
 import { print, type GlobalOptions } from "./context.js";
@@ -119,6 +120,6 @@ function show(options: GlobalOptions, settings: AgentSettings): void {
 }
 
 function parseRetention(text: string): string {
-  if (retentionForm.test(text)) return text;
+  if (retentionForm.test(text) && typedSeconds(text) !== undefined) return text;
   throw new InvalidArgumentError("expected a number with s, m, h or d, such as 30d");
 }

@@ -9,9 +9,9 @@ import { writeFileSync } from "node:fs";
 import { createInterface } from "node:readline/promises";
 import { Writable } from "node:stream";
 import { readClientConfig, type HsmClient } from "../client/index.js";
-import { HsmError } from "../errors.js";
+import { HsmError, reasonOf } from "../errors.js";
 import { escapeJson, printable } from "../util/one-line.js";
-import { printMessage } from "../process/terminal.js";
+import { printMessage, printWarning } from "../process/terminal.js";
 import { type ClientChoice, configFile } from "../procedures/member-config.js";
 import {
   withPinFrom,
@@ -36,7 +36,11 @@ export function print(options: GlobalOptions, value: unknown, text: string): voi
     return;
   }
   process.once("exit", (code) => {
-    if (code !== 0) writeFileSync(process.stdout.fd, answer);
+    try {
+      if (code !== 0) writeFileSync(process.stdout.fd, answer);
+    } catch (error) {
+      printMessage(`thsm: cannot write to standard output: ${reasonOf(error)}`);
+    }
   });
 }
 
@@ -103,9 +107,19 @@ async function promptSecret(prompt: string, otherwise: string): Promise<string> 
   }
 }
 
+const portablePinBytes = 31;
+
 /** Reads a new PIN. On a terminal, it must be entered twice. */
 export async function readNewPin(source: string | undefined, otherwise: string): Promise<string> {
-  if (source !== undefined) return await newPinFrom(source);
+  const pin = await (source === undefined ? promptNewPin(otherwise) : newPinFrom(source));
+  if (Buffer.byteLength(pin) > portablePinBytes)
+    printWarning(
+      `the PIN is longer than ${portablePinBytes} bytes, so some applications cannot log in with it, such as BIND with pkcs11-provider 1.0. For those, set a shorter one with thsm pin change`,
+    );
+  return pin;
+}
+
+async function promptNewPin(otherwise: string): Promise<string> {
   const pin = await promptSecret("new PIN", otherwise);
   if ((await promptSecret("repeat the new PIN", otherwise)) === pin) return pin;
   throw new HsmError("ERR_INVALID_ARGUMENT", "the new PINs do not match");

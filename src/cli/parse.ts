@@ -11,7 +11,7 @@ import { memberName } from "../identity/names.js";
 import type { TokenPlan } from "../deployment/cluster-plan.js";
 import { metricsAddress } from "../metrics/endpoint.js";
 import { longestDestroyDelayDays } from "../streams/wire/erasures.js";
-import { secondsIn } from "../util/time.js";
+import { typedSeconds } from "../procedures/typed-duration.js";
 
 export function parseName(text: string): string {
   if (!memberName.test(text)) {
@@ -69,7 +69,7 @@ export function integerBetween(least: number, most: number): (text: string) => n
 export function parseDuration(text: string): number {
   if (text === "0") return 0;
   // M is a month in Knot's configuration, but a minute in BIND's.
-  const seconds = text.includes("M") ? undefined : secondsIn(text);
+  const seconds = text.includes("M") ? undefined : typedSeconds(text);
   if (seconds !== undefined) return seconds;
   throw new InvalidArgumentError(
     "expected a number with the unit s, m, h, d, w, mo or y, such as 21d",
@@ -83,7 +83,8 @@ export function parseListen(text: string): string {
 }
 
 export function parseMetrics(text: string): string {
-  if (metricsAddress.test(text)) return text;
+  const [, address = "::", port] = metricsAddress.exec(text) ?? [];
+  if (Number(port) <= 65_535 && isIP(address.replace(/^\[(.*)\]$/, "$1")) !== 0) return text;
   throw new InvalidArgumentError("expected a port or address:port, such as 0.0.0.0:9748");
 }
 

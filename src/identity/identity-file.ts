@@ -251,7 +251,7 @@ export function requirePin(pin: string): void {
 }
 
 const minPinBytes = 4;
-/** The longest PIN that PKCS#11 applications can pass. */
+/** Some PKCS#11 applications pass far fewer. */
 const maxPinBytes = 255;
 
 interface Head {

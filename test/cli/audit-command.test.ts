@@ -50,6 +50,14 @@ describe("a command of thsm audit", function () {
     expect(await readFile(page, "utf8")).to.contain("--since 2027-01-01T00:00:00Z");
   });
 
+  it("list warns of a filter that names no member", async () => {
+    for (const role of ["client", "node"]) {
+      const { text } = await honest.thsm("list", `--${role}`, "typo");
+      expect(text).to.include(`the cluster has no ${role} typo`);
+    }
+    expect((await honest.thsm("list", "--node", "n1", "--failures")).text).not.to.include("has no");
+  });
+
   it("report says what is missing, and leaves no half page", async () => {
     const nowhere = await honest.thsm("report");
     expect(nowhere.code).to.equal(2);

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { InvalidArgumentError } from "commander";
 import { parseKeyFile } from "../../src/ceremony/key-file.js";
+import { parseBytes } from "../../src/cli/bytes.js";
 import { scopeOf } from "../../src/cli/auditing/source.js";
 import { parseUntil, readForeignKsk } from "../../src/procedures/ceremony/roles.js";
 import { dnskeysIn } from "../../src/dns/dnskey-file.js";
@@ -110,6 +111,38 @@ describe("typed and pasted input", function () {
     ]);
     for (const text of ["30M", "30", "1.5d", "1d12h", "-1d"])
       expect(() => parseDuration(text), text).to.throw(InvalidArgumentError);
+  });
+
+  it("warns where m may stand for months", async () => {
+    for (const line of [
+      "key generate --label k --max-validity 1m",
+      "ceremony guard k --dir d --look-ahead 6m",
+      "agent set --retention 6m",
+    ])
+      expect((await runThsm(["--config", dir, ...line.split(" ")])).text).to.include("months");
+    for (const time of ["90m", "1mi", "1mo"]) {
+      const words = ["--config", dir, "key", "generate", "--label", "k", "--max-validity", time];
+      expect((await runThsm(words)).text).not.to.include("months");
+    }
+  });
+
+  it("warns of a relative time in minutes", () => {
+    const { stderr } = process;
+    const [write, shown] = [stderr.write.bind(stderr), [] as string[]];
+    stderr.write = (text: string) => shown.push(text) > 0;
+    try {
+      expect(parseUntil("+3m", { format: "knot", blocks: [] } as never)).to.equal(180);
+    } finally {
+      stderr.write = write;
+    }
+    expect(shown.join()).to.include("For months, specify 90d");
+  });
+
+  it("reads a size in binary and decimal units", () => {
+    const sizes = ["2GiB", "2G", "2 gib", "2147483648", "2GB"];
+    expect(sizes.map(parseBytes)).to.deep.equal([2 ** 31, 2 ** 31, 2 ** 31, 2 ** 31, 2e9]);
+    for (const text of ["0", "2iB", "2X", "G", "1.5G"])
+      expect(() => parseBytes(text), text).to.throw(InvalidArgumentError);
   });
 
   it("counts a relative --until from when BIND ran, in any time zone", async () => {

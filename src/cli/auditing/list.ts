@@ -11,6 +11,7 @@ import { withHistory, type SourceFlags } from "../../procedures/auditing/history
 import {
   jobsOf,
   scopeOf,
+  warnOfUnknownMembers,
   withArithmetic,
   withScope,
   withSource,
@@ -84,6 +85,7 @@ Exit codes:
           }
         }
         progress.end(`${lines} requests, ${findings} findings`);
+        if (lines === 0) warnOfUnknownMembers(cluster, filter);
         if (findings > 0) process.exitCode = findingsExitCode;
       });
     });

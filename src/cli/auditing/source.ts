@@ -6,6 +6,8 @@
 import { Option, type Command } from "commander";
 import type { AuditScope, VerifyProgress } from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
+import { printWarning } from "../../process/terminal.js";
 import { auditThreads, maxAuditThreads } from "../../process/cores.js";
 import type { Progress } from "../progress.js";
 import { parseKeyId } from "../parse.js";
@@ -28,6 +30,18 @@ export function scopeOf({ since, until, session, key }: ScopeFlags): AuditScope 
     ...(session === undefined ? {} : { session }),
     ...(key === undefined ? {} : { key }),
   };
+}
+
+/** A misspelt name would look like a member that has done nothing. It is no error, because the auditor's roster may be outdated. */
+export function warnOfUnknownMembers(
+  cluster: Cluster,
+  filter: { readonly client?: string; readonly node?: string },
+): void {
+  for (const role of ["client", "node"] as const) {
+    const name = filter[role];
+    if (name !== undefined && cluster.find(role, name) === undefined)
+      printWarning(`--${role}: the cluster has no ${role} ${name}. Check the name`);
+  }
 }
 
 export interface ArithmeticFlags {

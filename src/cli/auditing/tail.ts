@@ -11,6 +11,7 @@ import { actingFor } from "../../process/service-user.js";
 import { print, type GlobalOptions } from "../context.js";
 import { integerBetween, parseKeyId } from "../parse.js";
 import { auditorOf } from "../../procedures/auditing/history.js";
+import { warnOfUnknownMembers } from "./source.js";
 
 interface TailFlags {
   readonly auditor?: string;
@@ -68,11 +69,12 @@ Exit codes:
       const stopping = new AbortController();
       const end = (): void => stopping.abort();
       const { connection, cluster } = await openLive(actingFor(auditorOf(flags).configFile));
+      warnOfUnknownMembers(cluster, filter);
       // Closing the connection ends a pending read, which would otherwise wait for an unreachable server.
       stopping.signal.addEventListener("abort", () => void connection.close());
       process.once("SIGINT", end).once("SIGTERM", end);
       // The reader has closed the pipe, as `head` does.
-      process.stdout.once("error", end);
+      process.stdout.on("error", end);
       try {
         const { signal } = stopping;
         const lines = tailHistory(connection, cluster, {

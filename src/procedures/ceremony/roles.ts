@@ -7,7 +7,8 @@ import { dnskeyIn, type Dnskey } from "../../dns/dnskey.js";
 import { HsmError } from "../../errors.js";
 import { decodeText, readSmallFile } from "../../util/small-file.js";
 import { dnskeysIn } from "../../dns/dnskey-file.js";
-import { secondsIn, timeOf } from "../../util/time.js";
+import { timeOf } from "../../util/time.js";
+import { typedSeconds } from "../typed-duration.js";
 import { withFileName } from "./directory.js";
 import { day } from "../../reports/statement/format.js";
 
@@ -34,7 +35,7 @@ export function parseUntil(text: string, { format, blocks, generated = NaN }: Ke
 function parseTime(text: string, start: number): number {
   const [, offset] = /^\s*\+(.*)$/.exec(text) ?? [];
   if (offset === undefined) return Math.floor(timeOf(text) / 1000);
-  const seconds = secondsIn(offset);
+  const seconds = typedSeconds(offset);
   if (seconds !== undefined) return start + seconds;
   throw refusal(`${JSON.stringify(text)} is not a time: use a number with a unit, such as +30d`);
 }
