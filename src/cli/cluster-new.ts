@@ -44,6 +44,9 @@ the hosts. It writes cluster.bundle, which has no secrets. The CAs and the
 workstation's own logins stay in the directory. If you add --custodians, every
 key gets a backup. See docs/install/install.md.
 
+If you repeat the command with the same lines and flags, it changes nothing, and
+prints the code of the present bundle.
+
 Warning: anyone who replaces a host's line takes that member's place. The code
 that 'thsm join' shows exposes this.
 
@@ -82,7 +85,7 @@ function withClusterFlags(command: Command): Command {
     .description("create a cluster from the lines of its members and NATS servers")
     .argument(
       "<lines...>",
-      "the line or the NAME.public.toml file of every member and server; the order of the nodes determines their share numbers",
+      "the line or the NAME.public.toml file of every member and server, or files with their lines; the order of the nodes determines their share numbers",
     )
     .requiredOption("--name <name>", "the cluster's name (required)", parseName)
     .requiredOption(
@@ -132,5 +135,7 @@ To renew the certificates automatically, run as root:
   const text = [...lines, ...tolerances, ...forecast, whenFullTexts[created.whenFull], steps].join(
     "\n",
   );
-  print(program.opts<GlobalOptions>(), created, text);
+  // The forecast and the tolerances may be outdated by a later change.
+  const repeated = `${created.dir} already has this cluster; nothing was changed\n${steps}`;
+  print(program.opts<GlobalOptions>(), created, created.changed ? text : repeated);
 }

@@ -10,13 +10,15 @@ import type { CustodianKey } from "../custodians/custodian-key.js";
 import {
   createCustodian,
   custodianKeyFile,
+  existingCustodian,
   openCustodian,
   readCustodian,
 } from "../custodians/key-file.js";
-import { HsmError } from "../errors.js";
+import { HsmError, reasonOf } from "../errors.js";
 import { custodianFingerprint } from "../identity/custodian.js";
 import { withPassphraseFile } from "../identity/passphrase-file.js";
-import { prompted, printMessage } from "../process/terminal.js";
+import { prompted, printMessage, printWarning } from "../process/terminal.js";
+import { statOf } from "../process/trust.js";
 import { oneLine } from "../util/one-line.js";
 import { requireBackupFiles } from "../procedures/key/backups.js";
 import { readRequestFile, requireFingerprint, writeAnswer } from "../procedures/custodian.js";
@@ -28,7 +30,7 @@ import { describeRequest } from "../reports/restore-request.js";
 
 interface KeyFlags {
   readonly key: string;
-  readonly passphraseSource?: string;
+  readonly passphraseSource?: string | undefined;
   readonly codeSource?: string;
 }
 
@@ -103,6 +105,8 @@ key file. You need both to decrypt your part of a backup.
 NAME.custodian.toml is public. Send it to the person who backs up the keys, and
 read them its fingerprint. See docs/keys/backup.md.
 
+If the key file exists, the command changes nothing, and prints its fingerprint.
+
 Example:
   thsm custodian create --name anna --out /media/anna
 
@@ -111,6 +115,12 @@ ${exitCodes}`,
     .action(async (flags: CreateFlags) => {
       const { name, out, passphraseOut: codeOut = flags.codeOut } = flags;
       const all = options();
+      const existing = await existingCustodian(out, name);
+      if (existing !== undefined) {
+        await checkSavedPassphrase(existing.keyFile, codeOut);
+        const text = `${existing.keyFile} already exists; nothing was changed\nfingerprint: ${existing.fingerprint}`;
+        return print(all, { ...existing, changed: false }, text);
+      }
       if (codeOut === undefined && all.quiet === true) {
         throw new HsmError(
           "ERR_INVALID_ARGUMENT",
@@ -137,8 +147,23 @@ ${exitCodes}`,
           ? [`${term} (shown only once; store it separately from the key file): ${code}`]
           : []),
       ];
-      print(all, { ...created, ...(codeOut === undefined ? { code } : {}) }, text.join("\n"));
+      print(
+        all,
+        { ...created, changed: true, ...(codeOut === undefined ? { code } : {}) },
+        text.join("\n"),
+      );
     });
+}
+
+/** A repeated command must not suggest that a file has the passphrase if it does not. */
+async function checkSavedPassphrase(keyFile: string, path: string | undefined): Promise<void> {
+  const found = path === undefined ? undefined : statOf(path);
+  if (found?.isFile() !== true || found.size === 0)
+    return printWarning(`${keyFile} exists, and its passphrase cannot be shown or written again`);
+  await openWith({ key: keyFile, passphraseSource: path }).catch((cause: unknown) => {
+    const text = `${keyFile} already exists, and ${path} does not open it: ${reasonOf(cause)}`;
+    throw new HsmError("ERR_CONFLICT", text, { cause });
+  });
 }
 
 function addCheck(command: Command, options: () => GlobalOptions): void {

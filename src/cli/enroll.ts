@@ -4,7 +4,7 @@
  * @module
  */
 import { Argument, type Command } from "commander";
-import { printMessage } from "../process/terminal.js";
+import { printMessage, printWarning } from "../process/terminal.js";
 import {
   type IdentityOptions,
   existingIdentity,
@@ -75,12 +75,17 @@ export async function enroll(
   flags: IdentityOptions & { readonly line?: boolean },
   term: "code" | "passphrase" = "passphrase",
 ): Promise<void> {
-  if (flags.role === "client" && flags.recoveryOut === undefined && options.quiet === true) {
+  const existing = flags.line === true ? await existingIdentity(flags) : undefined;
+  if (existing !== undefined) {
+    if ((flags.pinSource ?? flags.recoveryOut) !== undefined)
+      printWarning(
+        "the identity exists, so --pin-source and --recovery-out have no effect. To set another PIN, run thsm pin change",
+      );
+  } else if (flags.role === "client" && flags.recoveryOut === undefined && options.quiet === true) {
     printMessage(
       "warning: --quiet hides the recovery passphrase, which is needed to reset a forgotten PIN. To keep it, specify --recovery-out",
     );
   }
-  const existing = flags.line === true ? await existingIdentity(flags) : undefined;
   const created = existing ?? (await createIdentity(flags));
   const code =
     created.recoveryCode === undefined

@@ -14,7 +14,7 @@ import { memberName } from "../identity/names.js";
 import { cost, deriveKey, openSeed, sealSeed } from "../identity/pin-encryption.js";
 import { newRecoveryCode, normalizedRecoveryCode } from "../identity/recovery-code.js";
 import { writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
-import { readConfig } from "../identity/settings-file.js";
+import { readConfig, readText } from "../identity/settings-file.js";
 import { parseJson, validated } from "../validation/validate.js";
 import { Equals, IsInt, Matches, Max, Min } from "../validation/validators.js";
 import { mkdir } from "../process/files.js";
@@ -61,7 +61,7 @@ export async function createCustodian(
   keep: (code: string) => Promise<void> = () => Promise.resolve(),
 ): Promise<CreatedCustodian> {
   const keyFile = custodianKeyFile(dir, name);
-  const publicFile = join(dir, `${name}.custodian.toml`);
+  const publicFile = publicFileOf(dir, name);
   await requireDirectory(dir);
   await requireNothingAt(keyFile);
   const code = newRecoveryCode();
@@ -83,6 +83,22 @@ export async function createCustodian(
   } finally {
     seed.fill(0);
   }
+}
+
+/** The custodian that `createCustodian` has created in `dir`, if both files exist and belong together. */
+export async function existingCustodian(
+  dir: string,
+  name: string,
+): Promise<Omit<CreatedCustodian, "code"> | undefined> {
+  const [keyFile, publicFile] = [custodianKeyFile(dir, name), publicFileOf(dir, name)];
+  const files = await Promise.all([readKeyFile(keyFile), readText(publicFile)]).catch(() => []);
+  const [held, text] = files;
+  if (held?.name !== name || text?.includes(`"${held.key}"`) !== true) return undefined;
+  return { name, key: held.key, fingerprint: custodianFingerprint(held), keyFile, publicFile };
+}
+
+function publicFileOf(dir: string, name: string): string {
+  return join(dir, `${name}.custodian.toml`);
 }
 
 export function custodianKeyFile(dir: string, name: string): string {

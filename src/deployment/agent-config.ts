@@ -188,6 +188,25 @@ export function agentConfigOf(...layers: readonly object[]): AgentConfig {
   );
 }
 
+/** Lets the workstation refuse what a server would refuse only when it joins. @throws HsmError `ERR_INVALID_CONFIG` */
+export function requireAgentSettings(
+  settings: Pick<AgentConfig, "hosts" | "port" | "listen" | "monitorPort" | "keyStorage"> & {
+    readonly storage: number | undefined;
+  },
+): void {
+  // Each server chooses these itself.
+  const login = "U".padEnd(56, "A");
+  const own = { version: 1, name: "any", host: settings.hosts[0], tls: true, storeDir: "/" };
+  const logins = { provisioner: login, login, receiptLogin: login };
+  const { hosts, listen, port, routePort, monitorPort } = agentConfigOf(own, logins, settings);
+  // Monitoring listens only on the loopback address.
+  if ((port === routePort && hosts.length > 1) || (port === monitorPort && listen === undefined))
+    throw new HsmError(
+      "ERR_INVALID_CONFIG",
+      `NATS uses port ${port} for its routes or its monitoring: choose another --port`,
+    );
+}
+
 /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
 export async function readAgentConfig(path: string): Promise<AgentConfig> {
   return agentConfigOf(await readConfig(AgentConfig, path));

@@ -4,7 +4,13 @@ import { createUser } from "@nats-io/nkeys";
 import { createIdentityFile, type Protection } from "../identity/identity-file.js";
 import { writeSecretFile } from "../identity/secret-file.js";
 import { mkdir } from "../process/files.js";
-import { checkedPart, isMemberRole, type PartRole, type PublicPart } from "./public-part.js";
+import {
+  checkedPart,
+  isMemberRole,
+  requireHosts,
+  type PartRole,
+  type PublicPart,
+} from "./public-part.js";
 
 export interface MemberPlan {
   readonly dir: string;
@@ -24,6 +30,7 @@ export interface MemberPlan {
 export async function createMember(plan: MemberPlan): Promise<PublicPart> {
   const { dir, role, name, protection, hosts, tls } = plan;
   const at = (...parts: string[]): string => join(dir, ...parts);
+  requireHosts(hosts);
   await mkdir(dir, { recursive: true, mode: 0o700 });
   const isServer = role === "server";
   const identity = isMemberRole(role)

@@ -3,12 +3,14 @@
  * participant's host, and `thsm cluster new` reads it. It holds no secret.
  */
 import { createHash } from "node:crypto";
+import { isIP } from "node:net";
 import { deflateSync, inflateSync } from "node:zlib";
 import { stringify } from "smol-toml";
 import { HsmError } from "../errors.js";
 import { roles, type Role } from "../identity/cluster.js";
 import { memberName, userNKey } from "../identity/names.js";
 import { fileProblem, parseToml, readText } from "../identity/settings-file.js";
+import { printWarning } from "../process/terminal.js";
 import { validated } from "../validation/validate.js";
 import {
   ArrayMinSize,
@@ -84,6 +86,26 @@ export function checkedPart(plain: object): PublicPart {
   return part;
 }
 
+/**
+ * For a server's addresses, when they are typed. `PublicPart` is looser, because it must read what earlier releases stored.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
+export function requireHosts(hosts: readonly string[] = []): void {
+  for (const one of hosts) {
+    // The members connect to a URL, whose parser also refuses a mistyped IPv4 address.
+    if (
+      !host.test(one) ||
+      (isIP(one) === 0 && (one.includes(":") || !URL.canParse(`https://${one}`)))
+    )
+      throw new HsmError(
+        "ERR_INVALID_ARGUMENT",
+        `--host: ${JSON.stringify(one)} is not a host name or an IP address. Specify it without a port`,
+      );
+    if (one === "0.0.0.0" || one === "::")
+      printWarning(`--host: other machines cannot reach this server at ${one}`);
+  }
+}
+
 export function renderPart(part: PublicPart, directory?: string): string {
   const { role, name } = part;
   const isNamed = directory !== undefined && !/\p{Cc}/u.test(directory);
@@ -105,10 +127,7 @@ export function partLine(part: PublicPart): string {
   return `${linePrefix}${part.name}:${deflateSync(stringify(part)).toString("base64url")}`;
 }
 
-function partIn(line: string): PublicPart {
-  const [, name = "", data = "", ...more] = line.split(":");
-  if (more.length > 0)
-    throw new HsmError("ERR_INVALID_ARGUMENT", "this is more than one line: keep only one");
+function partIn(name: string, data: string): PublicPart {
   try {
     const part = checkedPart(
       parseToml(
@@ -126,19 +145,40 @@ function partIn(line: string): PublicPart {
   }
 }
 
-/** Reads a public file, or a `partLine` in place of its path or its content. @throws HsmError `ERR_INVALID_ARGUMENT` */
-export async function readPart(path: string): Promise<PublicPart> {
-  if (path.startsWith(linePrefix)) return partIn(path);
+/** Mail and chat wrap and quote a long line, and a reply repeats it. Decompression ignores the words that follow a line. */
+function linesIn(text: string): PublicPart[] {
+  const [, ...lines] = text.replaceAll(/[\s>]/g, "").split(linePrefix);
+  const parts = lines.map((line) => {
+    const [, name = "", data = ""] = /^([\w-]*):?([\w-]*)/.exec(line) ?? [];
+    return partIn(name, data);
+  });
+  return [...new Map(parts.map((part) => [renderPart(part), part])).values()];
+}
+
+async function partsIn(source: string): Promise<PublicPart[]> {
+  if (source.startsWith(linePrefix)) return linesIn(source);
   try {
-    const text = await readText(path);
-    // Mail and chat wrap and quote a long line.
-    const joined = text.replaceAll(/[\s>]/g, "");
-    if (joined.startsWith(linePrefix)) return partIn(joined);
+    const text = await readText(source);
+    // A public file may have the prefix in a comment.
+    const lines = /^\s*role\s*=/m.test(text) ? [] : linesIn(text);
+    if (lines.length > 0) return lines;
     const part = checkedPart(parseToml(text));
     const place = text.split("\n").find((line) => line.startsWith(`${directoryComment}/`));
     if (place !== undefined) directories.set(part, place.slice(directoryComment.length).trim());
-    return part;
+    return [part];
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", fileProblem(path, cause), { cause });
+    throw new HsmError("ERR_INVALID_ARGUMENT", fileProblem(source, cause), { cause });
   }
+}
+
+/** Each source is a `partLine`, a public file, or a file with lines anywhere in its text. @throws HsmError `ERR_INVALID_ARGUMENT` */
+export async function readParts(sources: readonly string[]): Promise<PublicPart[]> {
+  return (await Promise.all(sources.map(partsIn))).flat();
+}
+
+/** `readParts` for a single participant. @throws HsmError `ERR_INVALID_ARGUMENT` */
+export async function readPart(source: string): Promise<PublicPart> {
+  const [part, another] = await partsIn(source);
+  if (part !== undefined && another === undefined) return part;
+  throw new HsmError("ERR_INVALID_ARGUMENT", `${source} has more than one line: keep only one`);
 }

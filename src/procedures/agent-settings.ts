@@ -4,6 +4,7 @@
 import { statfs } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
 import {
   agentConfigOf,
   agentFiles,
@@ -64,13 +65,15 @@ export async function agentSettings(file: string): Promise<AgentSettings> {
 export async function changeAgentSettings(
   file: string,
   flags: AgentChange,
-): Promise<AgentSettings> {
+): Promise<AgentSettings & { readonly changed: boolean }> {
   return await asUserFor(file, [], async () => {
-    const config = await change(file, flags);
+    const old = await readAgentConfig(file);
+    const config = await change(file, old, flags);
     if (flags.republish === true)
       await writeFileDurably(join(dirname(file), agentFiles.republish), "", 0o644);
     if (flags.repair === true) await requestRepair(dirname(file));
-    return settingsOf(config, await whenApplied(dirname(file), config));
+    const changed = (flags.republish ?? flags.repair) === true || !isDeepStrictEqual(config, old);
+    return { ...settingsOf(config, await whenApplied(dirname(file), config)), changed };
   });
 }
 
@@ -111,8 +114,7 @@ function settingsOf(config: AgentConfig, state: AgentState | undefined): AgentSe
   };
 }
 
-async function change(file: string, flags: AgentChange): Promise<AgentConfig> {
-  const old = await readAgentConfig(file);
+async function change(file: string, old: AgentConfig, flags: AgentChange): Promise<AgentConfig> {
   const { keyStorage = old.keyStorage } = flags;
   const growth = (keyStorage ?? 0) - (old.keyStorage ?? 0);
   const {

@@ -14,6 +14,7 @@ import {
   fingerprintOf,
   readPart,
   renderPart,
+  requireHosts,
   type PublicPart,
 } from "../deployment/public-part.js";
 import { layouts, type HostRole } from "../deployment/layouts.js";
@@ -30,6 +31,8 @@ export interface IdentityOptions {
 }
 
 export interface CreatedIdentity {
+  /** False if the identity existed, and no file was written. */
+  readonly changed: boolean;
   readonly publicPart: string;
   /** The fingerprint of the whole public file. */
   readonly fingerprint: string;
@@ -92,6 +95,7 @@ async function writeIdentity(
   await asOwner(user, () => fillDirectory(dir, fill));
   const isShown = protection !== undefined && recoveryOut === undefined;
   return {
+    changed: true,
     publicPart,
     fingerprint,
     ...identity,
@@ -109,6 +113,7 @@ export async function existingIdentity({
   const publicPart = resolve(out, `${name}.public.toml`);
   const held = await readPart(publicPart).catch(() => undefined);
   if (held?.role !== role || (held.hosts === undefined) !== (host === undefined)) return undefined;
+  requireHosts(host);
   const part =
     held.hosts?.join() === host?.join()
       ? held
@@ -117,7 +122,12 @@ export async function existingIdentity({
     await asOwner(ownerOf([out]) ?? currentUser(), () =>
       writeFileDurably(publicPart, renderPart(part), 0o644),
     );
-  return { publicPart, fingerprint: fingerprintOf(part), ...identityOf(part) };
+  return {
+    changed: part !== held,
+    publicPart,
+    fingerprint: fingerprintOf(part),
+    ...identityOf(part),
+  };
 }
 
 /** @throws as `readPart` */

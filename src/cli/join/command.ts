@@ -16,7 +16,7 @@ import { integerBetween } from "../parse.js";
 import { printMessage, prompted } from "../../process/terminal.js";
 import { approveCustodians } from "../../procedures/join/approval.js";
 import { requireSafeGrowth } from "../../procedures/join/growth.js";
-import { findHosts, type Host, asHost } from "../../procedures/join/host.js";
+import { findHosts, type Host, asHost, settingsIn } from "../../procedures/join/host.js";
 import { install, type InstallOptions } from "../../procedures/join/install.js";
 import { prepareTakeover } from "../../procedures/join/packaged-server.js";
 import {
@@ -34,6 +34,7 @@ import { bareFingerprint } from "../../identity/approvals.js";
 interface JoinFlags extends InstallOptions, ReviewOptions {
   readonly dir?: string;
   readonly code?: string;
+  readonly dryRun?: boolean;
   readonly services: boolean;
 }
 
@@ -52,6 +53,7 @@ export function addJoinCommand(program: Command): void {
     )
     .argument("<bundle>", "cluster.bundle from the admin workstation, or - to paste or pipe it")
     .option("--code <code>", "continue without a prompt if the bundle has this code")
+    .option("--dry-run", "only show the code and the lines to confirm, and change nothing")
     .option(
       "--settings",
       "also replace this host's [keys], deletion delay and NATS addresses; on a node, approve the custodians that the bundle proposes",
@@ -98,6 +100,8 @@ Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
       // At an installation, NATS may not run yet, and no earlier report exists.
       const installed = hosts.filter(({ dir }) => existsSync(join(dir, "cluster.toml")));
       const newcomer = await newcomerAmong(hosts, bundle);
+      if (flags.dryRun === true)
+        return await preview(program.opts<GlobalOptions>(), hosts, bundle, flags, newcomer?.host);
       if (newcomer !== undefined) await confirm(newcomer.host, newcomer.review, flags.code);
       else if (hosts.length > 1)
         printMessage(
@@ -137,12 +141,48 @@ Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
           ? []
           : ["note: run thsm status a minute after the last machine has joined"]),
       ];
-      print(program.opts<GlobalOptions>(), { joined, findings }, lines.join("\n"));
+      const changed = joined.some((one) => one.changed);
+      print(program.opts<GlobalOptions>(), { changed, joined, findings }, lines.join("\n"));
       if (local.length > 0) process.exitCode = 3;
     });
 }
 
+/** The code in the result is the one that `--code` needs. A `newcomer`'s code covers the machine's NATS server. */
+async function preview(
+  options: GlobalOptions,
+  hosts: readonly Host[],
+  bundle: Bundle,
+  flags: JoinFlags,
+  newcomer: Host | undefined,
+): Promise<void> {
+  const shown: (Pick<Host, "role" | "name"> & Pick<Review, "lines" | "code">)[] = [];
+  const texts: string[] = [];
+  for (const host of hosts) {
+    const reviewed = await asHost(host.dir, () => review(host, bundle, flags));
+    if (newcomer !== undefined && host.role === "server" && reviewed.isFresh) continue;
+    shown.push({ role: host.role, name: host.name, lines: reviewed.lines, code: reviewed.code });
+    texts.push(describeReview(host, reviewed));
+  }
+  const first = shown.find(
+    ({ name, lines }) => name === (newcomer?.name ?? name) && lines.length > 0,
+  );
+  print(
+    options,
+    { changed: false, code: (first ?? shown[0])?.code, hosts: shown },
+    texts.join("\n"),
+  );
+}
+
+function describeReview({ role, name }: Host, { lines, code, local }: Review): string {
+  return [
+    `${role} ${name} in the cluster ${local.name}:`,
+    ...lines.map((line) => `  ${oneLine(line)}`),
+    `code: ${code}`,
+  ].join("\n");
+}
+
 interface Joined extends Pick<Host, "role" | "name" | "dir"> {
+  readonly changed: boolean;
   readonly roster: number;
   readonly fingerprint: string;
   readonly units: readonly string[];
@@ -175,7 +215,7 @@ async function joinAs(
   if (flags.services) await requireServices(host, flags.state);
   // A repetition after a crash would find nothing new, and would not restart the service.
   const marker = join(dir, "join.restart");
-  const { roster, isFresh, approves } = await asHost(dir, async () => {
+  const { roster, isFresh, approves, hasWritten } = await asHost(dir, async () => {
     const reviewed = await review(host, bundle, flags);
     if (reviewed.lines.length > 0 && !(isCovered && reviewed.isFresh)) {
       const { code, lines, ownLines = [] } = reviewed;
@@ -184,6 +224,7 @@ async function joinAs(
       // A copy of the streams may have ended while the prompt waited.
       if (role === "server") await requireSafeGrowth(host, bundle);
     }
+    const before = await settingsIn(dir);
     const isPackaged = role === "server" && flags.services;
     const startsSyncing =
       isPackaged && (await prepareTakeover(host, bundle, reviewed.local.servers, flags.settings));
@@ -191,34 +232,29 @@ async function joinAs(
       printMessage("turning on syncAlways, which the packaged nats-server supports");
     if (reviewed.needsRestart || startsSyncing) await writeFileDurably(marker, "", 0o644);
     const options = { ...flags, startsSyncing };
-    return { ...reviewed, roster: await install(host, bundle, reviewed, options) };
+    const newest = await install(host, bundle, reviewed, options);
+    const differs = reviewed.certificates.files.size > 0 || before !== (await settingsIn(dir));
+    return { ...reviewed, roster: newest, hasWritten: differs };
   });
   if (approves !== undefined) await approveCustodians(host, approves);
-  if (flags.services) await startServices(host, existsSync(marker));
-  else if (existsSync(marker) && !isFresh) printMessage(`restart the services of ${name}`);
+  const restarts = existsSync(marker);
+  const hasStarted = flags.services && (await startServices(host, restarts));
+  if (!flags.services && restarts && !isFresh) printMessage(`restart the services of ${name}`);
   await asHost(dir, () => rm(marker, { force: true }));
   return {
     role,
     name,
     dir,
+    changed: hasWritten || restarts || hasStarted,
     roster: roster.version,
     fingerprint: rosterFingerprint(roster),
     units: flags.services ? layouts[role].units : [],
   };
 }
 
-async function confirm(
-  { role, name }: Host,
-  { lines, code, admission, local }: Review,
-  given: string | undefined,
-): Promise<void> {
-  printMessage(
-    [
-      `${role} ${name} in the cluster ${local.name}:`,
-      ...lines.map((line) => `  ${oneLine(line)}`),
-      `code: ${code}`,
-    ].join("\n"),
-  );
+async function confirm(host: Host, reviewed: Review, given: string | undefined): Promise<void> {
+  const { code, admission } = reviewed;
+  printMessage(describeReview(host, reviewed));
   if (given !== undefined && bareFingerprint(given) === bareFingerprint(code)) return;
   const task =
     admission === undefined

@@ -1,7 +1,7 @@
 /** @module Chooses how `thsm cluster change` works: with approvals, at once on a development cluster, or without a roster. */
 import { resolve } from "node:path";
 import { readPlan } from "../../deployment/cluster-plan.js";
-import { readPart } from "../../deployment/public-part.js";
+import { readParts } from "../../deployment/public-part.js";
 import { HsmError } from "../../errors.js";
 import { changeAtOnce } from "../dev/change.js";
 import { isDevelopmentCluster } from "../dev/layout.js";
@@ -53,5 +53,5 @@ export async function applyChange(
     (given.every((one) => withoutRehearsal.has(one)) || flags.byHand === true) &&
     isDevelopmentCluster(flags.dir);
   const change = isAtOnce ? changeAtOnce : changeRoster;
-  return await change(await Promise.all(files.map((file) => readPart(file))), flags);
+  return await change(await readParts(files), flags);
 }

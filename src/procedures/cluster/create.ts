@@ -1,5 +1,9 @@
 /** @module Creates the admin workstation's directory from the members' public files, without their private keys. */
-import { resolve } from "node:path";
+import { hash } from "node:crypto";
+import { join, resolve } from "node:path";
+import { requireAgentSettings } from "../../deployment/agent-config.js";
+import { bundleCode, bundleName, parseBundle } from "../../deployment/bundle.js";
+import { certifiedHosts } from "../../deployment/cluster-certificates.js";
 import {
   ofRole,
   productionPlan,
@@ -9,7 +13,13 @@ import {
 } from "../../deployment/cluster-plan.js";
 import { sizeForZones } from "../../deployment/key-storage.js";
 import { fillDirectory } from "../../deployment/new-directory.js";
-import { fingerprintOf, readPart } from "../../deployment/public-part.js";
+import { hostOf } from "../../deployment/nats-files.js";
+import {
+  fingerprintOf,
+  readParts,
+  requireHosts,
+  type PublicPart,
+} from "../../deployment/public-part.js";
 import {
   newClusterTerms,
   saveWorkstation,
@@ -18,6 +28,9 @@ import {
   type WrittenBundle,
 } from "../../deployment/workstation.js";
 import { HsmError } from "../../errors.js";
+import { writeFileDurably } from "../../identity/secret-file.js";
+import { readText } from "../../identity/settings-file.js";
+import { printWarning } from "../../process/terminal.js";
 import type { WhenFull } from "../../streams/eviction.js";
 import { assembleCluster } from "../no-roster/index.js";
 import { keysIn, type KeysFlags } from "./keys-plan.js";
@@ -37,6 +50,8 @@ export interface ClusterFlags extends KeysFlags, RosterTerms, HostSettings {
 
 export interface CreatedCluster extends Partial<WrittenBundle> {
   readonly dir: string;
+  /** False if the same command has created the cluster before. */
+  readonly changed: boolean;
   readonly whenFull: WhenFull;
   readonly tolerances: readonly string[];
   readonly forecast: readonly string[];
@@ -47,13 +62,16 @@ export interface CreatedCluster extends Partial<WrittenBundle> {
   }[];
 }
 
+/** Has a hash of the arguments that created the directory. The plan and the roster cannot show these after a change. */
+const argumentsFile = "created-from.sha256";
+
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`; in both cases no files are left behind */
 export async function createCluster(
   files: readonly string[],
   flags: ClusterFlags,
 ): Promise<CreatedCluster> {
   const dir = resolve(flags.out);
-  const parts = await Promise.all(files.map((file) => readPart(file)));
+  const parts = await readParts(files);
   const { threshold, server: servers } = flags;
   const parties = ofRole(parts, "node").length;
   if (threshold !== undefined) chooseThreshold({ parties, threshold });
@@ -84,7 +102,10 @@ export async function createCluster(
     ...(whenFull === "evict" && { whenFull }),
     tls: plain.length === 0,
   };
-  const written = await fillDirectory(dir, async () => {
+  checkServers(plan, ofRole(parts, "server"), bundles);
+  const digest = digestOf({ ...flags, out: undefined, custodians: keys, parts });
+  const earlier = bundles ? await createdBefore(dir, digest) : undefined;
+  const create = async (): Promise<Partial<WrittenBundle>> => {
     if (!bundles) return await assembleCluster(plan, parts).then(() => ({}));
     const terms = {
       ...newClusterTerms(plan, flags.backupCopies),
@@ -92,13 +113,70 @@ export async function createCluster(
       archiving: archivers,
       dealers: flags.dealers,
     };
-    return await saveWorkstation({ ...(await startRoster(plan, parts, terms)), isNew: true });
-  });
+    const saved = await saveWorkstation({
+      ...(await startRoster(plan, parts, terms)),
+      isNew: true,
+    });
+    await writeFileDurably(join(dir, argumentsFile), digest, 0o644);
+    return saved;
+  };
+  const written = earlier ?? (await fillDirectory(dir, create));
   const members = parts.map((part) => ({
     role: part.role,
     name: part.name,
     fingerprint: fingerprintOf(part),
   }));
   const tolerances = describeTolerances(plan, parties, bundles);
-  return { dir, members, whenFull, tolerances, forecast: bundles ? [forecast] : [], ...written };
+  const changed = earlier === undefined;
+  return {
+    dir,
+    changed,
+    members,
+    whenFull,
+    tolerances,
+    forecast: bundles ? [forecast] : [],
+    ...written,
+  };
+}
+
+/** A host that has joined refuses a second, corrected cluster, so a typo must show here. */
+function checkServers(plan: ClusterPlan, servers: readonly PublicPart[], hasAgents: boolean): void {
+  const { port, listen, monitorPort, natsBytes: storage, keyStorage } = plan;
+  const hosts = servers.map(hostOf);
+  // An earlier release may have enrolled the server.
+  requireHosts(hosts);
+  if (hasAgents && hosts.length > 0)
+    requireAgentSettings({ hosts, port, listen, monitorPort, storage, keyStorage });
+  const certified = servers
+    .flatMap((one) => certifiedHosts(one.hosts ?? []))
+    .map((host) => host.toLowerCase());
+  for (const url of plan.servers ?? []) {
+    if (!URL.canParse(url)) {
+      const text = `--server: ${JSON.stringify(url)} is not a URL such as tls://nats1.example.net:4222`;
+      throw new HsmError("ERR_INVALID_ARGUMENT", text);
+    }
+    const host = new URL(url).hostname.replaceAll(/[[\]]/g, "").toLowerCase();
+    if (plan.tls && !certified.includes(host))
+      printWarning(
+        `--server: no NATS server has enrolled with --host ${host}, so members may refuse the certificate at ${url}`,
+      );
+  }
+}
+
+/** The order of the flags does not count. */
+function digestOf(values: object): string {
+  const given = Object.entries(values).filter(([, value]) => value !== undefined);
+  return `${hash("sha256", JSON.stringify(given.toSorted(([a], [b]) => (a < b ? -1 : 1))))}\n`;
+}
+
+/** The present bundle, if these arguments have created the directory. */
+async function createdBefore(dir: string, digest: string): Promise<WrittenBundle | undefined> {
+  const held = await readText(join(dir, argumentsFile)).catch(() => undefined);
+  if (held === undefined) return undefined;
+  if (held !== digest) {
+    const text = `${dir} is not empty: it has a cluster that was created with other lines or flags. Use thsm cluster change, or see docs/install/install.md to start again`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
+  const bundle = join(dir, bundleName);
+  return { bundle, code: bundleCode(parseBundle(await readText(bundle), bundle)) };
 }

@@ -78,6 +78,13 @@ async function hostIn(dir: string): Promise<Host | undefined> {
   return name === undefined ? undefined : { dir, role: "server", name };
 }
 
+/** The text of the files that `install` may write, except certificates. It rewrites some without changing them. */
+export async function settingsIn(dir: string): Promise<string> {
+  const names = (await readdir(dir)).filter((name) => /\.(toml|conf|bundle)$/.test(name));
+  const read = (name: string): Promise<string> => readText(join(dir, name)).catch(() => "");
+  return (await Promise.all(names.toSorted().map(read))).join("\0");
+}
+
 export interface CertificateUpdate {
   /** Path → content. */
   readonly files: ReadonlyMap<string, string>;

@@ -317,7 +317,9 @@ function continued(
 ): Merged {
   const own = newestOf(held);
   if (held[0]?.hash !== offered[0]?.hash)
-    throw conflict("the bundle belongs to another cluster: its roster 1 differs from this host's");
+    throw conflict(
+      "the bundle belongs to another cluster: its roster 1 differs from this host's. Ask for a bundle of this host's cluster. To start an installation again, see docs/install/install.md",
+    );
   const unknown = offered.filter(({ hash }) => held.every((one) => one.hash !== hash));
   if (unknown.length === 0) return { rosters: held, lines: [] };
   const byHand = unknown.findLast(({ change }) => change?.byHand === true);

@@ -32,10 +32,14 @@ export async function requireServices(
     );
 }
 
-/** @throws HsmError `ERR_INVALID_CONFIG` */
-export async function startServices({ role, dir }: Host, restarts: boolean): Promise<void> {
+/** Returns whether it has changed an owner, a group or the state of a unit. @throws HsmError `ERR_INVALID_CONFIG` */
+export async function startServices({ role, dir }: Host, restarts: boolean): Promise<boolean> {
   const { user, units, state } = layouts[role];
-  if (user === undefined) return;
+  if (user === undefined) return false;
+  const states = (): Promise<string> =>
+    run("systemctl", "show", "--property=ActiveState,UnitFileState", ...units, reportTimer);
+  const before = await states();
+  let changed = ownerOf([dir])?.name !== user || !existsSync(state);
   // chown changes the directory last, so a repetition after a crash still gets here. -P follows no link.
   if (ownerOf([dir])?.name !== user) await run("chown", "-R", "-P", `${user}:`, `${dir}/`);
   // chmod may follow a link that appears while it runs. The doctor reports a file that the user cannot change.
@@ -48,6 +52,7 @@ export async function startServices({ role, dir }: Host, restarts: boolean): Pro
     const groups: string = await run("id", "-nG", name).catch(() => user);
     if (groups.trim().split(" ").includes(user)) continue;
     await run("usermod", "-aG", user, name);
+    changed = true;
     printMessage(
       `added the user ${name} to the group ${user}, so that it can reach the daemon after its next restart`,
     );
@@ -58,6 +63,7 @@ export async function startServices({ role, dir }: Host, restarts: boolean): Pro
   if (restarts && services.length > 0) await run("systemctl", "try-restart", ...services);
   await run("systemctl", "enable", "--now", ...units);
   await run("systemctl", "enable", "--now", reportTimer);
+  return changed || before !== (await states());
 }
 
 /** Until its next report, `thsm status` would show the faults that a host had before it joined. A failed report shows as missing. */

@@ -7,7 +7,7 @@ import { extendCluster } from "./files.js";
 import { readPlan, tokensOf, type TokenPlan } from "../../deployment/cluster-plan.js";
 import { majorityOf } from "../../util/threshold.js";
 import { requireAuthorities } from "../../deployment/workstation.js";
-import { fingerprintOf, readPart, type PublicPart } from "../../deployment/public-part.js";
+import { fingerprintOf, readParts, type PublicPart } from "../../deployment/public-part.js";
 
 /** The flags of `thsm cluster change` that need no roster. */
 export const flagsWithoutRoster: readonly string[] = [
@@ -57,7 +57,7 @@ export async function changeCluster(
   flags: ChangeFlags,
 ): Promise<ChangedCluster> {
   const { plan, parts } = await readPlan(resolve(flags.dir));
-  const added = await Promise.all(files.map((file) => readPart(file)));
+  const added = await readParts(files);
   const { dealerless = false } = flags;
   const keys = await keysIn({ ...flags, dealerless }, plan.keys ?? {});
   const changesMembers = added.length + flags.retire.length + flags.token.length > 0;

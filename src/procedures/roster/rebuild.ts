@@ -8,7 +8,7 @@ import { describeTerms, historyLines } from "../../deployment/bundle-text.js";
 import { ofRole, productionPlan, type ClusterPlan } from "../../deployment/cluster-plan.js";
 import { serversOf } from "../../deployment/nats-files.js";
 import { fillDirectory } from "../../deployment/new-directory.js";
-import { readPart, type PublicPart } from "../../deployment/public-part.js";
+import { readParts, type PublicPart } from "../../deployment/public-part.js";
 import {
   addedMember,
   isPartOf,
@@ -110,15 +110,16 @@ async function readSources(files: readonly string[], rosters: readonly Roster[])
   const bundles: BundleFile[] = [];
   const parts: PublicPart[] = [];
   for (const source of files) {
-    // A line is no file, and `readPart` explains a file that cannot be read.
+    // A line is no file, and `readParts` explains a file that cannot be read.
     const text = await readText(source).catch(() => "");
     if (text.includes('"thsm-bundle"')) {
       const { file, cluster } = parseBundle(text, source);
       if (cluster.rosters[0]?.hash !== rosters[0]?.hash)
         refuse(`${source} belongs to another cluster: its roster 1 differs`);
       bundles.push(file);
-    } else {
-      const part = await readPart(source);
+      continue;
+    }
+    for (const part of await readParts([source])) {
       if (part.role !== "server" && !newestOf(rosters).members.some((one) => isPartOf(part, one)))
         refuse(
           `the roster has no ${part.role} ${part.name} with these keys. Use a newer roster, or add the member with thsm cluster change`,
