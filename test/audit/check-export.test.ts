@@ -103,7 +103,11 @@ needs(cryptography).describe("examples/check-export.py", function () {
     await store(history);
     const messages = Object.values(history.streams).flat().length;
     const outcome = await check();
-    expectOutcome(outcome, 0, /2 checkpoints, 6 rsa signatures\n.* cover 5 of 8 .*\nNot checked:\n/);
+    expectOutcome(
+      outcome,
+      0,
+      /2 checkpoints, 6 rsa signatures\n.* cover 5 of 8 .*\nNot checked:\n/,
+    );
     expect(outcome.text).to.include(`Verified: ${messages} messages`);
   });
 
