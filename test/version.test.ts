@@ -37,6 +37,31 @@ describe("the version", () => {
       earlier = later;
     }
   });
+
+  for (const [oldest = "", ...newer] of [
+    ["node24.9.0", "node24.24.0", "node24.24.1", "node26.1.0"],
+    ["nats2.15.3 go1.26.8", "nats2.15.3 go1.26.11", "nats2.15.10 go1.26.8", "nats2.16.0 go1.27.0"],
+  ]) {
+    needs(installed("dpkg")).it(`rises in a rebuild with a successor of ${oldest}`, async () => {
+      let earlier = "0.4.0";
+      for (const build of [
+        "0.5.0-dev-gffffffff 1000",
+        "0.5.0-dev-g00000000 1001",
+        "0.5.0-g11111111-archive 1002",
+        "0.5.0-g11111111 1002",
+        "0.5.1-dev-g22222222 1003",
+        "0.5.1-g33333333 1004",
+      ]) {
+        for (const bundled of [oldest, ...newer]) {
+          const words = `${build} ${bundled}`.split(" ");
+          const later = (await succeed(`${packageFolder}packaging/deb-version`, words)).text.trim();
+          const { code, text } = await run("dpkg", ["--compare-versions", earlier, "lt", later]);
+          expect([code, text], `${earlier} < ${later}`).to.deep.equal([0, ""]);
+          earlier = later;
+        }
+      }
+    });
+  }
 });
 
 needs(installed("git")).describe("the version of a source tree", () => {

@@ -26,8 +26,9 @@ $(BUILD)/$(NAME): $(SOURCES:%.c=$(BUILD)/obj/%.o) exports.map
 $(BUILD)/asan/$(NAME): $(SOURCES:%.c=$(BUILD)/asan/obj/%.o)
 	$(CC) -fsanitize=address,undefined -shared -pthread $(LDFLAGS) -o $@ $^
 
+# The build id covers the debugging information, which would otherwise name this directory.
 $(BUILD)/obj/%.o: %.c $(wildcard *.h) Makefile | $(BUILD)/obj
-	$(CC) $(COMMON) $(HARDEN) -O2 $(CFLAGS) -c -o $@ $<
+	$(CC) $(COMMON) $(HARDEN) "-ffile-prefix-map=$$PWD=." -O2 $(CFLAGS) -c -o $@ $<
 
 $(BUILD)/asan/obj/%.o: %.c $(wildcard *.h) Makefile | $(BUILD)/asan/obj
 	$(CC) $(COMMON) -O1 -fno-omit-frame-pointer -fsanitize=address,undefined \
