@@ -92,8 +92,8 @@ export async function existingCustodian(
 ): Promise<Omit<CreatedCustodian, "code"> | undefined> {
   const [keyFile, publicFile] = [custodianKeyFile(dir, name), publicFileOf(dir, name)];
   const files = await Promise.all([readKeyFile(keyFile), readText(publicFile)]).catch(() => []);
-  const [held, text] = files;
-  if (held?.name !== name || text?.includes(`"${held.key}"`) !== true) return undefined;
+  const [held, text = ""] = files;
+  if (held?.name !== name || !text.includes(`"${held.key}"`)) return undefined;
   return { name, key: held.key, fingerprint: custodianFingerprint(held), keyFile, publicFile };
 }
 
