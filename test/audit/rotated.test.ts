@@ -179,7 +179,8 @@ describe("entries that an operator let go of", () => {
       ["bob", 3],
     ] as const)
       publish(history, node, noteOf(history, node, size), size);
-    const cluster = new Cluster({ ...history.clusterFile(), roster: { quorum: 2 } }, "/");
+    const file = Object.assign({}, history.clusterFile(), { roster: { quorum: 2 } });
+    const cluster = new Cluster(file, "/");
     const dir = await mkdtemp(join(tmpdir(), "thsm-rotated-"));
     const server = await startNatsServer({ dir });
     const connection = await connect({ servers: server.url });
