@@ -55,7 +55,8 @@ describe("a command of thsm audit", function () {
       const { text } = await honest.thsm("list", `--${role}`, "typo");
       expect(text).to.include(`the cluster has no ${role} typo`);
     }
-    expect((await honest.thsm("list", "--node", "n1", "--failures")).text).not.to.include("has no");
+    const { name } = honestHistory().cluster.nodes[0]!;
+    expect((await honest.thsm("list", "--node", name, "--failures")).text).not.to.include("has no");
   });
 
   it("report says what is missing, and leaves no half page", async () => {

@@ -58,7 +58,8 @@ login = "UDCTYRMY5FH7722MI3C2P4HWJW5RNNCQEYVKXP6W77KGIGIXEIK6IRWO"`);
     const part = await createMember({ dir, role: "node", name: "n1", tls: false });
     const quoted = partLine(part).replaceAll(/.{1,60}/g, "> $&\r\n");
     expect(fingerprintOf(await readPart(await save(quoted)))).to.equal(fingerprintOf(part));
-    const both = await save(quoted + partLine(part));
+    const other = await createMember({ dir, role: "node", name: "n2", tls: false });
+    const both = await save(quoted + partLine(other));
     expect(await messageOf(readPart(both))).to.include("more than one line");
   });
 
