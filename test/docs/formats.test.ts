@@ -76,8 +76,10 @@ function fieldsOf(schema: Schema): string[][] {
       Object.entries(phrases)
         .flatMap(([wanted, phrase]) =>
           checks
-            .filter(({ name, each }) => name === wanted && (each === true) === isEach)
-            .map(({ constraints = [] }) => phrase(constraints[0], constraints[1])),
+            .filter(({ name, each }) => name === wanted && (each ? isEach : !isEach))
+            // Despite its type, `constraints` may be undefined.
+            .map(({ constraints }) => [constraints].flat())
+            .map(([first, second]) => phrase(first, second)),
         )
         .filter((text) => text !== "")
         .join(", ");
