@@ -157,9 +157,13 @@ ${exitCodes}`,
 
 /** A repeated command must not suggest that a file has the passphrase if it does not. */
 async function checkSavedPassphrase(keyFile: string, path: string | undefined): Promise<void> {
-  const found = path === undefined ? undefined : statOf(path);
-  if (found?.isFile() !== true || found.size === 0)
-    return printWarning(`${keyFile} exists, and its passphrase cannot be shown or written again`);
+  if (path === undefined)
+    return printWarning(`${keyFile} exists, and its passphrase cannot be shown again`);
+  // A device or a pipe could not be read back.
+  if (statOf(path)?.isFile() !== true) {
+    const text = `${keyFile} already exists, and its passphrase cannot be written again to ${path}. If the passphrase is lost, create a key in another directory`;
+    throw new HsmError("ERR_CONFLICT", text);
+  }
   await openWith({ key: keyFile, passphraseSource: path }).catch((cause: unknown) => {
     const text = `${keyFile} already exists, and ${path} does not open it: ${reasonOf(cause)}`;
     throw new HsmError("ERR_CONFLICT", text, { cause });

@@ -7,7 +7,7 @@ import { once } from "node:events";
 import { basename, dirname, resolve } from "node:path";
 import { HsmError, reasonOf } from "../errors.js";
 import { writeFileDurably } from "../identity/secret-file.js";
-import { removePublicFile, setRootWriter, type PublicChange } from "../process/files.js";
+import { delegate, removePublicFile, setRootWriter, type PublicChange } from "../process/files.js";
 import { statOf } from "../process/trust.js";
 
 export const rootWriterFlag = "--root-writer";
@@ -65,11 +65,17 @@ export function serveAsRootWriter(): void {
   const apply = async ({ path, content, mode }: PublicChange): Promise<void> => {
     if (!isNamed({ files, exchange }, path))
       throw new HsmError("ERR_UNTRUSTED_FILE", "root has not named it");
-    if (content === undefined) await removePublicFile(path);
-    else await writeFileDurably(path, content, mode === undefined ? undefined : 0o644);
+    // Under /tmp, the command could otherwise create the directory as a link, just after the rule has found none.
+    await delegate(path, (at) =>
+      content === undefined
+        ? removePublicFile(at)
+        : writeFileDurably(at, content, mode === undefined ? undefined : 0o644),
+    );
   };
+  let last: Promise<unknown> = Promise.resolve();
   process.on("message", (change: PublicChange) => {
-    void apply(change)
+    last = last
+      .then(() => apply(change))
       .then(() => "", reasonOf)
       .then((failure) => process.send?.(failure));
   });

@@ -32,11 +32,11 @@ const types = { backup: "thsm-key-backup", answer: "thsm-restore-answer" } as co
 
 /**
  * Whether a file in a directory is of this kind. Mail programs and people rename files, so the content counts too. The usual
- * name suffices, so that a damaged file is reported. A draft of an interrupted write is not in use.
+ * name suffices, so that a damaged file is reported. A draft, or a copy that someone has set aside, is not in use.
  */
 export async function isSavedFile(path: string, kind: keyof typeof types): Promise<boolean> {
   if (path.endsWith(`.${kind}`)) return true;
-  if (path.endsWith(".tmp")) return false;
+  if (/(~|\.(tmp|old|bak|orig))$/.test(path)) return false;
   return new RegExp(`^\\s*\\{[^{]*"type":\\s*"${types[kind]}"`).test(await beginningOf(path));
 }
 

@@ -2,7 +2,7 @@
 import { keyTagOf, type Dnskey } from "../dns/dnskey.js";
 import type { KeySummary } from "../keys/key-summary.js";
 
-/** The keys with this label, or else with this id or id prefix, or else with this CKA_ID. */
+/** The keys with this label, or else with this id, or else with this id prefix or CKA_ID. */
 export function keysNamed<T extends Pick<KeySummary, "keyId" | "label" | "id">>(
   keys: readonly T[],
   name: string,
@@ -12,8 +12,12 @@ export function keysNamed<T extends Pick<KeySummary, "keyId" | "label" | "id">>(
   const hex = name.trim().toLowerCase().replaceAll(":", "");
   const matches = [
     keys.filter(({ label }) => label === name),
-    keys.filter(({ keyId }) => hex.length >= shortestPrefix && keyId.startsWith(hex)),
-    keys.filter(({ id }) => hex !== "" && id === hex),
+    keys.filter(({ keyId }) => keyId === hex),
+    // A short CKA_ID may also be the beginning of another key's id. Neither may win.
+    keys.filter(
+      ({ keyId, id }) =>
+        (hex.length >= shortestPrefix && keyId.startsWith(hex)) || (hex !== "" && id === hex),
+    ),
   ];
   return matches.find(({ length }) => length > 0) ?? [];
 }

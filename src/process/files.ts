@@ -67,7 +67,11 @@ export function byDirectoryOwner(
   return done;
 }
 
-async function delegate(path: string, write: (path: string) => Promise<void>): Promise<void> {
+/** As `byDirectoryOwner`, whatever the rule says at this moment. Calls must not overlap. */
+export async function delegate(
+  path: string,
+  write: (path: string) => Promise<void>,
+): Promise<void> {
   const { real, linkControllers } = resolvePath(dirname(path));
   if (hasService(linkControllers)) throw refusal(path);
   const directory = await files.open(real, O_RDONLY | O_DIRECTORY);

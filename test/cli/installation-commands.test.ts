@@ -91,7 +91,7 @@ describe("the commands of an installation", function () {
   it("repeat the creation of a custodian, unless the passphrase's file is another's", async () => {
     const before = readFileSync(at("anna/anna.custodian.key"), "utf8");
     expect((await json(`${custodian} paper`)).changed).to.equal(false);
-    expect((await thsm(`${custodian} gone`)).text).to.include("cannot be shown or written again");
+    await expectFailure(`${custodian} gone`, "cannot be written again");
     await expectFailure(`${custodian} pin`, "ERR_CONFLICT");
     expect(readFileSync(at("anna/anna.custodian.key"), "utf8")).to.equal(before);
   });

@@ -16,7 +16,15 @@ describe("the names of a key", () => {
   const ksk = keyWith("a", "example.com. KSK", "0f".repeat(20));
   const zsk = keyWith("b", "zsk", "1e".repeat(16));
   const old = keyWith("c", "old", "2d".repeat(20), "destroyed");
-  const keys = [ksk, zsk, old, keyWith("d", "other", zsk.keyId)];
+  const keys = [
+    ksk,
+    zsk,
+    old,
+    keyWith("d", "other", zsk.keyId),
+    keyWith("e", "short", "dddd"),
+    keyWith("f", "next", "01"),
+    keyWith("1", "01", "02", "destroyed"),
+  ];
   const tag = keyTagOf({ flags: 257, algorithm: 15, key: ksk.point });
   const client = {
     tokens: ["dns"],
@@ -39,6 +47,14 @@ describe("the names of a key", () => {
 
   it("do not let a CKA_ID hide another key's id", async () => {
     expect((await chooseKey(client, undefined, zsk.keyId)).keyId).to.equal(zsk.keyId);
+  });
+
+  it("are ambiguous if a CKA_ID is the beginning of another key's id", async () => {
+    await failure(chooseKey(client, undefined, "dddd"), "ERR_INVALID_ARGUMENT");
+  });
+
+  it("do not let a repeated destruction move on from a label to a CKA_ID", async () => {
+    await failure(idToDestroy(client, undefined, "01"), "ERR_INVALID_ARGUMENT");
   });
 
   it("select a key to destroy or revive, except for the tag", async () => {

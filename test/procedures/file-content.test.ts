@@ -13,13 +13,14 @@ describe("a file with an unusual name", () => {
   beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "thsm-file-content-"))));
   afterEach(() => rmSync(dir, { recursive: true }));
 
-  it("is found as a backup, unless it is a draft, a request or a named pipe", async () => {
+  it("is found as a backup, unless it is a draft, set aside, a request or a named pipe", async () => {
     const backup = JSON.stringify({ version: 1, type: "thsm-key-backup" }, undefined, 1);
     for (const [name, content] of Object.entries({
       "a.backup": "damaged",
       "b.backup.txt": backup,
       "c.BAC": Buffer.from(`\ufeff${backup}`, "utf16le"),
       "d.backup.0a.tmp": backup,
+      "d.backup.old": backup,
       "e.request": JSON.stringify({ type: "thsm-restore-request", restores: [{ backup }] }),
     }))
       writeFileSync(join(dir, name), content);

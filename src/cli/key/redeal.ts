@@ -83,7 +83,7 @@ export function addKeyRedeal(key: Command, program: Command): void {
     key
       .command("redeal")
       .description("give keys new shares, to change their nodes, threshold, clients or custodians")
-      .argument("[keys...]", "the keys' labels, ids, id prefixes, CKA_IDs or key tags")
+      .argument("[keys...]", "the keys' labels, ids, id prefixes or CKA_IDs")
       .option("--all", "select all keys of this client's tokens; --token narrows this")
       .addOption(resumeOption())
       .option(
@@ -132,7 +132,9 @@ ${redealExitCodes}`,
         const keys =
           flags.all === true
             ? await lastingKeys(client, flags.token)
-            : await Promise.all(wanted.map((one) => chooseKey(client, flags.token, one)));
+            : await Promise.all(
+                wanted.map((one) => chooseKey(client, flags.token, one, { byTag: false })),
+              );
         const cluster = await readCluster(await clusterFileOf(program.opts<GlobalOptions>()));
         const nodes = flags.nodes ?? cluster.parties.map(({ name }) => name);
         const clients = flags.client.length === 0 ? {} : { clients: [...new Set(flags.client)] };

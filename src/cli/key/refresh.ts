@@ -42,7 +42,7 @@ export function addKeyRefresh(key: Command, program: Command): void {
     .description(
       "replace the shares of a key without reconstructing it, so that leaked shares become useless",
     )
-    .argument("[keys...]", "the keys' labels, ids, id prefixes, CKA_IDs or key tags")
+    .argument("[keys...]", "the keys' labels, ids, id prefixes or CKA_IDs")
     .option("--all", "select all keys of this client's tokens; --token narrows this")
     .option(
       "--older-than <days>",
@@ -98,7 +98,7 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not refreshed,
         await login(options, client);
         const keys = all
           ? await lastingKeys(client, token)
-          : await Promise.all(wanted.map((one) => chooseKey(client, token, one)));
+          : await Promise.all(wanted.map((one) => chooseKey(client, token, one, { byTag: false })));
         const due = requireTags
           ? keys.filter(lacksRoundTags)
           : dueForRefresh(all ? refreshableAmong(keys) : keys, olderThan, resume);

@@ -115,8 +115,13 @@ export async function idToDestroy(
   wanted: string,
 ): Promise<string> {
   const known = [...(await client.keyCatalog()).summaries()];
-  if (!known.some(({ keyId }) => keyId === wanted))
-    return (await chooseKey(client, token, wanted, { byTag: false })).keyId;
+  if (!known.some(({ keyId }) => keyId === wanted)) {
+    const { keyId, label } = await chooseKey(client, token, wanted, { byTag: false });
+    // A repeated command must not move on from a label to another key's CKA_ID.
+    if (label === wanted || !known.some((one) => one.label === wanted)) return keyId;
+    const text = `${JSON.stringify(wanted)} names the key ${keyId}, but is also another key's label: specify the id`;
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
   if (token !== undefined) await requireToken(client, token, wanted);
   return wanted;
 }
