@@ -27,11 +27,14 @@ needs(cryptography).describe("examples/check-export.py and a real cluster", func
       const rsa = await generate({ modulusBits: 1024, policy: { encodings } });
       const [data, block] = [randomBytes(32), randomBytes(128).fill(0, 0, 1)];
       const inputs: SignInput[] = [
-        { keyId: await generate({ algorithm: "p256" }), encoding: "ecdsa", data },
-        { keyId: await generate({ algorithm: "p256" }), encoding: "ecdsa", data: randomBytes(48) },
         { keyId: await generate({ algorithm: "p384" }), encoding: "ecdsa", data },
         { keyId: await generate({ algorithm: "ed25519" }), encoding: "eddsa", data },
       ];
+      // The first two calls go alone, and only keys of one scheme share a request.
+      for (const size of [32, 48, 32, 48]) {
+        const keyId = await generate({ algorithm: "p256" });
+        inputs.push({ keyId, encoding: "ecdsa", data: randomBytes(size) });
+      }
       const session = await client.openSession("dns", "test");
       await session.sign({ keyId: rsa, encoding: "pss", hash: "sha384", data: randomBytes(48) });
       await session.sign({ keyId: rsa, encoding: "pkcs1v15-opaque", data });
@@ -55,7 +58,7 @@ needs(cryptography).describe("examples/check-export.py and a real cluster", func
     // Each key also has a test signature.
     const each = 2 * rounds + 1;
     expect(text).to.include(
-      `${each} ed25519 signatures, ${2 * each} p256 signatures, ${each} p384 signatures, 5 rsa signatures`,
+      `${each} ed25519 signatures, ${4 * each} p256 signatures, ${each} p384 signatures, 5 rsa signatures`,
     );
   });
 });
