@@ -6,7 +6,7 @@ export const zoneCauses = {
   refused: ["failing", "is no longer served: check the DNS server's zones and access lists"],
   "shut-out": [
     "failing",
-    "has stopped answering at one of its addresses, or to some sources: check the DNS server's listeners and access lists",
+    "has stopped answering at one of its addresses, over UDP, or to some sources: check the DNS server's listeners and access lists, and the firewall",
   ],
   unsigned: ["failing", "is served without an RRSIG or DNSKEY: read the signer's log"],
   bogus: ["failing", "has an SOA or DNSKEY RRset whose RRSIGs do not verify"],

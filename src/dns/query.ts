@@ -1,4 +1,8 @@
-/** @module Asks one DNS server many questions, over one TCP connection (RFC 7766), which no rate limit or truncation affects. */
+/**
+ * @module Asks one DNS server many questions, over one TCP connection (RFC 7766), which no rate limit or truncation affects.
+ * One further question shows whether UDP works.
+ */
+import { createSocket } from "node:dgram";
 import { connect, isIP } from "node:net";
 import { nameInWire, typeOf, wireOf } from "./names.js";
 
@@ -38,6 +42,7 @@ export const rcodes = { noError: 0, servfail: 2, nxdomain: 3 } as const;
 const headerBytes = 12;
 /** BIND reads no further while it has 23 open queries. */
 const mostOpen = 20;
+const udpQueries = 5;
 const recursionDesired = 0x01_00;
 const checkingDisabled = 0x00_10;
 /** An OPT record with the flag DNSSEC OK. */
@@ -125,6 +130,31 @@ function exchange(
       clearTimeout(timer);
       resolve(count);
     });
+  });
+}
+
+/** Whether a server on this host replies at all. A rate limit may drop or truncate a reply, so the query is repeated. */
+export function answersUdp(
+  address: string,
+  question: Question,
+  silenceMs: number = 5000,
+): Promise<boolean> {
+  if (!isServerAddress(address)) return Promise.resolve(false);
+  const [host = "", port = "53"] = address.split("@");
+  const socket = createSocket(isIP(host) === 6 ? "udp6" : "udp4");
+  let timer: NodeJS.Timeout | undefined;
+  return new Promise<boolean>((resolve) => {
+    const send = (left: number): void => {
+      if (left === 0) return resolve(false);
+      socket.send(queryOf(left, question, false).subarray(2));
+      timer = setTimeout(send, silenceMs / udpQueries, left - 1);
+    };
+    socket.on("error", () => resolve(false)).once("message", () => resolve(true));
+    socket.once("connect", () => send(udpQueries));
+    socket.bind(0, host, () => socket.connect(Number(port), host));
+  }).finally(() => {
+    clearTimeout(timer);
+    socket.close();
   });
 }
 

@@ -1,10 +1,11 @@
 /** @module The DNS client against servers that close, stall, reorder and garble. */
+import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer, type AddressInfo, type Server, type Socket } from "node:net";
 import { expect } from "chai";
 import { assert, nat, property } from "fast-check";
 import { wireOf } from "../../src/dns/names.js";
-import { askServer, isServerAddress, replyIn } from "../../src/dns/query.js";
+import { answersUdp, askServer, isServerAddress, replyIn } from "../../src/dns/query.js";
 
 const questions = (count: number) =>
   Array.from({ length: count }, (_, i) => ({ name: `z${i}.test.`, type: 6 }));
@@ -65,6 +66,19 @@ describe("a DNS query", () => {
       "silent",
     );
     expect(await askServer({ address }, questions(1), { totalMs: 0 })).to.deep.equal([undefined]);
+  });
+
+  it("is repeated over UDP, and ends if the server is silent or closed", async () => {
+    const [socket, question] = [createSocket("udp4").unref(), questions(1)[0]!];
+    await once(socket.bind(0, "127.0.0.1"), "listening");
+    const address = `127.0.0.1@${socket.address().port}`;
+    socket.once("message", () =>
+      socket.once("message", (query, { port }) => socket.send(answerTo(query), port, "127.0.0.1")),
+    );
+    expect(await answersUdp(address, question)).to.equal(true);
+    expect(await answersUdp(address, question, 50)).to.equal(false);
+    await once(socket.close(), "close");
+    expect(await answersUdp(address, question, 3_600_000)).to.equal(false);
   });
 
   it("expands an SOA record to its canonical form", () => {

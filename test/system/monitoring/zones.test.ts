@@ -1,6 +1,8 @@
 /** @module What an operator's status says of the zones that a real Knot or BIND signs, after each report of the name server. */
 import { existsSync } from "node:fs";
 import { readFile, rename, rm, writeFile } from "node:fs/promises";
+import { connect, createServer } from "node:net";
+import { pipeline } from "node:stream";
 import { expect } from "chai";
 import { clusterStatus, type ClusterStatus } from "../../../src/diagnosis/index.js";
 import { findProgram } from "../../../src/process/find-program.js";
@@ -113,6 +115,25 @@ describe("the zones of a name server", function () {
         expect(await report()).to.deep.equal(healthy);
       },
     );
+
+    step("fail if they no longer answer over UDP", async () => {
+      const [hidden, conf] = [await reservePort(), knot.at("knot.conf")];
+      await knot.stop();
+      await knot.put(
+        "hidden.conf",
+        (await readFile(conf, "utf8")).replace(`@${port}`, `@${hidden}`),
+      );
+      knot.start("knotd", "-c", knot.at("hidden.conf"));
+      const tcpOnly = createServer((socket) =>
+        pipeline(socket, connect(hidden, "127.0.0.1"), socket, () => undefined),
+      ).listen(port, "127.0.0.1");
+      try {
+        await loaded(knot, 4);
+        expect(await report()).to.deep.equal({ "a.test": "shut-out", "m.test": "shut-out" });
+      } finally {
+        tcpOnly.close();
+      }
+    });
 
     step("fail if Knot has moved to another port", async () => {
       for (const listen of [await reservePort(), port]) {
