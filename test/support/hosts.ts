@@ -41,7 +41,7 @@ zone:
 const complaint = /^(WARNING|exit code|note:(?! a destroyed key can be revived for 7 days))/;
 const tpmSocket = "/run/test-tpm";
 const tpmDevice = `swtpm:path=${tpmSocket}`;
-const timeoutMs = 900_000;
+const timeoutMs = 1_800_000;
 
 export function bootableHosts(): Need {
   const options = { cwd, encoding: "utf8", timeout: timeoutMs } as const;
@@ -52,6 +52,8 @@ export function bootableHosts(): Need {
 
 export class Hosts {
   readonly #dir = mkdtempSync(join(tmpdir(), "thsm-hosts-"));
+  /** The hosts see this directory as /packages. */
+  readonly packages: string = join(this.#dir, "deb");
   #code = "";
 
   tool(...args: string[]): Promise<string> {
@@ -59,12 +61,11 @@ export class Hosts {
   }
 
   async #tool(settings: NodeJS.ProcessEnv, args: readonly string[]): Promise<string> {
-    const packages = join(this.#dir, "deb");
     const env = {
       THSM_HOSTS: `test-${process.pid}`,
       ...process.env,
       ...settings,
-      THSM_PACKAGES: packages,
+      THSM_PACKAGES: this.packages,
     };
     const { stdout } = await succeed("tools/hosts", args, { cwd, env, timeoutMs });
     return stdout.toString("utf8").trim();
@@ -92,9 +93,13 @@ export class Hosts {
     await eventually(`${condition} on ${host}`, isMet, 120_000);
   }
 
-  /** The hosts see this checkout's packages in /packages. n1 has Debian 12, because one set serves both releases. */
+  async build(): Promise<void> {
+    await succeed("packaging/build-deb", [this.packages], { cwd, timeoutMs });
+  }
+
+  /** n1 has Debian 12, because one set serves both releases. */
   async boot(): Promise<void> {
-    await succeed("packaging/build-deb", [join(this.#dir, "deb")], { cwd, timeoutMs });
+    await this.build();
     await this.#tool({ THSM_DEBIAN: "12" }, ["up", "n1"]);
     await this.tool("up", ...allHosts);
   }

@@ -1,0 +1,41 @@
+# Required: the URL of your apt repository, and its threshold-hsm.asc on the controller.
+thsm_repository: ""
+thsm_repository_key: ""
+
+# This host's name as a node, client or auditor.
+thsm_name: "{{ inventory_hostname_short }}"
+# Its name as a NATS server, and the host names or addresses at which the members reach that server.
+thsm_server_name: "nats-{{ thsm_name }}"
+thsm_server_hosts: ["{{ inventory_hostname }}"]
+# Files on a new name server. The role generates the PIN there, unless that file exists.
+thsm_pin_file: /root/thsm.pin
+thsm_recovery_file: /root/thsm.recovery
+# Whether a new auditor starts thsm-monitor.service.
+thsm_monitor: true
+
+# Set this only if the inventory has the whole cluster. The role then creates the cluster, and nobody compares its code.
+thsm_cluster_name: ""
+# The custodians' public files on the controller.
+thsm_custodians: []
+# The token that all name servers may use.
+thsm_token: dns
+# Further arguments of thsm cluster new, one for each item.
+thsm_cluster_flags: []
+# The user on the workstation who owns the cluster's directory, and that directory. The role creates a missing user.
+thsm_admin: thsm-admin
+thsm_cluster_dir: "/home/{{ thsm_admin }}/cluster"
+
+# For hosts that join a cluster which this run does not create: the file on the controller that gets their lines,
+# the bundle on the controller, and the code that the administrators have compared.
+thsm_lines_file: "{{ inventory_dir }}/lines.txt"
+thsm_bundle: ""
+thsm_code: ""
+
+# The units of DNS servers that an update may restart if it has replaced the PKCS#11 module: knot or named.
+thsm_restart_signers: []
+# The codes of the status warnings that do not stop an update, besides restart-needed.
+thsm_accepted_warnings: []
+# Whether an update may restart a node or NATS server without which signing stops.
+thsm_allow_outage: false
+# How often an update checks the status, five seconds apart, before it gives up.
+thsm_status_attempts: 40

@@ -1,0 +1,63 @@
+- name: Require the custodians' public files
+  ansible.builtin.assert:
+    that: thsm_custodians | length > 0
+    fail_msg: List the custodians' public files in thsm_custodians. Without custodians, no key has a backup.
+    quiet: true
+
+- name: Create the owner of the cluster's directory
+  ansible.builtin.user:
+    name: "{{ thsm_admin }}"
+
+- name: Copy the custodians' public files
+  ansible.builtin.copy:
+    src: "{{ item }}"
+    dest: /var/lib/thsm-custodians/
+    mode: "0644"
+    directory_mode: "0755"
+    validate: thsm custodian show %s
+  loop: "{{ thsm_custodians }}"
+
+- name: Create the cluster's directory
+  ansible.builtin.command:
+    argv: >-
+      {{ ['runuser', '-u', thsm_admin, '--', 'thsm', '--json', 'cluster', 'new']
+         + thsm_members | map('extract', hostvars, 'thsm_lines') | flatten
+         + ['--custodians'] + thsm_custodians | map('basename') | list
+         + ['--name', thsm_cluster_name, '--out', thsm_cluster_dir, '--token', thsm_token ~ '=' ~ thsm_client_names]
+         + thsm_cluster_flags | map('string') | list }}
+    chdir: /var/lib/thsm-custodians
+  vars:
+    thsm_client_names: "{{ groups.get('thsm_clients', []) | sort | map('extract', hostvars, 'thsm_enrolled_name') | join(',') }}"
+  register: thsm_created
+  changed_when: thsm_created.rc == 0 and (thsm_created.stdout | from_json).changed
+
+- name: Show the command's warnings
+  ansible.builtin.debug:
+    var: thsm_created.stderr_lines
+  when: thsm_created.stderr != ''
+
+- name: Name the renewal timer
+  ansible.builtin.command:
+    argv: [systemd-escape, --template=thsm-renew@.timer, --path, "{{ thsm_cluster_dir }}"]
+  register: thsm_timer
+  changed_when: false
+
+- name: Renew the certificates automatically
+  ansible.builtin.systemd:
+    name: "{{ thsm_timer.stdout }}"
+    enabled: true
+    state: started
+
+# As its owner, who could make it a link to one of root's files.
+- name: Read the bundle, which has no secrets
+  ansible.builtin.command:
+    argv:
+      [runuser, -u, "{{ thsm_admin }}", --, base64, -w0, "{{ thsm_cluster_dir }}/cluster.bundle"]
+  register: thsm_read
+  changed_when: false
+
+- name: Offer the bundle to the hosts
+  ansible.builtin.set_fact:
+    thsm_offer:
+      bundle: "{{ thsm_read.stdout }}"
+      code: "{{ (thsm_created.stdout | from_json).code }}"

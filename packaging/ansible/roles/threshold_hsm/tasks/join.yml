@@ -1,0 +1,81 @@
+# Every new host gets its bundle and code before the first one joins, because no later run creates the cluster.
+- name: Prepare a new host
+  when: thsm_is_new
+  vars:
+    thsm_offers: >-
+      {{ groups.get('thsm_workstation', []) | map('extract', hostvars) | selectattr('thsm_offer', 'defined')
+         | map(attribute='thsm_offer') | list }}
+  block:
+    - name: Create the directory for the bundle
+      ansible.builtin.file:
+        path: "{{ thsm_pending }}"
+        state: directory
+        mode: "0755"
+
+    - name: Copy the bundle
+      ansible.builtin.copy:
+        content: "{{ (thsm_offers[0].bundle | b64decode if thsm_offers else lookup('file', thsm_bundle)) | string }}"
+        dest: "{{ thsm_pending }}/cluster.bundle"
+        mode: "0644"
+      when: thsm_offers != [] or thsm_bundle != ''
+
+    - name: Copy the code
+      ansible.builtin.copy:
+        content: "{{ thsm_offers[0].code if thsm_offers else thsm_code }}\n"
+        dest: "{{ thsm_pending }}/code"
+        mode: "0644"
+      when: thsm_offers != [] or (thsm_bundle != '' and thsm_code != '')
+
+- name: Find the hosts that are ready to join
+  ansible.builtin.stat:
+    path: "{{ thsm_pending }}/code"
+  register: thsm_ready
+
+- name: Write the lines for the admin workstation
+  ansible.builtin.copy:
+    content: |
+      {% for host in thsm_members %}{% for line in hostvars[host].thsm_lines | default([]) %}
+      {{ line }}
+      {% endfor %}{% endfor %}
+    dest: "{{ thsm_lines_file }}"
+    mode: "0644"
+  delegate_to: localhost
+  become: false
+  throttle: 1
+  when: thsm_is_new and not thsm_ready.stat.exists and thsm_bundle == ''
+
+- name: Review the bundle
+  ansible.builtin.command: thsm join {{ thsm_pending }}/cluster.bundle --dry-run
+  register: thsm_review
+  changed_when: false
+  when: thsm_is_new and not thsm_ready.stat.exists and thsm_bundle != ''
+
+- name: Show what a host needs before it can join
+  ansible.builtin.debug:
+    msg: >-
+      {{ thsm_review.stdout_lines + ['NOT JOINED. Check every line, compare the code with the other administrators, and set thsm_code.']
+         if thsm_bundle != '' else
+         'NOT JOINED. Send ' ~ thsm_lines_file ~ ' to the admin workstation, and set thsm_bundle to the bundle that you get back.' }}
+  when: thsm_is_new and not thsm_ready.stat.exists
+
+- name: Join with the confirmed code
+  when: thsm_ready.stat.exists
+  block:
+    - name: Write the configuration, and start the services
+      ansible.builtin.shell:
+        cmd: thsm --json join cluster.bundle --code "$(cat code)"
+        chdir: "{{ thsm_pending }}"
+      register: thsm_joined
+      changed_when: thsm_joined.rc == 0 and (thsm_joined.stdout | from_json).changed
+
+    - name: Start the monitoring service
+      ansible.builtin.systemd:
+        name: thsm-monitor
+        enabled: true
+        state: started
+      when: "'thsm_auditors' in group_names and thsm_monitor | bool"
+
+    - name: Record that the host has joined
+      ansible.builtin.file:
+        path: "{{ thsm_pending }}"
+        state: absent

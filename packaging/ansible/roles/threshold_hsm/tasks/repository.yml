@@ -1,0 +1,24 @@
+- name: Require a repository
+  ansible.builtin.assert:
+    that: thsm_repository != '' and thsm_repository_key != ''
+    fail_msg: Set thsm_repository and thsm_repository_key. See docs/install/ansible.md.
+    quiet: true
+
+- name: Trust the repository's key
+  ansible.builtin.copy:
+    src: "{{ thsm_repository_key }}"
+    dest: /etc/apt/keyrings/threshold-hsm.asc
+    mode: "0644"
+
+- name: Add the repository
+  ansible.builtin.copy:
+    content: "deb [signed-by=/etc/apt/keyrings/threshold-hsm.asc] {{ thsm_repository }} ./\n"
+    dest: /etc/apt/sources.list.d/threshold-hsm.list
+    mode: "0644"
+
+# By default, apt keeps an old list if it cannot fetch or verify the new one, and so would miss a security update.
+- name: Read the repository
+  ansible.builtin.command: >-
+    apt-get update --error-on=any --no-list-cleanup
+    -o Dir::Etc::sourcelist=sources.list.d/threshold-hsm.list -o Dir::Etc::sourceparts=-
+  changed_when: false

@@ -1,0 +1,29 @@
+thsm_all_roles:
+  - group: thsm_servers
+    dir: /etc/nats
+    enroll: "{{ ['server', thsm_server_name, '--host'] + thsm_server_hosts }}"
+    packages: [threshold-hsm-nats]
+  - group: thsm_nodes
+    dir: /etc/thsm
+    enroll: [node, "{{ thsm_name }}"]
+    packages: []
+  - group: thsm_clients
+    dir: /etc/thsm
+    enroll:
+      - client
+      - "{{ thsm_name }}"
+      - "--pin-source={{ thsm_pin_file }}"
+      - "--recovery-out={{ thsm_recovery_file }}"
+    packages: [threshold-hsm-module]
+  - group: thsm_auditors
+    dir: /etc/thsm-auditor
+    enroll: [auditor, "{{ thsm_name }}"]
+    packages: []
+thsm_roles: "{{ thsm_all_roles | selectattr('group', 'in', group_names) | list }}"
+thsm_packages: "{{ ['threshold-hsm'] + thsm_roles | map(attribute='packages') | flatten }}"
+# All hosts with a role, whatever --limit selects.
+thsm_members: >-
+  {{ thsm_all_roles | map(attribute='group') | select('in', groups) | map('extract', groups) | flatten | unique | sort }}
+# Has the bundle and its code until the host has joined, so that the next run can finish an interrupted one.
+thsm_pending: /var/lib/thsm-ansible
+thsm_units: [thsm-nats, thsm-agent, thsm-node@node, thsm-pkcs11d, thsm-monitor]

@@ -1,0 +1,151 @@
+/** @module The machines of the example inventory as simulated hosts, with a controller that also has the repository and a resolver. */
+import { succeed } from "../../support/run.js";
+import { Hosts } from "../../support/hosts.js";
+
+export const nodes: readonly string[] = ["n1", "n2", "n3", "n4"];
+const nameServers: readonly string[] = ["ns1", "ns2"];
+export const machines: readonly string[] = [...nodes, ...nameServers, "aud", "admin"];
+/** In seconds. Knot renews each RRSIG after a tenth of this. */
+const signatureLifetime = 150;
+
+export interface PlaybookRun {
+  readonly code: number;
+  /** The end of the output. */
+  readonly text: string;
+  /** By host, from the recap. */
+  readonly changes: Readonly<Record<string, number>>;
+}
+
+const address = (host: string): string => `$(getent hosts ${host} | cut -d ' ' -f 1)`;
+const knotConf = (peer: string, action: string, rest: string): string => `server:
+  rundir: /run/knot
+  async-start: on
+  listen: 0.0.0.0@53
+remote:
+  - id: peer
+    address: ${address(peer)}
+acl:
+  - id: peer
+    remote: peer
+    action: ${action}
+${rest}
+    acl: peer`;
+const primary = `keystore:
+  - id: hsm
+    backend: pkcs11
+    config: "pkcs11:token=dns;pin-source=/etc/knot/thsm.pin $(echo /usr/lib/*/pkcs11/libthsm-pkcs11.so)"
+policy:
+  - id: hsm
+    keystore: hsm
+    propagation-delay: 1
+    rrsig-lifetime: ${signatureLifetime}
+    rrsig-refresh: ${0.9 * signatureLifetime}
+    rrsig-pre-refresh: 1
+zone:
+  - domain: example.com
+    dnssec-signing: on
+    dnssec-policy: hsm
+    notify: peer`;
+
+export class AnsibleSite extends Hosts {
+  /** The machines get only what Ansible needs, and the name servers get Knot. */
+  override async boot(): Promise<void> {
+    await this.build();
+    await this.#publish("gpg --batch --passphrase '' --quick-generate-key packages ed25519 sign");
+    await this.tool("up", "ctl");
+    await this.copyTo("ctl", ".", "packaging/ansible");
+    await this.on(
+      "ctl",
+      `apt-get install -y ansible-core curl openssh-client unbound knot-dnsutils /packages/threshold-hsm_*.deb
+      ssh-keygen -t ed25519 -N '' -f .ssh/id_ed25519; echo StrictHostKeyChecking accept-new >.ssh/config
+      printf '[defaults]\\nlog_path=ansible.log\\ninterpreter_python=/usr/bin/python3\\npipelining=true\\n' >ansible.cfg
+      systemd-run python3 -m http.server -d /packages 80; cp /packages/thsm/threshold-hsm.asc .
+      sed 's,https://packages.example.org,http://ctl,; s/20GiB/2GiB/' packaging/ansible/inventory.example.yml >inventory.yml
+      for name in anna bert carla; do thsm custodian create --name $name --out $name; mv $name/*.toml .; done`,
+    );
+    await this.add(...machines);
+  }
+
+  async add(...names: string[]): Promise<void> {
+    await this.tool("up", ...names);
+    const key = await this.on("ctl", "cat .ssh/id_ed25519.pub");
+    await Promise.all(
+      names.map((host) =>
+        this.on(
+          host,
+          `apt-get install -y openssh-server python3-apt ${nameServers.includes(host) ? "knot" : ""}
+          mkdir -p .ssh; echo ${key} >.ssh/authorized_keys; mv /etc/apt/sources.list .`,
+        ),
+      ),
+    );
+  }
+
+  /** Publishes all three packages again, with higher versions. */
+  publishUpdate(): Promise<void> {
+    return this.#publish(`for file in *.deb; do
+      dpkg-deb -R $file ../root; sed -i 's/^Version:.*/&+1/' ../root/DEBIAN/control
+      dpkg-deb -Zzstd -z1 -b ../root $file; rm -r ../root; done`);
+  }
+
+  async #publish(preparation: string): Promise<void> {
+    const script = `project=$PWD; cd "$0"; export GNUPGHOME=$PWD/../gpg; mkdir -p -m 700 "$GNUPGHOME"
+      trap 'gpgconf --kill gpg-agent' EXIT
+      ${preparation}
+      "$project/packaging/build-repository" packages thsm *.deb`;
+    await succeed("bash", ["-ec", script, this.packages], { timeoutMs: 300_000 });
+  }
+
+  async play(playbook: "install" | "update", flags = ""): Promise<PlaybookRun> {
+    const output = await this.on(
+      "ctl",
+      `ansible-playbook -i inventory.yml packaging/ansible/${playbook}.yml ${flags} </dev/null 2>&1 | cat
+      echo \${PIPESTATUS[0]}`,
+    );
+    const recap = output.matchAll(/^(\w+)\.example\.net +: ok=\d+ +changed=(\d+)/gm);
+    return {
+      code: Number(output.split("\n").at(-1)),
+      text: output.slice(-8000),
+      changes: Object.fromEntries(Array.from(recap, ([, host, count]) => [host, Number(count)])),
+    };
+  }
+
+  /** ns1 signs example.com with P-256, ns2 is its secondary, and Unbound has the KSK as its trust anchor. */
+  async serveZone(): Promise<void> {
+    const configure = (text: string): string =>
+      `cat >/etc/knot/knot.conf <<END\n${text}\nEND\nsystemctl restart knot`;
+    const secondary = "zone:\n  - domain: example.com\n    master: peer";
+    await this.on("ns2", configure(knotConf("ns1", "notify", secondary)));
+    await this.on(
+      "ns1",
+      `install -m 640 -g knot thsm.pin /etc/knot
+      printf '@ 1 SOA ns1.example.net. root 1 5 5 1w 1\\n@ 1 NS ns1.example.net.\\n' >/var/lib/knot/example.com.zone
+      ${configure(knotConf("ns2", "transfer", primary))}`,
+    );
+    await this.until("ns2", "knotc zone-read example.com @ RRSIG");
+    const ds = await this.on("ns1", "runuser -u knot -- keymgr example.com ds | head -1");
+    await this.on(
+      "ctl",
+      `cat >/etc/unbound/unbound.conf <<END
+server:
+  trust-anchor: "${ds}"
+  val-sig-skew-min: 0
+  val-sig-skew-max: 0
+stub-zone:
+  name: example.com
+${nameServers.map((host) => `  stub-addr: ${address(host)}`).join("\n")}
+END
+      systemctl reset-failed; systemctl restart unbound`,
+    );
+  }
+
+  /** Queries Unbound once a second during the work. Returns each answer's flags, or kdig's error. */
+  async resolveDuring(work: () => Promise<void>): Promise<string[]> {
+    const query = "kdig @127.0.0.1 +dnssec +retry=0 +timeout=20 example.com SOA 2>&1";
+    await this.on(
+      "ctl",
+      `systemd-run -u queries sh -c 'while sleep 1; do ${query} | grep -m 1 -e Flags: -e ERROR; done >/root/answers'`,
+    );
+    await work();
+    return (await this.on("ctl", "systemctl stop queries; cat answers")).split("\n");
+  }
+}
