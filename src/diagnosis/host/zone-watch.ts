@@ -92,6 +92,8 @@ function entriesOf(
     const usesToken = told?.keys === "token" || known?.usesToken === true;
     // A zone that is no longer signed keeps the margin that it had.
     const margin = told?.refreshMs === undefined ? known : told;
+    // Status excuses every key that was destroyed after the oldest listing, so a dropped zone must not keep its own.
+    const mayReturn = signers.some((one) => one.source === known?.source && !one.isComplete);
     const watched: WatchedZone = {
       keys: [],
       ...known,
@@ -106,7 +108,7 @@ function entriesOf(
       refreshMs: told?.refreshMs ?? refreshMs ?? margin?.refreshMs,
       addsTtl: margin?.addsTtl === true,
       isOffline: margin?.isOffline === true,
-      listing: told === undefined ? known?.listing : told.listing,
+      listing: told === undefined && mayReturn ? known?.listing : told?.listing,
     };
     return { watched, verdict: {}, ...(signer && told && { signer, told }) };
   });

@@ -1,6 +1,6 @@
 /** @module What an operator's status says of the zones that a real Knot or BIND signs, after each report of the name server. */
 import { existsSync } from "node:fs";
-import { readFile, rename, rm, writeFile } from "node:fs/promises";
+import { appendFile, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { connect, createServer } from "node:net";
 import { pipeline } from "node:stream";
 import { expect } from "chai";
@@ -55,7 +55,11 @@ describe("the zones of a name server", function () {
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    const prepare = ({ dir }: TestCluster): Promise<unknown> =>
+      Promise.all(
+        [1, 2, 3].map((i) => appendFile(`${dir}/nodes/n${i}/node.toml`, "destroyDelayDays = 7\n")),
+      );
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, prepare });
   });
   after(() => cluster?.close());
 
@@ -193,6 +197,11 @@ describe("the zones of a name server", function () {
         async () => !(await knot.knotc("zone-status")).text.includes("m.test"),
       );
       expect(await report()).to.deep.equal({ ...healthy, "m.test": "refused" });
+      // The dropped zone must not hide the loss of another zone's key.
+      const { keyId } = status.margins.find(({ name }) => name?.startsWith("a.test "))!;
+      await cluster.thsmJson("key", "destroy", keyId, "--wait");
+      expect(await report()).to.include({ "a.test": "key-lost" });
+      await cluster.thsmJson("key", "keep", keyId);
       await destroyKeys("m.test");
       expect(await report()).to.deep.equal({ "a.test": "valid" });
     });
