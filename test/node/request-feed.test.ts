@@ -14,6 +14,8 @@ import { VirtualClock } from "../support/virtual-clock.js";
 const members = ["alice", "bob"].map((name) => ({ name, role: "client" }));
 const upTo = (last: number, first = 1): number[] =>
   Array.from({ length: last - first + 1 }, (_, at) => first + at);
+/** A nanosecond apart. */
+const timeOf = (seq: number): string => `2027-01-01T00:00:00.${String(seq).padStart(9, "0")}Z`;
 
 class World {
   readonly stream: StoredMessage[] = [];
@@ -24,6 +26,8 @@ class World {
   /** Requests up to this one have expired. */
   expired = 0;
   failure: Error | undefined;
+  /** How far the server that reports the state is behind. */
+  lag = 0;
   reads = 0;
   feed!: RequestFeed;
   poll!: RequestPoll;
@@ -33,7 +37,7 @@ class World {
     for (let i = 0; i < count; i++) {
       const seq = this.stream.length + 1;
       const subject = `thsm.v1.req.${client}.session.${seq}`;
-      this.stream.push({ seq, subject, hash: `hash ${seq}`, time: `${seq}` } as StoredMessage);
+      this.stream.push({ seq, subject, hash: `hash ${seq}`, time: timeOf(seq) } as StoredMessage);
     }
     return this.stream.length;
   }
@@ -48,7 +52,7 @@ class World {
       log: silentLogger,
       stored: this.stream.length,
       seen,
-      isOver: (time) => Number(time) <= this.expired,
+      isOver: (time) => time <= timeOf(this.expired),
       record: ({ seq }) => Promise.resolve(void this.recorded.add(seq)),
       handle: ({ seq }) => this.handled.push(seq),
     });
@@ -79,7 +83,7 @@ class World {
       return found.map((message) => ({ seq: message.seq, message }));
     };
     return {
-      state: () => Promise.resolve({ first: this.first, last: this.stream.length }),
+      state: () => Promise.resolve({ first: this.first, last: this.stream.length - this.lag }),
       replay: (_stream: string, from: number, to: number) => read(from, to),
       nextEntry: (_stream: string, filter: string, from: number) =>
         Promise.resolve(
@@ -194,6 +198,16 @@ describe("the requests that reach a node", () => {
       expect(await admitted(10, 1, 10_000)).to.equal(10);
     });
 
+    it("are no more if the poll reads older ones in between", async () => {
+      world.start();
+      let sum = 0;
+      for (let i = 0; i < 15; i++) {
+        sum += await admitted(100, 0.1, 1000 + 10 * i);
+        world.feed.admits(1, "thsm.v1.req.bob.session.0", new Date(i).toISOString(), "poll");
+      }
+      expect(sum).to.equal(512);
+    });
+
     it("are all those of a client that stays within the limit", async () => {
       world.start();
       expect(await admitted(1900, 0.5)).to.equal(1900);
@@ -212,6 +226,15 @@ describe("the requests that reach a node", () => {
     world.push(world.store());
     await clock.advance(30);
     expect(world.handled).to.include(lost).and.to.have.length.below(2000);
+  });
+
+  it("include lost ones that a lagging server does not have yet", async () => {
+    world.start().lag = 4;
+    world.push(world.store(5));
+    await clock.advance(100);
+    world.lag = 0;
+    await clock.advance(1000);
+    expect(world.sorted).to.deep.equal(upTo(5));
   });
 
   it("include those of many gaps", async () => {

@@ -4,7 +4,7 @@
  * checkpoints, `CheckpointResume` or the node's own consumer supplies the older ones.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { describeError } from "../../errors.js";
+import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
 import { ReadDenied } from "../../streams/questions.js";
@@ -73,8 +73,8 @@ export class RequestFeed {
   readonly #skipped: Gap[] = [];
   /** By sequence number modulo `remembered`. */
   readonly #recent = new Map<number, { readonly seq: number; readonly hash: string }>();
-  /** By client. */
-  readonly #windows = new Map<string, Window>();
+  /** By client. The sources are at different places in the stream, so in a shared window each would restart the other's count. */
+  readonly #windows = { consumer: new Map<string, Window>(), poll: new Map<string, Window>() };
   #isReading = false;
 
   /** Starts to read what an earlier run has missed or left unanswered. */
@@ -86,18 +86,23 @@ export class RequestFeed {
   }
 
   /** Counts a request against its sender's rate. After false, the feed reads the request later. Otherwise call `take`. */
-  admits(seq: number, subject: string, time: string = ""): boolean {
+  admits(
+    seq: number,
+    subject: string,
+    time: string = "",
+    source: "consumer" | "poll" = "consumer",
+  ): boolean {
     // Invented names share one count.
     const [, , , named] = subject.split(".", 4);
     const sender = this.#options.cluster.members.find(({ name }) => name === named)?.name ?? "";
     const [nowMs, storedMs] = [performance.now(), Date.parse(time)];
-    let window = this.#windows.get(sender);
+    let window = this.#windows[source].get(sender);
     if (!window || nowMs >= window.endMs || Math.abs(storedMs - window.storedMs) >= windowMs) {
       // A flood that continues is read later as a whole.
       const goesOn = window !== undefined && window.count > maxPerWindow && nowMs < window.endMs;
       const limit = goesOn ? 0 : maxPerWindow;
       window = { count: 0, limit, storedMs, endMs: nowMs + longestWindowMs };
-      this.#windows.set(sender, window);
+      this.#windows[source].set(sender, window);
     }
     if (++window.count <= window.limit) return true;
     this.#miss(this.newest + 1, seq - 1);
@@ -192,6 +197,9 @@ export class RequestFeed {
     if (!gap.isStarted) {
       gap.isStarted = true;
       const { first = 1, last = 0 } = (await reader.state(streamNames.requests)) ?? {};
+      // A server without a leader answers from its own replica, which may lag.
+      if (last < gap.to && (gap.failures ?? 0) < maxFailures)
+        throw new HsmError("ERR_BROKER", "NATS does not have the missed requests yet");
       [gap.from, gap.to] = [Math.max(first, gap.from), Math.min(last, gap.to)];
     }
     const from = Math.max(gap.from, gap.to - rangeSize + 1);

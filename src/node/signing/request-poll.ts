@@ -119,7 +119,7 @@ export class RequestPoll {
       const entry = await reader.nextEntry(streamNames.requests, filter, after + 1);
       if (entry === undefined || entry.seq <= after || signal.aborted) return undefined;
       const { subject, time } = "message" in entry ? entry.message : { subject: filter, time: "" };
-      if (!feed.admits(entry.seq, subject, time)) return undefined;
+      if (!feed.admits(entry.seq, subject, time, "poll")) return undefined;
       void feed.take(entry);
       return entry.seq;
     } catch (error) {
