@@ -1,5 +1,6 @@
 /** @module The rules for the output files that a command's flags name. They apply before the command runs. */
-import { resolve } from "node:path";
+import { existsSync } from "node:fs";
+import { basename, resolve } from "node:path";
 import type { Command } from "commander";
 import { HsmError } from "../errors.js";
 import { beforeLeavingRoot } from "../process/service-user.js";
@@ -15,9 +16,16 @@ const secrets: Readonly<Record<string, RegExp>> = {
   "a private key":
     /^-----BEGIN [A-Z ]*PRIVATE KEY-----|^Private-key-format:|^SU[A-Z2-7]{56}$|"thsm-custodian-key"|"protection":\s*"(pin|none)"/m,
   "a key share": /^THSMKS/,
+  "a node's secret": /"salt":\s*"[\w-]+",\s*"sealed":/,
   "a key's backup": /^\s*\{[^{]*"thsm-key-backup"/,
   "a passphrase": /^\w{5}(-\w{5}){5}\s*$/,
 };
+
+function secretIn(file: string, text: string): string | undefined {
+  // A node's unsealed secret is random bytes, so only its name identifies it.
+  if (/^secret(\.next)?$/.test(basename(file)) && existsSync(file)) return "a node's secret";
+  return Object.entries(secrets).find(([, form]) => form.test(text))?.[0];
+}
 
 /** @throws HsmError `ERR_CONFLICT` if an output would replace a secret */
 export async function prepareOutputs(_: Command, action: Command): Promise<void> {
@@ -31,7 +39,7 @@ export async function prepareOutputs(_: Command, action: Command): Promise<void>
   }
   for (const file of files) {
     const text = await beginningOf(file);
-    const [secret] = Object.entries(secrets).find(([, form]) => form.test(text)) ?? [];
+    const secret = secretIn(file, text);
     if (secret !== undefined) {
       const reason = `${file} holds ${secret}, and was not overwritten: specify another output file`;
       throw new HsmError("ERR_CONFLICT", reason);

@@ -46,8 +46,11 @@ export async function chooseKey(
     keys.flatMap(({ keyId }) => catalog.get(keyId) ?? []);
   let found = infosOf(keysNamed(active, wanted));
   const hasTag = tagTest(wanted);
-  if (found.length === 0 && byTag && hasTag !== undefined)
-    found = infosOf(active).filter((key) => dnskeysOf(key).some(hasTag));
+  // One key's tag may be another's id prefix or CKA_ID. Neither may win, even where a tag selects no key.
+  if (hasTag !== undefined && (byTag || found.length > 0) && found[0]?.label !== wanted) {
+    const named = new Set(found.map(({ keyId }) => keyId));
+    found = infosOf(active).filter((key) => named.has(key.keyId) || dnskeysOf(key).some(hasTag));
+  }
   const [key, another] = found;
   if (key === undefined) {
     const hint = byTag || hasTag === undefined ? "" : ". This command takes no key tag";

@@ -2,14 +2,18 @@
 import { keyTagOf, type Dnskey } from "../dns/dnskey.js";
 import type { KeySummary } from "../keys/key-summary.js";
 
+/** p11tool puts colons between the bytes of a CKA_ID. */
+export function hexOf(name: string): string {
+  return name.trim().toLowerCase().replaceAll(":", "");
+}
+
 /** The keys with this label, or else with this id, or else with this id prefix or CKA_ID. */
 export function keysNamed<T extends Pick<KeySummary, "keyId" | "label" | "id">>(
   keys: readonly T[],
   name: string,
   shortestPrefix: number = 4,
 ): T[] {
-  // p11tool puts colons between the bytes of a CKA_ID.
-  const hex = name.trim().toLowerCase().replaceAll(":", "");
+  const hex = hexOf(name);
   const matches = [
     keys.filter(({ label }) => label === name),
     keys.filter(({ keyId }) => keyId === hex),

@@ -124,11 +124,18 @@ describe("the commands of an installation", function () {
   it("replace no secret with an output", async () => {
     writeFileSync(at("share"), "THSMKS\0\u0001");
     const secrets = ["n1/identity.json", "c1/identity.json", "n1/login.nk", "n1/key.pem", "share"];
-    for (const file of [...secrets, "anna/anna.custodian.key", "paper"])
+    writeFileSync(at("secret"), Buffer.alloc(32, 0xab));
+    writeFileSync(at("sealed"), '{"version":1,"salt":"AA","sealed":"AA","recovery":"AA"}');
+    for (const file of [...secrets, "secret", "sealed", "anna/anna.custodian.key", "paper"])
       await expectFailure(`custodian approve request --key k --out ${file}`, "ERR_CONFLICT");
     await expectFailure("--config none sign --key k -o paper mail", "holds a passphrase");
     await expectFailure("--config none sign --key k -o ./mail mail", "is also an input");
     expect((await thsm("--config none sign --key k -o mail pin")).text).not.to.include("mail");
+  });
+
+  it("do not take a number of seconds for the key to destroy", async () => {
+    const { code: exitCode, text } = await thsm("--config none key destroy --wait 10");
+    expect([exitCode, text]).to.match(/^1,.*missing required argument 'key'/);
   });
 
   it("end with one line and exit code 2 if the result cannot be written", async () => {

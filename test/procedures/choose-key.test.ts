@@ -57,6 +57,20 @@ describe("the names of a key", () => {
     await failure(idToDestroy(client, undefined, "01"), "ERR_INVALID_ARGUMENT");
   });
 
+  it("select no key to destroy if they also fit another in any way", async () => {
+    expect(tag).to.be.above(999);
+    const prefixed = { ...keyWith("2", "prefixed", "22"), keyId: `${tag}`.padEnd(32, "2") };
+    const others = [prefixed, keyWith("3", "gone", "eeee", "destroyed"), keyWith("4", "22", "44")];
+    keys.push(...others);
+    try {
+      await failure(chooseKey(client, undefined, `${tag}`), "ERR_INVALID_ARGUMENT");
+      for (const name of [`${tag}`, "eeee", "22"])
+        await failure(idToDestroy(client, undefined, name), "ERR_INVALID_ARGUMENT");
+    } finally {
+      keys.splice(-others.length);
+    }
+  });
+
   it("select a key to destroy or revive, except for the tag", async () => {
     expect(await idToDestroy(client, undefined, zsk.id)).to.equal(zsk.keyId);
     expect(await idToDestroy(client, undefined, old.keyId)).to.equal(old.keyId);

@@ -74,18 +74,21 @@ interface DestroyFlags {
   readonly wait?: string | true;
 }
 
-/** In `--wait LABEL`, the optional value of the flag has taken the only argument. */
+const secondsForm = /^[1-9]\d{0,8}$/;
+
+/** In `--wait LABEL`, the optional value of the flag has taken the only argument. `--wait 10` lacks the key, even if one has that CKA_ID. */
 function argumentsOf(
   named: string | undefined,
   { wait }: DestroyFlags,
   command: Command,
 ): { wanted: string; seconds: number | undefined } {
   if (named === undefined) {
-    if (typeof wait !== "string") command.error("error: missing required argument 'key'");
+    if (typeof wait !== "string" || secondsForm.test(wait))
+      command.error("error: missing required argument 'key'");
     return { wanted: wait, seconds: Infinity };
   }
   if (typeof wait !== "string") return { wanted: named, seconds: wait && Infinity };
-  if (!/^[1-9]\d{0,8}$/.test(wait)) {
+  if (!secondsForm.test(wait)) {
     command.error("error: option '--wait [seconds]' expects a positive number");
   }
   return { wanted: named, seconds: Number(wait) };

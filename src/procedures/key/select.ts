@@ -16,7 +16,7 @@ import { maxListedKeys } from "../../streams/wire/beats.js";
 import { keysText } from "../../util/key-groups.js";
 import { oneLine } from "../../util/one-line.js";
 import { chooseKey } from "../choose-key.js";
-import { keysNamed } from "../key-name.js";
+import { hexOf, keysNamed } from "../key-name.js";
 
 export async function inTokens<T>(
   { tokens }: Pick<HsmClient, "tokens">,
@@ -116,10 +116,15 @@ export async function idToDestroy(
 ): Promise<string> {
   const known = [...(await client.keyCatalog()).summaries()];
   if (!known.some(({ keyId }) => keyId === wanted)) {
-    const { keyId, label } = await chooseKey(client, token, wanted, { byTag: false });
-    // A repeated command must not move on from a label to another key's CKA_ID.
-    if (label === wanted || !known.some((one) => one.label === wanted)) return keyId;
-    const text = `${JSON.stringify(wanted)} names the key ${keyId}, but is also another key's label: specify the id`;
+    const { keyId } = await chooseKey(client, token, wanted, { byTag: false });
+    // The name must not fit another key in another way. A repeated command would move on to that key.
+    const rivals = [
+      known.filter((one) => one.label === wanted),
+      known.filter((one) => one.id === hexOf(wanted)),
+    ];
+    if (rivals.every((same) => same.length === 0 || same.some((one) => one.keyId === keyId)))
+      return keyId;
+    const text = `${JSON.stringify(wanted)} names the key ${keyId}, but is also another key's label or CKA_ID: specify the id`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
   if (token !== undefined) await requireToken(client, token, wanted);
