@@ -114,6 +114,7 @@ export class AnsibleSite extends Hosts {
     const configure = (text: string): string =>
       `cat >/etc/knot/knot.conf <<END\n${text}\nEND\nsystemctl restart knot`;
     const secondary = "zone:\n  - domain: example.com\n    master: peer";
+    await this.on("ns2", `echo 'refresh = "60s"' >/etc/thsm/zones.toml`);
     await this.on("ns2", configure(knotConf("ns1", "notify", secondary)));
     await this.on(
       "ns1",

@@ -55,7 +55,9 @@ needs(bootableHosts(), installed("go"), installed("gpg")).describe("the playbook
     };
     expect(await found("ctl", "lines.txt"), "the control").to.be.above(0);
     expect(await found("ns1", "thsm.pin thsm.recovery /etc/thsm/*.nk")).to.equal(0);
-    expect(await found("n1", "/etc/thsm/*.{identity,nk} /etc/nats/tls/server.key")).to.equal(0);
+    expect(
+      await found("n1", "/etc/thsm/{login.nk,key.pem} <(grep secret /etc/thsm/identity.json)"),
+    ).to.equal(0);
   });
 
   step("change nothing in a second run, even with an update and a stopped node", async () => {
