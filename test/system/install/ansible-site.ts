@@ -58,7 +58,7 @@ export class AnsibleSite extends Hosts {
       "ctl",
       `apt-get install -y ansible-core curl openssh-client unbound knot-dnsutils /packages/threshold-hsm_*.deb
       ssh-keygen -t ed25519 -N '' -f .ssh/id_ed25519; echo StrictHostKeyChecking accept-new >.ssh/config
-      printf '[defaults]\\nlog_path=ansible.log\\ninterpreter_python=/usr/bin/python3\\npipelining=true\\n' >ansible.cfg
+      printf '[defaults]\\nlog_path=ansible.log\\ninterpreter_python=/usr/bin/python3\\ninject_facts_as_vars=false\\npipelining=true\\n' >ansible.cfg
       systemd-run python3 -m http.server -d /packages 80; cp /packages/thsm/threshold-hsm.asc .
       sed 's,https://packages.example.org,http://ctl,; s/20GiB/2GiB/' packaging/ansible/inventory.example.yml >inventory.yml
       for name in anna bert carla; do thsm custodian create --name $name --out $name; mv $name/*.toml .; done`,

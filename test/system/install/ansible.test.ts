@@ -25,7 +25,8 @@ needs(bootableHosts(), installed("go"), installed("gpg")).describe("the playbook
   async function refusesUpdate(reason: string, flags = ""): Promise<void> {
     const { code, text, changes } = await site.play("update", `-e thsm_status_attempts=1 ${flags}`);
     expect(text).to.include(reason);
-    expect([code, changes], text).to.deep.equal([2, { n1: 0 }]);
+    expect([code, Object.keys(changes)], text).to.deep.equal([2, ["n1"]]);
+    expect(await site.on("n1", "apt list -qq --upgradable")).to.include("threshold-hsm/");
   }
 
   const isHealthy = (): Promise<void> => site.until("aud", "thsm status || ! sleep 5");
@@ -34,6 +35,22 @@ needs(bootableHosts(), installed("go"), installed("gpg")).describe("the playbook
     const { text } = await succeeds("install", "-vvv --limit n1.example.net,admin.example.net");
     expect(text).to.include("NOT JOINED");
     await site.on("admin", "test ! -e /home/thsm-admin");
+  });
+
+  step("let no host set a variable, or add a member", async () => {
+    const usual =
+      "ANSIBLE_INJECT_FACT_VARS=true ansible-playbook -i inventory.yml packaging/ansible/install.yml";
+    expect(await site.on("ctl", `${usual} </dev/null 2>&1 | cat`)).to.include(
+      "Set ANSIBLE_INJECT_FACT_VARS",
+    );
+    const doubling = String.raw`/usr/bin/thsm "$@" | sed "s/thsm1:[^\"]*/&&/"`;
+    await site.on(
+      "n1",
+      `printf '#!/bin/sh\\n%s\\n' '${doubling}' | install /dev/stdin /usr/local/bin/thsm`,
+    );
+    const { code, text } = await site.play("install", "--limit n1.example.net");
+    await site.on("n1", "rm /usr/local/bin/thsm");
+    expect([code, text]).to.match(/^2,[^]*other than its own line/);
   });
 
   step("install the cluster, which then signs a zone", async () => {

@@ -31,6 +31,17 @@
   register: thsm_created
   changed_when: thsm_created.rc == 0 and (thsm_created.stdout | from_json).changed
 
+- name: Require the inventory's members, in their roles
+  ansible.builtin.assert:
+    that: thsm_actual | sort == thsm_members | map('extract', hostvars, 'thsm_enrolled_as') | flatten | sort
+    fail_msg: >-
+      The members differ from the inventory: {{ thsm_actual | join(', ') }}. A host may be compromised.
+      No host has joined. Delete {{ thsm_cluster_dir }} before the next run.
+    quiet: true
+  vars:
+    thsm_listed: "{{ (thsm_created.stdout | from_json).members }}"
+    thsm_actual: "{{ thsm_listed | map(attribute='role') | zip(thsm_listed | map(attribute='name')) | map('join', ' ') | list }}"
+
 - name: Show the command's warnings
   ansible.builtin.debug:
     var: thsm_created.stderr_lines

@@ -7,6 +7,9 @@
     thsm_lacks_spare: >-
       {{ ('thsm_nodes' in group_names and thsm_seen.standing.nodes.spare | default(1) < 1)
          or ('thsm_servers' in group_names and thsm_seen.standing.servers.spare | default(0) < 1) }}
+    thsm_is_fit: >-
+      {{ thsm_seen.standing.signing | default('') == 'works' and thsm_warnings == []
+         and (thsm_allow_outage | bool or not thsm_lacks_spare | bool) }}
   block:
     - name: Check the status {{ thsm_moment }}
       ansible.builtin.command: thsm --json status
@@ -15,14 +18,14 @@
       failed_when: false
       # The JSON has every key. The next task shows what matters.
       no_log: true
-      until:
-        - thsm_seen.standing.signing | default('') == 'works'
-        - thsm_warnings == []
-        - thsm_allow_outage | bool or not thsm_lacks_spare | bool
+      until: thsm_is_fit | bool
       retries: "{{ thsm_status_attempts }}"
       delay: 5
-  rescue:
+      ignore_errors: true
+
+    # With failed_when, Ansible counts the task above as successful even after its last attempt.
     - name: Stop the update
+      when: not thsm_is_fit | bool
       ansible.builtin.fail:
         msg:
           stopped: >-

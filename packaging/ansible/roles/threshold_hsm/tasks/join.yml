@@ -26,6 +26,12 @@
         mode: "0644"
       when: thsm_offers != [] or (thsm_bundle != '' and thsm_code != '')
 
+    - name: Discard the code of an earlier attempt
+      ansible.builtin.file:
+        path: "{{ thsm_pending }}/code"
+        state: absent
+      when: thsm_offers == [] and thsm_bundle != '' and thsm_code == ''
+
 - name: Find the hosts that are ready to join
   ansible.builtin.stat:
     path: "{{ thsm_pending }}/code"
@@ -63,19 +69,28 @@
   block:
     - name: Write the configuration, and start the services
       ansible.builtin.shell:
-        cmd: thsm --json join cluster.bundle --code "$(cat code)"
+        cmd: thsm join cluster.bundle --code "$(cat code)"
         chdir: "{{ thsm_pending }}"
       register: thsm_joined
-      changed_when: thsm_joined.rc == 0 and (thsm_joined.stdout | from_json).changed
+      # Exit code 3 means that the host has joined, and has a fault.
+      changed_when: thsm_joined.rc in [0, 3]
+      # A failure here would leave the other hosts pending, although they have joined.
+      failed_when: false
 
     - name: Start the monitoring service
       ansible.builtin.systemd:
         name: thsm-monitor
         enabled: true
         state: started
-      when: "'thsm_auditors' in group_names and thsm_monitor | bool"
+      when: thsm_joined is changed and 'thsm_auditors' in group_names and thsm_monitor | bool
 
     - name: Record that the host has joined
       ansible.builtin.file:
         path: "{{ thsm_pending }}"
         state: absent
+      when: thsm_joined is changed
+
+    - name: Report a failure or a fault
+      ansible.builtin.fail:
+        msg: "{{ thsm_joined.stderr_lines + thsm_joined.stdout_lines }}"
+      when: thsm_joined.rc != 0

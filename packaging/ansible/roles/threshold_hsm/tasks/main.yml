@@ -1,11 +1,6 @@
 - name: Configure apt
   ansible.builtin.import_tasks: repository.yml
 
-# Only update.yml upgrades, because it takes one machine at a time.
-- name: Install the packages
-  ansible.builtin.apt:
-    name: "{{ thsm_packages }}"
-
 - name: Find the roles that have joined
   ansible.builtin.stat:
     path: "{{ item }}/cluster.toml"
@@ -17,6 +12,12 @@
 - name: Leave alone a host that has joined
   ansible.builtin.set_fact:
     thsm_is_new: "{{ thsm_roles != [] and thsm_configured.results | selectattr('stat.exists') | list == [] }}"
+
+# Only update.yml upgrades, because it takes one machine at a time.
+- name: Install the packages
+  ansible.builtin.apt:
+    name: "{{ thsm_packages }}"
+  when: thsm_is_new or thsm_roles == []
 
 - name: Enroll a new host
   ansible.builtin.import_tasks: enroll.yml
