@@ -198,7 +198,8 @@ describe("the zones of a name server", function () {
       );
       expect(await report()).to.deep.equal({ ...healthy, "m.test": "refused" });
       // The dropped zone must not hide the loss of another zone's key.
-      const { keyId } = status.margins.find(({ name }) => name?.startsWith("a.test "))!;
+      const [key] = status.zones!.find(({ zone }) => zone === "a.test")!.keys;
+      const { keyId } = status.margins.find(({ name }) => name === `a.test ${key}`)!;
       await cluster.thsmJson("key", "destroy", keyId, "--wait");
       expect(await report()).to.include({ "a.test": "key-lost" });
       await cluster.thsmJson("key", "keep", keyId);
