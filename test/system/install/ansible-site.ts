@@ -144,7 +144,7 @@ END
     const query = "kdig @127.0.0.1 +dnssec +retry=0 +timeout=20 example.com SOA 2>&1";
     await this.on(
       "ctl",
-      `systemd-run -u queries sh -c 'while sleep 1; do ${query} | grep -m 1 -e Flags: -e ERROR; done >/root/answers'`,
+      `systemd-run -u queries sh -c 'while sleep 1; do ${query} | grep -m 1 -e Flags: -e ERROR:; done >/root/answers'`,
     );
     await work();
     return (await this.on("ctl", "systemctl stop queries; cat answers")).split("\n");
