@@ -59,6 +59,8 @@ export interface CreatedCluster extends Partial<WrittenBundle> {
     readonly role: string;
     readonly name: string;
     readonly fingerprint: string;
+    /** Only for a NATS server: the names and addresses in its line. */
+    readonly hosts?: readonly string[] | undefined;
   }[];
 }
 
@@ -125,6 +127,7 @@ export async function createCluster(
     role: part.role,
     name: part.name,
     fingerprint: fingerprintOf(part),
+    hosts: part.hosts,
   }));
   const tolerances = describeTolerances(plan, parties, bundles);
   const changed = earlier === undefined;

@@ -79,6 +79,8 @@ needs(bootableHosts(), installed("go"), installed("gpg")).describe("the playbook
 
   step("change nothing in a second run, even with an update and a stopped node", async () => {
     await site.publishUpdate();
+    const checked = await succeeds("update", "--check --limit n1.example.net");
+    expect(checked.changes).to.deep.equal({ n1: 1 });
     await site.on("n4", "systemctl stop thsm-node@node");
     const { changes } = await succeeds("install");
     expect(changes).to.deep.equal(Object.fromEntries(machines.map((host) => [host, 0])));

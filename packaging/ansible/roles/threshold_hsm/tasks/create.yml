@@ -31,15 +31,19 @@
   register: thsm_created
   changed_when: thsm_created.rc == 0 and (thsm_created.stdout | from_json).changed
 
-- name: Require the inventory's members, in their roles
+- name: Require the inventory's members, with their roles and addresses
   ansible.builtin.assert:
-    that: thsm_actual | sort == thsm_members | map('extract', hostvars, 'thsm_enrolled_as') | flatten | sort
+    that:
+      - thsm_actual | sort == thsm_members | map('extract', hostvars, 'thsm_enrolled_as') | flatten | sort
+      # A server gets certificates for every address in its line.
+      - thsm_addresses == groups.thsm_servers | sort | map('extract', hostvars, 'thsm_enrolled_hosts') | list
     fail_msg: >-
-      The members differ from the inventory: {{ thsm_actual | join(', ') }}. A host may be compromised.
-      No host has joined. Delete {{ thsm_cluster_dir }} before the next run.
+      The members differ from the inventory: {{ thsm_actual | join(', ') }}, with servers at {{ thsm_addresses }}.
+      A host may be compromised. No host has joined. Delete {{ thsm_cluster_dir }} before the next run.
     quiet: true
   vars:
     thsm_listed: "{{ (thsm_created.stdout | from_json).members }}"
+    thsm_addresses: "{{ thsm_listed | selectattr('role', '==', 'server') | map(attribute='hosts') | list }}"
     thsm_actual: "{{ thsm_listed | map(attribute='role') | zip(thsm_listed | map(attribute='name')) | map('join', ' ') | list }}"
 
 - name: Show the command's warnings

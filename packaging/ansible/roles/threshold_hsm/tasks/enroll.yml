@@ -35,6 +35,7 @@
     thsm_lines: "{{ thsm_enrolled.results | map(attribute='stdout') | map('from_json') | map(attribute='line') | list }}"
     # Other hosts cannot read this host's defaults.
     thsm_enrolled_name: "{{ thsm_name }}"
+    thsm_enrolled_hosts: "{{ thsm_server_hosts }}"
     thsm_enrolled_as: "{{ thsm_roles | map(attribute='enroll.0') | zip(thsm_roles | map(attribute='enroll.1')) | map('join', ' ') | list }}"
 
 - name: Name the file with the recovery passphrase

@@ -22,6 +22,7 @@
     content: "deb [signed-by=/etc/apt/keyrings/threshold-hsm.asc] {{ thsm_repository }} ./\n"
     dest: /etc/apt/sources.list.d/threshold-hsm.list
     mode: "0644"
+  register: thsm_source
 
 # By default, apt keeps an old list if it cannot fetch or verify the new one, and so would miss a security update.
 - name: Read the repository
@@ -29,3 +30,5 @@
     apt-get update --error-on=any --no-list-cleanup
     -o Dir::Etc::sourcelist=sources.list.d/threshold-hsm.list -o Dir::Etc::sourceparts=-
   changed_when: false
+  check_mode: false
+  when: not (ansible_check_mode and thsm_source is changed)
