@@ -29,11 +29,12 @@ function isShown({ way, reply }: Packet, { member }: Link): boolean {
   return isDelivery && member === victim;
 }
 
-/** The node would otherwise read the true requests itself. */
-function isRead({ way, subject }: Packet, { member }: Link): boolean {
-  return (
-    way === "up" && member === victim && subject === `$JS.API.DIRECT.GET.${streamNames.requests}`
-  );
+/** The node would otherwise read the true requests itself. The reply to an earlier read may still be on its way. */
+function isRead({ way, subject, headers }: Packet, { member }: Link): boolean {
+  if (member !== victim) return false;
+  return way === "up"
+    ? subject === `$JS.API.DIRECT.GET.${streamNames.requests}`
+    : headers.includes(`Nats-Stream: ${streamNames.requests}`);
 }
 
 describe("a broker that shows one node another history", function () {
@@ -108,9 +109,15 @@ describe("a broker that shows one node another history", function () {
       let held: Packet | undefined;
       let swapped = 0;
       const known = await stored();
+      const shown = new Set<number>();
       place.proxy.lie = (packet, link) => {
         if (isRead(packet, link)) return [];
-        if (!isShown(packet, link) || Number(packet.reply.split(".")[5]) <= known) return [packet];
+        const seq = Number(packet.reply.split(".")[5]);
+        if (!isShown(packet, link) || seq <= known) return [packet];
+        // A second delivery would be swapped with the first, or would reveal the true order.
+        if (shown.has(seq)) return [];
+        shown.add(seq);
+        if (swapped > 0) return [packet];
         if (held === undefined) {
           held = packet;
           return [];
@@ -124,7 +131,6 @@ describe("a broker that shows one node another history", function () {
         await sign();
         return swapped > 0 && held === undefined;
       });
-      place.proxy.lie = (packet, link) => (isRead(packet, link) ? [] : [packet]);
       await expectWitnesses(nodeNames.length - 1);
       await until(
         "its checkpoint is on record",
