@@ -1,6 +1,6 @@
 /** How requests reach the nodes of a cluster with agents: through the shared consumer, and when that fails them. */
 import { randomBytes } from "node:crypto";
-import { readdir } from "node:fs/promises";
+import { readdir, readFile, writeFile } from "node:fs/promises";
 import type { JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { headers, type NatsConnection } from "nats";
@@ -53,17 +53,13 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       await site.start();
       await Promise.all(nodes.map(restart));
       [operator, manager] = [await site.connect("op"), await site.manager()];
-      client = await connect({ configFile: site.at("alice/client.toml"), log: silentLogger });
-      const key = {
-        token: "zones",
-        label: "k",
-        algorithm: "rsa",
-        bits: 1024,
-        threshold: 3,
-      } as const;
-      const { keyId } = await client.generateKey(key);
+      const configFile = site.at("alice/client.toml");
+      await writeFile(configFile, `threshold = 3\n${await readFile(configFile, "utf8")}`);
+      client = await connect({ configFile, log: silentLogger });
+      const key = await client.generateKey({ token: "zones", label: "k", modulusBits: 1024 });
+      expect(key.threshold).to.equal(nodes.length);
       const session = await client.openSession("zones", "test");
-      const input = { keyId, encoding: "pkcs1v15", hash: "sha256" } as const;
+      const input = { keyId: key.keyId, encoding: "pkcs1v15", hash: "sha256" } as const;
       sign = () => session.sign({ ...input, data: randomBytes(32) }, { timeoutMs: 100_000 });
       await sign();
       expect(await consumers()).to.equal("nodes");
