@@ -2,6 +2,7 @@ import { expect } from "chai";
 import { createHash, generateKeyPairSync } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js";
 import { weigh } from "../../src/evidence/evidence.js";
 import { messagesOf } from "../../src/evidence/ledger.js";
@@ -265,7 +266,8 @@ describe("a lying node among five", function () {
   });
 
   // Grace, charge and withdrawal take their seconds.
-  it("is a suspect no more when its missing shares turn up", async () => {
+  it("is a suspect no more when its missing shares turn up", async function () {
+    this.timeout(240_000);
     const three = nodeOf(3);
     const client = await open();
     try {
@@ -273,7 +275,9 @@ describe("a lying node among five", function () {
         "the charge",
         async () => {
           // A client watches a limited number of missing shares, and keeps its suspicion if there are more.
-          three.isPastStream = three.withheld.length < 8;
+          three.isPastStream = three.withheld.length < 3;
+          // A faster client checks only a sample, and reuses the others' subjects. A late share would then cover a newer one.
+          await delay(250);
           await sign(client, 1);
           return (await standings("n3"))[0] !== undefined || undefined;
         },
@@ -282,7 +286,8 @@ describe("a lying node among five", function () {
       for (const message of three.withheld) await three.publisher.publish(message);
       const lifted = async (): Promise<true | undefined> =>
         (await standings("n3")).length === 0 || undefined;
-      await eventually("the withdrawal", lifted, 30_000);
+      // The pause between two checks grows to 64 s.
+      await eventually("the withdrawal", lifted, 90_000);
       three.asked.length = 0;
       await eventually("it is asked again", async () => {
         await sign(client, 3);
