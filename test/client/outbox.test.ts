@@ -13,6 +13,7 @@ import { readAuditEvent } from "../../src/streams/wire/open.js";
 import { PublishError } from "../../src/streams/publish.js";
 import { eventually } from "../support/eventually.js";
 import { failure } from "../support/errors.js";
+import { replacements } from "../support/replace.js";
 import { HistoryBuilder } from "../audit/history.js";
 
 const name = "outbox.knot";
@@ -107,12 +108,17 @@ describe("a client's outbox", () => {
   });
 
   describe("under steady load", () => {
-    /** Enqueues within one tick, so that no timer runs in between. */
+    const replace = replacements();
+
+    /** Enqueues within one tick and at one time, so that no timer runs in between, and a stall is no pause in the load. */
     function load(one: ClientOutbox, chain: SessionChain, count: number): SignedMessage[] {
       const events = Array.from({ length: count }, () =>
         chain.sign(key, { ...failed, rid: history.id() }),
       );
+      const nowMs = performance.now();
+      replace.value(performance, "now", () => nowMs);
       for (const event of events) void one.enqueue(event);
+      replace.restore();
       return events;
     }
 

@@ -6,6 +6,8 @@ import { expect } from "chai";
 import { assert, nat, property } from "fast-check";
 import { wireOf } from "../../src/dns/names.js";
 import { answersUdp, askServer, isServerAddress, replyIn } from "../../src/dns/query.js";
+import { reservePort } from "../support/ports.js";
+import { VirtualClock } from "../support/virtual-clock.js";
 
 const questions = (count: number) =>
   Array.from({ length: count }, (_, i) => ({ name: `z${i}.test.`, type: 6 }));
@@ -23,6 +25,7 @@ function framed(message: Buffer): Buffer {
 }
 
 describe("a DNS query", () => {
+  const clock = new VirtualClock();
   let server: Server | undefined;
   afterEach(() => void server?.close());
 
@@ -52,12 +55,22 @@ describe("a DNS query", () => {
   });
 
   it("blames only the question that is never answered", async () => {
+    const held: (() => void)[] = [];
     const address = await serve((queries, socket) => {
-      for (const query of queries)
-        if (!query.includes(wireOf("z1.test."))) socket.write(framed(answerTo(query)));
+      const answered = queries.filter((query) => !query.includes(wireOf("z1.test.")));
+      held.push(() => void socket.write(Buffer.concat(answered.map(answerTo).map(framed))));
     });
-    const replies = await askServer({ address }, questions(3), { silenceMs: 300 });
-    expect(owners(replies)).to.deep.equal(["z0.test.", "silent", "z2.test."]);
+    // Shorter than any other timeout in this process.
+    const silenceMs = 2;
+    clock.install();
+    const replies = askServer({ address }, questions(3), { silenceMs });
+    await clock.until("the questions", () => held.length > 0);
+    await clock.advance(1);
+    for (const answer of held) answer();
+    // The answers restart the timeout.
+    await clock.until("the answers", () => clock.nextTimeoutMs === silenceMs);
+    await clock.advance(silenceMs);
+    expect(owners(await replies)).to.deep.equal(["z0.test.", "silent", "z2.test."]);
   });
 
   it("ends if the server sends only noise, and tells that from a lack of time", async () => {
@@ -70,7 +83,8 @@ describe("a DNS query", () => {
 
   it("is repeated over UDP, and ends if the server is silent or closed", async () => {
     const [socket, question] = [createSocket("udp4").unref(), questions(1)[0]!];
-    await once(socket.bind(0, "127.0.0.1"), "listening");
+    // Once it is closed, an ephemeral port could go to the client, which would then hear its own query.
+    await once(socket.bind(await reservePort(), "127.0.0.1"), "listening");
     const address = `127.0.0.1@${socket.address().port}`;
     socket.once("message", () =>
       socket.once("message", (query, { port }) => socket.send(answerTo(query), port, "127.0.0.1")),

@@ -67,7 +67,7 @@ describe("thsm-node", function () {
     const config = await harness.configure("n1");
     await (await startServing(config)).kill();
     const { dataDir } = await readNodeConfig(config);
-    const draft = "confirmation.order.0123456789ab.tmp";
+    const draft = "confirmation.order.ba9876543210.tmp";
     await writeFile(join(dataDir, draft), "half", { mode: 0o600 });
     await (await startServing(config)).kill();
     expect(await readdir(dataDir)).to.include(draft);

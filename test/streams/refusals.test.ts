@@ -10,9 +10,11 @@ import { provisioner } from "../../src/deployment/nats-permissions.js";
 import { startCluster, testLimits, type TestCluster } from "../support/cluster.js";
 import { failure } from "../support/errors.js";
 import { eventually } from "../support/eventually.js";
+import { replacements } from "../support/replace.js";
 import { request } from "./messages.js";
 
 describe("a NATS server without streams", () => {
+  const replace = replacements();
   const nodes = ["n1", "n2"];
   let cluster: TestCluster;
   beforeEach(async () => {
@@ -40,8 +42,14 @@ describe("a NATS server without streams", () => {
     const connection = await cluster.connect("alice");
     const publisher = new Publisher(connection, new StreamReader(connection), "alice");
     try {
-      const refused = publisher.publish(request(cluster.key("alice")), { timeoutMs: 500 });
+      const refused = publisher.publish(request(cluster.key("alice")), { timeoutMs: 100_000 });
+      refused.catch(() => undefined);
+      // The deadline passes only after the server has answered.
+      await eventually("the refusal", () => whyUnavailable(connection, "THSM_REQ"));
+      const now = performance.now.bind(performance);
+      replace.value(performance, "now", () => now() + 100_000);
       const { message } = await failure(refused, "ERR_BROKER_UNREACHABLE");
+      replace.restore();
       expect(message).to.include("the stream THSM_REQ does not exist: ").and.not.include("in time");
       await provision(await cluster.connect(provisioner), testLimits, nodes, 1);
       await publisher.publish(request(cluster.key("alice")));
