@@ -14,6 +14,7 @@ import { startNats } from "../../../src/procedures/dev/cluster.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { HsmError } from "../../../src/errors.js";
 import { readCluster } from "../../../src/identity/cluster.js";
+import { sharedConsumer } from "../../../src/streams/settings.js";
 import { succeed } from "../../support/run.js";
 import { nodeProgram, TestCluster } from "../../support/dev-cluster.js";
 import { Clusters } from "../../support/clusters.js";
@@ -38,10 +39,22 @@ interface Place {
 async function startServer({ cluster }: Place): Promise<void> {
   const config = await readCluster(join(cluster.dir, "provisioner/cluster.toml"));
   await startNats(cluster.dir, config, cluster.processes);
+  await addSharedConsumer(cluster);
+}
+
+/**
+ * No agent runs here, and the consumer ends with its server or stream. A node that only polls sees no request under a
+ * sequence number that it has passed.
+ */
+async function addSharedConsumer(cluster: TestCluster): Promise<void> {
+  await breakGlass({ cluster }, async (connection) => {
+    const { consumers } = await jetstreamManager(connection, { checkAPI: false, timeout: 60_000 });
+    await consumers.add("THSM_REQ", { ...sharedConsumer });
+  });
 }
 
 async function breakGlass<T>(
-  { cluster }: Place,
+  { cluster }: Pick<Place, "cluster">,
   work: (connection: NatsConnection) => Promise<T>,
 ): Promise<T> {
   const { servers } = await readCluster(join(cluster.dir, "provisioner/cluster.toml"));
@@ -183,6 +196,7 @@ describe("changed history", function () {
       const cluster = await clusters.start(() => TestCluster.start(options));
       const client = await cluster.client();
       try {
+        await addSharedConsumer(cluster);
         const key = await client.generateKey({ token: "dns", label: "k", modulusBits: 1024 });
         await body({ cluster, client, key });
       } finally {
@@ -276,6 +290,7 @@ describe("changed history", function () {
       expect(error?.code).to.equal("ERR_BROKER_UNREACHABLE");
       expect(error?.message).to.include("THSM_REQ");
       await cluster.thsm("provision", "--dir", cluster.dir);
+      await addSharedConsumer(cluster);
       await expectRefusal(
         place,
         /THSM_REQ (no longer exists|was replaced: its creation time changed|delivered two different requests)/,
