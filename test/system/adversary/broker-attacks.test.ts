@@ -88,13 +88,15 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
 
     /** A signature does not wait for a node that is late: its answer would seem to come of the next attack. */
     async function lateAnswers(): Promise<void> {
-      await until("each request has an answer", async () => {
+      await until("each party that was asked has answered", async () => {
         const history = await readHistory(cluster);
         const shares = history.filter(({ stream }) => stream === "THSM_SHARE").map(bodyOf);
-        const given = new Set(shares.map(({ request }) => request));
-        const isOwed = (message: (typeof history)[number]): boolean =>
-          message.stream === "THSM_REQ" && "parties" in bodyOf(message) && !given.has(message.hash);
-        return !history.some(isOwed);
+        const requests = history.filter(({ stream }) => stream === "THSM_REQ");
+        return requests.every((message) => {
+          const { parties = [] } = bodyOf(message) as { parties?: number[] };
+          const answers = shares.filter(({ request }) => request === message.hash);
+          return parties.every((asked) => answers.some(({ party }) => party === asked));
+        });
       });
     }
 
