@@ -10,8 +10,8 @@ import { reservePort } from "../../support/ports.js";
 
 /** Two heartbeats and one list of connections each second, and a list of the closed ones. A busy agent sends 18 a second. */
 const mostInTwoSeconds = 9;
-/** Far less than the 15 s between a resting agent's polls. */
-const noticeMs = 8000;
+/** A resting agent polls every 15 s, and `rest` returns up to 2 s after a poll. */
+const noticeMs = 12_000;
 
 describe("an idle agent", function () {
   this.timeout(180_000);
