@@ -19,6 +19,7 @@ import { CallLog, type Call } from "./calls.js";
 import { agentNames, agentOf, auditorHost, clientHost, nodeNames, serverNames } from "./hosts.js";
 import { configureAgent, pin, type ClusterOptions } from "./install.js";
 import type { Network } from "./network.js";
+import { areConnected } from "./routes.js";
 import { Service } from "./service.js";
 
 const built = fileURLToPath(new URL("../..", import.meta.url));
@@ -326,6 +327,16 @@ export class FaultCluster {
     }
   }
 
+  async #hasRoutes(): Promise<boolean> {
+    if (!this.network.isOurs) return true;
+    const socketsOf = async (name: string): Promise<[string, string]> => {
+      const [program, ...parameters] = this.network.on(name, "ss", "-Htno");
+      const { text } = await run(program, parameters, { timeoutMs: 2000 });
+      return [this.network.address(name), text];
+    };
+    return areConnected(new Map(await Promise.all(serverNames.map(socketsOf))));
+  }
+
   /** Waits until every server has caught up with the others, and each stream and consumer has a leader. */
   async healthy(): Promise<void> {
     const isWell = async (name: string): Promise<boolean> => {
@@ -333,6 +344,7 @@ export class FaultCluster {
       return answer?.status === "ok";
     };
     const areAllWell = async (): Promise<boolean> =>
+      (await this.#hasRoutes()) &&
       (await Promise.all(serverNames.map(isWell))).every(Boolean) &&
       isComplete(await this.#groups());
     for (const deadline = Date.now() + 90_000; !(await areAllWell()); await sleep(500)) {
