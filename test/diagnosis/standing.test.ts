@@ -106,6 +106,11 @@ describe("the standing of a cluster", () => {
       `SIGNING WORKS; ${threeNodes}; ${twoServers}, storing nothing, as after a full disk: s3`,
     ],
     [
+      "a server that has disabled JetStream, before a leader misses it",
+      { greetings: [greet(1), greet(2), { ...greet(3), hasJetStream: false }] },
+      `SIGNING WORKS; ${threeNodes}; ${twoServers}, storing nothing, as after a full disk: s3`,
+    ],
+    [
       "a server that stands alone, whose disk is full",
       { greetings: [greet(1)], streams: [copies({ replicas: [] })], isUnheard: true },
       `NO SIGNING; ${threeNodes}; NATS servers: 0 of 1 work, 1 needed, storing nothing, as after a full disk: s1`,

@@ -231,11 +231,12 @@ function serversOf({
     const own = watched.filter((one) => one.name === name);
     const isOffline = copies.some((one) => one.name === name && one.offline);
     const isSilent = own.some(({ current, silentMs }) => !current && silentMs > silenceMs);
+    const greeting = greetings.find((one) => one.name === name);
     // cluster.toml need not list every server. An unlisted one counts as up unless there is a sign that it is
     // down.
-    if (!greetings.some((one) => one.name === name)) {
+    if (greeting === undefined) {
       if (absent.length > 0 || isSilent || isOffline) away.push(name);
-    } else if (isSilent) {
+    } else if (isSilent || greeting.hasJetStream === false) {
       stopped.push(name);
     } else if (own.some(({ current }) => !current)) {
       behind.push(name);
