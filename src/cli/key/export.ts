@@ -77,7 +77,8 @@ The command writes a request to the --exchange directory, and waits until enough
 custodians have answered it with 'thsm custodian approve'. It then writes each
 named key as a pair of BIND's K*.key and K*.private files, which only you can
 read, and prints the DS record of each KSK. Knot takes the files with
-'keymgr ZONE import-bind'. The command needs no configuration and no network.
+'keymgr ZONE import-bind', once they belong to its user. The export needs no
+configuration and no network.
 
 RSA and ECDSA keys can be exported. An Ed25519 key cannot, because its key file
 needs a seed that the cluster never keeps. See docs/repair/everything-lost.md.

@@ -1,7 +1,7 @@
 /** @module An empty machine with Knot, on which the commands of docs/repair/everything-lost.md run as they are written. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { chmod, mkdir, readFile, writeFile } from "node:fs/promises";
 import { userInfo } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -24,6 +24,8 @@ export function commandsOf(title: string, text: string = page): string {
 }
 
 export class NameServer {
+  /** Whether Knot runs as the user `knot`, who cannot read root's files or reach a test's cluster. */
+  #hasOwnUser = false;
   readonly dir: string;
   readonly port: number;
   readonly #owner: TestCluster;
@@ -55,17 +57,29 @@ export class NameServer {
     return join(this.dir, ...names);
   }
 
+  /** Makes Knot run as its own user, as the package does. Only root can do that. */
+  async useOwnUser(): Promise<void> {
+    if (userInfo().uid !== 0 || (await run("id", ["knot"])).code !== 0) return;
+    this.#hasOwnUser = true;
+    await chmod(this.#owner.root, 0o711);
+    await this.ok("chown -R knot:knot /run/knot /var/lib/knot");
+  }
+
   /** Replaces the manual's paths, address and user with this machine's. The test starts Knot in place of systemd. */
   shell(script: string, onScreen: (text: string) => void = () => {}): Promise<Outcome> {
     const { uid, gid } = userInfo();
-    const own = script
+    const local = script
       .replaceAll("/var/lib/knot", this.at("lib"))
       .replaceAll("/etc/knot", this.at("etc"))
       .replaceAll("/run/knot", this.at("run"))
       .replace("0.0.0.0@53", `127.0.0.1@${this.port}`)
-      .replace(/ +user: knot:knot\n/, "")
-      .replace("knot:knot", `${uid}:${gid}`)
-      .replace("systemctl restart knot", "");
+      .replace("systemctl restart knot", "true");
+    const own = this.#hasOwnUser
+      ? local
+      : local
+          .replace(/ +user: knot:knot\n/, "")
+          .replace("knot:knot", `${uid}:${gid}`)
+          .replace("runuser -u knot -- ", "");
     const env = { ...this.#owner.env, PATH: `${this.at("bin")}:${process.env["PATH"]}` };
     return run("bash", ["-ec", own], { cwd: this.dir, env, onScreen });
   }

@@ -43,6 +43,8 @@ describe("after the loss of every machine", function () {
   const ds: Record<string, { former: string; present: string }> = {};
   let custodians: string[];
   let knot: NameServer;
+  /** A copy of the old name server. */
+  let survivor: NameServer;
   let isOldDeleted = false;
 
   after(async () => {
@@ -178,6 +180,12 @@ describe("after the loss of every machine", function () {
     // Five keys have two backups. Four were destroyed, and the locked one has only its first.
     expect(names.filter((name) => name.endsWith(".backup"))).to.have.lengthOf(15);
     await knot.stop();
+    survivor = await NameServer.create(kept, "survivor");
+    await cp(knot.at("lib"), survivor.at("lib"), { recursive: true, preserveTimestamps: true });
+    const conf = (await readFile(knot.at("etc/knot.conf"), "utf8"))
+      .replaceAll(knot.dir, survivor.dir)
+      .replace(`@${knot.port}`, `@${survivor.port}`);
+    await writeFile(survivor.at("etc/knot.conf"), conf);
     await old.root.close();
     isOldDeleted = true;
     expect(existsSync(old.root.root)).to.equal(false);
@@ -194,6 +202,7 @@ describe("after the loss of every machine", function () {
   for (const zone of zones) {
     step(`${zone} validates under its DS record from key files`, async () => {
       const server = await NameServer.create(kept, zone.replace(".", "-"));
+      await server.useOwnUser();
       await recoveryDirectory(server, [zone]);
       const text = page
         .replaceAll("example.com", zone)
@@ -204,6 +213,7 @@ describe("after the loss of every machine", function () {
       );
       expect(exported.code, exported.text).to.equal(0);
       expect(exported.text.toLowerCase()).to.include(ds[zone]!.present.toLowerCase());
+      await server.ok(`cp -a keys ${survivor.dir}`);
       await server.ok(commandsOf("Sign with Knot", text));
       await server.start(zone);
       await expectValid(server, zone);
@@ -212,6 +222,27 @@ describe("after the loss of every machine", function () {
       await server.ok(`dnssec-verify -o ${zone} ${zone}.zone.signed`);
     });
   }
+
+  step("a Knot that has survived signs from key files", async () => {
+    await survivor.useOwnUser();
+    const importOf = (zone: string): string =>
+      commandsOf("Sign with a Knot that has survived").replaceAll("example.com", zone);
+    await survivor.ok("sed -i 's/keystore: hsm/manual: on/' /etc/knot/knot.conf");
+    for (const zone of zones) {
+      const before = await survivor.ok(`keymgr ${zone} list`);
+      const failed = await survivor.shell(importOf(zone).replace(".private", ".missing"));
+      expect(failed.code, failed.text).not.to.equal(0);
+      expect(await survivor.ok(`keymgr ${zone} list`)).to.equal(before);
+      await survivor.ok(importOf(zone));
+    }
+    await survivor.ok(`chown -R $(id -u) /run/knot /var/lib/knot`);
+    await survivor.start(...zones);
+    for (const zone of zones) {
+      await survivor.ok(`knotc -b zone-sign ${zone}`);
+      await expectValid(survivor, zone);
+    }
+    await survivor.stop();
+  });
 
   step("both zones validate under their DS records on a new cluster", async () => {
     await install(fresh, custodians);
