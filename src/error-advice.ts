@@ -30,7 +30,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     causes:
       "Other users can read a secret or write a configuration file, the command runs as the wrong user, or root would write in a service's directory.",
     advice:
-      "Run the `chmod` or `chown` command in the message, or run the program as the file's owner.",
+      "Run the command as root or as the file's owner, or run the `chmod` or `chown` command in the message. A service's files must stay with its user.",
   },
   ERR_INVALID_MESSAGE: {
     meaning: "A message from NATS or from the daemon's socket is malformed.",

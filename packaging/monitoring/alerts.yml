@@ -58,7 +58,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has too few nodes to sign with at least one key (spare nodes: {{ $value }})"
           command: thsm status
-          manual: docs/operate/monitoring.md#status
+          manual: docs/repair/troubleshooting.md#a-node-is-down
       - alert: ThsmNoReserve
         expr: min by (instance) (thsm_client_spare_nodes) == 0
         for: 15m

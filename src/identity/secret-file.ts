@@ -26,6 +26,7 @@ import {
   requireMayWrite,
   byCaller,
 } from "../process/files.js";
+import { isServiceUser } from "../process/users.js";
 
 /** Far above the largest secret, which is a key share. */
 const maxSecretBytes = 1 << 20;
@@ -139,9 +140,9 @@ function requireOwnersOnly(path: string, stats: Stats): void {
   }
   const self = process.geteuid?.() ?? uid;
   if (uid !== self && uid !== 0) {
-    // Root must not take a service's file away from it.
+    // No user may take a service's file away from it.
     const remedy =
-      self === 0
+      self === 0 || isServiceUser(uid)
         ? ", for example with runuser -u USER"
         : `, or change the owner with chown ${self} ${path}`;
     throw wrongOwner(

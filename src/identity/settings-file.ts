@@ -11,6 +11,7 @@ import { decodeText, readOpenFile, readSmallFile } from "../util/small-file.js";
 import { validated } from "../validation/validate.js";
 import { getMetadataStorage, IsNotEmpty, IsString } from "../validation/validators.js";
 import { open } from "../process/files.js";
+import { isServiceUser } from "../process/users.js";
 import { requireSafeDirectory, wrongMode, wrongOwner } from "./secret-file.js";
 
 /** A cluster.toml takes 150 bytes per member, and a plan.toml 1,500. */
@@ -116,7 +117,9 @@ async function requireSafePermissions(path: string, { mode, uid, gid }: Stats): 
     throw wrongOwner(
       path,
       what,
-      `; if it is meant for that user, run this command as root, otherwise run: chown ${self} ${path}`,
+      isServiceUser(uid)
+        ? "; that user is a service, so run this command as root"
+        : `; if it is meant for that user, run this command as root, otherwise run: chown ${self} ${path}`,
     );
   }
   if ((mode & 0o002) !== 0) {

@@ -80,13 +80,18 @@ describe("a file with settings", () => {
     "is refused when it belongs to somebody else, and warned of when others are in its group",
     async () => {
       chmodSync(above, 0o755);
-      chownSync(path, 1, 1);
-      process.seteuid?.(nobody);
-      const { message } = await rejection(readSettings(path), HsmError).finally(() =>
-        process.seteuid?.(0),
-      );
-      expect(message).to.equal(
-        `${path} belongs to another user (uid 1), who can modify it; if it is meant for that user, run this command as root, otherwise run: chown ${nobody} ${path}`,
+      const refusal = async (owner: number): Promise<string> => {
+        chownSync(path, owner, owner);
+        process.seteuid?.(nobody);
+        const refused = rejection(readSettings(path), HsmError);
+        return (await refused.finally(() => process.seteuid?.(0))).message;
+      };
+      // A service would not start without its file.
+      expect(await refusal(1))
+        .to.include("run this command as root")
+        .and.not.include("chown");
+      expect(await refusal(23_456)).to.equal(
+        `${path} belongs to another user (uid 23456), who can modify it; if it is meant for that user, run this command as root, otherwise run: chown ${nobody} ${path}`,
       );
       // Debian's nogroup: nobody and others have it as their first group.
       chownSync(path, self, nobody);

@@ -410,6 +410,8 @@ describe("the request handler", () => {
     const expires = new Date(noon - 600_000).toISOString();
     const foreign = await answer(request({ expires }));
     expect(foreign.reason).to.contain("600 s in the past").and.to.contain("the client's clock");
+    const last = await answer(request({ expires: new Date(noon - 100).toISOString() }));
+    expect(last.reason).to.contain("the call ran out of time").and.not.contain("is wrong");
   });
 
   it("does not answer what expired before it started", async () => {

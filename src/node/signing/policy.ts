@@ -9,6 +9,8 @@ import { policyViolation, zoneViolation } from "../../keys/policy.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { KeyEntry } from "../keys/key-directory.js";
 
+const slowStorageMs = 10_000;
+
 export interface Clock {
   readonly now: number;
   /** When the server stored the request, by its own clock. */
@@ -40,6 +42,9 @@ function guessClockFault(leftWhenStored: number, drift: number, clock: Clock): s
       "or this node's clock is wrong"
     );
   }
+  // A client sends its last attempt just before its deadline, and NATS may store that after an election.
+  if (leftWhenStored <= 0 && leftWhenStored > -slowStorageMs)
+    return "it expired just before the NATS server stored it, so the call ran out of time or the client's clock is behind";
   const otherwise =
     leftWhenStored > 0 ? ", or its timeout exceeds this node's maxRequestLifetimeMs" : "";
   return `it was already invalid when the NATS server stored it (${describe(drift)}), so the client's clock is wrong${otherwise}`;
