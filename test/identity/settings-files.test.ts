@@ -10,6 +10,7 @@ import { openMember } from "../../src/members/member.js";
 import { HsmError } from "../../src/errors.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { readSettings } from "../../src/identity/settings-file.js";
+import { requireSecretFiles } from "../../src/identity/secret-file.js";
 import { readNodeConfig } from "../../src/node/config.js";
 import { readDaemonConfig } from "../../src/pkcs11-bridge/config.js";
 import { rejection } from "../support/errors.js";
@@ -80,10 +81,13 @@ describe("a file with settings", () => {
     "is refused when it belongs to somebody else, and warned of when others are in its group",
     async () => {
       chmodSync(above, 0o755);
-      const refusal = async (owner: number): Promise<string> => {
+      const refusal = async (
+        owner: number,
+        read = (): Promise<unknown> => readSettings(path),
+      ): Promise<string> => {
         chownSync(path, owner, owner);
         process.seteuid?.(nobody);
-        const refused = rejection(readSettings(path), HsmError);
+        const refused = rejection(read(), HsmError);
         return (await refused.finally(() => process.seteuid?.(0))).message;
       };
       // A service would not start without its file.
@@ -93,6 +97,10 @@ describe("a file with settings", () => {
       expect(await refusal(23_456)).to.equal(
         `${path} belongs to another user (uid 23456), who can modify it; if it is meant for that user, run this command as root, otherwise run: chown ${nobody} ${path}`,
       );
+      chmodSync(path, 0o600);
+      expect(await refusal(1, () => requireSecretFiles([path])))
+        .to.include("runuser")
+        .and.not.include("chown");
       // Debian's nogroup: nobody and others have it as their first group.
       chownSync(path, self, nobody);
       chmodSync(path, 0o664);

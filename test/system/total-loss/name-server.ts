@@ -79,6 +79,7 @@ export class NameServer {
       : local
           .replace(/ +user: knot:knot\n/, "")
           .replace("knot:knot", `${uid}:${gid}`)
+          .replace("-g knot", `-g ${gid}`)
           .replace("runuser -u knot -- ", "");
     const env = { ...this.#owner.env, PATH: `${this.at("bin")}:${process.env["PATH"]}` };
     return run("bash", ["-ec", own], { cwd: this.dir, env, onScreen });
