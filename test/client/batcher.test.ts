@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { Batcher, type Item } from "../../src/client/signing/batcher.js";
-import { HsmError } from "../../src/errors.js";
+import { codeOf, HsmError, QuorumError } from "../../src/errors.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
 describe("the batcher", () => {
@@ -58,6 +58,34 @@ describe("the batcher", () => {
     expect(done.toSorted((a, b) => a - b)).to.deep.equal([1, 2, 3, 4, 5, 6, 7, 8, 9]);
     expect(batcher.isIdle).to.equal(true);
   });
+
+  for (const [own, leftMs, reported] of [
+    ["ERR_BROKER_UNREACHABLE", 5, "ERR_QUORUM_NOT_REACHED"],
+    ["ERR_EXPIRED", 5, "ERR_QUORUM_NOT_REACHED"],
+    ["ERR_BROKER_UNREACHABLE", 5000, "ERR_BROKER_UNREACHABLE"],
+    ["ERR_REFUSED_BY_POLICY", 5, "ERR_REFUSED_BY_POLICY"],
+  ] as const) {
+    it(`reports ${own} as ${reported} if a request without a quorum left the call ${leftMs} ms`, async () => {
+      const errors = [new QuorumError({}, "two nodes are silent"), new HsmError(own, "its own")];
+      const batcher = new Batcher({
+        batchBytes: 1000,
+        window: 1,
+        batch: 1,
+        gatherMs: () => 0,
+        sign: ([first]) =>
+          new Promise((_, reject) => {
+            setTimeout(reject, first!.deadlineMs - Date.now(), errors.shift());
+          }),
+      });
+      const codes: unknown[] = [];
+      const reject = (error: Error): void => void codes.push(codeOf(error));
+      for (const ms of [2000, 2000 + leftMs])
+        batcher.add({ ...item(1), deadlineMs: Date.now() + ms, reject });
+      for (const ms of [1, 1, 2000, 1, 1, leftMs]) await clock.advance(ms);
+      await soon("both failures", () => codes.length === 2);
+      expect(codes).to.deep.equal(["ERR_QUORUM_NOT_REACHED", reported]);
+    });
+  }
 
   it("lets no caller wait for an earlier request between sites, up to four windows", async () => {
     const batcher = batcherOf(2, 16, 1, true);

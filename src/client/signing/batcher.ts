@@ -9,6 +9,7 @@ import { HsmError } from "../../errors.js";
 import { atMost } from "../deadline.js";
 import { Backlog } from "./backlog.js";
 import { Grouping } from "./grouping.js";
+import { LastShortfall } from "./shortfall.js";
 
 export interface Item {
   readonly data: Uint8Array;
@@ -80,6 +81,7 @@ export class Batcher {
   readonly #options: BatcherOptions;
   readonly #backlog: Backlog;
   readonly #grouping: NonNullable<BatcherOptions["grouping"]>;
+  readonly #lastShortfall = new LastShortfall();
   #waiting: Item[] = [];
   #inFlight = 0;
   /** The number of inputs in flight. */
@@ -250,7 +252,7 @@ export class Batcher {
         else item.resolve(signature);
       }
     } catch (error) {
-      fail(items, error);
+      fail(items, this.#lastShortfall.causeOf(error, lastDeadline(items)));
     } finally {
       const endedMs = performance.now();
       this.#meanMs +=
@@ -266,6 +268,10 @@ export class Batcher {
       this.#schedule();
     }
   }
+}
+
+export function lastDeadline(items: readonly Item[]): number {
+  return Math.max(...items.map(({ deadlineMs }) => deadlineMs));
 }
 
 function fail(items: readonly Item[], error: unknown): void {

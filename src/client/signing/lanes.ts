@@ -17,7 +17,7 @@ import { atMost } from "../deadline.js";
 import { maxClockOffsetMs } from "../clocks.js";
 import { cutReason } from "../../streams/wire/fields.js";
 import { Backlog } from "./backlog.js";
-import { Batcher, type Item } from "./batcher.js";
+import { Batcher, lastDeadline, type Item } from "./batcher.js";
 import { Gatherer } from "./gatherer.js";
 import { track, type PublishedRequest, type SessionRecord } from "./session-record.js";
 import { SigningRun } from "./signing-run.js";
@@ -294,8 +294,4 @@ export class Lanes {
 function batchFactor({ needsRound, threshold, parties }: ThresholdKey): number {
   if (!needsRound) return 1;
   return threshold <= 3 && parties <= 5 ? 4 : 2;
-}
-
-function lastDeadline(items: readonly Item[]): number {
-  return Math.max(...items.map(({ deadlineMs }) => deadlineMs));
 }

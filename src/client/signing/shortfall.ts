@@ -1,5 +1,8 @@
 /** @module Builds the error for a run without a quorum, which lists what each node did. */
-import { HsmError, QuorumError } from "../../errors.js";
+import { codeOf, HsmError, QuorumError } from "../../errors.js";
+
+/** A request that is sent less than this before the deadline may stay unacknowledged although NATS works. */
+export const acknowledgementMs = 1000;
 
 /** A node's signed refusal. */
 export interface Refusal {
@@ -48,6 +51,21 @@ export function quorumError(shortfall: Shortfall): QuorumError {
     `${contributors} of ${parties} nodes signed in ${seconds} s, but ${threshold} are needed (${each.join(", ")})` +
       (quoted === undefined ? "" : `; ${quoted[0]} reports: ${quoted[1].reason}`),
   );
+}
+
+/** A call that has waited behind a run without a quorum has almost no time left. Its own error would blame NATS or a clock. */
+export class LastShortfall {
+  #error: QuorumError | undefined;
+  #atMs = 0;
+
+  /** Takes the error of each run that fails, and returns the one for its callers. */
+  causeOf(error: unknown, deadlineMs: number): unknown {
+    if (error instanceof QuorumError) [this.#error, this.#atMs] = [error, Date.now()];
+    const code = codeOf(error);
+    const isTimeout = code === "ERR_BROKER_UNREACHABLE" || code === "ERR_EXPIRED";
+    const hadNoTime = Math.abs(deadlineMs - this.#atMs) < acknowledgementMs;
+    return isTimeout && hadNoTime ? (this.#error ?? error) : error;
+  }
 }
 
 /** Refusals whose reason helps with diagnosis, and is therefore quoted. */

@@ -27,7 +27,13 @@ import type { Answer } from "./collector.js";
 import { disputeCharge, disputesOfRefusal } from "./attempt-disputes.js";
 import type { Dispute } from "./disputes.js";
 import type { NodeHealth } from "./node-health.js";
-import { quorumError, shortfallError, type Refusal, type Shortfall } from "./shortfall.js";
+import {
+  acknowledgementMs,
+  quorumError,
+  shortfallError,
+  type Refusal,
+  type Shortfall,
+} from "./shortfall.js";
 import {
   refusalGraceMs,
   strategyFor,
@@ -41,8 +47,6 @@ const tickMs = 50;
 /** How often the stream is searched for answers that the subscription may have missed. */
 const searchMs = 1000;
 const roundFailed = "ERR_ROUND_FAILED";
-/** A request that is sent less than this before the deadline may stay unacknowledged although NATS works. */
-const acknowledgementMs = 1000;
 /** By default, nodes refuse a request that expires more than 120 s ahead. */
 const lifetimeMs = 120_000 - maxClockOffsetMs;
 
