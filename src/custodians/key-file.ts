@@ -142,7 +142,7 @@ export async function openCustodian(
   askCode: (name: string) => Promise<string>,
 ): Promise<CustodianKey> {
   const file = await readKeyFile(keyFile);
-  const code = normalizedRecoveryCode(await askCode(file.name));
+  const code = normalizedRecoveryCode(await askCode(file.name), "a custodian's passphrase");
   let wrappingKey;
   try {
     wrappingKey = await deriveKey(code, file.salt, file);

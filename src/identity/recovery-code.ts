@@ -23,11 +23,14 @@ export function newRecoveryCode(): string {
  * Normalises case, separators and look-alike characters.
  * @throws HsmError `ERR_WRONG_PIN` if the text is not a well-formed recovery passphrase
  */
-export function normalizedRecoveryCode(text: string): string {
+export function normalizedRecoveryCode(
+  text: string,
+  what: string = "a recovery passphrase",
+): string {
   const code = text.toUpperCase().replace(/[\s-]/g, "").replace(/O/g, "0").replace(/[IL]/g, "1");
   if (/^[0-9A-HJKMNP-TV-Z]{30}$/.test(code)) return code;
   throw new HsmError(
     "ERR_WRONG_PIN",
-    `a recovery passphrase consists of ${groups} groups of ${groupLength} letters and digits`,
+    `${what} consists of ${groups} groups of ${groupLength} letters and digits`,
   );
 }

@@ -101,6 +101,8 @@ describe("files that people carry", function () {
     expect((await open(Buffer.from(`\uFEFF${text}`, "utf16le"))).key).to.equal(made.key);
     const { message } = await failure(open(withExtraLine(text)), "ERR_INVALID_CONFIG");
     expect(message).to.contain("other text after the last }");
+    const empty = openCustodian(made.keyFile, () => Promise.resolve(""));
+    expect((await failure(empty, "ERR_WRONG_PIN")).message).to.contain("a custodian's passphrase");
   });
 
   it("stops reading an endless file at its limit", async () => {

@@ -216,7 +216,7 @@ function findingsOfServers(
       "server-stopped",
       stopped.map(
         (server) =>
-          `NATS server ${server} is running but stores nothing, for example after a full disk or a lowered limit: run thsm doctor there, correct its findings, and restart nats-server`,
+          `NATS server ${server} is running but stores nothing new in at least one stream, for example after a full disk, a lowered limit or a broken link to another server: run thsm doctor there, correct its findings, and restart nats-server`,
       ),
     ),
     ...coded(
