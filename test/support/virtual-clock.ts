@@ -31,7 +31,7 @@ export class VirtualClock {
     afterEach(() => this.uninstall());
   }
 
-  /** Timers that exist already keep running in real time. */
+  /** Timers that exist already keep running in real time. Those of `every` become virtual after their next call. */
   install(): void {
     this.elapsedMs = 0;
     // A whole second, so that sums of virtual times are exact, and `every` fires at the same times in each run.

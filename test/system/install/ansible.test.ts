@@ -96,14 +96,23 @@ needs(bootableHosts(), installed("go"), installed("gpg")).describe("the playbook
     await site.on("n4", "systemctl start thsm-node@node");
   });
 
-  step("roll out the update while a resolver validates the zone", async () => {
+  step("update all hosts, one of them sealed, while a resolver validates", async () => {
     const ids = (): Promise<string[]> =>
       Promise.all(nodes.map((host) => site.on(host, "systemctl show -P MainPID thsm-node@node")));
+    await site.on(
+      "n2",
+      `head -c 48 /dev/urandom | base64 >/etc/sealing-key
+      thsm node seal --command 'cat /etc/sealing-key' --recovery-out /dev/shm/recovery`,
+    );
     const before = await ids();
+    const settings = {
+      thsm_restart_signers: ["knot"],
+      thsm_accepted_warnings: ["sealing-mixed"],
+    };
     // This machine is in the state that an interrupted run leaves.
     await site.on("n4", "apt-get install -y threshold-hsm");
     const answers = await site.resolveDuring(async () => {
-      await succeeds("update", `-e '{"thsm_restart_signers": ["knot"]}'`);
+      await succeeds("update", `-e '${JSON.stringify(settings)}'`);
     });
     expect(answers.length).to.be.above(30);
     expect(answers.filter((flags) => !/ ad;/.test(flags))).to.deep.equal([]);
@@ -111,6 +120,7 @@ needs(bootableHosts(), installed("go"), installed("gpg")).describe("the playbook
     expect((await ids()).filter((id, i) => id === before[i])).to.deep.equal([]);
     for (const host of machines)
       expect(await site.on(host, "apt list -qq --upgradable"), host).to.equal("");
+    await site.on("n2", "thsm node seal --off");
     await isHealthy();
     const { changes } = await succeeds("update", "--limit n1.example.net");
     expect(changes).to.deep.equal({ n1: 0 });

@@ -53,7 +53,7 @@ describe("npm run bench", function () {
         const times = ["--seconds", "1", "--rounds", "1", "--warm-up", "0", "--idle", "2"];
         const text = await bench("keys", ...size, ...times, "--builds", packageFolder);
         expect(text).to.not.include("filling a cluster with 100 live and 20 erased keys");
-        expect(text.match(/^\| .* \| \d+\.\d\d \|$/gm), text).to.have.length(17);
+        expect(text.match(/^\| .* \| \d+\.\d\d \|$/gm), text).to.have.length(25);
       } finally {
         await rm(root, { recursive: true, force: true });
       }
