@@ -46,6 +46,7 @@ const regressions = {
     77082, 79761,
   ],
   "the invariant expected a node to compare an event that was not its newest": [85287],
+  "the invariant counted the pending guard of another key": [4_000_098],
   "the attacker cut a link after the faults had ended": [1_001_316],
   "nodes refused the real key after a forged restore with another public key": [
     1_000_349, 1_000_399,

@@ -2,7 +2,7 @@
  * @module The invariant **exit**: after the faults, the steps in docs/keys/guards.md, “Failures”, end every warning of `thsm status`
  * about a key's guards, vetoes and moves. The retired and hostile nodes are gone for good, and in some runs an honest one is too.
  */
-import type { KeptShare } from "../../src/approvals/requests.js";
+import type { KeptShare, Listings } from "../../src/approvals/requests.js";
 import { parseStatement } from "../../src/ceremony/statement-text.js";
 import { draftMove } from "../../src/client/guard/draft.js";
 import { progressOf } from "../../src/client/guard/progress.js";
@@ -70,12 +70,19 @@ export async function checkCompletion(key: Ceremonies): Promise<void> {
     if (gone.some((node) => !record.dealing.parties.includes(node)))
       world.reach("former holder declared lost");
   }
-  const alerting = world.serving(world.honest).find(({ pendingGuards }) => pendingGuards > 0);
+  const alerting = world.serving(world.honest).find((node) => alertsFor(node, key.record.keyId));
   const [warning = alerting && `${alerting.name} has a pending guard`] = warnings();
   if (warning === undefined) world.reach("guard and vetoes complete");
   else world.violate("exit", `a warning stays: ${warning}`);
   for (const node of dead) world.startNode(node);
   await world.run();
+}
+
+/** The metric covers all keys, and the administrators may not have rejected another key's guard yet. */
+function alertsFor({ disk, pendingGuards }: SimulatedNode, keyId: string): boolean {
+  const listing = disk.durableFile("/guards/state.json")?.toString() ?? "{}";
+  const { guards = [] } = JSON.parse(listing) as Partial<Listings["guard"]>;
+  return pendingGuards > guards.filter(({ text }) => parseStatement(text).keyId !== keyId).length;
 }
 
 /** The warning about the guard says to erase these once the key signs. The store has been recovered, so no lost record will return. */

@@ -238,7 +238,7 @@ describe("after the loss of every machine", function () {
     await survivor.ok(`chown -R $(id -u) /run/knot /var/lib/knot`);
     await survivor.start(...zones);
     for (const zone of zones) {
-      await survivor.ok(`knotc -b zone-sign ${zone}`);
+      await survivor.ok(`knotc -b zone-reload ${zone} && knotc -b zone-sign ${zone}`);
       await expectValid(survivor, zone);
     }
     await survivor.stop();
