@@ -4,7 +4,7 @@
  */
 import { createPublicKey, verify } from "node:crypto";
 import { existsSync } from "node:fs";
-import { appendFile, cp, readdir, readFile, writeFile } from "node:fs/promises";
+import { appendFile, cp, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { KeyInfo } from "../../../src/client/index.js";
@@ -181,7 +181,8 @@ describe("after the loss of every machine", function () {
     expect(names.filter((name) => name.endsWith(".backup"))).to.have.lengthOf(15);
     await knot.stop();
     survivor = await NameServer.create(kept, "survivor");
-    await cp(knot.at("lib"), survivor.at("lib"), { recursive: true, preserveTimestamps: true });
+    for (const copy of [survivor.at("lib"), kept.path("knot-storage")])
+      await cp(knot.at("lib"), copy, { recursive: true, preserveTimestamps: true });
     const conf = (await readFile(knot.at("etc/knot.conf"), "utf8"))
       .replaceAll(knot.dir, survivor.dir)
       .replace(`@${knot.port}`, `@${survivor.port}`);
@@ -285,6 +286,17 @@ describe("after the loss of every machine", function () {
     const keys = new Map((await keysOn(fresh)).map((one) => [one.label, one]));
     expect(keys.get("vault")).to.include({ threshold: 3, isUndestroyable: true });
     expect(keys.get("offline")).to.include({ threshold: 3, isLocked: true });
+  });
+
+  step("a Knot that has survived signs on the new cluster with its old database", async () => {
+    await knot.stop();
+    await rm(knot.at("lib"), { recursive: true });
+    await rename(kept.path("knot-storage"), knot.at("lib"));
+    await knot.start(...zones);
+    for (const zone of zones) {
+      await knot.ok(`knotc -b zone-sign ${zone}`);
+      await expectValid(knot, zone);
+    }
   });
 
   for (const archive of archivesWithBackups) {
