@@ -3,6 +3,7 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { openHistory, witnessedCheckpoint, type AuditReport } from "../../../src/audit/index.js";
 import { rotatedStreams } from "../../../src/streams/eviction.js";
@@ -72,9 +73,13 @@ describe("a cluster that archives unattended", function () {
     await rig.nodes.get("n3")!.stop();
     while ((await usage()).turns < 10) {
       // Such small streams fill within one period of the timers, so the client waits for them.
-      if (!isSlow) await eventually("a trim", async () => (await usage()).used < 0.92);
-      await rig.sign(8);
-      signed += 8;
+      if (!isSlow && (await usage()).used > 0.8) {
+        // The client holds its results back for up to 0.1 s, and the usage must include them.
+        await sleep(150);
+        await eventually("a trim", async () => (await usage()).used < 0.91);
+      }
+      await rig.sign(4);
+      signed += 4;
       if (isSlow && signed === 5 * capacity) {
         const { cluster } = await infoOf(rig.admin, "THSM_SHARE");
         await rig.hosts.stop(`agent-${cluster?.leader}`);
