@@ -15,7 +15,9 @@ describe("a run of the tests", () => {
     writeFile(join(cwd, "dist/test", `${name}.test.mjs`), `import fs from "node:fs";\n${text}`);
   async function start(program: string, ...words: string[]) {
     const file = fileURLToPath(new URL(program, import.meta.url));
-    const { code, text } = await run(process.execPath, [file, ...words], { cwd, env });
+    const user = { XDG_CACHE_HOME: `${cwd}/.user/cache`, XDG_STATE_HOME: `${cwd}/.user/state` };
+    const options = { cwd, env: { ...env, ...user } };
+    const { code, text } = await run(process.execPath, [file, ...words], options);
     return { code, text, end: `${code}: ${text.trimEnd().split("\n").at(-1)}` };
   }
 
@@ -62,6 +64,21 @@ describe("a run of the tests", () => {
   it("fails if the process fails after its last test", async () => {
     await write("a", `it("x", () => void process.on("exit", () => (process.exitCode = 7)));`);
     expect((await start("main.js")).end).to.equal("1: 1 passed, 1 failed, 0 skipped");
+  });
+
+  it("shares no cache or state between files, or with the user", async () => {
+    // More files than workers, so that some follow another in one process.
+    for (let i = 0; i < 9; i++) {
+      await write(
+        `file${i}`,
+        `for (const name of ["XDG_CACHE_HOME", "XDG_STATE_HOME"]) it(name, () => {
+          fs.mkdirSync(process.env[name], { recursive: true });
+          fs.mkdirSync(process.env[name] + "/thsm");
+        });`,
+      );
+    }
+    expect((await start("main.js")).end).to.equal("0: 18 passed, 0 failed, 0 skipped");
+    expect(existsSync(join(cwd, ".user"))).to.equal(false);
   });
 
   it("resumes after an interruption with the same seed, but not silently with other sources", async () => {

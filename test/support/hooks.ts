@@ -1,4 +1,4 @@
-/** @module Mocha loads this before all tests. It fixes seeds and primes, and reverses the order of tests on request. */
+/** @module Mocha loads this before all tests. It fixes seeds and primes, isolates caches, and reverses the order of tests on request. */
 import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,6 +11,7 @@ import { seed } from "./random.js";
 import { isSlow } from "./slow.js";
 import { stretchTimeouts } from "./timeouts.js";
 import { requireNoUnhandledRejection } from "./unhandled.js";
+import { isolateUserDirectories } from "./user-directories.js";
 
 // Child processes inherit the seed, so that one number repeats the whole run.
 process.env["THSM_SEED"] = String(seed);
@@ -26,6 +27,8 @@ delete process.env["NODE_EXTRA_CA_CERTS"];
 const searched = [tools, ...(process.env["PATH"] ?? "").split(":"), "/usr/sbin"];
 process.env["PATH"] = [...new Set(searched)].join(":");
 
+const emptyUserDirectories = isolateUserDirectories();
+
 const preloadName = "fixed-primes.mjs";
 // A run that a test starts inherits the preload.
 if (process.env["NODE_OPTIONS"]?.includes(preloadName) !== true) await preloadFixedPrimes();
@@ -37,6 +40,7 @@ export const mochaHooks: Mocha.RootHookObject = {
     if (process.env["THSM_TEST_ORDER"] === "reverse" && root !== undefined) reverse(root);
     // Several files can compute at once.
     if (root !== undefined) stretchTimeouts(root, isSlow ? 40 : 4);
+    emptyUserDirectories();
     keepCommandHosts();
   },
   async afterAll() {
