@@ -1,5 +1,5 @@
 /** @module A cluster on the simulated hosts of tools/hosts, installed as docs/install/install.md and docs/keys/backup.md describe. */
-import { spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -55,18 +55,23 @@ export class Hosts {
   /** The hosts see this directory as /packages. */
   readonly packages: string = join(this.#dir, "deb");
   #code = "";
+  readonly #atExit = (): void => this.close();
+
+  constructor() {
+    // An interrupted test runs no hooks, and the hosts are outside its process group.
+    process.on("exit", this.#atExit);
+  }
 
   tool(...args: string[]): Promise<string> {
     return this.#tool({}, args);
   }
 
+  get #env(): NodeJS.ProcessEnv {
+    return { THSM_HOSTS: `test-${process.pid}`, ...process.env, THSM_PACKAGES: this.packages };
+  }
+
   async #tool(settings: NodeJS.ProcessEnv, args: readonly string[]): Promise<string> {
-    const env = {
-      THSM_HOSTS: `test-${process.pid}`,
-      ...process.env,
-      ...settings,
-      THSM_PACKAGES: this.packages,
-    };
+    const env = { ...this.#env, ...settings };
     const { stdout } = await succeed("tools/hosts", args, { cwd, env, timeoutMs });
     return stdout.toString("utf8").trim();
   }
@@ -112,10 +117,11 @@ export class Hosts {
     await succeed("bash", ["-ec", script, this.#dir, commit], { cwd, timeoutMs });
   }
 
-  async close(): Promise<void> {
+  close(): void {
+    process.off("exit", this.#atExit);
     // Hosts that were given a name stay, for inspection.
     if (process.env["THSM_HOSTS"] !== undefined) return;
-    await this.tool("down");
+    execFileSync("tools/hosts", ["down"], { cwd, env: this.#env, timeout: timeoutMs });
     rmSync(this.#dir, { recursive: true, force: true });
   }
 
