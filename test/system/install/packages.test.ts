@@ -3,7 +3,7 @@
  * the PKCS#11 module and the typed API, and the README's example runs with them.
  */
 import { existsSync, mkdtempSync } from "node:fs";
-import { readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { cp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -48,8 +48,22 @@ describe("a package", function () {
   const inDir = async (command: string, ...args: string[]): Promise<string> =>
     (await succeed(command, args, { cwd: dir, env, timeoutMs: 600_000 })).stdout.toString("utf8");
 
+  it("is not built again when npm 10 packs it despite ignore-scripts", async () => {
+    // This copy has no sources, so any attempt to build fails.
+    const prepare = join(dir, "bin/prepare");
+    await cp(join(checkout, "bin/prepare"), prepare);
+    const builds = async (command: string, ignores: string): Promise<boolean> => {
+      const settings = { npm_command: command, npm_config_ignore_scripts: ignores };
+      return (await run(prepare, [], { env: { ...env, ...settings } })).code !== 0;
+    };
+    expect(await builds("pack", "true")).to.equal(false);
+    expect(await builds("pack", "")).to.equal(true);
+    expect(await builds("install", "true")).to.equal(true);
+  });
+
   it("as a tarball has a cluster up, makes a key, signs, and runs the README's example", async () => {
-    await succeed("npm", ["pack", "--silent", "--pack-destination", dir], { cwd: checkout });
+    const pack = ["pack", "--silent", "--ignore-scripts", "--pack-destination", dir];
+    await succeed("npm", pack, { cwd: checkout });
     const tarball = (await readdir(dir)).find((name) => name.endsWith(".tgz")) ?? "";
     await inDir("npm", "install", ...quick, `./${tarball}`, "@types/node@20");
     const readme = await readFile(join(checkout, "README.md"), "utf8");
