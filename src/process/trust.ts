@@ -56,7 +56,8 @@ export function resolvePath(path: string): ResolvedPath {
     if (name === "" || name === "." || name === "..") continue;
     const next = join(real, name);
     const [directory, entry] = [statOf(real), statOf(next)];
-    let writers = directory?.isDirectory() === true ? writersOf(directory) : [];
+    // Only the kernel changes /proc, although it belongs to the user nobody in an unprivileged container.
+    let writers = directory?.isDirectory() === true && real !== "/proc" ? writersOf(directory) : [];
     // In a sticky directory, only its owner and the entry's owner can replace an entry.
     if (directory !== undefined && (directory.mode & 0o1000) !== 0)
       writers = [directory.uid, entry?.uid ?? 0].filter((one) => !isTrusted(one));

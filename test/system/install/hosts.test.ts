@@ -52,6 +52,12 @@ needs(...machine).describe("the packages under systemd", function () {
     await expectSilence();
   });
 
+  step("let root write to its own directory, although it does not own /proc", async () => {
+    expect(await hosts.on("aud", "stat -c %U /proc")).to.equal("nobody");
+    await hosts.on("aud", "mkdir /srv/out; thsm audit report --html /srv/out/report.html");
+    expect(await hosts.on("aud", "stat -c %U /srv/out/report.html")).to.equal("root");
+  });
+
   step("need no module on a client without an application, such as a ceremony host", async () => {
     const doctor = (): Promise<string> =>
       hosts.on("ns", 'thsm doctor && echo "exit code 0" || echo "exit code $?"');
