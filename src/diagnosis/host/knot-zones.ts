@@ -82,6 +82,8 @@ export async function askKnot(
   const ageOf = (zone: KnotZone): number =>
     isStuck(zone) ? -1 : (listings.get(zone.name)?.listedMs ?? 0);
   const waiting = new Map<string, "KNOT_NO_SKR" | "KNOT_ZONE">();
+  const keyFiles = join(database, "keys");
+  const withFiles: string[] = [];
   // Stuck zones come first, but must not keep the others from their turn.
   const byAge = ours.toSorted((a, b) => ageOf(a) - ageOf(b));
   const due = [byAge.filter(isStuck), byAge.filter((zone) => !isStuck(zone))];
@@ -91,6 +93,8 @@ export async function askKnot(
     const [listedMs, list] = [Date.now(), await keymgr(name, "list")];
     if (list === undefined) continue;
     listings.set(name, { ...listingOf(knot, zone, list), listedMs });
+    const hasFile = (id: string): boolean => statOf(join(keyFiles, `${id}.pem`)) !== undefined;
+    if (zone.isOnToken && list.match(/^[0-9a-f]+(?= )/gm)?.some(hasFile)) withFiles.push(name);
     const isNew = !isLoaded(zone) && (saved.get(name)?.keys.length ?? 0) === 0;
     if (
       isNew &&
@@ -101,6 +105,12 @@ export async function askKnot(
       waiting.set(name, isFirstCeremony(list) ? "KNOT_NO_SKR" : "KNOT_ZONE");
   }
   reportWaiting(run, waiting);
+  // The note has no command, because a file is the only copy of a key whose import has failed.
+  if (withFiles.length > 0) {
+    run.note(
+      `Knot still has private key files of ${run.facts.named(withFiles)} in ${keyFiles}, and anyone who reads them can sign. Complete the checks in docs/guides/move.md, “Remove Knot's key files”, before you destroy them`,
+    );
+  }
   const idle = ours.filter(({ name, isSigned }) => !isSigned && listings.get(name)?.keys.length);
   if (idle.length > 0) {
     const text = publicly`Knot has keys for ${run.facts.named(idle.map(({ name }) => name))}, but dnssec-signing is off, so it renews no signature. If that is intended, remove the zone's dnssec-policy too`;

@@ -1,7 +1,7 @@
 /** @module What the doctor and status make of a zone with an offline KSK that a real Knot cannot load. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -109,6 +109,21 @@ zone:
     expect([after(13), after(15)]).to.deep.equal([true, false]);
     await keymgr("ksk.conf", "generate", "ksk=yes");
     expect(isFirstCeremony(list + (await keymgr("ksk.conf", "list")).toString())).to.equal(false);
+  });
+
+  step("gets a note while the token's keys also have key files", async () => {
+    const notes = async (config: string): Promise<string> => {
+      const doctor = new DoctorRun();
+      await askKnot(doctor, (await knotOf(doctor, at(config), undefined))!, new Map());
+      return doctor.notes.join();
+    };
+    expect(await notes("doctor.conf")).to.include(`private key files of example.com in ${dir}`);
+    const text = await readFile(at("doctor.conf"), "utf8");
+    await writeFile(at("files.conf"), text.replace("keystore: hsm", ""));
+    expect(await notes("files.conf")).to.not.include("key files");
+    await rename(at("keys/keys"), at("moved"));
+    expect(await notes("doctor.conf")).to.not.include("key files");
+    await rename(at("moved"), at("keys/keys"));
   });
 
   step("is a fault if its KSK is online", async () => {

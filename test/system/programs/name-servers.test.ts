@@ -179,7 +179,7 @@ describe("name servers of Debian", function () {
         const publishedKeys = `knotc zone-read ${zone} @ DNSKEY`;
         const before = await sh(publishedKeys);
         await sh(`sed -i '/algorithm:/a\\  manual: on' ${conf}; knotc reload`);
-        const move = guide("move", { "example.org": zone });
+        const move = guide("move", { "example.org": zone, "runuser -u knot -- ": "" });
         await move.follow("Keep the same Knot");
         await sh(`sed -i 's/manual: on/keystore: hsm/' ${conf}; knotc reload`);
         expect(await sh(`knotc conf-read 'policy[${zone}].keystore'`)).to.contain("= hsm");
