@@ -22,7 +22,7 @@ const remedies = {
     "thsm join BUNDLE    # with a new bundle from thsm cluster bundle, on the admin workstation",
   synchronise: "timedatectl set-ntp true",
   status: "thsm status",
-  onItsHost: "thsm doctor    # on {HOST}",
+  onItsHost: "thsm doctor    # on the host of {HOST}",
   onThoseNodes: "thsm doctor    # on each of those nodes",
   onServers: "thsm doctor    # on each NATS server",
   repairReplica: "thsm agent set --repair    # on that server",

@@ -15,7 +15,7 @@ export const zoneCauses = {
   "ds-mismatch": ["failing", "is signed with no key that matches the parent's DS records"],
   "ksk-replaced": [
     "failing",
-    "has a new KSK without a rollover, so the parent's DS record may match no key: restore the signer's key database",
+    "has a new KSK, but no rollover was seen: restore the signer's key database, unless the parent has had that KSK's DS record for longer than its TTL",
   ],
   late: ["expiring", "has RRSIGs that the signer should have renewed by now: read its log"],
   stalled: ["expiring", "is frozen, waits for an open transaction, or has no signing scheduled"],
@@ -49,7 +49,8 @@ const mayBeIntended: readonly ZoneCause[] = [
 ];
 
 export function wordsOf(cause: ZoneCause): string {
-  const advice = ". If you intended that, run thsm doctor --forget-zone ZONE on the name server";
+  const advice =
+    ". If you intended the change, run thsm doctor --forget-zone ZONE on the name server";
   return zoneCauses[cause][1] + (mayBeIntended.includes(cause) ? advice : "");
 }
 

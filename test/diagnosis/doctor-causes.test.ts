@@ -114,3 +114,11 @@ describe("the doctor's look at a NATS store", () => {
     }
   });
 });
+
+describe("the doctor's advice for another machine", () => {
+  it("does not take a server's name for that of its host", () => {
+    const round = new DoctorRun();
+    reportWarnings(round, { findings: [{ code: "machine-fault", text: "", machine: "nats-n3" }] });
+    expect(round.findings[0]?.command).to.include("# on the host of nats-n3");
+  });
+});

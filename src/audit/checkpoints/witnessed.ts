@@ -60,7 +60,7 @@ export async function witnessedCheckpoint(
   });
   throw new HsmError(
     "ERR_QUORUM_NOT_REACHED",
-    `no checkpoint is signed by ${threshold} nodes yet (requests covered by each node's newest checkpoint: ${each.join(", ")}); wait for the next checkpoint interval, or run thsm audit verify`,
+    `no checkpoint is signed by ${threshold} nodes yet (requests covered by each node's newest checkpoint: ${each.join(", ")}); wait for the next checkpoint interval, by default a minute, or run thsm audit verify`,
   );
 }
 
