@@ -190,7 +190,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_RESULT_WITHOUT_QUORUM: of(
     "A result does not list exactly k shares, or its shares are missing or do not combine to the signature.",
-    "Shares were removed from the store, or the client fabricated the result. If the signature is valid, k nodes did produce it: investigate those nodes and the NATS store.",
+    "If a NATS server or a node has just failed, the shares may not be stored yet: once the cluster has recovered, repeat the audit without a bookmark. If the finding remains, shares were removed from the store, or the client fabricated the result. If the signature is valid, k nodes did produce it: investigate those nodes and the NATS store.",
   ),
   AUDIT_RESULT_WRONG_SIGNATURE: of(
     "A recorded signature does not verify under the public key.",

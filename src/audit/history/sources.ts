@@ -125,7 +125,7 @@ async function findBounds(
   evicting: Map<KeptStream, Evicted>,
 ): Promise<HistoryBounds> {
   // Read the ends twice. Whatever a message within the first bounds depends on was stored before it, and so is
-  // within the second bounds.
+  // within the second bounds. The exception is a share that the client received while NATS could not store it.
   const settled = await readEnds(connection, reader);
   const last = await readEnds(connection, reader);
   for (const stream of rotatedStreams) {

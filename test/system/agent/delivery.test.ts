@@ -21,6 +21,14 @@ import { procedure } from "../../support/steps.js";
 
 const nodes = ["n1", "n2", "n3"];
 
+async function storedAnswers(reader: StreamReader) {
+  const { last = 0 } = (await reader.state("THSM_SHARE")) ?? {};
+  const answers = [];
+  for await (const entry of reader.replay("THSM_SHARE", 1, last))
+    if ("message" in entry) answers.push(readShare(entry.message));
+  return answers;
+}
+
 for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
   describe(`the delivery of requests on nats-server ${versionOf(binary)}`, function () {
     this.timeout(300_000);
@@ -31,6 +39,8 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
     let manager: JetStreamManager;
     /** With a key that needs every node. */
     let sign: () => Promise<unknown>;
+    /** The first one tests the new key. */
+    let signatures = 1;
     after(async () => {
       await client?.close();
       await site.close();
@@ -60,7 +70,10 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       expect(key.threshold).to.equal(nodes.length);
       const session = await client.openSession("zones", "test");
       const input = { keyId: key.keyId, encoding: "pkcs1v15", hash: "sha256" } as const;
-      sign = () => session.sign({ ...input, data: randomBytes(32) }, { timeoutMs: 100_000 });
+      sign = async () => {
+        await session.sign({ ...input, data: randomBytes(32) }, { timeoutMs: 100_000 });
+        signatures += 1;
+      };
       await sign();
       expect(await consumers()).to.equal("nodes");
       await site.until(
@@ -124,12 +137,9 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       const reader = new StreamReader(await site.connect("aud"));
       let answers: string[] = [];
       const isAnswered = async (): Promise<boolean> => {
-        answers = [];
-        const { last: end } = (await reader.state("THSM_SHARE"))!;
-        for await (const entry of reader.replay("THSM_SHARE", 1, end)) {
-          const { node, reqSeq, kind, code } = "message" in entry ? readShare(entry.message) : {};
-          answers.push(`${node} ${reqSeq} ${code ?? kind}`);
-        }
+        answers = (await storedAnswers(reader)).map(
+          ({ node, reqSeq, kind, code }) => `${node} ${reqSeq} ${code ?? kind}`,
+        );
         return answers.includes(`n3 ${before + 1} shares`);
       };
       await eventually("the answer", isAnswered).catch((error: unknown) =>
@@ -180,6 +190,16 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
 
     step("leaves one answer for each request, and a clean audit", async () => {
       await client!.close();
+      // The client gets shares even while THSM_SHARE has no leader, and the nodes store them afterwards.
+      const reader = new StreamReader(
+        await site.until("s1 to be back", () => site.connect("aud").catch(() => undefined)),
+      );
+      await site.until("every node's shares of every signature", async () => {
+        const answers = await storedAnswers(reader).catch(() => []);
+        // A repeated request gets the same RSA share.
+        const distinct = new Set(answers.flatMap(({ shares = [] }) => shares));
+        return distinct.size === nodes.length * signatures;
+      });
       const auditor = site.at("aud/auditor.toml");
       const { text } = await site.thsm("aud/auditor.toml", "audit", "verify", "--auditor", auditor);
       // Bob's junk is the only finding.
