@@ -4,7 +4,7 @@ import { createInbox, type Msg, type NatsConnection } from "nats";
 import { HsmError } from "../errors.js";
 import { inboxPrefixOf, onPublishDenied } from "./connection.js";
 import { linkOf, type LeaderRequests } from "./link.js";
-import { noteRefusal, whyUnavailable } from "./refusals.js";
+import { missingResponderCheck, noteRefusal, whyUnavailable } from "./refusals.js";
 import { isLeaderless, isTransient } from "./replies.js";
 
 const tryMs = 2000;
@@ -96,6 +96,7 @@ export class JetStreamRequests {
   async request(subject: string, payload: string, leaderRequests?: LeaderRequests): Promise<Msg> {
     const deadline = performance.now() + deadlineMs;
     const [stream = subject] = /THSM_[A-Z]+/.exec(subject) ?? [];
+    const lacksResponder = missingResponderCheck(this.#connection);
     for (let attempt = 1; ; attempt++) {
       leaderRequests?.sent();
       const reply = await this.#attempt(subject, payload);
@@ -106,6 +107,8 @@ export class JetStreamRequests {
         return reply;
       }
       if (reply !== "silence") noteRefusal(this.#connection, stream, reply);
+      else if (subject.startsWith("$JS.API.DIRECT.") && lacksResponder())
+        noteRefusal(this.#connection, stream, "no-responder");
       if (performance.now() >= deadline || this.#connection.isClosed()) {
         const reason =
           whyUnavailable(this.#connection, stream) ?? "NATS does not respond to read requests";

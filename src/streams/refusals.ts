@@ -5,12 +5,15 @@
 import type { Msg, NatsConnection } from "nats";
 import { oneLine } from "../util/one-line.js";
 import { diagnoseConnection, isConnected } from "./connection.js";
+import { reportsMissingStreams } from "./server-versions.js";
 
 const latest = new WeakMap<NatsConnection, Map<string, string>>();
 const noResponders = 503;
 
+type Refusal = Msg | "no-responder";
+
 /** `reply` is a transient refusal. Without one, the stream has answered. */
-export function noteRefusal(connection: NatsConnection, stream: string, reply?: Msg): void {
+export function noteRefusal(connection: NatsConnection, stream: string, reply?: Refusal): void {
   if (reply === undefined) return void latest.get(connection)?.delete(stream);
   const known = latest.get(connection) ?? new Map<string, string>();
   latest.set(connection, known.set(stream, causeOf(connection, stream, reply)));
@@ -32,8 +35,27 @@ export function isStandalone({ info }: Pick<NatsConnection, "info">): boolean {
   return info?.jetstream === true && info.cluster === undefined;
 }
 
-function causeOf(connection: NatsConnection, stream: string, reply: Msg): string {
-  if (reply.headers?.code === noResponders) {
+/**
+ * Replaces the "no responders" that an older single server does not send. Call the result whenever one direct get has timed out.
+ * It returns true if the server has answered a ping since the previous timeout. The server handles a connection's direct gets and
+ * pings in order, so a stalled server or stream answers neither.
+ */
+export function missingResponderCheck(connection: NatsConnection): () => boolean {
+  let ping = { isAnswered: false };
+  return () => {
+    if (!isStandalone(connection) || reportsMissingStreams(connection.info!.version)) return false;
+    const [earlier, next] = [ping, { isAnswered: false }];
+    ping = next;
+    connection.flush().then(
+      () => (next.isAnswered = true),
+      () => undefined,
+    );
+    return earlier.isAnswered && isConnected(connection);
+  };
+}
+
+function causeOf(connection: NatsConnection, stream: string, reply: Refusal): string {
+  if (reply === "no-responder" || reply.headers?.code === noResponders) {
     return isStandalone(connection)
       ? `the stream ${stream} does not exist: mount or put back the store of the NATS server (docs/repair/recovery.md). On a new cluster, run thsm cluster provision or, with a roster, thsm join on the server`
       : `the stream ${stream} does not exist, or has no leader because most NATS servers are down or cut off: an operator's thsm status shows which`;

@@ -42,6 +42,11 @@ export function canStopRepublishing(version: string): boolean {
   return isAtLeast(version, 10);
 }
 
+/** Earlier releases never answer a direct get for a stream that does not exist. */
+export function reportsMissingStreams(version: string): boolean {
+  return isAtLeast(version, 10, 26);
+}
+
 /** Whether the release has `sync_interval: always`. */
 export function canSync(version: string): boolean {
   return isAtLeast(version, 10);

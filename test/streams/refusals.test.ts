@@ -1,10 +1,11 @@
 /** @module A call that fails because a stream is missing names that cause, even if its deadline passes first. */
+import { readdirSync, readFileSync } from "node:fs";
 import { expect } from "chai";
 import { connect } from "../../src/client/index.js";
 import { silentLogger } from "../../src/log.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
-import { whyUnavailable } from "../../src/streams/refusals.js";
+import { missingResponderCheck, whyUnavailable } from "../../src/streams/refusals.js";
 import { provision } from "../../src/streams/provision.js";
 import { provisioner } from "../../src/deployment/nats-permissions.js";
 import { startCluster, testLimits, type TestCluster } from "../support/cluster.js";
@@ -36,6 +37,25 @@ describe("a NATS server without streams", () => {
     } finally {
       await client.close();
     }
+  });
+
+  it("is not confused with a frozen server", async () => {
+    const connection = await cluster.connect("alice");
+    replace.value(connection.info!, "version", "2.9.10");
+    const lacksResponder = missingResponderCheck(connection);
+    const { pid } = cluster.server;
+    process.kill(pid, "SIGSTOP");
+    await eventually("the freeze", () =>
+      readdirSync(`/proc/${pid}/task`).every((id) =>
+        readFileSync(`/proc/${pid}/task/${id}/stat`, "utf8").includes(") T "),
+      ),
+    );
+    expect(lacksResponder()).to.equal(false);
+    await connection.request("$JS.API.DIRECT.GET.THSM_KEY", "", { timeout: 100 }).catch(String);
+    expect(lacksResponder()).to.equal(false);
+    process.kill(pid, "SIGCONT");
+    await connection.flush();
+    expect(lacksResponder()).to.equal(true);
   });
 
   it("is named by a publisher, until the stream exists", async () => {

@@ -31,7 +31,7 @@ import type { Fault } from "../../streams/wire/fault-line.js";
 import { keysLastMs } from "./key-forecast.js";
 import type { StreamCopies } from "./health.js";
 import { unchecked, type StatusFinding } from "../findings.js";
-import { isStandalone } from "../../streams/refusals.js";
+import { isStandalone, missingResponderCheck } from "../../streams/refusals.js";
 import { withoutPlaceholder } from "./server-names.js";
 import type { StreamStatus } from "./types.js";
 import { keepsUp } from "../../streams/replicas.js";
@@ -187,12 +187,16 @@ async function ask(
   headers?: MsgHdrs,
 ): Promise<ProbeOutcome> {
   let outcome: ProbeOutcome = "silence";
+  const lacksResponder = missingResponderCheck(connection);
   for (const timeout of attemptsMs) {
     try {
       await connection.request(subject, "", { timeout, ...(headers && { headers }) });
       return "answered";
     } catch (error) {
-      if (!(error instanceof RequestError)) continue;
+      if (!(error instanceof RequestError)) {
+        if (headers === undefined && lacksResponder()) outcome = "no-responder";
+        continue;
+      }
       if (isDenied(error)) return "denied";
       if (error.isNoResponders()) outcome = "no-responder";
       await delay(retryMs);
