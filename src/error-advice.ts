@@ -75,7 +75,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
       "Fewer than k nodes sent a valid share before the timeout. From `thsm audit checkpoint`: too few nodes have signed a checkpoint.",
     causes: "Nodes are down, unreachable, overloaded or refusing, or `THSM_SHARE` is full.",
     advice:
-      "The message lists what each node did. Run `thsm status`, and see docs/repair/troubleshooting.md, “A node is down”.",
+      "The message names the failing nodes. Run `thsm status`, and see docs/repair/troubleshooting.md, “A node is down”.",
   },
   ERR_ROUND_FAILED: {
     meaning:

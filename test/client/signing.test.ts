@@ -274,7 +274,7 @@ describe("signing through five nodes, three of which are enough", () => {
     const { answers } = error as QuorumError;
     expect(answers).to.have.all.keys("n1", "n2", "n3");
     expect(Object.values(answers)).to.deep.equal(["silent", "silent", "silent"]);
-    expect(error.message).to.match(/^2 of 5 nodes .* 3 are needed \(n\d: silent/);
+    expect(error.message).to.match(/^nodes n1, n2, n3 did not answer; signing needs 3 of 5 nodes/);
   });
 
   it("does not take answers to another request, of another key, or of a party not asked", async () => {

@@ -1,4 +1,4 @@
-/** @module Builds the error for a run without a quorum, which lists what each node did. */
+/** @module Builds the error for a run without a quorum, which names the nodes that are the cause. */
 import { codeOf, HsmError, QuorumError } from "../../errors.js";
 
 /** A request that is sent less than this before the deadline may stay unacknowledged although NATS works. */
@@ -15,13 +15,13 @@ export interface Shortfall {
   /** How many parties hold a share, and (`parties`) how many the key was dealt to. */
   readonly holders: number;
   readonly parties: number;
-  /** Parties whose shares count. */
-  readonly contributors: number;
   readonly refusals: ReadonlyMap<string, Refusal>;
   /** The nodes that sent an invalid share, did not answer, or were not asked. */
   readonly wrong: readonly string[];
   readonly silent: readonly string[];
   readonly notAsked: readonly string[];
+  /** The holders whose heartbeats have stopped. */
+  readonly down: readonly string[];
   readonly waitedMs: number;
 }
 
@@ -37,20 +37,42 @@ export function shortfallError(shortfall: Shortfall): HsmError {
 }
 
 export function quorumError(shortfall: Shortfall): QuorumError {
-  const { threshold, parties, contributors, refusals, waitedMs } = shortfall;
+  const { threshold, holders, parties, refusals, waitedMs } = shortfall;
   const answers: Record<string, string> = {};
+  // A node that could be asked again may already have been asked, so its answer replaces this.
+  for (const node of shortfall.notAsked) answers[node] = "not asked";
   for (const [node, { code }] of refusals) answers[node] = code;
   for (const node of shortfall.wrong) answers[node] = "wrong share";
   for (const node of shortfall.silent) answers[node] = "silent";
-  for (const node of shortfall.notAsked) answers[node] = "not asked";
-  const seconds = Math.round(waitedMs / 100) / 10;
-  const each = Object.entries(answers).map(([node, answer]) => `${node}: ${answer}`);
-  const quoted = [...refusals].find(([, { code }]) => quotedCodes.has(code));
-  return new QuorumError(
-    answers,
-    `${contributors} of ${parties} nodes signed in ${seconds} s, but ${threshold} are needed (${each.join(", ")})` +
-      (quoted === undefined ? "" : `; ${quoted[0]} reports: ${quoted[1].reason}`),
-  );
+
+  const down = shortfall.down.filter((node) => node in answers && !refusals.has(node));
+  // If too few nodes run, their silence and their failed rounds are only a consequence.
+  const consequences = holders - down.length < threshold ? ["silent", "ERR_ROUND_FAILED"] : [];
+  const isCause = (answer: string): boolean => ![...consequences, "not asked"].includes(answer);
+  const others = Object.entries(answers).filter(([node]) => !down.includes(node));
+  const causes = [...new Set(others.map(([, answer]) => answer))].filter(isCause).map((answer) => {
+    const nodes = others.flatMap(([node, own]) => (own === answer ? node : []));
+    return `${nodesText(nodes)} ${answerTexts.get(answer) ?? `refused with ${answer}`}`;
+  });
+  if (down.length > 0)
+    causes.unshift(`${nodesText(down)} ${down.length === 1 ? "is" : "are"} down or unreachable`);
+  if (holders < parties) causes.push(`only ${holders} nodes have a share`);
+  const quoted = [...refusals].find(([, { code }]) => quotedCodes.has(code) && isCause(code));
+  const clauses = [
+    ...causes,
+    `signing needs ${threshold} of ${parties} nodes, and failed after ${Math.round(waitedMs / 100) / 10} s`,
+    quoted === undefined ? "run thsm status" : `${quoted[0]} reports: ${quoted[1].reason}`,
+  ];
+  return new QuorumError(answers, clauses.join("; "));
+}
+
+const answerTexts: ReadonlyMap<string, string> = new Map([
+  ["silent", "did not answer"],
+  ["wrong share", "sent an invalid share"],
+]);
+
+function nodesText(nodes: readonly string[]): string {
+  return `${nodes.length === 1 ? "node" : "nodes"} ${nodes.toSorted().join(", ")}`;
 }
 
 /** A call that has waited behind a run without a quorum has almost no time left. Its own error would blame NATS or a clock. */

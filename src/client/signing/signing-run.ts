@@ -645,11 +645,11 @@ export class SigningRun {
       threshold,
       parties,
       holders: holdersOf(record).length,
-      contributors: this.#attempts.at(-1)?.tracker.contributors ?? 0,
       refusals: new Map([...this.#refusals].map(([party, one]) => [this.#nodeOf(party), one])),
       wrong: nodes(this.#accusations().map(({ party }) => party)),
       silent: nodes(this.#waitingFor.keys()),
       notAsked: nodes(this.#askableParties()),
+      down: nodes(holdersOf(record)).filter((node) => !this.#context.health.isAlive(node)),
       waitedMs: Date.now() - this.#startedMs,
     };
   }
