@@ -17,5 +17,15 @@ run() {
 
 has() { command -v "$1" >/dev/null; }
 
+make_tools_folder() {
+  local path
+  for path in . .tools .tools/{bin,lock,setup.log} node_modules dist dist/programs; do
+    [ ! -e "$path" ] || [ -w "$path" ] ||
+      fail "you cannot write to $PWD/$path. If root has run the setup in your clone, run as root: chown -hR $(id -un): ${PWD@Q}"
+  done
+  mkdir -p .tools/bin
+  echo '*' >.tools/.gitignore
+}
+
 # Such as debian-13 or ubuntu-24.04.
 distribution=$( ([ ! -e /etc/os-release ] || . /etc/os-release; echo "${ID:-linux}-${VERSION_ID:-}"))

@@ -1,4 +1,4 @@
-# Provides the system packages of packages.txt, for bin/setup.
+# Provides the system packages of packages.txt, for bin/setup and bin/prepare.
 
 # These groups also work from .tools/system. The programs of the others look for their files in /usr.
 unpackable='build quickstart tests'
@@ -8,6 +8,9 @@ optional='opendnssec browser softhsm cross arm64'
 unavailable=.tools/unavailable-on-$distribution
 
 is_in() { [[ " $2 " == *" $1 "* ]]; }
+
+# bin/prepare sets `only_unpacks`, because npm's installation of a library must not change the system.
+may_install() { [ "$(id -u)" = 0 ] && [ -z "${only_unpacks:-}" ]; }
 
 is_present() {
   case $1 in
@@ -38,7 +41,7 @@ find_missing() {
 
 # An ordinary user cannot update the system's lists, which may be outdated or absent.
 update_lists() {
-  if [ "$(id -u)" != 0 ]; then
+  if ! may_install; then
     mkdir -p .tools/apt/{lists,archives}/partial
     # The system's hooks need root.
     printf '#clear APT::Update::%s;\n' Pre-Invoke Post-Invoke Post-Invoke-Success >.tools/apt/config
@@ -74,7 +77,7 @@ drop_unavailable() {
 # installs_with_sudo WHAT-HAPPENS-OTHERWISE
 installs_with_sudo() {
   local answer
-  [ -t 0 ] && [ -t 2 ] && has sudo || return 1
+  [ -z "${only_unpacks:-}" ] && [ -t 0 ] && [ -t 2 ] && has sudo || return 1
   printf '\nThese packages are missing: %s\n' "${missing[*]}" >&2
   read -r -t 300 -p "Install them with sudo? $1 [y/N] " answer && [[ $answer == [yY]* ]] &&
     sudo bin/lib/apt-install "${missing[@]}" 9>&-
@@ -104,7 +107,7 @@ unpack_packages() {
 provide_with_apt() {
   local package needs_root=()
   for package in "${missing[@]}"; do is_in "${group_of[$package]}" "$unpackable" || needs_root+=("$package"); done
-  if [ "$(id -u)" = 0 ]; then
+  if may_install; then
     run bin/lib/apt-install "${missing[@]}"
     grep '^bin/setup: ' "$log" >&2 || true
   elif [ ${#needs_root[@]} = 0 ]; then

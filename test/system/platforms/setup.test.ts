@@ -65,6 +65,17 @@ needs(installed("apt-get"), installed("script")).describe("bin/setup without roo
     expect((await provide(greet)).text).to.equal("installed\n");
   });
 
+  it("only unpacks during an installation by npm", async () => {
+    const { text } = await provide(greet, { before: "only_unpacks=1", answer: "y\n" });
+    expect(text).to.include("hello").and.not.include("sudo");
+  });
+
+  it("says how to repair a clone in which root has built", async () => {
+    const { code, text } = await provide(greet, { before: "mkdir -m 555 dist; make_tools_folder" });
+    expect(code).to.equal(1);
+    expect(text).to.match(/cannot write to .*dist\..* chown -hR \S+: '.*my clone'/);
+  });
+
   it("runs sudo only after a yes at the terminal", async () => {
     const { text } = await provide(greet, { answer: "y\n" });
     expect(text).to.include("sudo got: bin/lib/apt-install greet").and.not.include("unpacking");
