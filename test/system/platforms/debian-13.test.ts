@@ -47,6 +47,7 @@ needs(bootableHosts()).describe("the source on Debian 13", function () {
     );
     expect(await run("sudo -u ada sh -c 'umask 002; bin/quickstart'"))
       .to.match(/^restarting only n5.* \d+ signatures, valid$/m)
+      .and.match(/daemon +nodes n2, n4, n5 are down or unreachable; signing needs 3 of 5 nodes/)
       .and.match(/clean: \d+ signatures are valid/);
     expect(await run("find . /var/tmp -maxdepth 1 -name '*quickstart*'")).to.equal("");
   });
