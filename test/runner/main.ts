@@ -1,10 +1,10 @@
 /** @module The command behind `npm test`, `test:only`, `test:all` and the gate. */
 import { spawnSync } from "node:child_process";
-import { rmSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { Command, Option } from "commander";
 import { seed } from "../support/random.js";
 import { isSlow, tiers, type Tier } from "../support/slow.js";
-import { testFilesAt, usesPrograms } from "./files.js";
+import { readsTier, testFilesAt, usesPrograms } from "./files.js";
 import { formatFile, printSummary } from "./report.js";
 import { hashOfSources, readRun, saveRun, type SavedRun } from "./saved-run.js";
 import { runFiles, untilInterrupted } from "./schedule.js";
@@ -18,8 +18,19 @@ const command = new Command("npm run test:only --")
   .option("--setup", "first install and build what the selected tests need")
   .option("--state <file>", "record the files that pass, and resume an unfinished run")
   .option("--keep", "resume even if the sources have changed")
+  .addOption(new Option("--record <file>", "write the results to a file").env("THSM_TEST_RECORD"))
+  .option("--after <file>", "count recorded results that neither the tier nor a tool can change")
   .parse();
-const options = command.opts<{ tier: Tier; setup?: true; state?: string; keep?: true }>();
+// A run that a test starts must not replace the record.
+delete process.env["THSM_TEST_RECORD"];
+const options = command.opts<{
+  tier: Tier;
+  setup?: true;
+  state?: string;
+  keep?: true;
+  record?: string;
+  after?: string;
+}>();
 
 /** Some suites have names such as "scheme/combine". */
 const isPath = (word: string): boolean =>
@@ -63,11 +74,25 @@ function resume(file: string): SavedRun {
   return saved;
 }
 
-const { state } = options;
-const run = state === undefined ? undefined : resume(state);
-const results = run?.results.filter(({ file }) => files.includes(file)) ?? [];
-const left = files.filter((file) => !results.some((one) => one.file === file));
 const hasPassed = (one: FileResult): boolean => one.isComplete && one.failures.length === 0;
+
+function finalResultsIn(record: string): FileResult[] {
+  const all = JSON.parse(readFileSync(record, "utf8")) as FileResult[];
+  const final = all.filter(
+    (one) =>
+      hasPassed(one) && !one.startedPrograms && one.skipped.length === 0 && !readsTier(one.file),
+  );
+  console.log(
+    `${final.length} of ${all.length} files have passed without any tool, and do not run again.`,
+  );
+  return final;
+}
+
+const { state, record, after } = options;
+const run = state === undefined ? undefined : resume(state);
+const earlier = after === undefined ? (run?.results ?? []) : finalResultsIn(after);
+const results = earlier.filter(({ file }) => files.includes(file));
+const left = files.filter((file) => !results.some((one) => one.file === file));
 const hasTests = (one: FileResult): boolean =>
   one.passed + one.failures.length + one.skipped.length > 0;
 
@@ -76,6 +101,8 @@ const env = { ...process.env, THSM_SEED: String(run?.seed ?? seed), THSM_TEST_TI
 function onResult(result: FileResult): void {
   results.push(result);
   if (hasTests(result)) console.log(`[${results.length}/${files.length}] ${formatFile(result)}`);
+  // A run that is cut off prints no summary.
+  if (result.evidence !== undefined && results.length < files.length) console.log(result.evidence);
   if (run === undefined) return;
   // A file can also fail after it has passed.
   run.results = run.results
@@ -89,6 +116,7 @@ const alone =
 for (const batch of [left.filter((one) => !alone.includes(one)), ...alone.map((one) => [one])])
   await runFiles(batch, { env, name, signal, onResult });
 
+if (record !== undefined) writeFileSync(record, JSON.stringify(results));
 if (signal.aborted) {
   console.log(`\nInterrupted.${run === undefined ? "" : " The same command resumes this run."}`);
   process.exitCode = 130;

@@ -20,11 +20,12 @@ export function printSummary(results: readonly FileResult[], seed: number): void
     const costliest = results.toSorted((one, other) => other.cpuSeconds - one.cpuSeconds);
     for (const one of costliest.slice(0, costliestShown)) console.log(formatFile(one));
   }
-  for (const { file, failures } of results) {
+  for (const { file, failures, evidence } of results) {
     for (const text of failures) {
       console.log(`FAILED: ${sourceOf(file)}: ${text.split("\n", failureLines).join("\n")}`);
       process.exitCode = 1;
     }
+    if (evidence !== undefined) console.log(evidence);
   }
   console.log(formatTotals(results, seed));
 }

@@ -1,6 +1,6 @@
 /** @module What people and CI read of a run: the last line and the exit code, which must agree. */
 import { existsSync } from "node:fs";
-import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -16,13 +16,14 @@ describe("a run of the tests", () => {
   async function start(program: string, ...words: string[]) {
     const file = fileURLToPath(new URL(program, import.meta.url));
     const user = { XDG_CACHE_HOME: `${cwd}/.user/cache`, XDG_STATE_HOME: `${cwd}/.user/state` };
-    const options = { cwd, env: { ...env, ...user } };
+    const options = { cwd, env: { ...env, ...user, TMPDIR: `${cwd}/.tmp`, THSM_PIN: "1234" } };
     const { code, text } = await run(process.execPath, [file, ...words], options);
     return { code, text, end: `${code}: ${text.trimEnd().split("\n").at(-1)}` };
   }
 
   beforeEach(async () => {
     cwd = await mkdtemp(join(tmpdir(), "thsm-runner-"));
+    await mkdir(join(cwd, ".tmp"));
     await mkdir(join(cwd, "dist/test"), { recursive: true });
   });
   afterEach(() => rm(cwd, { recursive: true }));
@@ -64,6 +65,68 @@ describe("a run of the tests", () => {
   it("fails if the process fails after its last test", async () => {
     await write("a", `it("x", () => void process.on("exit", () => (process.exitCode = 7)));`);
     expect((await start("main.js")).end).to.equal("1: 1 passed, 1 failed, 0 skipped");
+  });
+
+  /** Each process logs in another way, and the test deletes the files before `end`. */
+  const withProcesses = (end: string) => `
+    import { spawn } from "node:child_process";
+    import { once } from "node:events";
+    import { keepLogsBelow } from "${new URL("../support/evidence.js", import.meta.url).href}";
+    const sh = (script, stdio) => once(spawn("sh", ["-c", script], { stdio }), "close");
+    it("x", async () => {
+      fs.mkdirSync(".own");
+      const keep = keepLogsBelow(".own");
+      await sh("echo 'warning: piped' >&2; seq -f 'warning: try %g' 20 >&2; echo routine >&2", "pipe");
+      await sh("echo 'last words' >&2; exit 3", "ignore");
+      await sh("echo '[WRN] redirected' >&2", ["ignore", "ignore", fs.openSync(".file", "a")]);
+      await sh("echo 'error: own file' >.own/a.log", "pipe");
+      keep();
+      for (const path of [".file", ".own"]) fs.rmSync(path, { recursive: true });
+      ${end};
+    });`;
+
+  for (const [what, end] of [
+    ["fails", `throw new Error("no")`],
+    ["is killed", `process.kill(process.pid, "SIGKILL")`],
+  ] as const) {
+    it(`prints the last warnings, and keeps the logs, of a file that ${what}`, async () => {
+      await write("a", withProcesses(end));
+      const { text } = await start("main.js");
+      for (const line of ["piped", "try 20", "last words", "code 3", "redirected", "own file"])
+        expect(text).to.include(line);
+      expect(text).not.to.match(/routine|try 19/);
+      const [, logs = ""] = /^The logs are in (.*)$/m.exec(text) ?? [];
+      expect(await readFile(join(logs, "1-sh.log"), "utf8")).to.include("routine");
+    });
+  }
+
+  it("keeps no log of a file that passes", async () => {
+    await write("a", withProcesses(""));
+    expect((await start("main.js")).end).to.equal("0: 1 passed, 0 failed, 0 skipped");
+    expect(await readdir(join(cwd, ".tmp"))).to.deep.equal([]);
+  });
+
+  it("repeats only the recorded files that a tool or the tier can change", async () => {
+    const support = new URL("../support", import.meta.url).href;
+    const kinds = {
+      pure: "",
+      program: `import { execSync } from "node:child_process"; before(() => void execSync("true"));`,
+      skipped: `import { gate, needs } from "${support}/needs.js"; needs(gate).it("y", () => {});`,
+      tier: `import { tier } from "${support}/slow.js";`,
+    };
+    for (const [name, text] of Object.entries(kinds))
+      await write(name, `${text} it("x", () => fs.appendFileSync(".ran", "${name} "));`);
+    await start("main.js", "--tier", "quick", "--record", ".record");
+    await rm(join(cwd, ".ran"));
+    const { end } = await start("main.js", "--tier", "gate", "--after", ".record");
+    expect(end).to.equal("0: 5 passed, 0 failed, 0 skipped");
+    const ran = (await readFile(join(cwd, ".ran"), "utf8")).trim().split(" ");
+    expect(ran).to.have.members(["program", "skipped", "tier"]);
+  });
+
+  it("hides the variables of the user's own cluster", async () => {
+    await write("a", `it("x", () => { if (process.env.THSM_PIN) throw new Error("visible"); });`);
+    expect((await start("main.js")).end).to.equal("0: 1 passed, 0 failed, 0 skipped");
   });
 
   it("shares no cache or state between files, or with the user", async () => {

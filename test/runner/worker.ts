@@ -1,11 +1,12 @@
 /** @module The runner's side of a worker process. */
 import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { closeSync, mkdtempSync, openSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { sourceOf } from "./files.js";
 import { noTests, type Totals } from "./totals.js";
+import { lastWarnings } from "./warnings.js";
 import type { Job, Progress } from "./worker-process.js";
 
 export interface FileResult extends Totals {
@@ -14,6 +15,9 @@ export interface FileResult extends Totals {
   readonly seconds: number;
   /** False if the runner has stopped the file before its end. */
   readonly isComplete: boolean;
+  readonly startedPrograms?: boolean;
+  /** After a failure: the last warnings of the processes, and where their logs are. */
+  readonly evidence?: string | undefined;
 }
 
 const exitMs = 30_000;
@@ -50,9 +54,15 @@ export class Worker {
     this.#exited = once(this.#child, "close");
   }
 
-  async run(job: Job): Promise<FileResult> {
+  async run(job: Omit<Job, "logs">): Promise<FileResult> {
+    const logs = mkdtempSync(join(tmpdir(), "thsm-logs-"));
     const [began, cpuBefore] = [performance.now(), this.#cpuSeconds];
-    let last: Progress = { ...noTests(), cpuSeconds: cpuBefore, isDone: false };
+    let last: Progress = {
+      ...noTests(),
+      cpuSeconds: cpuBefore,
+      startedPrograms: false,
+      isDone: false,
+    };
     let [progressAt, isHung] = [began, false];
     this.#idleAfter = undefined;
     const watch = setInterval(() => {
@@ -68,18 +78,28 @@ export class Worker {
       });
     });
     // A worker that cannot receive the job has exited.
-    this.#child.send(job, () => undefined);
+    this.#child.send({ ...job, logs }, () => undefined);
     await Promise.race([done, this.#exited]);
     clearInterval(watch);
     process.stdout.write(readFileSync(this.#output));
-    const { isDone, cpuSeconds, ...totals } = last;
+    const { isDone, cpuSeconds, warnings, ...totals } = last;
     this.#cpuSeconds = cpuSeconds;
     const isComplete = isDone || !this.#isStopped;
     if (isComplete && !isDone)
       totals.failures.push(isHung ? "no test ended in time" : this.#describeEnd());
     if (isDone) this.#idleAfter = job.file;
     const seconds = (performance.now() - began) / 1000;
-    return { ...totals, file: job.file, cpuSeconds: cpuSeconds - cpuBefore, seconds, isComplete };
+    const result = {
+      ...totals,
+      file: job.file,
+      cpuSeconds: cpuSeconds - cpuBefore,
+      seconds,
+      isComplete,
+    };
+    if (totals.failures.length > 0 && readdirSync(logs).length > 0)
+      return { ...result, evidence: `${warnings ?? lastWarnings(logs)}\nThe logs are in ${logs}` };
+    rmSync(logs, { recursive: true, maxRetries: 5 });
+    return result;
   }
 
   /** Returns a failure of the last file if the process has failed since that file's end. */

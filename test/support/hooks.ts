@@ -23,6 +23,10 @@ const { NODE_EXTRA_CA_CERTS: certificates } = process.env;
 if (certificates !== undefined) process.env["THSM_TEST_CA_CERTS"] = certificates;
 delete process.env["NODE_EXTRA_CA_CERTS"];
 
+// The README's first example leaves these in the shell. No test may reach the user's own cluster.
+const ofCluster = /^(THSM_(DIR|PIN|(AUDITOR_|OPERATOR_)?CONFIG|PKCS11_(CONF|MODULE))|NATS_\w+)$/;
+for (const name of Object.keys(process.env)) if (ofCluster.test(name)) delete process.env[name];
+
 // Tests start programs by name. An ordinary user's PATH lacks the servers, and whatever bin/setup has unpacked.
 const searched = [tools, ...(process.env["PATH"] ?? "").split(":"), "/usr/sbin"];
 process.env["PATH"] = [...new Set(searched)].join(":");

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { packageFolder as cwd } from "../../src/package.js";
 import { eventually } from "./eventually.js";
+import { onFailure, writeLog } from "./evidence.js";
 import { need, type Need } from "./needs.js";
 import { succeed } from "./run.js";
 import { credsWrapper } from "./software-tpm.js";
@@ -56,6 +57,14 @@ export class Hosts {
   readonly packages: string = join(this.#dir, "deb");
   #code = "";
   readonly #atExit = (): void => this.close();
+  readonly #booted = new Set<string>();
+  readonly #forgetJournals = onFailure(() => {
+    const options = { cwd, env: this.#env, timeout: 20_000, maxBuffer: 64 << 20 };
+    for (const host of this.#booted) {
+      const { stdout } = spawnSync("tools/hosts", ["run", host, "journalctl -n 20000"], options);
+      writeLog(`host-${host}`, stdout, "w");
+    }
+  });
 
   constructor() {
     // An interrupted test runs no hooks, and the hosts are outside its process group.
@@ -71,6 +80,7 @@ export class Hosts {
   }
 
   async #tool(settings: NodeJS.ProcessEnv, args: readonly string[]): Promise<string> {
+    if (args[0] === "up") for (const host of args.slice(1)) this.#booted.add(host);
     const env = { ...this.#env, ...settings };
     const { stdout } = await succeed("tools/hosts", args, { cwd, env, timeoutMs });
     return stdout.toString("utf8").trim();
@@ -119,6 +129,7 @@ export class Hosts {
 
   close(): void {
     process.off("exit", this.#atExit);
+    this.#forgetJournals();
     // Hosts that were given a name stay, for inspection.
     if (process.env["THSM_HOSTS"] !== undefined) return;
     execFileSync("tools/hosts", ["down"], { cwd, env: this.#env, timeout: timeoutMs });
