@@ -33,6 +33,7 @@ import { reservePort } from "./ports.js";
 import { stepOf, type Change } from "./rosters.js";
 import { runThsm } from "./commands.js";
 import type { Outcome } from "./run.js";
+import { settled, settledForAudit } from "./settled.js";
 import { assembleCluster } from "../../src/procedures/no-roster/index.js";
 
 export interface AgentClusterOptions {
@@ -192,9 +193,15 @@ export class AgentCluster {
     await rm(this.dir, { recursive: true, force: true });
   }
 
-  thsm(config: string, ...args: string[]): Promise<Outcome> {
+  settled(): Promise<void> {
+    return settled(this.dir, this.at("aud/auditor.toml"));
+  }
+
+  /** An audit first waits until the cluster is at rest. */
+  async thsm(config: string, ...args: string[]): Promise<Outcome> {
+    await settledForAudit(this.dir, args);
     const env = { ...process.env, THSM_PIN: "1234", THSM_NATS_SERVER: this.binary };
-    return runThsm(["--config", this.at(config), ...args], {
+    return await runThsm(["--config", this.at(config), ...args], {
       env,
     });
   }
@@ -268,20 +275,9 @@ export class AgentCluster {
       );
   }
 
-  /** As `eventually`, with the last warning and the end of each log in the error. */
-  async until<T>(
-    what: string,
-    condition: () => Promise<T | undefined> | T | undefined,
-  ): Promise<T> {
-    return await eventually(what, condition, 120_000).catch((cause: Error) => {
-      // An agent does not repeat a warning.
-      const warningIn = (text: string): string =>
-        text.match(/^.*"agent-warning".*\n/gm)?.at(-1) ?? "";
-      const logs = [...this.logs].map(
-        ([name, text]) => `--- ${name}\n${warningIn(text)}${text.slice(-800)}`,
-      );
-      throw new Error([cause.message, ...logs].join("\n"));
-    });
+  /** As `eventually`, with the time that three servers may need on a busy machine. */
+  until<T>(what: string, condition: () => Promise<T | undefined> | T | undefined): Promise<T> {
+    return eventually(what, condition, 120_000);
   }
 
   async #create(role: PartRole, name: string, hosts?: string[]): Promise<PublicPart> {

@@ -2,7 +2,7 @@
  * @module A whole cluster but for its nodes: a real nats-server with the rendered permissions,
  * provisioned streams, identities in files. What answers is up to the test.
  */
-import { mkdtempSync } from "node:fs";
+import { existsSync, mkdtempSync } from "node:fs";
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -27,6 +27,7 @@ import { streamNames } from "../../src/streams/wire/subjects.js";
 import { eventually } from "./eventually.js";
 import { startNatsServer, type NatsServer } from "./nats-server.js";
 import { reservePorts } from "./ports.js";
+import { settled } from "./settled.js";
 import { majorityOf } from "../../src/util/threshold.js";
 
 const mebibyte = 1 << 20;
@@ -62,6 +63,7 @@ export interface TestCluster {
   clientConfig(name: string, ...lines: string[]): Promise<string>;
   /** node.toml of a node, likewise. */
   configure(name: string, ...lines: string[]): Promise<string>;
+  settled(): Promise<void>;
   stop(): Promise<void>;
 }
 
@@ -208,6 +210,10 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     },
     clientConfig: (name, ...lines) => writeConfig(name, lines),
     configure: (name, ...lines) => writeConfig(name, [`dataDir = "data-${name}"`, ...lines]),
+    async settled() {
+      const auditor = join(dir, `${auditorName}.toml`);
+      await settled(dir, existsSync(auditor) ? auditor : await writeConfig(auditorName, []));
+    },
     stop,
   };
 }

@@ -20,12 +20,14 @@ import {
 import { Processes } from "../../src/procedures/dev/processes.js";
 import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
-import { silentLogger, type Logger } from "../../src/log.js";
+import type { Logger } from "../../src/log.js";
 import type { StreamLimits } from "../../src/streams/settings.js";
 import { withCheapPin } from "./cheap-pin.js";
 import { runThsm, succeedThsm } from "./commands.js";
+import { evidenceLogger, keepLogsBelow } from "./evidence.js";
 import { reservePort } from "./ports.js";
 import { run, type Outcome } from "./run.js";
+import { settled, settledForAudit } from "./settled.js";
 
 const programs = fileURLToPath(new URL("../../programs", import.meta.url));
 export { thsmProgram } from "./commands.js";
@@ -84,6 +86,7 @@ export class TestCluster {
   readonly #options: ClusterOptions;
   readonly #scratch: string[] = [];
   readonly #adopted = new Set<ChildProcess>();
+  readonly #keepLogs = keepLogsBelow(this.root);
 
   constructor(options: ClusterOptions = {}) {
     this.#options = options;
@@ -198,8 +201,18 @@ export class TestCluster {
     return readFile(this.processes.logFile(name), "utf8");
   }
 
-  /** `thsm` with the cluster's environment. */
-  thsm(...parameters: string[]): Promise<Outcome> {
+  settled(timeoutMs?: number): Promise<void> {
+    return settled(this.root, this.env["THSM_AUDITOR_CONFIG"]!, timeoutMs);
+  }
+
+  /** `thsm` with the cluster's environment. An audit first waits until the cluster is at rest. */
+  async thsm(...parameters: string[]): Promise<Outcome> {
+    await settledForAudit(this.root, parameters, this.env);
+    return await this.thsmAtOnce(...parameters);
+  }
+
+  /** For the audit of a cluster that cannot come to rest. */
+  thsmAtOnce(...parameters: string[]): Promise<Outcome> {
     return runThsm(parameters, { env: this.env });
   }
 
@@ -210,6 +223,7 @@ export class TestCluster {
 
   /** `thsm`, and what it says with --json. */
   async thsmJson<T>(...parameters: string[]): Promise<T> {
+    await settledForAudit(this.root, parameters, this.env);
     const { stdout } = await succeedThsm(["--json", ...parameters], { env: this.env });
     return JSON.parse(stdout.toString("utf8")) as T;
   }
@@ -232,7 +246,7 @@ export class TestCluster {
   }
 
   /** The client's library, in this process and unlocked. */
-  async client(log: Logger = silentLogger): Promise<HsmClient> {
+  async client(log: Logger = evidenceLogger("client")): Promise<HsmClient> {
     const client = await connect({ configFile: this.env["THSM_CONFIG"] ?? "", log });
     (await client.unlock(this.pin)).fill(0);
     return client;
@@ -277,6 +291,7 @@ export class TestCluster {
     delete process.env[mark];
     for (const child of this.#adopted) child.kill("SIGKILL");
     for (const dir of [this.dir, ...this.#scratch]) killRecorded(join(dir, "run"));
+    this.#keepLogs();
     rmSync(this.root, { recursive: true, force: true });
   }
 

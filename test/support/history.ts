@@ -18,6 +18,7 @@ import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
 import { auditedSource, type Audited } from "../audit/audited.js";
 import type { TestCluster } from "./dev-cluster.js";
+import { settled } from "./settled.js";
 import { keptStreams } from "../../src/streams/wire/subjects.js";
 
 const agent = "agent-nats";
@@ -40,12 +41,13 @@ export async function withHistory<T>(
 }
 
 /** What `thsm audit verify` finds, for tests of which the command is not the point: it takes a second to start. */
-export function auditOf(
+export async function auditOf(
   cluster: Pick<TestCluster, "dir">,
   options: VerifyOptions = {},
   exports: Exports = {},
 ): Promise<Audited> {
-  return withHistory(
+  if (exports.exportDir === undefined) await settled(cluster.dir, auditorConfigOf(cluster.dir));
+  return await withHistory(
     cluster,
     (history) => auditedSource(history.source, history.cluster, options),
     exports,

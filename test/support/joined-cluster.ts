@@ -9,6 +9,7 @@ import { eventually } from "./eventually.js";
 import { natsServers, versionOf } from "./nats-servers.js";
 import { reservePort } from "./ports.js";
 import { run, type Outcome } from "./run.js";
+import { settledForAudit } from "./settled.js";
 import { smallZone } from "./small-zone.js";
 
 export const servers: readonly string[] = ["s1", "s2", "s3"];
@@ -30,9 +31,14 @@ export class Machines {
     return this.at("admin", "cluster.bundle");
   }
 
-  thsm(...words: string[]): Promise<Outcome> {
-    if (this.build === packageFolder) return this.root.thsm(...words);
-    return run(process.execPath, [this.#program("thsm"), ...words], { env: this.root.env });
+  settled(): Promise<void> {
+    return this.root.settled();
+  }
+
+  async thsm(...words: string[]): Promise<Outcome> {
+    if (this.build === packageFolder) return await this.root.thsm(...words);
+    await settledForAudit(this.root.root, words, this.root.env);
+    return await run(process.execPath, [this.#program("thsm"), ...words], { env: this.root.env });
   }
 
   async ok(...words: string[]): Promise<string> {

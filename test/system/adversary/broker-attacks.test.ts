@@ -86,20 +86,6 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       return data.toString("hex");
     }
 
-    /** A signature does not wait for a node that is late: its answer would seem to come of the next attack. */
-    async function lateAnswers(): Promise<void> {
-      await until("each party that was asked has answered", async () => {
-        const history = await readHistory(cluster);
-        const shares = history.filter(({ stream }) => stream === "THSM_SHARE").map(bodyOf);
-        const requests = history.filter(({ stream }) => stream === "THSM_REQ");
-        return requests.every((message) => {
-          const { parties = [] } = bodyOf(message) as { parties?: number[] };
-          const answers = shares.filter(({ request }) => request === message.hash);
-          return parties.every((asked) => answers.some(({ party }) => party === asked));
-        });
-      });
-    }
-
     /** Requests that nodes have given shares for. */
     async function answered(): Promise<Set<unknown>> {
       const shares = (await readHistory(cluster)).map(bodyOf).filter((body) => "shares" in body);
@@ -142,7 +128,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
 
     it("what a stream refuses by a header or its size is heard by nobody who signs", async () => {
       const connection = await login("client", "c1");
-      await lateAnswers();
+      await cluster.settled();
       const before = await answered();
       const real = (await readHistory(cluster)).find(({ stream }) => stream === "THSM_REQ");
       if (real === undefined) throw new Error("no request");
@@ -204,7 +190,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
         (await readHistory(cluster))
           .filter(({ subject }) => !subject.startsWith("thsm.v1.audit.node."))
           .map(({ hash }) => hash);
-      await lateAnswers();
+      await cluster.settled();
       const before = await told();
       for (const [folder, name] of roles) {
         const connection = await login(folder, name);
@@ -218,7 +204,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       expect(await told()).to.deep.equal(before);
     });
 
-    // Comes late because NATS repeats the diverted deliveries only after five seconds, which `lateAnswers` would wait for.
+    // Comes late because NATS repeats the diverted deliveries only after five seconds, which `settled` would wait for.
     it("a node's pull and a client's direct get put stored messages elsewhere: they count nowhere", async () => {
       const before = await answered();
       const own = (await readHistory(cluster)).find(({ stream }) => stream === "THSM_REQ");

@@ -15,6 +15,7 @@ import { readShare, verifySender } from "../../../src/streams/wire/open.js";
 import { Publisher } from "../../../src/streams/publish.js";
 import { StreamReader } from "../../../src/streams/read.js";
 import { formatSubject, streamNames } from "../../../src/streams/wire/subjects.js";
+import { evidenceLogger } from "../../support/evidence.js";
 import { timeFromNow } from "../../support/ids.js";
 import { signRequest } from "../../support/requests.js";
 import { TestCluster } from "../../support/dev-cluster.js";
@@ -42,7 +43,10 @@ describe("keys that are over, and keys of others", function () {
     });
     first = await cluster.client();
     await writeSecondConfig(cluster, second2);
-    second = await connect({ configFile: join(second2, "client.toml"), log: silentLogger });
+    second = await connect({
+      configFile: join(second2, "client.toml"),
+      log: evidenceLogger("client"),
+    });
   });
   after(async () => {
     await first.close();

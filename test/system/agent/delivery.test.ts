@@ -6,12 +6,12 @@ import { expect } from "chai";
 import { headers, type NatsConnection } from "nats";
 import { connect, type HsmClient } from "../../../src/client/index.js";
 import { sharedConsumerCalls } from "../../../src/deployment/agent-permissions.js";
-import { silentLogger } from "../../../src/log.js";
 import { onPushedRequest } from "../../../src/streams/consume.js";
 import { StreamReader } from "../../../src/streams/read.js";
 import { canChooseLeader } from "../../../src/streams/server-versions.js";
 import { nodeConsumers, pushedRequests } from "../../../src/streams/settings.js";
 import { readShare } from "../../../src/streams/wire/open.js";
+import { evidenceLogger } from "../../support/evidence.js";
 import { AgentCluster } from "../../support/agents.js";
 import { eventually } from "../../support/eventually.js";
 import { natsServers, versionOf } from "../../support/nats-servers.js";
@@ -65,7 +65,7 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       [operator, manager] = [await site.connect("op"), await site.manager()];
       const configFile = site.at("alice/client.toml");
       await writeFile(configFile, `threshold = 3\n${await readFile(configFile, "utf8")}`);
-      client = await connect({ configFile, log: silentLogger });
+      client = await connect({ configFile, log: evidenceLogger("client") });
       const key = await client.generateKey({ token: "zones", label: "k", modulusBits: 1024 });
       expect(key.threshold).to.equal(nodes.length);
       const session = await client.openSession("zones", "test");
@@ -194,12 +194,10 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       const reader = new StreamReader(
         await site.until("s1 to be back", () => site.connect("aud").catch(() => undefined)),
       );
-      await site.until("every node's shares of every signature", async () => {
-        const answers = await storedAnswers(reader).catch(() => []);
-        // A repeated request gets the same RSA share.
-        const distinct = new Set(answers.flatMap(({ shares = [] }) => shares));
-        return distinct.size === nodes.length * signatures;
-      });
+      await site.settled();
+      // A repeated request gets the same RSA share.
+      const distinct = new Set((await storedAnswers(reader)).flatMap(({ shares = [] }) => shares));
+      expect(distinct.size).to.equal(nodes.length * signatures);
       const auditor = site.at("aud/auditor.toml");
       const { text } = await site.thsm("aud/auditor.toml", "audit", "verify", "--auditor", auditor);
       // Bob's junk is the only finding.

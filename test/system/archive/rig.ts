@@ -130,6 +130,7 @@ async function startMembers(hosts: AgentCluster): Promise<Rig> {
         await session.sign({ keyId, encoding: "pkcs1v15", hash: "sha256", data: randomBytes(32) });
     },
     async audit(source = {}, options = {}) {
+      if (source.exportDir === undefined) await hosts.settled();
       const history = await openHistory({ configFile: auditorFile, ...source });
       try {
         const findings: Finding[] = [];

@@ -46,6 +46,7 @@ describe("thsm audit", function () {
     } finally {
       await client.close();
     }
+    await cluster.settled();
     // What nodes say by themselves, once a minute, would come between two readings that are compared.
     await Promise.all(["n1", "n2", "n3"].map((node) => cluster.processes.stop(node)));
     history = await readHistory(cluster);

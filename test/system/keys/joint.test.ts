@@ -40,6 +40,7 @@ describe("keys without a dealer", function () {
   });
   after(async () => {
     await client.close();
+    await cluster.settled();
     const audit = await thsm("audit", "verify", "--auditor", await cluster.clientConfig("aud"));
     for (const node of nodes) await node.kill();
     await cluster.stop();
@@ -136,6 +137,7 @@ describe("keys without a dealer", function () {
   it("lets an auditor recombine a reshared RSA key's signature as docs/security/verify.md says", async () => {
     expect(await redeal(await generate("rsa"), nodeNames)).to.include({ epoch: 1 });
     const [auditor, out] = [await cluster.clientConfig("aud"), join(cluster.dir, "export")];
+    await cluster.settled();
     await thsm("audit", "export", out, "--auditor", auditor);
     // The newest result is the test signature of the resharing.
     const script = commandsOf("Verify an export", -2).replace(

@@ -242,6 +242,7 @@ describe("a cluster with a roster", function () {
 
   step("is audited from roster 1 alone, also from an export", async () => {
     const auditor = ["--auditor", configOf("aud")];
+    await rig.settled();
     await succeedThsm(["audit", "export", join(rig.dir, "export"), ...auditor]);
     for (const source of [["--offline", join(rig.dir, "export")], []]) {
       for (const file of await readdir(rig.dir))

@@ -9,6 +9,7 @@ import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection.js";
 import { signMessage } from "../../../src/streams/wire/envelope.js";
 import { formatSubject } from "../../../src/streams/wire/subjects.js";
+import { evidenceLogger } from "../../support/evidence.js";
 import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
 import { run, type Outcome } from "../../support/run.js";
@@ -35,7 +36,7 @@ describe("a token of two name servers", function () {
       await writeSecondConfig(created, at);
     };
     cluster = await TestCluster.start({ parties: 3, threshold: 2, prepare });
-    standby = await connect({ configFile: join(at, "client.toml"), log: silentLogger });
+    standby = await connect({ configFile: join(at, "client.toml"), log: evidenceLogger("client") });
   });
   after(async () => {
     await standby.close();

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { startDaemon } from "../../../src/procedures/dev/cluster.js";
 import { connect, type KeyInfo } from "../../../src/client/index.js";
-import { silentLogger } from "../../../src/log.js";
+import { evidenceLogger } from "../../support/evidence.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { failure } from "../../support/errors.js";
 import { reservePort } from "../../support/ports.js";
@@ -73,7 +73,7 @@ describe("an offline KSK with keymgr", function () {
   });
 
   step("does not let the name server's client list or use the KSK", async () => {
-    const ceremony = await connect({ configFile: ceremonyConfig, log: silentLogger });
+    const ceremony = await connect({ configFile: ceremonyConfig, log: evidenceLogger("client") });
     const ksks = await ceremony.keys("other");
     await ceremony.close();
     expect(ksks).to.have.length(1);

@@ -149,6 +149,7 @@ describe("requests for several keys", function () {
     expect(explained.code, explained.text).to.equal(0);
     expect(explained.text).to.include(key).and.include("answered with shares");
     await withHistory(cluster, async ({ cluster: members }) => {
+      await cluster.settled();
       const journal = join(cluster.dir, "nodes/n1/data/journal");
       const { uses, faults } = await summariseJournal(journal, members, {});
       const answers = (await readHistory(cluster)).filter(({ subject }) =>
@@ -161,6 +162,7 @@ describe("requests for several keys", function () {
   });
 
   step("count once when they are stored twice, and are missed when they are removed", async () => {
+    await cluster.settled();
     const history = await readHistory(cluster);
     const [request] = await withParts("THSM_REQ");
     const codesWith = async (change: (requests: StoredMessage[]) => StoredMessage[]) => {
