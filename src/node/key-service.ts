@@ -154,7 +154,7 @@ export async function readHistory(
 export function startCustody(
   { config, cluster, key, log, clock }: KeyServiceOptions,
   parts: KeyFiles & Streams & History & { readonly outbox: NodeOutbox },
-  signer: Pick<CustodyOptions, "onSuspended" | "onDead">,
+  signer: Pick<CustodyOptions, "onSuspended" | "onDead" | "onLastErased">,
 ): Promise<Custody> {
   // The parts are named one by one, so that the vault is not among the options.
   const { store, keyLog, connection, reader, outbox } = parts;

@@ -277,7 +277,7 @@ async function makeSigner(
   undo.push(() => pool.close());
   const keys = vault.signingKeys(pool, log);
   const boot = toBase64url(randomBytes(16));
-  const { directory, ignored } = history;
+  const { ignored } = history;
   const rounds = new Rounds({ node, boot, key, cluster, connection, ignored });
   const custody = await startCustody(
     options,
@@ -286,10 +286,8 @@ async function makeSigner(
       onSuspended: (entry) => keys.unload(entry),
       onDead: async (dead) => {
         await keys.erase(dead);
-        const { keyId } = dead.record;
-        // The key may still sign with the shares of another dealing.
-        if (directory.find(keyId)?.isDead !== false) await rates.forget(keyId);
       },
+      onLastErased: (keyId) => rates.forget(keyId),
     },
   );
   const shared = {

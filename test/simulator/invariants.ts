@@ -113,6 +113,13 @@ export class Invariants {
     }
   }
 
+  /** A node deletes a key's state, which refills its rate limit. */
+  onForgotten(name: string, key: string): void {
+    const held = [...this.#world.ledger.of(name).shares].find(({ body }) => body.key === key);
+    if (held !== undefined)
+      this.#world.violate("no loss", `${name} forgets the key, but has a share of ${nameOf(held)}`);
+  }
+
   /** An honest node has signed an event. */
   onReport(node: SimulatedNode, body: Body): void {
     const { type, proposal, id } = body;

@@ -152,6 +152,12 @@ export const mutations: Readonly<Record<string, Mutation>> = {
   "all parties confirm before erasure": one(321, rule, "< dealing.parties.length", "=== 0"),
   "proofs before erasure": one(1_000_079, rule, "isUnproven(dealing)", "false"),
   "a successor has the same public key": one(1_000_079, "keys/settlement.js", "isSameKey && ", ""),
+  "a key's state stays until its last share is erased": one(
+    4_000_003,
+    "node/keys/erasures.js",
+    "if (store.hasShareOf(key))\n            return;",
+    "",
+  ),
   "lacksShareOf before erasure": one(
     "new shares go missing",
     rule,

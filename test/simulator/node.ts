@@ -257,6 +257,7 @@ export class SimulatedNode {
     const custody = await startCustody(options, parts, {
       onSuspended: () => Promise.resolve(),
       onDead: () => Promise.resolve(),
+      onLastErased: (key) => Promise.resolve(this.#world.invariants.onForgotten(this.name, key)),
     });
     const shares = new ShareWatch({ directory, store, vault, isLoaded: () => false, log });
     await shares.check();

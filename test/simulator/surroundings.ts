@@ -30,6 +30,7 @@ export interface Surroundings {
   readonly checksState: boolean;
   /** Undefined in a cluster without a roster. */
   readonly rosters: { clusterOf(member: string): Cluster } | undefined;
+  readonly invariants: { onForgotten(node: string, key: string): void };
   logOf(member: string): Logger;
   /** A member has signed an event of THSM_KEY, or the attacker has forged one. */
   onSigned(message: SignedMessage, isForged?: boolean): void;

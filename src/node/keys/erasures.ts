@@ -47,6 +47,8 @@ export interface ErasuresOptions extends KeyEventPublisherOptions, WaitOptions {
   readonly onSuspended: (entry: KeyEntry) => Promise<void>;
   /** This share is about to be erased. */
   readonly onDead: (entry: KeyEntry) => Promise<void>;
+  /** The node has erased its last share of this key. */
+  readonly onLastErased?: (key: string) => Promise<void>;
 }
 
 /** Runs a step after the key's earlier steps. */
@@ -517,9 +519,12 @@ export class Erasures {
     return proposal === undefined ? directory.find(key, 0) : directory.entryOf(proposal);
   }
 
+  /** Only this method deletes a key's state. It ignores what THSM_KEY shows, because a client can revive a destroyed key. */
   async #forget(key: string): Promise<void> {
-    const { state, store } = this.#options;
-    if (state.has(key) && !store.hasShareOf(key)) await state.forget(key);
+    const { state, store, onLastErased } = this.#options;
+    if (store.hasShareOf(key)) return;
+    if (state.has(key)) await state.forget(key);
+    await onLastErased?.(key);
   }
 
   /** While the history is in doubt, the shares that sign look unrecorded. The console must not offer them. */

@@ -1,0 +1,82 @@
+/** @module A key's rate limit lasts as long as its shares, on real nodes. */
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "chai";
+import { connect, type HsmClient } from "../../../src/client/index.js";
+import {
+  nodeNames,
+  startHarness,
+  startServing,
+  type Harness,
+  type NodeProcess,
+} from "../../node/harness.js";
+import { runThsm } from "../../support/commands.js";
+import { eventually } from "../../support/eventually.js";
+import { procedure } from "../../support/steps.js";
+
+describe("a key's rate limit", function () {
+  this.timeout(180_000);
+  let harness: Harness;
+  let client: HsmClient;
+  let configs: string[];
+  let nodes: NodeProcess[];
+  let keyId: string;
+
+  before(async () => {
+    harness = await startHarness();
+    configs = await Promise.all(
+      nodeNames.map((name) => harness.configure(name, "destroyDelayDays = 7")),
+    );
+    nodes = await Promise.all(configs.map((config) => startServing(config)));
+    client = await connect({ configFile: await harness.clientConfig("eve") });
+  });
+  after(async () => {
+    await client.close();
+    await harness.stop();
+  });
+
+  const buckets = (): Promise<string[]> => readdir(join(harness.dataDir("n1"), "rates"));
+  const untilShares = (count: number): Promise<unknown> =>
+    eventually(
+      `${count} shares`,
+      async () => (await harness.keyFiles("n1", keyId)).length === count,
+    );
+
+  const step = procedure();
+
+  step("is not refilled by a destruction during a refresh", async () => {
+    const policy = { rate: { signatures: 1, perSeconds: 30 * 86_400 } };
+    const terms = { token: "other", label: "k", algorithm: "ed25519", threshold: 3 } as const;
+    ({ keyId } = await client.generateKey({ ...terms, policy }));
+    const session = await client.openSession("other", "test");
+    const sign = (): Promise<string> =>
+      session.sign({ keyId, encoding: "eddsa", data: Buffer.of(1) }).then(() => "signed", String);
+    expect(await sign()).to.equal("signed");
+
+    // The refresh stays open, because n3 cannot accept its share.
+    const refreshing = client.refreshKeys({
+      keyIds: [keyId],
+      onProgress: (progress) => {
+        if (progress.step === "dealt" && progress.nodes.length === 3)
+          nodes[2]?.child.kill("SIGSTOP");
+      },
+    });
+    await untilShares(2);
+    await client.destroyKey(keyId, { waitMs: 0 });
+    await untilShares(1);
+    nodes[2]?.child.kill("SIGCONT");
+    await refreshing;
+    await client.keepKey(keyId);
+    expect(await buckets()).to.have.length(1);
+    expect(await sign()).to.include("rate limit");
+  });
+
+  step("is removed with the key's last share", async () => {
+    await client.destroyKey(keyId);
+    const erase = ["--config", configs[0] ?? "", "node", "erase", keyId, "--yes"];
+    await eventually("the erasure", async () => {
+      await runThsm(erase);
+      return (await buckets()).length === 0;
+    });
+  });
+});
