@@ -31,6 +31,8 @@ Run this as root on the node's own machine.
 A node keeps the shares of a destroyed key for its destroyDelayDays.
 In two cases, the share stays until you erase it: the key is undestroyable, or
 THSM_KEY does not explain why the share is unused.
+A node also keeps a share whose successor has no proofs, and lists it with
+DO NOT ERASE. The key may depend on that share.
 
 Warning: an erasure cannot be undone.
 

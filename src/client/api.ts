@@ -521,6 +521,8 @@ export interface OpenReceipts {
   readonly pending: readonly string[];
   /** Those of `pending` that keep an old share until their administrators erase it. Absent if there are none. */
   readonly retaining?: readonly string[];
+  /** The new shares have no proofs, so the old ones stay usable until a joint dealing. Do not erase them. Absent if false. */
+  readonly isUnproven?: boolean;
   /** The nodes that have not confirmed their new shares. The erasure waits for them. */
   readonly unconfirmed: readonly string[];
   /** The nodes that were declared lost and never erased their old shares. Absent if there are none. */
@@ -898,7 +900,7 @@ export interface HsmClient {
   redealKeys(options: RedealOptions): Promise<readonly RedealResult[]>;
   /**
    * Has the nodes replace their shares, a few keys at a time. No machine sees a whole key or another
-   * node's share. The old shares are erased, and cannot be combined with new ones.
+   * node's share. The old shares cannot be combined with new ones. The nodes erase them, unless the result has `isUnproven`.
    * @throws HsmError `ERR_UNKNOWN_KEY`; `ERR_STREAM_FULL`; `ERR_ABORTED`. Keys that were not yet
    *   refreshed keep their old shares.
    */

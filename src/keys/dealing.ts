@@ -12,7 +12,7 @@ import {
 import { ascending } from "../util/threshold.js";
 import { conflict, unauthorised, type KeyRefusal } from "./refusal.js";
 
-/** `retired`: a later dealing has replaced it, and its holders erase their shares. */
+/** `retired`: a later dealing has replaced it, and its holders erase their shares once a successor is proved. */
 export type DealingState = "proposed" | "active" | "retired" | "abandoned";
 
 /** Whether a dealing signs now or has signed. `undefined` stands for a dealing that is not recorded. */

@@ -6,9 +6,18 @@ import { unlessRefused } from "../errors.js";
 import type { PartyKey } from "../scheme/index.js";
 import { fromBase64url } from "../util/encoding.js";
 import { jointSchemeOf } from "../scheme/party-schemes.js";
-import { isConfirmable, needsResharing, receiverNames, type DealingRecord } from "./dealing.js";
+import {
+  isConfirmable,
+  needsResharing,
+  receiverNames,
+  wasActivated,
+  type DealingRecord,
+} from "./dealing.js";
 import { dnskeyNameOf, partyKeyOf } from "./group-key.js";
 import { contextOf } from "./protocol-hash.js";
+
+export const unprovenAdvice =
+  "Do not erase them, because the nodes have not proved their new shares. With [keys] in cluster.toml, thsm key refresh supplies the proofs (docs/keys/keys.md, “Older shares that remain”)";
 
 /** Each confirmation replaces the map of proofs, and no other event does. */
 const verdicts = new WeakMap<DealingRecord["proofs"], readonly number[]>();
@@ -37,9 +46,15 @@ export function falselyConfirmed(dealing: DealingRecord): string[] {
 
 /** Whether a dealing that all its parties have confirmed really holds the key of `earlier`. */
 export function isProvenSuccessor(dealing: DealingRecord, earlier: DealingRecord): boolean {
-  if (!needsResharing(dealing)) return true;
+  // Without proofs, one false confirmation suffices: anyone can compute k−1 shares that match a public key.
+  if (!needsResharing(dealing)) return false;
   const isSameKey = dnskeyNameOf(dealing.proposal) === dnskeyNameOf(earlier.proposal);
   return isSameKey && unconfirmedNodes(dealing).length === 0;
+}
+
+/** Whether `dealing` has replaced `earlier`, and its confirmations carry no proofs. The nodes then keep both. */
+export function replacesWithoutProofs(dealing: DealingRecord, earlier: DealingRecord): boolean {
+  return !needsResharing(dealing) && wasActivated(earlier.state) && earlier.epoch < dealing.epoch;
 }
 
 function provenParties(dealing: DealingRecord): readonly number[] {

@@ -199,7 +199,7 @@ function describeShare(
       : `  ${quoted(label)}${claim}, epoch ${epoch}, public key SHA-256 ${publicKey}`;
   const fate =
     secondsLeft === undefined
-      ? "it is kept until you run thsm node erase"
+      ? `it is kept until ${cause === "unproven" ? "the holders prove newer shares" : "you run thsm node erase"}`
       : `it will be erased in ${(secondsLeft / 3600).toFixed(1)} hours`;
   return `${oneLine(key + names)}\n    ${causes[cause]}; ${fate}`;
 }

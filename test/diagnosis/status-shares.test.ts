@@ -149,6 +149,18 @@ describe("thsm status, by the nodes' reports on their shares", () => {
       .and.include(`thsm node erase ${keyId}`);
     expect(keeping).to.include("docs/repair/recovery.md");
   });
+
+  it("does not advise the erasure of an older share whose successor is not proved", () => {
+    const older = { keyId, label: "ksk", epoch: 0, nodes: ["n2"], keeping: ["n2"] };
+    for (const cause of [{ unconfirmed: [], isUnproven: true }, { unconfirmed: ["n3"] }]) {
+      const [finding] = findingsOf({
+        nodes: [],
+        blames: [],
+        olderShares: [{ ...older, ...cause }],
+      });
+      expect(finding?.text).to.include("Do not erase").and.not.include("thsm node erase");
+    }
+  });
 });
 
 describe("the margin of a key", () => {

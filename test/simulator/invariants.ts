@@ -9,8 +9,9 @@
  * - an order of the node's own administrator;
  * - a destruction that `authority.ts` allows in the history that the node has read, if the deletion delay has passed,
  *   the node has not closed it, the key is destroyable, and the history continues the one that the node knew;
- * - a completed restore, if the deletion delay has passed and the node has not closed it. If the key has had a joint
- *   dealing, the restore must be real.
+ * - a completed restore, if the deletion delay has passed and the node has not closed it. The restore must be real.
+ *
+ * A handover or a restore is complete only with proofs, which a key has from its first joint dealing on.
  *
  * Without a delay, that protects a key from crashes, from clients outside the token, from k−1 nodes, and from a broker
  * that replays, rolls back or empties the store. It does not protect the key from a client inside the token. Nor does it
@@ -277,6 +278,7 @@ export class Invariants {
       for (; one !== undefined && one !== ancestor; one = one.base) path.push(one);
       const isComplete =
         last.wasActivated &&
+        hasProofs(last) &&
         !ledger.unprovable.has(last.body.public) &&
         this.#honestAmong(last).every(({ name }) => ledger.of(name).confirmed.has(last));
       return one === ancestor && path.length > 0 && isComplete ? [path] : [];
@@ -298,6 +300,10 @@ export class Invariants {
   #honestAmong({ receivers }: Dealing): SimulatedNode[] {
     return this.#world.honest.filter(({ name }) => receivers.includes(name));
   }
+}
+
+function hasProofs({ body, base }: Dealing): boolean {
+  return body.requires?.includes("resharing") === true || (base !== undefined && hasProofs(base));
 }
 
 function isRestored(dealing: Dealing): boolean {

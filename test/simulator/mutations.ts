@@ -149,8 +149,20 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     ' || directory.hasPublished("closed", id)',
     "",
   ),
-  "all parties confirm before erasure": one(321, rule, "< dealing.parties.length", "=== 0"),
+  "all parties confirm before erasure": {
+    edits: [
+      [rule, "< dealing.parties.length", "=== 0"],
+      ["keys/settlement.js", " && unconfirmedNodes(dealing).length === 0", ""],
+    ],
+    caughtBy: "proofs: a missing confirmation",
+  },
   "proofs before erasure": one(1_000_079, rule, "isUnproven(dealing)", "false"),
+  "a successor without proofs erases nothing": one(
+    "proofs: a refresh after a redeal",
+    "keys/settlement.js",
+    "if (!needsResharing(dealing))\n        return false;",
+    "if (!needsResharing(dealing)) return true;",
+  ),
   "a successor has the same public key": one(1_000_079, "keys/settlement.js", "isSameKey && ", ""),
   "a key's state stays until its last share is erased": one(
     4_000_003,
@@ -220,8 +232,18 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "false",
   ),
   "a revival closes the deletion delay": one(40, rule, " || isClosed(id)", ""),
-  "undestroyable keys wait for the administrator": one(1236, rule, "isUndestroyable || ", ""),
-  "deletion delay after a restore": one(1236, rule, 'found = "restore"', 'return "handover"'),
+  "undestroyable keys wait for the administrator": one(
+    "proofs: an undestroyable key is restored",
+    rule,
+    "isUndestroyable || ",
+    "",
+  ),
+  "deletion delay after a restore": one(
+    "proofs: a refresh after a restore",
+    rule,
+    'found = "restore"',
+    'return "handover"',
+  ),
   "only the token's clients decide": one(
     12_998,
     "keys/key-life.js",

@@ -10,6 +10,8 @@ describe("the simulator's scenarios", () => {
       "hostile holders replaced",
       "unlisted dealer refused",
       "listed dealer served",
+      "erased after a restore",
+      "dealings forgotten",
     );
-  }).timeout(limitMsFor(44));
+  }).timeout(limitMsFor(49));
 });

@@ -37,6 +37,7 @@ import { custodianScenarios } from "./custodian-scenarios.js";
 import { dealerScenarios } from "./dealer-scenarios.js";
 import { quorumScenarios } from "./quorum-scenarios.js";
 import { consoleScenarios } from "./console-scenarios.js";
+import { proofScenarios } from "./proof-scenarios.js";
 import { tagScenarios } from "./tag-scenarios.js";
 
 /** alice publishes a decision, and does not wait for the nodes. */
@@ -433,4 +434,5 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   ...dealerScenarios,
   ...custodianScenarios,
   ...tagScenarios,
+  ...proofScenarios,
 };

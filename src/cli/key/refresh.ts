@@ -76,6 +76,7 @@ ends by naming the other keys, and the clients on which to refresh them.
 
 To change a key's nodes or threshold, use 'thsm key redeal'. An ECDSA key can be
 refreshed only if cluster.toml has the section [keys]; otherwise redeal it.
+Without [keys], the nodes keep the old shares, which stay usable.
 
 Run --require-tags once after you have upgraded all machines from 0.4.0. Until
 then, the identity keys of two nodes can reveal an ECDSA key. Afterwards, the

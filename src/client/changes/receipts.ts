@@ -1,15 +1,15 @@
 /** @module Finds the old shares that remain after a redeal or refresh, and waits for their erasure. */
-import { nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
+import { needsResharing, nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
 import { retentionOf } from "../../keys/destruction.js";
-import type { KeyRecord } from "../../keys/key-record.js";
-import { unconfirmedNodes } from "../../keys/settlement.js";
+import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
+import { replacesWithoutProofs, unconfirmedNodes } from "../../keys/settlement.js";
 import type { OpenReceipts } from "../api.js";
 import type { Bus } from "../bus.js";
 import { waitForEach } from "./waiting.js";
 
 /**
- * Nodes erase as soon as all holders have confirmed their new shares and the old ones are no longer requested.
+ * Nodes erase as soon as all holders have proved their new shares and the old ones are no longer requested.
  */
 const longestMs = 20_000;
 
@@ -20,7 +20,11 @@ export function openReceipts(bus: Pick<Bus, "keys">, keyId: string): OpenReceipt
   const lost = [...new Set(record.others.flatMap(lostWithShare))];
   const unconfirmed = pending.length + lost.length === 0 ? [] : unconfirmedNodes(record.dealing);
   const retaining = [...new Set(record.others.flatMap((one) => retainingNodes(record, one)))];
-  const open = { pending, unconfirmed, ...(retaining.length === 0 ? {} : { retaining }) };
+  const isUnproven =
+    pending.length + lost.length > 0 &&
+    record.others.some((one) => replacesWithoutProofs(record.dealing, one));
+  const extras = { ...(retaining.length > 0 && { retaining }), ...(isUnproven && { isUnproven }) };
+  const open = { pending, unconfirmed, ...extras };
   if (lost.length === 0) return open;
   const canLostReconstruct = record.others.some(
     (dealing) => lostWithShare(dealing).length > toleratedCompromises(dealing.proposal),
@@ -28,12 +32,25 @@ export function openReceipts(bus: Pick<Bus, "keys">, keyId: string): OpenReceipt
   return { ...open, lost, canLostReconstruct };
 }
 
-/** After a restore of an undestroyable key, only administrators erase the replaced shares. */
+/** The nodes that have reported that they keep a replaced share indefinitely. */
 function retainingNodes(record: KeyRecord, dealing: DealingRecord): string[] {
   return nodesWithShare(dealing).filter((node) => {
     const retention = retentionOf(record, node, dealing.hash);
-    return retention !== undefined && retention.seconds === undefined;
+    if (retention === undefined || retention.seconds !== undefined) return false;
+    const mayEraseRestored = !retention.isClosed && !record.isUndestroyable && !record.wasGuarded;
+    return !isProvedLater(record, dealing, mayEraseRestored);
   });
+}
+
+/** A node reports only once that it keeps a share. A joint dealing outdates a report whose cause was the lack of proofs. */
+function isProvedLater(record: KeyRecord, kept: DealingRecord, mayEraseRestored: boolean): boolean {
+  let next = needsResharing(record.dealing) ? record.dealing : undefined;
+  while (next !== undefined) {
+    if (next.isRestored && !mayEraseRestored) return false;
+    if (next.base === kept.hash) return !needsResharing(next);
+    next = dealingWith(record, next.base ?? "");
+  }
+  return false;
 }
 
 /** Nobody waits for a lost node to erase its share, but its disk may still exist. */
@@ -41,7 +58,7 @@ function lostWithShare(dealing: DealingRecord): string[] {
   return nodesWithShare({ ...dealing, lost: [] }).filter((node) => dealing.lost.includes(node));
 }
 
-/** Waits until the old shares are erased or the time is up, and adds the open receipts to each result. */
+/** Waits until the old shares are erased or kept, or the time is up, and adds the open receipts to each result. */
 export async function awaitReceipts<
   T extends { readonly keyId: string; readonly failure?: string },
 >(

@@ -5,7 +5,7 @@ import { guardInForce } from "../../keys/guard-record.js";
 import type { KeyTimes } from "../../keys/key-times.js";
 import type { KeyRecord, KeyState } from "../../keys/key-record.js";
 import { needsRecord, type KeySummary } from "../../keys/key-summary.js";
-import { unconfirmedNodes } from "../../keys/settlement.js";
+import { replacesWithoutProofs, unconfirmedNodes } from "../../keys/settlement.js";
 import type { NamedKey } from "../../util/key-groups.js";
 import type { KeyNames } from "../key-names.js";
 import { approvalsOf, type Approvals } from "./approvals.js";
@@ -111,6 +111,7 @@ function olderSharesOf(record: NamedRecord): OlderShares[] {
       nodes,
       unconfirmed: unconfirmedNodes(dealing),
       ...extras,
+      ...(replacesWithoutProofs(dealing, one) && { isUnproven: true }),
     };
   });
 }

@@ -18,7 +18,7 @@ export function findingsOfTags(records: readonly KeyRecord[]): StatusFinding[] {
       // Nodes sign with earlier shares until they have erased them. Those of an unfinished dealing answer test requests.
       const nodes = others.filter((one) => !requiresRoundTags(one)).flatMap(nodesWithShare);
       if (nodes.length === 0) return undefined;
-      return `: earlier shares without round tags remain on ${[...new Set(nodes)].join(", ")}, ${risk}. Start all of the key's nodes. If the shares stay, run thsm node erase there to see why`;
+      return `: earlier shares without round tags remain on ${[...new Set(nodes)].join(", ")}, ${risk}. Start all of the key's nodes. If the shares stay, run thsm node erase there without a key id to see why`;
     },
   );
 }

@@ -71,6 +71,8 @@ export interface OlderShares {
   readonly unconfirmed: readonly string[];
   /** Those of `nodes` that keep the share on purpose, for their deletion delay or until `thsm node erase`. */
   readonly keeping?: readonly string[];
+  /** The newer shares have no proofs, so the nodes keep these. Absent if false. */
+  readonly isUnproven?: boolean;
 }
 
 export interface StreamStatus {

@@ -1,4 +1,5 @@
 /** @module Derives the warnings and notes of `thsm status` from the collected state. */
+import { unprovenAdvice } from "../../keys/settlement.js";
 import { addressOf, type Greeting } from "../../streams/greetings.js";
 import { knownVulnerabilities } from "../../streams/server-versions.js";
 import { streamNames } from "../../streams/wire/subjects.js";
@@ -186,15 +187,24 @@ function warningsOfOlder({
   nodes,
   unconfirmed,
   keeping = [],
+  isUnproven,
   ...key
 }: OlderShares): string[] {
   const start = `key ${keyText(key)} has newer shares, but`;
+  if (isUnproven && unconfirmed.length === 0)
+    return [
+      `${start} those of epoch ${epoch} remain on ${nodes.join(", ")}, and are still usable. ${unprovenAdvice}`,
+    ];
   const others = nodes.filter((node) => !keeping.includes(node));
   const waiting =
     unconfirmed.length === 0
       ? `${others.join(", ")} still has a share of epoch ${epoch}: start that node, or replace it if it is permanently gone`
       : `the shares of epoch ${epoch} are kept until ${unconfirmed.join(", ")} has confirmed its new share: start or replace that node`;
-  const kept = `${keeping.join(", ")} deliberately keeps a share of epoch ${epoch}. If the newer shares were dealt with your consent, run thsm node erase ${key.keyId} on that node. Otherwise erase nothing and see docs/repair/recovery.md, “After a restore that nobody ordered”`;
+  const advice =
+    unconfirmed.length === 0
+      ? `If the newer shares were dealt with your consent, run thsm node erase ${key.keyId} on that node. Otherwise erase nothing and see docs/repair/recovery.md, “After a restore that nobody ordered”`
+      : `Do not erase it, because ${unconfirmed.join(", ")} has not proved its new share (docs/repair/recovery.md)`;
+  const kept = `${keeping.join(", ")} deliberately keeps a share of epoch ${epoch}. ${advice}`;
   return [
     ...(others.length === 0
       ? []

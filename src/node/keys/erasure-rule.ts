@@ -76,7 +76,7 @@ function erasureByKnownRules(facts: ShareFacts): Erasure {
   }
   // This also covers a dealing that the key has fallen back to after a restore.
   if (dealing.state === "active" && !isWithdrawn) return { when: "never" };
-  // No holder approves a restore. An inserted `backed-up` event lets two compromised nodes and a client stage one.
+  // No holder approves a restore. So the administrators get time to object, even though the new shares are proved.
   if (successor === "restore") return delayed("restored", dealing.hash);
   const cause = isShownActive(dealing, party) ? (successor ?? "superseded") : "contradicted";
   return { when: "by-administrator", cause, id: dealing.hash };

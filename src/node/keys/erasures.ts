@@ -5,7 +5,7 @@
 import { hash as digestOf } from "node:crypto";
 import { describeError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { requiresRoundTags, type DealingRecord } from "../../keys/dealing.js";
+import { needsResharing, requiresRoundTags, type DealingRecord } from "../../keys/dealing.js";
 import { cancelledDestructions } from "../../keys/destruction.js";
 import { publicNumbersOf } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
@@ -259,7 +259,7 @@ export class Erasures {
 
   #isProven(next: DealingRecord, replaced: DealingRecord): boolean {
     if (isProvenSuccessor(next, replaced)) return true;
-    if (this.#unproven.has(next.proposal)) return false;
+    if (!needsResharing(next) || this.#unproven.has(next.proposal)) return false;
     this.#unproven.add(next.proposal);
     const { key, epoch } = next.proposal;
     this.#options.log.error(

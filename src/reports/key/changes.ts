@@ -9,6 +9,7 @@ import type {
   DestroyResult,
   RecordedBackup,
 } from "../../client/index.js";
+import { unprovenAdvice } from "../../keys/settlement.js";
 
 /** `keys` are those that the nodes can reshare. A backup from the same resharing is no help, because it holds the new shares. */
 export function resharingWarnings(
@@ -79,7 +80,7 @@ export function describeRedeal(
 }
 
 export function describeReceipts(receipts: OpenReceipts): string {
-  const { pending, unconfirmed, lost = [], canLostReconstruct } = receipts;
+  const { pending, unconfirmed, lost = [], canLostReconstruct, isUnproven } = receipts;
   if (lost.length === 0)
     return pending.length === 0 ? "no older share is left of this key" : describePending(receipts);
   const others =
@@ -94,13 +95,14 @@ export function describeReceipts(receipts: OpenReceipts): string {
           ", but wipe the disks if you can, unless those nodes stay in the cluster",
         ];
   // Until the new dealing is settled, the key may still depend on the old shares.
-  const advice =
-    risk +
-    (unconfirmed.length === 0 ? remedy : ". Keep the disks until every new share is confirmed");
+  const keep = `. Keep the disks until every new share is ${isUnproven ? "proved" : "confirmed"}`;
+  const advice = risk + (unconfirmed.length === 0 && !isUnproven ? remedy : keep);
   return `${others}; lost nodes never erased theirs (${lost.join(", ")}); ${advice}`;
 }
 
-function describePending({ pending, unconfirmed, retaining }: OpenReceipts): string {
+function describePending({ pending, unconfirmed, retaining, isUnproven }: OpenReceipts): string {
+  if (unconfirmed.length === 0 && isUnproven)
+    return `older shares remain on ${pending.join(", ")}, and are still usable. ${unprovenAdvice}`;
   if (unconfirmed.length === 0 && retaining !== undefined)
     return `older shares are left on ${pending.join(", ")}: the administrators of ${retaining.join(", ")} must run thsm node erase`;
   return unconfirmed.length === 0

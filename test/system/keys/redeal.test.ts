@@ -75,6 +75,16 @@ describe("a key that outlives its nodes", function () {
     expect(toHex((await now()).modulus)).to.equal(toHex(key.modulus));
   };
 
+  /** The node keeps that many shares until its administrator overrides the warning. */
+  const eraseUnproven = async (node: string, count: number): Promise<void> => {
+    const erase = ["--config", configOf(cluster, node), "node", "erase", key.keyId];
+    await until(`${node} lists its old shares`, async () => {
+      const { text } = await cluster.thsm(...erase);
+      return text.match(/DO NOT ERASE/g)?.length === count;
+    });
+    await cluster.thsmJson(...erase, "--yes");
+  };
+
   const step = procedure();
 
   step("is asked for on the nodes' own consoles, by commands", async () => {
@@ -111,7 +121,7 @@ describe("a key that outlives its nodes", function () {
     const { code, text } = await replacing;
     expect(code, text).to.equal(0);
     expect(text).to.match(
-      /now signs with 3 of n1, n6, n3, n4, n5 \(epoch 1\); the remaining nodes have erased their older shares; lost nodes never erased theirs \(n2\); these shares are too few/,
+      /now signs with 3 of n1, n6, n3, n4, n5 \(epoch 1\); older shares remain on n1, n3, n4, n5, .*; lost nodes never erased theirs \(n2\); these shares are too few.*Keep the disks/,
     );
     await expectSigning();
     expect(elliptic).to.have.length(2);
@@ -134,14 +144,15 @@ describe("a key that outlives its nodes", function () {
       await cluster.kill("n1");
       const third = ["n8", "n6", "n3", "n7", "n5"];
       const result = await redeal({ nodes: third, threshold: 3 }, ["n6", "n7", "n5"], ["n1"]);
-      expect(result).to.deep.include({ epoch: 3, nodes: third, pending: [] });
+      expect(result).to.deep.include({ epoch: 3, nodes: third, isUnproven: true });
       const sharesOnN1 = (): string[] =>
         readdirSync(join(cluster.dir, "nodes/n1/data/keys")).filter((name) =>
           name.startsWith(key.keyId),
         );
-      expect(sharesOnN1()).to.have.length(1);
+      expect(sharesOnN1()).to.have.length(3);
       await cluster.startNode("n1");
-      await until("n1 erases its old share", () => sharesOnN1().length === 0);
+      await eraseUnproven("n1", 3);
+      await until("n1 erases its old shares", () => sharesOnN1().length === 0);
       await expectSigning();
     },
   );
@@ -218,7 +229,8 @@ describe("a key that outlives its nodes", function () {
   step("lets fewer nodes sign when all of its holders approve", async () => {
     const wish = { nodes: ["n8", "n6", "n3"], threshold: 2 };
     const result = await redeal(wish, ["n8", "n6", "n3", "n7", "n5"]);
-    expect(result).to.deep.include({ threshold: 2, pending: [] });
+    expect(result).to.deep.include({ threshold: 2, isUnproven: true });
+    await eraseUnproven("n7", 2);
     await expectSigning();
   });
 

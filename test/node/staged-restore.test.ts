@@ -1,0 +1,136 @@
+/** @module Anyone can compute k−1 shares that match a public key, so a dealer's dealing proves nothing. */
+import { randomBytes } from "node:crypto";
+import { expect } from "chai";
+import type { Bus } from "../../src/client/bus.js";
+import { openReceipts } from "../../src/client/changes/receipts.js";
+import { proposalOf } from "../../src/client/keygen/key-proposal.js";
+import { validFor } from "../../src/client/keys/decisions.js";
+import { custodianApprovalBytes } from "../../src/identity/custodian.js";
+import { proposedNumbers } from "../../src/keys/group-key.js";
+import { describeReceipts } from "../../src/reports/key/changes.js";
+import { serializeKeyShare } from "../../src/scheme/index.js";
+import { productOfPowers } from "../../src/scheme/math/modexp.js";
+import { withRecord } from "../../src/scheme/rsa/dealer.js";
+import { recordOf } from "../../src/scheme/rsa/party.js";
+import type { StoredMessage } from "../../src/streams/wire/envelope.js";
+import { shareMessage } from "../../src/streams/wire/share-message.js";
+import { toBase64url } from "../../src/util/encoding.js";
+import { randomId } from "../support/ids.js";
+import { testKey } from "../support/keys.js";
+import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
+import { JointRig, keyId, nodes, type Body } from "./joint-rig.js";
+
+type Dealt = ReturnType<typeof withRecord>;
+
+const real = testKey(1024);
+const backup = "b".repeat(64);
+const custodians = ["x1", "x2"];
+const custodianKeys = custodians.map((one) =>
+  toBase64url(
+    Buffer.concat([Buffer.from(keyOf(one).publicKey.text, "base64url"), randomBytes(32)]),
+  ),
+);
+const test = (): object => ({ session: randomId(), rid: randomId() });
+const random = (length: number): bigint => BigInt(`0x${randomBytes(length).toString("hex")}`);
+
+/** With v = w^e, v^d is w. Two chosen shares and w determine the third verification key. */
+function forge(): Dealt {
+  const { modulus, publicExponent } = real.group;
+  const [w, chosen] = [random(100) ** 2n % modulus, [random(100), random(101), 1n] as const];
+  const v = productOfPowers([[w, publicExponent]], modulus);
+  const terms = { modulus, publicExponent, threshold: 3, parties: 3 };
+  const { group, shares } = withRecord(terms, (party) => chosen[party - 1]!, v);
+  const last = (w * productOfPowers([[v, 3n * (chosen[1] - chosen[0])]], modulus)) % modulus;
+  return { group: { ...group, verificationKeys: group.verificationKeys.with(2, last) }, shares };
+}
+
+describe("a restore without proofs", () => {
+  let rig: JointRig;
+  let first: string;
+
+  async function deliver(proposal: string, epoch: number, { group, shares }: Dealt): Promise<void> {
+    const ready = rig.bodies.filter((one) => one["proposal"] === proposal && "sealingKey" in one);
+    for (const { node = "", ...body } of ready) {
+      const [party, sealingKey] = [Number(body["party"]), String(body["sealingKey"])];
+      const to = { key: keyId, epoch, client: "alice", node, party, proposal, sealingKey };
+      const share = serializeKeyShare(shares[party - 1]!, group);
+      const message = (await shareMessage("dealt", keyOf("alice"), to, share)) as StoredMessage;
+      rig.running.get(node)!.custody.handle({ message, ack() {}, retry() {} });
+    }
+    await rig.settle();
+  }
+
+  /** Returns the hash of the new dealing, which is not activated yet. */
+  async function restore(dealt: Dealt): Promise<string> {
+    const sharing = { threshold: dealt.group.threshold, parties: nodes, ...validFor(100_000) };
+    const identities = nodes.map((node) => keyOf(node).publicKey.text);
+    const request = { proposal: first, ...sharing, identities, reason: "", restores: backup };
+    const sealingKey = toBase64url(randomBytes(32));
+    const redeal = await rig.publish("alice", { type: "redeal-wished", ...request, sealingKey });
+    for (const [i, one] of custodians.entries()) {
+      const signature = toBase64url(keyOf(one).sign(custodianApprovalBytes(redeal)));
+      const approval = { proposal: redeal, custodian: custodianKeys[i], signature };
+      await rig.publish("alice", { type: "redeal-vouched", ...approval });
+    }
+    const own = { ...proposedNumbers(recordOf(dealt.group)), type: "redealt", redeal, epoch: 1 };
+    const hash = await rig.publish(
+      "alice",
+      Object.assign({}, rig.record.proposal, sharing, own as Body),
+    );
+    await deliver(hash, 1, dealt);
+    return hash;
+  }
+
+  const holders = (): string[] =>
+    nodes.filter((node) =>
+      rig.running.get(node)?.store.has({ key: keyId, epoch: 0, proposal: first }),
+    );
+  const report = (): string =>
+    describeReceipts(openReceipts({ keys: { record: () => rig.record } } as unknown as Bus, keyId));
+
+  beforeEach(async () => {
+    const roster = { quorum: 2, archiving: ["aud"] };
+    rig = await JointRig.start(() =>
+      rosterCluster({ node: nodes.map((one) => entryOf(one)), roster }),
+    );
+    const terms = { client: "alice", threshold: 2, minimum: 3, enrollmentMs: 60_000 };
+    const names = { token: "zones", label: "" };
+    first = await rig.publish(
+      "alice",
+      proposalOf(terms, keyId, names, recordOf(real.group), nodes) as Body,
+    );
+    await deliver(first, 0, real);
+    const custody = { backup, opening: 2, custodians, custodianKeys };
+    await rig.publish("alice", { type: "backed-up", proposal: first, ...custody });
+    await rig.publish("alice", {
+      type: "activated",
+      proposal: first,
+      accepted: [1, 2, 3],
+      ...test(),
+    });
+  });
+  afterEach(() => rig.close());
+
+  it("erases no share if one node and a retired client have staged it", async () => {
+    await rig.adopt({ retire: ["alice"] });
+    rig.running.delete("n3");
+    const proposal = await restore(forge());
+    await rig.publish("n3", { type: "redealt-accepted", proposal, party: 3 });
+    await rig.publish("alice", { type: "redealt-activated", proposal, ...test() });
+    await rig.publish("n3", { type: "redealt-confirmed", proposal, party: 3 });
+    expect(rig.record.dealing.confirmed.size).to.equal(3);
+    expect(holders()).to.deep.equal(["n1", "n2"]);
+    expect(report()).to.include("still usable").and.not.include("thsm node erase");
+  });
+
+  it("erases the older shares once a joint refresh has proved the new ones", async () => {
+    const proposal = await restore(real);
+    await rig.publish("alice", { type: "redealt-activated", proposal, ...test() });
+    expect(holders()).to.deep.equal(nodes);
+    await rig.attempt([1, 2]);
+    await rig.recordDealing({ redeal: undefined });
+    await rig.activate();
+    expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
+    expect(report()).to.equal("no older share is left of this key");
+  });
+});
