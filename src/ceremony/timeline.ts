@@ -151,7 +151,7 @@ function announcementFault(rrset: Stage, served: Stage): string | undefined {
   const known = [...(rrset.isPrevious ? rrset.signers : rrset.keys), ...(rrset.requested ?? [])];
   if (common(served.signers, known).length > 0) return undefined;
   return rrset.isPrevious
-    ? "shares no signing KSK with --previous: keep --sign for the present KSK until the parent has the new DS record"
+    ? "shares no signing KSK with --previous: keep --sign for the present KSK until the parent has served the new DS record for the old record's TTL"
     : "is signed only by a KSK that resolvers may not know yet: let the periods of --sign overlap";
 }
 
@@ -163,7 +163,7 @@ function delegationFault(parent: Stage, rrset: Stage): string | undefined {
     return `has a CDS record for key ${key.tag}, but none for a signing KSK of that algorithm: change --cds or --sign`;
   return rrset.isPrevious || (!parent.isPrevious && rrset.time < parent.time)
     ? `has a CDS record for KSK ${key.tag}, which has signed for less than a TTL: begin --sign earlier than --cds`
-    : `is not signed by KSK ${key.tag} of the CDS records before it: keep --sign for the old KSK until the parent has replaced its DS record`;
+    : `is not signed by KSK ${key.tag} of the CDS records before it: keep --sign for the old KSK until the parent has served the new DS record for the old record's TTL`;
 }
 
 /** RFC 4035 §2.2: each algorithm in the DS RRset needs a key in it that signs the DNSKEY RRset. */

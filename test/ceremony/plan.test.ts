@@ -100,7 +100,7 @@ describe("the plan of a ceremony", () => {
     "a KSK that leaves with its CDS record": [
       () =>
         examplePlan({ sign: [role(ksk, 0, 9), role(next)], cds: [role(ksk, 0, 9), role(next, 9)] }),
-      "keep --sign for the old KSK",
+      "keep --sign for the old KSK until the parent has served the new DS record for the old record's TTL",
     ],
     "CDS for a KSK that has only just begun to sign": [
       () => examplePlan({ sign: [role(ksk), role(next, 9)], cds: [role(next, 9)] }),

@@ -148,7 +148,7 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     await until("Knot has signed", async () =>
       (await dig(zone.port, "example.com SOA")).includes("RRSIG"),
     );
-    await zone.guide("knot").follow("Confirm the new DS record");
+    await zone.guide("knot", { "86400": "0" }).follow("Confirm the new DS record");
     return zone;
   }
 

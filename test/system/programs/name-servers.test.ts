@@ -39,7 +39,7 @@ describe("name servers of Debian", function () {
   describe("Knot DNS", () => {
     const knot = version(/version ([\d.]+)/, "knotd", "--version");
     const rsa = "algorithm: rsasha256\n    ksk-size: 1024\n    zsk-size: 1024";
-    const fast = { "algorithm: rsasha256": rsa, " 1h": " 1s" };
+    const fast = { "algorithm: rsasha256": rsa, " 1h": " 1s", "86400": "0" };
     let server: Running;
     let first: string[];
     let foreign: string[];
@@ -115,7 +115,7 @@ describe("name servers of Debian", function () {
           .text;
       await until("two keys are left", async () => {
         if (/waiting for confirmation(?!.*confirmed)/s.test(server.said)) {
-          await guide("knot").attempt("Confirm the new DS record");
+          await guide("knot", fast).attempt("Confirm the new DS record");
         }
         // Knot deletes a key from its database first, and from the token afterwards.
         return (await keys()).trim().split("\n").length === 2 && (await zoneKeys()).length === 2;
