@@ -1,5 +1,6 @@
 /** @module A signed parent zone `com.`, and an Unbound that trusts only that zone's key. All traffic stays on loopback. */
 import { spawn } from "node:child_process";
+import { createWriteStream } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { TestCluster } from "../../support/dev-cluster.js";
@@ -62,6 +63,7 @@ export async function startResolver(
     spawn("unbound", ["-d", "-c", unboundConf], { env: { ...cluster.env, ...clock.env } }),
   );
   let log = "";
+  unbound.stderr.pipe(createWriteStream(join(dir, "unbound.log")));
   unbound.stderr.on("data", (chunk: Buffer) => (log += chunk.toString("utf8")));
   await until("Unbound serves", () => log.includes("start of service"));
   return {
@@ -94,6 +96,9 @@ function parentSettings(dir: string, port: number): string {
   return `server:
   rundir: ${dir}
   listen: 127.0.0.1@${port}
+log:
+  - target: ${dir}/parent.log
+    any: info
 database:
   storage: ${dir}
 policy:

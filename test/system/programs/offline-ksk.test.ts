@@ -1,8 +1,7 @@
 /** @module “A KSK without a guard” in docs/keys/guards.md, followed on a name server and a ceremony host. */
-import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { startDaemon } from "../../../src/procedures/dev/cluster.js";
 import { connect, type KeyInfo } from "../../../src/client/index.js";
 import { evidenceLogger } from "../../support/evidence.js";
 import { TestCluster } from "../../support/dev-cluster.js";
@@ -13,6 +12,7 @@ import { until } from "../../support/until.js";
 import { addSecondClient, writeSecondConfig } from "../../support/second-client.js";
 import { Guide, type Running } from "./guide.js";
 import { Machine } from "./machine.js";
+import { startSecondDaemon } from "./second-daemon.js";
 
 describe("an offline KSK with keymgr", function () {
   this.timeout(300_000);
@@ -46,7 +46,7 @@ describe("an offline KSK with keymgr", function () {
       "@53": `@${port}`,
     };
     nameServer = await startHost("name-server", join(cluster.dir, "pkcs11.conf"));
-    const ceremonyHost = await startHost("ceremony", await startCeremonyDaemon());
+    const ceremonyHost = await startHost("ceremony", await startSecondDaemon(cluster, "other"));
     // Both have the same working directory, which stands for copying the request and the response.
     atNameServer = new Guide("ceremony", cluster, nameServer, changes, "files");
     atCeremony = new Guide("guards", cluster, ceremonyHost, changes, "files");
@@ -115,18 +115,6 @@ describe("an offline KSK with keymgr", function () {
       "www.example.com",
     );
     expect(text).to.include("; fully validated").and.include("192.0.2.2");
-  }
-
-  /** Returns the path of the module's configuration. */
-  async function startCeremonyDaemon(): Promise<string> {
-    const dir = cluster.path("daemon");
-    const [socket, conf] = [join(dir, "pkcs11d.sock"), join(dir, "pkcs11.conf")];
-    await mkdir(join(dir, "client"), { recursive: true });
-    const settings = `version = 1\nclient = "${ceremonyConfig}"\nsocket = "${socket}"\n`;
-    await writeFile(join(dir, "client", "pkcs11d.toml"), settings);
-    await writeFile(conf, `socket = ${socket}\ntoken = other\n`);
-    await startDaemon(dir, cluster.scratch("daemon"));
-    return conf;
   }
 
   async function startHost(name: string, conf: string): Promise<Machine> {
