@@ -116,7 +116,7 @@ needs(cryptography).describe("examples/check-export.py", function () {
     expectOutcome(await check(), 0, / 2 rsa signatures/);
   });
 
-  for (const release of ["0.3.0", "0.4.0"]) {
+  for (const release of ["0.3.0", "0.4.0", "0.5.0"]) {
     it(`passes the compressed archive of release ${release}`, async () => {
       const archive = `test/released/${release}-roster.tar.gz`;
       await succeed("tar", ["-xzf", archive, "-C", dir, "./aud", "./aud-state"]);

@@ -11,6 +11,7 @@ import { dnskeyOf } from "../../src/keys/public-key.js";
 import { privateKeyBytes } from "../../src/scheme/rsa/shoup-integers.js";
 import { answered, approve, asking, createCustodians, keyFlagsOf } from "../support/custodians.js";
 import { TestCluster } from "../support/dev-cluster.js";
+import { archivesWithStateFiles } from "../released/releases.js";
 import { archivesWithBackups, unpackBackups } from "../support/released-backups.js";
 import { succeed } from "../support/run.js";
 import { until } from "../support/until.js";
@@ -197,7 +198,7 @@ describe("thsm backup export", function () {
     }
   });
 
-  for (const archive of archivesWithBackups) {
+  for (const archive of [...archivesWithBackups, ...archivesWithStateFiles]) {
     it(`opens the backups of ${archive}`, async () => {
       const { directory, custodians, pemOf } = await unpackBackups(archive, scratch.root);
       const labels = archive.endsWith("roster") ? ["p256", "p384"] : ["ksk"];

@@ -11,7 +11,7 @@ import { dataOf, type Dnskey } from "../../../src/dns/dnskey.js";
 import { dnskeysOf } from "../../../src/procedures/key/ksk.js";
 import { day } from "../../../src/reports/statement/format.js";
 import { exampleKey, zone } from "../../ceremony/examples.js";
-import { previous, previousBuild } from "../../released/releases.js";
+import { beforeTags, beforeTagsBuild } from "../../released/releases.js";
 import { succeedThsm } from "../../support/commands.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
@@ -171,17 +171,17 @@ describe("the origins of a ceremony's ZSKs", function () {
     expect(await thsm(`ceremony veto ${dir} --key ann --yes`)).to.include("Vetoed");
   });
 
-  needs(releasedBuild(previous.commit)).it(
-    "works with the previous release in both directions",
+  needs(releasedBuild(beforeTags.commit)).it(
+    `works with release ${beforeTags.version} in both directions`,
     async () => {
       const fresh = await plan(exampleKey("one"));
-      expect(await approve(fresh, previousBuild)).to.not.include("origins.json");
+      expect(await approve(fresh, beforeTagsBuild)).to.not.include("origins.json");
       await sign(fresh);
-      const old = await plan(exampleKey("other"), "", previousBuild);
+      const old = await plan(exampleKey("other"), "", beforeTagsBuild);
       expect(existsSync(cluster.path(old, "origins.json"))).to.equal(false);
       expect(await approve(old)).to.include("has NO REPORTED ORIGIN");
-      await sign(old, previousBuild);
-      expect(await sign(fresh, previousBuild)).to.not.include("origins.json");
+      await sign(old, beforeTagsBuild);
+      expect(await sign(fresh, beforeTagsBuild)).to.not.include("origins.json");
     },
   );
 });

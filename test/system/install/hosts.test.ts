@@ -268,9 +268,7 @@ needs(...machine, slow, releasedBuild(previousRelease)).describe(
       await hosts.on("nats", "systemctl restart thsm-nats");
       await hosts.started();
       await hosts.sign();
-      // An upgraded cluster has not opted into these two.
-      const advice = /^note: .* thsm cluster change --(backup-copies|roster-custodians)$/;
-      expect(await hosts.complaints(advice)).to.deep.equal([]);
+      expect(await hosts.complaints()).to.deep.equal([]);
     });
   },
 );

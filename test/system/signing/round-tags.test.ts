@@ -1,4 +1,4 @@
-/** @module Round tags on real nodes: in a new cluster, and in one that turns them on. upgrade.test.ts has the keys of 0.4.0. */
+/** @module Round tags on real nodes: in a new cluster, and in one that turns them on. upgrade/round-tags.test.ts has the keys of 0.4.0. */
 import { generateKeyPairSync } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import { expect } from "chai";

@@ -19,6 +19,7 @@ import {
 import { TestCluster } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
+import { archivesWithStateFiles } from "../../released/releases.js";
 import { archivesWithBackups, unpackBackups } from "../../support/released-backups.js";
 import { procedure } from "../../support/steps.js";
 import { commandsOf, NameServer, page } from "./name-server.js";
@@ -299,7 +300,7 @@ describe("after the loss of every machine", function () {
     }
   });
 
-  for (const archive of archivesWithBackups) {
+  for (const archive of [...archivesWithBackups, ...archivesWithStateFiles]) {
     step(`the new cluster takes the backups of ${archive}`, async () => {
       const released = await unpackBackups(archive, kept.root);
       const restore = ["--json", "backup", "restore", "--as-new", "--exchange", knot.at(archive)];
@@ -308,7 +309,8 @@ describe("after the loss of every machine", function () {
         released.custodians,
       );
       expect(code, text).to.equal(0);
-      expect(text).to.include("has no state file, and its backup does not record");
+      const lacksState = text.includes("has no state file, and its backup does not record");
+      expect(lacksState, text).to.equal(!archivesWithStateFiles.includes(archive));
       const ids = (JSON.parse(stdout.toString()) as KeyInfo[]).map(({ keyId }) => keyId);
       const keys = (await keysOn(fresh)).filter(({ keyId }) => ids.includes(keyId));
       const hasRoster = archive.endsWith("roster");

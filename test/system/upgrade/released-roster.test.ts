@@ -5,7 +5,13 @@ import { readFile, rename, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import { findNatsServer } from "../../../src/procedures/dev/programs.js";
 import { packageFolder } from "../../../src/package.js";
-import { previous, previousBuild, releasesWithRoster, unpack } from "../../released/releases.js";
+import {
+  previous,
+  previousBuild,
+  releasesInGate,
+  releasesWithRoster,
+  unpack,
+} from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { needs, releasedBuild, slow } from "../../support/needs.js";
@@ -15,7 +21,7 @@ import { convert, streamsThat, withWorkstation } from "./conversion.js";
 const nodes = ["n1", "n2", "n3"];
 
 for (const release of releasesWithRoster) {
-  needs(release !== previous.version && slow).describe(
+  needs(!releasesInGate.includes(release) && slow).describe(
     `the cluster with a roster that ${release} stored`,
     function () {
       opens(this, release);

@@ -99,7 +99,7 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
 
   step("is upgraded again, and no node misses a file", async () => {
     await install(packageFolder, hosts);
-    await machines.ok("key", "refresh", "--require-tags");
+    await machines.ok("key", "refresh", "ec");
     await sign(["ec", "mixed"]);
     await expectHealth();
   });

@@ -6,7 +6,6 @@ import { evicts } from "../../../src/streams/eviction.js";
 import { askForReports, reportSubjects } from "../../../src/streams/report-relay.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
-import { reflectPoints } from "../../support/impostors.js";
 import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";
 import type { Knot } from "../../support/knot.js";
 import { needs, releasedBuild } from "../../support/needs.js";
@@ -74,11 +73,6 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
       .and.not.to.include("the agent of");
   });
 
-  step("refuses a list of dealers, which the older members could not follow", async () => {
-    const { text } = await machines.change("--dealers", "client", "--wait", "0");
-    expect(text).to.include("ERR_CONFLICT").and.to.include("s2, s3, n3, n4, n5");
-  });
-
   step("generates, refreshes and signs with nodes of both releases", async () => {
     await old("key", "generate", "--label", "ed", "--algorithm", "ed25519");
     await machines.ok("key", "refresh", "ed");
@@ -123,44 +117,5 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
     await machines.ok("audit", "archive", "--now");
     expect(await machines.ok("audit", "verify")).to.match(/^0 findings/m);
     expect(await old("audit", "verify")).to.match(/^0 findings/m);
-  });
-
-  let keyIds: readonly string[];
-  const untagged = async (): Promise<string[]> =>
-    (await status()).findings.flatMap(({ code, keys = [] }) =>
-      code === "key-lacks-tags" ? keys : [],
-    );
-
-  step("turns round tags on for Knot's keys while Knot signs", async () => {
-    keyIds = await untagged();
-    expect(keyIds).to.have.lengthOf(2);
-    await knot.whileSigning(() => machines.ok("key", "refresh", "--require-tags"));
-    await eventually("no warning", async () => (await untagged()).length === 0, 60_000);
-  });
-
-  step("still serves a client and an auditor that were not upgraded", async () => {
-    await old("key", "refresh", keyIds[0]!);
-    for (const keyId of keyIds) await old("sign", "--key", keyId, machines.bundle);
-    expect(await untagged()).to.deep.equal([]);
-    expect(await machines.ok("audit", "verify")).to.match(/^0 findings/m);
-    expect(await old("audit", "verify")).to.match(/^0 findings/m);
-  });
-
-  step("has keys that the identity keys of the nodes no longer reveal", async () => {
-    const copied = nodes.slice(0, -1);
-    await Promise.all(copied.map((name) => machines.stop(name)));
-    const attack = {
-      client: machines.at("client/client.toml"),
-      nodes: copied.map((name) => machines.at(name, "node.toml")),
-      pin: machines.root.pin,
-      victim: "n5",
-    };
-    for (const keyId of keyIds)
-      expect(await reflectPoints({ ...attack, keyId })).to.include("are inconsistent");
-    // A node that returns to the previous release must not sign without the tags.
-    machines.build = previousBuild;
-    await machines.start("n5");
-    for (const keyId of keyIds)
-      expect(await reflectPoints({ ...attack, keyId })).to.include("upgrade the node");
   });
 });
