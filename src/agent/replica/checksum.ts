@@ -1,6 +1,8 @@
 /**
  * @module HighwayHash-64, the checksum of a record in the files of nats-server. Its key is public, so it detects only
  * accidents. Like all supported platforms, this code is little-endian.
+ *
+ * Do not shift a lane to the right: the optimising compiler of Node.js 24.24 can abort the process. Read `halves` instead.
  */
 const seeds = BigUint64Array.of(
   0xdbe6d5d5fe4cce2fn,
@@ -24,8 +26,9 @@ const input = bytes.subarray(8 * packet);
 export function checksumOf(key: Buffer, data: Uint8Array): bigint {
   lanes.set(seeds, mul0);
   for (let i = 0; i < 4; i++) {
-    lanes[v0 + i] = lane(mul0 + i) ^ key.readBigUInt64LE(8 * i);
-    lanes[v1 + i] = lane(mul1 + i) ^ swapped(key.readBigUInt64LE(8 * i));
+    lanes[packet + i] = key.readBigUInt64LE(8 * i);
+    lanes[v0 + i] = lane(mul0 + i) ^ lane(packet + i);
+    lanes[v1 + i] = lane(mul1 + i) ^ swapped(packet + i);
   }
   let at = 0;
   for (; at + 32 <= data.length; at += 32) {
@@ -34,7 +37,7 @@ export function checksumOf(key: Buffer, data: Uint8Array): bigint {
   }
   if (at < data.length) mixRemainder(data.subarray(at));
   for (let round = 0; round < 4; round++) {
-    for (let i = 0; i < 4; i++) lanes[packet + i] = swapped(lane(v0 + (i ^ 2)));
+    for (let i = 0; i < 4; i++) lanes[packet + i] = swapped(v0 + (i ^ 2));
     mix();
   }
   return BigInt.asUintN(64, lane(v0) + lane(v1) + lane(mul0) + lane(mul1));
@@ -66,7 +69,7 @@ function mix(): void {
 }
 
 function multiply(to: number, low: number, high: number): void {
-  lanes[to] = BigInt.asUintN(64, lane(to) ^ (BigInt.asUintN(32, lane(low)) * (lane(high) >> 32n)));
+  lanes[to] = BigInt.asUintN(64, lane(to) ^ (BigInt.asUintN(32, lane(low)) * upperHalf(high)));
 }
 
 function addShuffled(to: number, from: number): void {
@@ -78,6 +81,10 @@ function lane(at: number): bigint {
   return lanes[at] ?? 0n;
 }
 
-function swapped(value: bigint): bigint {
-  return BigInt.asUintN(64, (value << 32n) | (value >> 32n));
+function upperHalf(at: number): bigint {
+  return BigInt(halves[2 * at + 1] ?? 0);
+}
+
+function swapped(at: number): bigint {
+  return BigInt.asUintN(64, (lane(at) << 32n) | upperHalf(at));
 }

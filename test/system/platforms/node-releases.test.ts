@@ -2,6 +2,7 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { expect } from "chai";
+import { checksumOf } from "../../../src/agent/replica/checksum.js";
 import { need, needs, slow } from "../../support/needs.js";
 import { succeed } from "../../support/run.js";
 import { runsAll } from "../../support/slow.js";
@@ -24,6 +25,20 @@ describe("other releases of Node.js", function () {
   needs(need(releases.length > 1, "bin/setup --with-node")).note("include all supported ones");
 
   for (const release of releases) {
+    it(`compute the agent's checksum with the optimising compiler of ${release}`, async () => {
+      // The bundler hides a fault of that compiler, so this loads the module itself.
+      const program = `import { checksumOf } from "./dist/src/agent/replica/checksum.js";
+        const [key, record] = [Buffer.alloc(32, "key"), Buffer.alloc(750, "record")];
+        const sums = Array.from({ length: 10_000 }, () => checksumOf(key, record));
+        console.log([...new Set(sums)].join());`;
+      // On a busy machine, the loop could end before a background compilation.
+      const flags = ["--no-concurrent-recompilation", "--input-type=module", "-e", program];
+      const { text } = await succeed(join(folder, release, "node"), flags);
+      expect(text).to.equal(
+        `${checksumOf(Buffer.alloc(32, "key"), Buffer.alloc(750, "record"))}\n`,
+      );
+    });
+
     needs(release !== packaged && slow).it(`include ${release}`, async () => {
       // Programs that tests start by name, as `node`, are of the same release.
       const env = {
