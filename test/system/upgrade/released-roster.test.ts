@@ -150,7 +150,7 @@ function opens(suite: Mocha.Suite, release: string): void {
     }
   });
 
-  needs(releasedBuild(previous.commit)).it(
+  needs(releasedBuild(previous.commit), release !== previous.version && slow).it(
     "keeps its guard and its sealed shares after a return to the previous release",
     async () => {
       await holdCeremony("upgraded");
