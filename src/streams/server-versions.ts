@@ -9,8 +9,8 @@ const fixed: readonly (readonly [major: number, minor: number, patch: number])[]
   [2, 15, 3],
 ];
 
-/** For use in messages. */
-const recommendedServer = "2.15.3 or later (2.14.10 or later in the 2.14 series)";
+/** For use in messages. These releases also sync the directory of each new block file. */
+const recommendedServer = "2.15.4 or later (2.14.11 or later in the 2.14 series)";
 export const interimServer = "2.14.10";
 
 /**

@@ -16,23 +16,28 @@ const yearSeconds = 365.25 * 86_400;
 
 /** Go programs ignore LD_PRELOAD, so this build has a `time.Now` that adds the seconds in THSM_TEST_AHEAD. */
 async function buildServer(dir: string, version: string): Promise<string> {
-  const original = join(
-    (await succeed("go", ["env", "GOROOT"])).stdout.toString().trim(),
-    "src/time/time.go",
-  );
-  const [patched, overlay] = [join(dir, "time.go"), join(dir, "overlay.json")];
-  const source = (await readFile(original, "utf8"))
+  const [, toolchain] = /^nats_server_go=(.+)$/m.exec(
+    await readFile("packaging/nats-server.pin", "utf8"),
+  )!;
+  const env = { ...process.env, GOTOOLCHAIN: toolchain };
+  const original = (await succeed("go", ["env", "GOROOT"], { env })).stdout.toString().trim();
+  // An overlay cannot replace a file of a downloaded toolchain, so this patches a copy.
+  const root = join(dir, "go");
+  await succeed("sh", ["-ec", 'cp -RL "$0" "$1"; chmod -R u+w "$1"', original, root], {
+    timeoutMs: 600_000,
+  });
+  const patched = join(root, "src/time/time.go");
+  const source = (await readFile(patched, "utf8"))
     .replace("import (", '$&\n"syscall"')
     .replace(/func Now\(\) Time \{\n.*\n/, "$&sec += int64(ahead)\n");
   await writeFile(
     patched,
     `${source}var aheadText, _ = syscall.Getenv("THSM_TEST_AHEAD")\nvar ahead, _ = atoi(aheadText)\n`,
   );
-  await writeFile(overlay, JSON.stringify({ Replace: { [original]: patched } }));
   await succeed(
-    "go",
-    ["install", "-overlay", overlay, `github.com/nats-io/nats-server/v2@v${version}`],
-    { env: { ...process.env, GOBIN: dir }, timeoutMs: 1_200_000 },
+    join(root, "bin/go"),
+    ["install", "-trimpath", `github.com/nats-io/nats-server/v2@v${version}`],
+    { env: { ...env, GOROOT: root, GOBIN: dir }, timeoutMs: 1_200_000 },
   );
   return join(dir, "nats-server");
 }
