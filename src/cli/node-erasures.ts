@@ -14,7 +14,7 @@ export function addErasureCommands(node: Command, program: Command): void {
     }
     await onConsole(program, async (site) => {
       if (key === undefined) return await listShares(site);
-      const { screen, submit } = await orderErasure(site, key, action);
+      const { screen, submit } = await orderErasure(site, key, action, yes);
       if (action === "erase" && !yes) await confirm(screen);
       return await submit();
     });
@@ -32,7 +32,8 @@ A node keeps the shares of a destroyed key for its destroyDelayDays.
 In two cases, the share stays until you erase it: the key is undestroyable, or
 THSM_KEY does not explain why the share is unused.
 A node also keeps a share whose successor has no proofs, and lists it with
-DO NOT ERASE. The key may depend on that share.
+DO NOT ERASE. The key may depend on that share. The command erases it only if
+the key has no other unused share, and never with --yes.
 
 Warning: an erasure cannot be undone.
 

@@ -17,7 +17,7 @@ import { dnskeyNameOf, partyKeyOf } from "./group-key.js";
 import { contextOf } from "./protocol-hash.js";
 
 export const unprovenAdvice =
-  "Do not erase them, because the nodes have not proved their new shares. With [keys] in cluster.toml, thsm key refresh supplies the proofs (docs/keys/keys.md, “Older shares that remain”)";
+  "Do not erase them, because the nodes have not proved their new shares. Check that you ordered the change, and follow docs/keys/keys.md, “Older shares that remain”";
 
 /** Each confirmation replaces the map of proofs, and no other event does. */
 const verdicts = new WeakMap<DealingRecord["proofs"], readonly number[]>();

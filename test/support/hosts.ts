@@ -232,8 +232,8 @@ export class Hosts {
     await Promise.all(hosts.map((host) => this.on(host, "systemctl restart thsm-report")));
   }
 
-  /** Every warning, finding, note and failure of `thsm status` and `thsm doctor`, on every host. Status may print `expected` lines. */
-  async complaints(expected?: RegExp): Promise<string[]> {
+  /** Every warning, finding, note and failure of `thsm status` and `thsm doctor`, on every host. */
+  async complaints(): Promise<string[]> {
     const found: string[] = [];
     await this.report();
     for (const host of allHosts) {
@@ -247,7 +247,7 @@ export class Hosts {
       const status = await thsm("status");
       const isGood =
         status[0]?.startsWith("SIGNING WORKS;") === true &&
-        !status.some((line) => complaint.test(line) && expected?.test(line) !== true);
+        !status.some((line) => complaint.test(line));
       const doctor = await thsm("doctor");
       found.push(...[...(isGood ? [] : status), ...doctor].map((line) => `${host}: ${line}`));
     }

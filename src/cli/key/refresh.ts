@@ -6,7 +6,11 @@
 import { Option, type Command } from "commander";
 import { login, print, untilInterrupted, type GlobalOptions } from "../context.js";
 import { parseList, integerBetween } from "../parse.js";
-import { describeRefreshStep, describeRefresh } from "../../reports/key/changes.js";
+import {
+  describeRefreshStep,
+  describeRefresh,
+  resharingWarnings,
+} from "../../reports/key/changes.js";
 import {
   dueForRefresh,
   lacksRoundTags,
@@ -69,14 +73,14 @@ hold the key must be running.
 Old shares cannot be combined with new ones, so an attacker who has collected up
 to k-1 shares, or (k-1)/2 of an ECDSA key, must start over. An attacker who
 obtains more shares of one epoch has the key permanently, so refresh regularly.
-To refresh automatically, set refreshDays in pkcs11d.toml.
+To refresh automatically, set refreshDays in pkcs11d.toml. Both need the
+section [keys] in cluster.toml. Without it, the old shares stay usable.
 
 A client can refresh only the keys of its own tokens. With --all, the command
 ends by naming the other keys, and the clients on which to refresh them.
 
 To change a key's nodes or threshold, use 'thsm key redeal'. An ECDSA key can be
 refreshed only if cluster.toml has the section [keys]; otherwise redeal it.
-Without [keys], the nodes keep the old shares, which stay usable.
 
 Run --require-tags once after you have upgraded all machines from 0.4.0. Until
 then, the identity keys of two nodes can reveal an ECDSA key. Afterwards, the
@@ -111,6 +115,8 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not refreshed,
           print(options, [], `no key is due for a refresh${scope}`);
           return await finish();
         }
+        const reshared = due.filter((one) => one.usesResharing === true);
+        for (const warning of resharingWarnings(reshared, false)) printMessage(warning);
         const nameOf = await labelsOf(client, configFile(options));
         if (!requireTags) announceResume(due.length, resume);
         const progress = new KeyProgress(due.length);

@@ -29,6 +29,9 @@ export const turnMs = 1000;
 /** How long to wait for sub-shares once the next dealing is recorded. Dealers resend them every second. */
 export const subShareTimeoutMs = 8000;
 
+/** A refresh without proofs erases nothing and needs no approval, so a client could otherwise fill the disk. */
+const maxOlderShares = 16;
+
 export interface Admission {
   readonly node: string;
   readonly cluster: Cluster;
@@ -57,6 +60,11 @@ export function whyNotAdmitted(
   if (change.kind === "refresh") {
     if (isJoint)
       return "this node refreshes only with proofs: give the client the cluster.toml that has [keys]";
+    const older = record.others.filter(({ epoch, hash }) =>
+      own.store.has({ key: record.keyId, epoch, proposal: hash }),
+    );
+    if (older.length >= maxOlderShares)
+      return `this node keeps ${older.length} older shares of the key: add [keys] to cluster.toml, so that a refresh erases them`;
     const isPossible = partySchemeOf(record.proposal)?.refresh !== undefined;
     return isPossible ? whyNoRefresh(own, base) : `shares of ${algorithm} keys cannot be refreshed`;
   }

@@ -4,6 +4,7 @@ import { confirmCommand, type KeptShare } from "../../approvals/requests.js";
 import { shareName } from "../../approvals/verdict.js";
 import { KeyNames } from "../../diagnosis/key-names.js";
 import { HsmError } from "../../errors.js";
+import { unprovenAdvice } from "../../keys/settlement.js";
 import { describeShares } from "../../reports/console.js";
 import { quoted } from "../../util/one-line.js";
 import { waitForNode, type ConsoleSite, type Decision, type Outcome } from "./decision.js";
@@ -15,16 +16,20 @@ export async function listShares({ dataDir, configDir }: ConsoleSite): Promise<O
   return { result: { shares }, text: text || "this node has no unused shares" };
 }
 
-/** It replaces an earlier order for that key. @throws HsmError `ERR_UNKNOWN_KEY`, `ERR_JOURNAL` */
+/** It replaces an earlier order for that key. @throws HsmError `ERR_UNKNOWN_KEY`, `ERR_JOURNAL`, `ERR_REFUSED_BY_POLICY` */
 export async function orderErasure(
   site: ConsoleSite,
   key: string,
   action: "erase" | "keep",
+  isUnattended: boolean = false,
 ): Promise<Decision> {
   const mailbox = new Mailbox(site.dataDir, "erasure");
   const find = async (): Promise<KeptShare[]> =>
     (await mailbox.requireListing()).shares.filter((one) => one.key === key);
-  const [shares, names] = [await find(), await KeyNames.read(site.configDir)];
+  const [all, names] = [await find(), await KeyNames.read(site.configDir)];
+  // The key may depend on a share whose successor has no proofs, so an order for other shares must not include it.
+  const others = all.filter(({ cause }) => cause !== "unproven");
+  const shares = action === "erase" && others.length > 0 ? others : all;
   if (shares.length === 0) {
     const text = `this node has no unused share of key ${quoted(key)}, and never erases an active share. To list the key ids, run thsm node ${action} without a key`;
     throw new HsmError("ERR_UNKNOWN_KEY", text);
@@ -32,6 +37,10 @@ export async function orderErasure(
   if (action === "erase" && (await reportOf(site))?.lost.length) {
     const text = `this node has lost state, and erases nothing until you run ${confirmCommand}`;
     throw new HsmError("ERR_JOURNAL", text);
+  }
+  if (action === "erase" && isUnattended && others.length === 0) {
+    const text = `this node has only older shares on which the key may depend. ${unprovenAdvice}. To erase them anyway, omit --yes`;
+    throw new HsmError("ERR_REFUSED_BY_POLICY", text);
   }
   const submit = async (): Promise<Outcome> => {
     const covers = shares.map(shareName);

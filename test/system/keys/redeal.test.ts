@@ -9,6 +9,7 @@ import { toHex } from "../../../src/util/encoding.js";
 import { listenForShares } from "../../../src/streams/share-channel.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { readIdentityFile } from "../../../src/identity/identity-file.js";
+import { orderErasure } from "../../../src/procedures/console/erasures.js";
 import { connectNats } from "../../../src/streams/connection.js";
 import { signMessage } from "../../../src/streams/wire/envelope.js";
 import { formatSubject } from "../../../src/streams/wire/subjects.js";
@@ -82,7 +83,10 @@ describe("a key that outlives its nodes", function () {
       const { text } = await cluster.thsm(...erase);
       return text.match(/DO NOT ERASE/g)?.length === count;
     });
-    await cluster.thsmJson(...erase, "--yes");
+    expect((await cluster.thsm(...erase, "--yes")).text).to.include("ERR_REFUSED_BY_POLICY");
+    const configDir = join(cluster.dir, "nodes", node);
+    const site = { configDir, dataDir: join(configDir, "data") };
+    await (await orderErasure(site, key.keyId, "erase")).submit();
   };
 
   const step = procedure();

@@ -27,7 +27,8 @@ import { messageHeaders } from "../../../src/streams/headers.js";
 
 type Ready = Readonly<Pick<RefreshReady, "proposal" | "sealingKey">>;
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
-const times = isSlow ? 30 : 3;
+/** A node keeps at most 16 older shares, and the later steps add some. */
+const times = isSlow ? 10 : 3;
 
 describe("a key whose shares are refreshed", function () {
   this.timeout(600_000);
