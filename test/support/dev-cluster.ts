@@ -211,7 +211,7 @@ export class TestCluster {
     return await this.thsmAtOnce(...parameters);
   }
 
-  /** For the audit of a cluster that cannot come to rest. */
+  /** For the audit of a cluster that is stopped or damaged, and so cannot come to rest. */
   thsmAtOnce(...parameters: string[]): Promise<Outcome> {
     return runThsm(parameters, { env: this.env });
   }

@@ -65,7 +65,7 @@ describe("a broker that stores nothing and forges everything", function () {
     way === "up" && subject.startsWith("thsm.v1.req.");
 
   const codes = async (): Promise<string[]> => {
-    const { stdout } = await place.cluster.thsm("--json", "audit", "verify");
+    const { stdout } = await place.cluster.thsmAtOnce("--json", "audit", "verify");
     const { findings } = JSON.parse(stdout.toString("utf8")) as { findings: { code: string }[] };
     return [...new Set(withoutReceipts(findings).map(({ code }) => code))];
   };

@@ -119,7 +119,7 @@ describe(`a key's life, with a death at ${isSlow ? "each" : `some`} of its steps
   async function expectCleanHistory(): Promise<void> {
     let outcome: { code: number; text: string } | undefined;
     await until("an audit that reaches the server", async () => {
-      outcome = await stage.cluster.thsm("audit", "verify");
+      outcome = await stage.cluster.thsmAtOnce("audit", "verify");
       return !outcome.text.includes("ERR_BROKER_UNREACHABLE");
     });
     expect(outcome?.code, outcome?.text).to.equal(0);

@@ -71,12 +71,12 @@ const inDealing = oneOrAll(
 interface Place {
   readonly stage: Stage;
   key: string;
-  resharingCases: number;
+  uses: number;
 }
 
-/** Each resharing lengthens the shares of an RSA key, and one key would reach the limit during the full run. */
-async function replaceWornKey(place: Place): Promise<void> {
-  if (++place.resharingCases % 10 !== 0) return;
+/** Each resharing lengthens the shares of an RSA key, and each dealing without proofs leaves an older share. One key would reach either limit during the full run. */
+async function replaceWornKey(place: Place, every: number): Promise<void> {
+  if (++place.uses % every !== 0) return;
   const destroyed = await place.stage.ask({ op: "destroy", key: place.key });
   expect(destroyed?.error).to.equal(undefined);
   place.key = await place.stage.generateKey();
@@ -165,7 +165,7 @@ describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of
       used.push(stage);
       const key = await stage.generateKey();
       void approveAll(stage.cluster, nodes.slice(0, threshold), approving.signal);
-      return { stage, key, resharingCases: 0 };
+      return { stage, key, uses: 0 };
     }),
   );
 
@@ -174,13 +174,17 @@ describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of
     const index = title.includes("joint-") ? lanes : cases++ % lanes;
     const lane = isSlow ? 0 : index;
     const place = places[index] ?? expect.fail("no such lane");
-    scenario(title, async () => await body(await place()), lane);
+    const run = async (own: Place): Promise<void> => {
+      if (index < lanes) await replaceWornKey(own, 4);
+      await body(own);
+    };
+    scenario(title, async () => await run(await place()), lane);
   }
 
   for (const crash of chosen) {
     const { victim, event, count, stage: when, phase } = crash;
     onNextLane(`${phase}: ${victim} dies when ${event} ${count} is ${when}`, async (place) => {
-      if (phase === "redeal" && event.startsWith("joint-")) await replaceWornKey(place);
+      if (phase === "redeal" && event.startsWith("joint-")) await replaceWornKey(place, 10);
       const { asked } = await begin(place, crash);
       await place.stage.revive(victim);
       await expectSigns(place);

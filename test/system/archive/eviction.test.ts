@@ -224,7 +224,7 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     }
     await letAuditorCatchUp();
     await knot.beginSigning();
-    const [live] = await Promise.all([rig.audit(), knot.finishSigning()]);
+    const [live] = await Promise.all([rig.audit({ isAtOnce: true }), knot.finishSigning()]);
     expect(openIn(live.findings), JSON.stringify(openIn(live.findings))).to.deep.equal([]);
     timer.kill("SIGTERM");
     await once(timer, "exit");

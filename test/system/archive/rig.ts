@@ -34,7 +34,7 @@ export interface Rig extends Pick<TestCluster, "dir" | "cluster" | "key" | "stop
   startNode(name: string): Promise<NodeProcess>;
   sign(count: number): Promise<void>;
   audit(
-    source?: Partial<HistoryOptions> & { isUnacknowledged?: true },
+    source?: Partial<HistoryOptions> & { isUnacknowledged?: true; isAtOnce?: true },
     options?: VerifyOptions,
   ): Promise<AuditReport>;
 }
@@ -130,7 +130,7 @@ async function startMembers(hosts: AgentCluster): Promise<Rig> {
         await session.sign({ keyId, encoding: "pkcs1v15", hash: "sha256", data: randomBytes(32) });
     },
     async audit(source = {}, options = {}) {
-      if (source.exportDir === undefined) await hosts.settled();
+      if (source.exportDir === undefined && !source.isAtOnce) await hosts.settled();
       const history = await openHistory({ configFile: auditorFile, ...source });
       try {
         const findings: Finding[] = [];

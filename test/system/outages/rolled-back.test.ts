@@ -97,7 +97,7 @@ describe("a history that is not what it was", function () {
 
   scenario("on another server is refused by a checkpoint of the first one", async () => {
     const audit = (...words: string[]) =>
-      cluster.thsm("audit", ...words, "--auditor", join(dir, "auditor/auditor.toml"));
+      cluster.thsmAtOnce("audit", ...words, "--auditor", join(dir, "auditor/auditor.toml"));
     // The same client is led to ask for more there than here: there are no nodes, but its requests are recorded.
     const client = await connect({ configFile: join(dir, "client/client.toml") });
     (await client.unlock(cluster.pin)).fill(0);
@@ -127,10 +127,10 @@ describe("a history that is not what it was", function () {
       await rm(store, { recursive: true });
       await cp(older, store, { recursive: true });
       // The audit starts the server of a cluster that is down.
-      const alone = await cluster.thsm("audit", "verify");
+      const alone = await cluster.thsmAtOnce("audit", "verify");
       expect(alone.code, alone.text).to.equal(0);
       const flags = ["--bookmark", cluster.path("mark"), "--checkpoint", kept("late")];
-      const against = await cluster.thsm("audit", "verify", ...flags);
+      const against = await cluster.thsmAtOnce("audit", "verify", ...flags);
       expect(against.code, against.text).to.equal(3);
       const codes = [
         "AUDIT_CHECKPOINT_BEYOND_STREAM",
