@@ -32,8 +32,9 @@ A node keeps the shares of a destroyed key for its destroyDelayDays.
 In two cases, the share stays until you erase it: the key is undestroyable, or
 THSM_KEY does not explain why the share is unused.
 A node also keeps a share whose successor has no proofs, and lists it with
-DO NOT ERASE. The key may depend on that share. The command erases it only if
-the key has no other unused share, and never with --yes.
+DO NOT ERASE. The key may depend on that share. Unless the key was destroyed,
+the command erases it only without --yes, and only if the key has no other
+unused share.
 
 Warning: an erasure cannot be undone.
 

@@ -39,7 +39,7 @@ export async function orderErasure(
     throw new HsmError("ERR_JOURNAL", text);
   }
   if (action === "erase" && isUnattended && others.length === 0) {
-    const text = `this node has only older shares on which the key may depend. ${unprovenAdvice}. To erase them anyway, omit --yes`;
+    const text = `this node has only older shares on which the key may depend. ${unprovenAdvice}. To erase them anyway, run the command on a terminal without --yes`;
     throw new HsmError("ERR_REFUSED_BY_POLICY", text);
   }
   const submit = async (): Promise<Outcome> => {

@@ -28,7 +28,7 @@ export function resharingWarnings(
     )
     .map(
       ({ label }) =>
-        `warning: the imported RSA key ${JSON.stringify(label)} has no backup. Someone who knows its primes and controls one node can make it unusable in a resharing. To avoid that, press Ctrl-C, and redeal it with --dealer`,
+        `warning: the imported RSA key ${JSON.stringify(label)} has no backup. Someone who knows its primes and controls one node can make it unusable in a resharing. To avoid that, press Ctrl-C, and redeal it with --dealer and --custodians, which creates a backup`,
     );
 }
 
