@@ -106,6 +106,17 @@ describe("a run of the tests", () => {
     expect(await readdir(join(cwd, ".tmp"))).to.deep.equal([]);
   });
 
+  it("stops writing logs before it deletes them", async () => {
+    await write(
+      "a",
+      `import { writeLog } from "${new URL("../support/evidence.js", import.meta.url).href}";
+      let count = 0;
+      const log = () => setImmediate(log, writeLog(String(count++), "late"));
+      it("x", (done) => void setTimeout(done, 100, void log()));`,
+    );
+    expect((await start("main.js")).end).to.equal("0: 1 passed, 0 failed, 0 skipped");
+  });
+
   it("repeats only the recorded files that a tool or the tier can change", async () => {
     const support = new URL("../support", import.meta.url).href;
     const kinds = {

@@ -2,7 +2,13 @@
 import { readFileSync } from "node:fs";
 import { inspect } from "node:util";
 import Mocha from "mocha";
-import { collectEvidence, collectEvidenceIn, hasStartedProcesses } from "../support/evidence.js";
+import {
+  collectEvidence,
+  collectEvidenceIn,
+  hasStartedProcesses,
+  stopCollecting,
+  watchProcesses,
+} from "../support/evidence.js";
 import { mochaHooks } from "../support/hooks.js";
 import { countTests, noTests, type Totals } from "./totals.js";
 import { lastWarnings } from "./warnings.js";
@@ -72,9 +78,11 @@ async function runFile({ file, name, logs }: Job): Promise<Totals> {
   });
 }
 
+watchProcesses();
 process.on("message", (job: Job) => {
   void runFile(job)
     .catch((error: unknown) => ({ ...noTests(), failures: [inspect(error)] }))
+    .finally(stopCollecting)
     .then((totals) => report(totals, true));
 });
 process.prependListener("exit", collectEvidence);

@@ -98,7 +98,7 @@ export class Worker {
     };
     if (totals.failures.length > 0 && readdirSync(logs).length > 0)
       return { ...result, evidence: `${warnings ?? lastWarnings(logs)}\nThe logs are in ${logs}` };
-    rmSync(logs, { recursive: true, maxRetries: 5 });
+    rmSync(logs, { recursive: true });
     return result;
   }
 

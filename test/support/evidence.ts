@@ -12,9 +12,13 @@ let processes = 0;
 const collectors = new Set<() => void>();
 
 export function collectEvidenceIn(path: string): void {
-  if (directory === undefined) watchProcesses();
   [directory, processes] = [path, 0];
   collectors.clear();
+}
+
+/** A process may end after its test file, while the runner deletes the directory. */
+export function stopCollecting(): void {
+  directory = undefined;
 }
 
 export function hasStartedProcesses(): boolean {
@@ -98,7 +102,7 @@ interface Start {
 }
 
 /** `spawn`, `fork` and `exec` all call this method. The runner's tests fail if a release of Node.js changes it. */
-function watchProcesses(): void {
+export function watchProcesses(): void {
   const spawn = Reflect.get(ChildProcess.prototype, "spawn") as (start: Start) => unknown;
   Reflect.set(ChildProcess.prototype, "spawn", function (this: ChildProcess, start: Start) {
     const name = `${++processes}-${nameOf(start.args)}`;
