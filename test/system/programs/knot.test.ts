@@ -121,7 +121,7 @@ describe("Knot with the module", function () {
       expect(knot.isRunning).to.equal(true);
       expect((await knot.ctl("status")).code).to.equal(0);
       await until("the daemon logs why", async () =>
-        /[0-9] of 5 nodes [^"]*\(ERR_QUORUM_NOT_REACHED\)/.test(await cluster.log("pkcs11d")),
+        /needs 3 of 5 nodes[^"]*\(ERR_QUORUM_NOT_REACHED\)/.test(await cluster.log("pkcs11d")),
       );
       await startServing(cluster, "n3");
       // Knot tries again by itself. The served zone is still signed, so it may find nothing to do, even before n3 is back.
