@@ -114,8 +114,9 @@ describe("an application of the PKCS#11 module", function () {
       expect(code, `${op}, killed after ${after}: ${text}${log}`).to.equal(0);
     }
 
+    // The first key has a random id, which may also start with this byte.
     const keys = async (): Promise<number> =>
-      (await client.keys("dns")).filter(({ id }) => id[0] === 0x77).length;
+      (await client.keys("dns")).filter(({ id }) => Buffer.of(0x77).equals(id)).length;
     const objects = async (): Promise<number> => (await client.objects("dns")).length;
     for (let round = 0; round < (isSlow ? 20 : 1); round++) {
       for (const after of moments) {
