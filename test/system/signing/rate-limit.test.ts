@@ -28,7 +28,7 @@ describe("a key's rate limit", function () {
       nodeNames.map((name) => harness.configure(name, "destroyDelayDays = 7")),
     );
     nodes = await Promise.all(configs.map((config) => startServing(config)));
-    client = await connect({ configFile: await harness.clientConfig("eve") });
+    client = await connect({ configFile: await harness.clientConfig("eve", "threshold = 3") });
   });
   after(async () => {
     await client.close();
@@ -46,8 +46,11 @@ describe("a key's rate limit", function () {
 
   step("is not refilled by a destruction during a refresh", async () => {
     const policy = { rate: { signatures: 1, perSeconds: 30 * 86_400 } };
-    const terms = { token: "other", label: "k", algorithm: "ed25519", threshold: 3 } as const;
-    ({ keyId } = await client.generateKey({ ...terms, policy }));
+    const terms = { token: "other", label: "k", algorithm: "ed25519" } as const;
+    const key = await client.generateKey({ ...terms, policy });
+    // Otherwise the client might not ask n1, whose bucket the test reads.
+    expect(key.threshold).to.equal(nodeNames.length);
+    ({ keyId } = key);
     const session = await client.openSession("other", "test");
     const sign = (): Promise<string> =>
       session.sign({ keyId, encoding: "eddsa", data: Buffer.of(1) }).then(() => "signed", String);
