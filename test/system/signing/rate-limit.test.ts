@@ -3,23 +3,19 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { connect, type HsmClient } from "../../../src/client/index.js";
-import {
-  nodeNames,
-  startHarness,
-  startServing,
-  type Harness,
-  type NodeProcess,
-} from "../../node/harness.js";
+import { Publisher } from "../../../src/streams/publish.js";
+import { nodeNames, startHarness, startServing, type Harness } from "../../node/harness.js";
 import { runThsm } from "../../support/commands.js";
 import { eventually } from "../../support/eventually.js";
+import { replacements } from "../../support/replace.js";
 import { procedure } from "../../support/steps.js";
 
 describe("a key's rate limit", function () {
   this.timeout(180_000);
+  const replace = replacements();
   let harness: Harness;
   let client: HsmClient;
   let configs: string[];
-  let nodes: NodeProcess[];
   let keyId: string;
 
   before(async () => {
@@ -27,7 +23,7 @@ describe("a key's rate limit", function () {
     configs = await Promise.all(
       nodeNames.map((name) => harness.configure(name, "destroyDelayDays = 7")),
     );
-    nodes = await Promise.all(configs.map((config) => startServing(config)));
+    await Promise.all(configs.map((config) => startServing(config)));
     client = await connect({ configFile: await harness.clientConfig("eve", "threshold = 3") });
   });
   after(async () => {
@@ -56,18 +52,24 @@ describe("a key's rate limit", function () {
       session.sign({ keyId, encoding: "eddsa", data: Buffer.of(1) }).then(() => "signed", String);
     expect(await sign()).to.equal("signed");
 
-    // The refresh stays open, because n3 cannot accept its share.
-    const refreshing = client.refreshKeys({
-      keyIds: [keyId],
-      onProgress: (progress) => {
-        if (progress.step === "dealt" && progress.nodes.length === 3)
-          nodes[2]?.child.kill("SIGSTOP");
+    // The refresh stays open while its activation is held back.
+    let release: (() => void) | undefined;
+    const publish: Publisher["publish"] = Reflect.get(Publisher.prototype, "publish");
+    replace.value(
+      Publisher.prototype,
+      "publish",
+      async function (this: Publisher, message, limits) {
+        if (release === undefined && Buffer.from(message.payload).includes('"refreshed-activated"'))
+          await new Promise<void>((resolve) => (release = resolve));
+        return await publish.call(this, message, limits);
       },
-    });
+    );
+    const refreshing = client.refreshKeys({ keyIds: [keyId] });
+    await eventually("the activation", () => release);
     await untilShares(2);
     await client.destroyKey(keyId, { waitMs: 0 });
     await untilShares(1);
-    nodes[2]?.child.kill("SIGCONT");
+    release?.();
     await refreshing;
     await client.keepKey(keyId);
     expect(await buckets()).to.have.length(1);
