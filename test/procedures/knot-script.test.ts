@@ -1,12 +1,27 @@
 /** @module The quoting in the script of `thsm key pregenerate`. system/programs/rsa-in-advance runs it with Knot. */
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { expect } from "chai";
 import { parseZone } from "../../src/cli/parse.js";
 import { knotScript } from "../../src/procedures/key/knot-script.js";
+import { findProgram } from "../../src/process/find-program.js";
 import { succeed } from "../support/run.js";
+
+async function asKnotReads(name: string): Promise<string> {
+  const keymgr = findProgram("keymgr") ?? "keymgr";
+  const dir = await mkdtemp(join(tmpdir(), "thsm-keymgr-"));
+  try {
+    await succeed(keymgr, ["-D", dir, name, "generate"]);
+    return (await succeed(keymgr, ["-D", dir, "-l"])).text;
+  } finally {
+    await rm(dir, { recursive: true });
+  }
+}
 
 describe("the script that gives Knot its keys", () => {
   for (const text of ["-x.test", "0/25.2.0.192.in-addr.arpa", String.raw`a\'\ \$\(id\)\;\*.test`]) {
-    it(`passes the zone ${text} as one argument`, async () => {
+    it(`passes the zone ${text} as one argument that is no option`, async () => {
       const zone = parseZone(text);
       const key = {
         zone,
@@ -21,9 +36,11 @@ describe("the script that gives Knot its keys", () => {
       const { stdout } = await succeed("sh", ["-c", script], {
         env: { ...process.env, KNOT_CONF: "my knot.conf" },
       });
-      const words = stdout.toString().trim().split("\n");
-      expect(words.slice(0, 4)).to.deep.equal(["-c", "my knot.conf", "--", zone]);
-      expect(words.slice(4).join()).to.equal("import-pkcs11,ab,ksk=no,zsk=yes,for-later=yes");
+      const [flag, file, name = "", ...words] = stdout.toString().trim().split("\n");
+      expect([flag, file]).to.deep.equal(["-c", "my knot.conf"]);
+      expect(name).not.to.match(/^-/);
+      expect(parseZone(await asKnotReads(name))).to.equal(zone);
+      expect(words.join()).to.equal("import-pkcs11,ab,ksk=no,zsk=yes,for-later=yes");
     });
   }
 });

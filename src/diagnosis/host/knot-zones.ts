@@ -12,7 +12,7 @@ import type { ZoneKey } from "../key-names.js";
 import type { Knot } from "./applications.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { publicly } from "./public-text.js";
-import { chain, chown, comment, restore, runAs, shellQuote } from "./fix-commands.js";
+import { chain, chown, comment, keymgrZone, restore, runAs, shellQuote } from "./fix-commands.js";
 import { knotc, runKnotTool, type KnotEntry } from "./knot-settings.js";
 import { supplyEndOf } from "./knot-supply.js";
 import type { Listing, SignedZone, Signer, WatchedZone } from "./zone-types.js";
@@ -90,7 +90,7 @@ export async function askKnot(
   for (const zone of due.flatMap((some) => some.slice(0, mostListed))) {
     const { name, policy } = zone;
     run.recordCheck(`the keys of ${name}`);
-    const [listedMs, list] = [Date.now(), await keymgr(name, "list")];
+    const [listedMs, list] = [Date.now(), await keymgr(keymgrZone(name), "list")];
     if (list === undefined) continue;
     listings.set(name, { ...listingOf(knot, zone, list), listedMs });
     const hasFile = (id: string): boolean => statOf(join(keyFiles, `${id}.pem`)) !== undefined;
@@ -100,7 +100,7 @@ export async function askKnot(
       isNew &&
       zone.isSigned &&
       policy.get("offline-ksk") === "on" &&
-      (await keymgr(name, "show-offline"))?.trim() === ""
+      (await keymgr(keymgrZone(name), "show-offline"))?.trim() === ""
     )
       waiting.set(name, isFirstCeremony(list) ? "KNOT_NO_SKR" : "KNOT_ZONE");
   }

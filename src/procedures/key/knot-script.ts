@@ -2,7 +2,7 @@
  * @module The shell script that gives Knot a batch of keys. The dealer knows neither Knot's keys nor when the script will
  * run, so the script itself skips the keys that Knot has, and computes all times.
  */
-import { shellQuote } from "../../diagnosis/host/fix-commands.js";
+import { keymgrZone, shellQuote } from "../../diagnosis/host/fix-commands.js";
 import { groupKeys } from "../../util/key-groups.js";
 import type { BatchKey } from "./pregenerate.js";
 
@@ -19,7 +19,7 @@ const common = `# Run this on the name server as Knot's user. You can repeat it
 # until Knot deletes one of these keys. After that, print it again.
 # KNOT_CONF selects another configuration file.
 set -eu
-km() { keymgr \${KNOT_CONF:+-c "$KNOT_CONF"} -- "$zone" "$@"; }
+km() { keymgr \${KNOT_CONF:+-c "$KNOT_CONF"} "$zone" "$@"; }
 add() {
   keys=$(km list)
   # A second import would reset the timers of a key that is in use.
@@ -44,7 +44,7 @@ begin() {
     sort -n | tail -n 1 | while read -r end id; do
     [ "$end" -le "$(date +%s)" ] && continue
     if [ "$(signed_until)" -gt 0 ]; then
-      echo "ZSK $id of $zone retires without a successor: see 'With an offline KSK' in docs/keys/rsa-in-advance.md" >&2
+      printf '%s\n' "ZSK $id of $zone retires without a successor: see 'With an offline KSK' in docs/keys/rsa-in-advance.md" >&2
       exit 1
     fi
     km set "$id" retire=0 remove=0
@@ -74,7 +74,7 @@ finish() {
     old=$id
   done
   knotc ${"$"}{KNOT_CONF:+-c "$KNOT_CONF"} zone-keys-load "$zone" ||
-    echo "Knot has not loaded the keys of $zone: start or reload it now" >&2
+    printf '%s\n' "Knot has not loaded the keys of $zone: start or reload it now" >&2
 }`;
 
 /** Without a `schedule`, Knot takes each key when its policy needs one. */
@@ -88,7 +88,7 @@ export function knotScript(keys: readonly BatchKey[], schedule: Schedule | undef
       ? `lifetime=${schedule.lifetime} overlap=${schedule.overlap}\n${scheduled}`
       : "timers() { echo for-later=yes; }",
     ...zones.flatMap(([zone, own]) =>
-      [`\nzone=${shellQuote(zone)}`].concat(
+      [`\nzone=${shellQuote(keymgrZone(zone))}`].concat(
         schedule ? "begin" : [],
         own.map(({ id, role }) => `add ${shellQuote(id)} ${roleFlags[role]}`),
         schedule ? "finish" : [],

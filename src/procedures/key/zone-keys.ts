@@ -2,7 +2,7 @@
 import type { KeyInfo } from "../../client/index.js";
 import { isDestroyed } from "../../custodians/current-backup.js";
 import type { OnRemark, SavedKey } from "../../custodians/saved-keys.js";
-import { shellQuote } from "../../diagnosis/host/fix-commands.js";
+import { keymgrZone, shellQuote } from "../../diagnosis/host/fix-commands.js";
 import { dnskeysIn } from "../../dns/dnskey-file.js";
 import { dnskeyIn, keyTagOf, possibleDnskeys, type Dnskey } from "../../dns/dnskey.js";
 import { absolute, algorithmName } from "../../dns/names.js";
@@ -128,7 +128,7 @@ export function keymgrCommands(keys: readonly ZoneKey[], inToken: readonly KeyIn
         : `ksk=yes zsk=${withZsk.has(kindOf(key)) ? "no" : "yes"}`;
     const note =
       roles === "ksk=yes zsk=yes" ? " # no ZSK was found, so set single-type-signing: on" : "";
-    return `keymgr ${shellQuote(zone)} import-pkcs11 ${toHex(id)} algorithm=${dnskey.algorithm} ${roles} created=-2d publish=-2d ready=-2d active=-2d${note}`;
+    return `keymgr ${shellQuote(keymgrZone(zone))} import-pkcs11 ${toHex(id)} algorithm=${dnskey.algorithm} ${roles} created=-2d publish=-2d ready=-2d active=-2d${note}`;
   });
 }
 
