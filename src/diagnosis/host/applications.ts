@@ -134,6 +134,11 @@ export async function knotOf(
       run.reportRisk("SETTING_WRONG", problem, change, restart);
     }
     for (const policy of policies) {
+      // Knot 3.6 deletes a zone's keys before it restores them, and a zone backup has no keys of a token.
+      if (policy.get("trash-delay") === "0") {
+        const problem = publicly`${configFile}: policy ${policy.get("id")} has trash-delay: 0, so knotc zone-restore destroys the keys in use: remove that setting`;
+        run.reportRisk("SETTING_WRONG", problem, change, restart);
+      }
       const algorithm = policy.get("algorithm");
       if (algorithm === undefined || supported.includes(algorithm)) continue;
       const start = `policy ${policy.get("id")} has algorithm: ${algorithm}`;
