@@ -349,6 +349,10 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     await watched.wait(secondWait);
     await watched.delegate(newDs);
     await watched.follow("move", "Remove the old keys");
+    const keys = await cluster.thsmJson<{ id: string; state: string }[]>("key", "list");
+    const active = keys.filter(({ state }) => state === "active").map(({ id }) => id);
+    for (const id of (await watched.shell("cat old-keys.id")).split("\n"))
+      expect(active).not.to.include(id);
     // Knot loads all signing keys at its start, and rolls the ZSK after 30 days.
     await watched.shell("sed -i s/token=dns/token=gone/ /etc/knot/knot.conf");
     await watched.zone.restart();

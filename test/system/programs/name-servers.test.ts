@@ -43,12 +43,17 @@ describe("name servers of Debian", function () {
     let server: Running;
     let first: string[];
     let foreign: string[];
-    const zoneKeys = async (): Promise<string[]> =>
-      (await activeKeys()).filter((key) => !foreign.includes(key));
+    let hasTrashBin: boolean;
+    const zoneKeys = async (): Promise<string[]> => {
+      // Knot 3.6 leaves deleted keys on the token.
+      if (hasTrashBin) await machine.succeed("keymgr", ["example.com", "trash-discard", "-"]);
+      return (await activeKeys()).filter((key) => !foreign.includes(key));
+    };
     const step = rowsOf(procedure());
 
     before(async () => {
       foreign = await activeKeys();
+      hasTrashBin = (await machine.run("keymgr", ["--help"])).text.includes("trash-discard");
       await resetKnot();
       const soon = {
         ": 365d": ": 8s",
@@ -125,7 +130,7 @@ describe("name servers of Debian", function () {
     async function gone(keys: readonly string[]): Promise<void> {
       await until(
         "the first keys are destroyed",
-        async () => !(await activeKeys()).some((key) => keys.includes(key)),
+        async () => !(await zoneKeys()).some((key) => keys.includes(key)),
         120_000,
       );
       expect(server.said).to.not.match(/ (error|warning): \[/);

@@ -21,6 +21,7 @@ import { Machine } from "./machine.js";
 
 const { stdout: usage } = spawnSync(findProgram("keymgr") ?? "keymgr", ["--help"]);
 const forLater = need(String(usage).includes("for-later"), "Knot 3.4.8");
+const hasTrashBin = String(usage).includes("trash-discard");
 const small = "--bits 1024 --zsks 2";
 
 /** The future values of a timer in the output of `keymgr list`. */
@@ -188,6 +189,11 @@ describe("RSA keys that are dealt in advance", function () {
       // keymgr deletes a key only after the second of its removal.
       await delay(1000);
       await page().follow("Delete old keys");
+      if (hasTrashBin) {
+        expect((await client.keys("dns")).map(({ label }) => label).join()).to.include(":first:");
+        await onHost(`for id in $(keymgr example.com trash-list | cut -d ' ' -f 1); do
+          keymgr example.com trash-discard $id; done`);
+      }
       expect(await validatedSigners("DNSKEY")).to.deep.equal([tag]);
       await until("the first batch is destroyed", async () =>
         (await client.keys("dns")).every(({ label }) => !label.includes(":first:")),
