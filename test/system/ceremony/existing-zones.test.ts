@@ -177,7 +177,7 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     await watched.wait(day);
     await watched.follow(page, "Switch Knot");
     await guard(watched, id);
-    await watched.wait(16 * day);
+    await watched.wait(8 * day);
     await watched.follow("ceremony", "Create a request", { q1: "q2" });
     await watched.holdCeremony({ quarter: 2, plan: nextPlan });
     await watched.wait(untilAllAreRenewed);
