@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { parseZone } from "../../src/cli/parse.js";
+import { absolute } from "../../src/dns/names.js";
 import { knotScript } from "../../src/procedures/key/knot-script.js";
 import { findProgram } from "../../src/process/find-program.js";
 import { succeed } from "../support/run.js";
@@ -13,7 +14,7 @@ async function asKnotReads(name: string): Promise<string> {
   const dir = await mkdtemp(join(tmpdir(), "thsm-keymgr-"));
   try {
     await succeed(keymgr, ["-D", dir, name, "generate"]);
-    return (await succeed(keymgr, ["-D", dir, "-l"])).text;
+    return (await succeed(keymgr, ["-D", dir, "-l"])).text.trim();
   } finally {
     await rm(dir, { recursive: true });
   }
@@ -39,7 +40,7 @@ describe("the script that gives Knot its keys", () => {
       const [flag, file, name = "", ...words] = stdout.toString().trim().split("\n");
       expect([flag, file]).to.deep.equal(["-c", "my knot.conf"]);
       expect(name).not.to.match(/^-/);
-      expect(parseZone(await asKnotReads(name))).to.equal(zone);
+      expect(absolute(await asKnotReads(name), ".")).to.equal(zone);
       expect(words.join()).to.equal("import-pkcs11,ab,ksk=no,zsk=yes,for-later=yes");
     });
   }
