@@ -258,6 +258,8 @@ describe("RSA keys that are dealt in advance", function () {
   async function startKnot(): Promise<void> {
     const server = (knot = await knotGuide.start("Start"));
     await until("Knot takes commands", () => server.said.includes("control, binding"));
+    // Knot 3.5 takes commands before it loads its zones.
+    await until("Knot has loaded the zone", () => server.said.includes("] loaded, serial"));
   }
 
   /** The key tags that sign this type, after two validators have accepted the zone. */
