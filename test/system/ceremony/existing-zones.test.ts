@@ -354,7 +354,7 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     for (const id of (await watched.shell("cat old-keys.id")).split("\n"))
       expect(active).not.to.include(id);
     // Knot loads all signing keys at its start, and rolls the ZSK after 30 days.
-    await watched.shell("sed -i s/token=dns/token=gone/ /etc/knot/knot.conf");
+    await watched.shell("sed -i '/^keystore:/,/config:/d' /etc/knot/knot.conf");
     await watched.zone.restart();
     await watched.wait(35 * day);
     expect(watched.zone.server.said).to.include("ZSK rollover started");

@@ -248,7 +248,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
       const knotc = (...command: string[]): Promise<unknown> =>
         machine.succeed("knotc", ["-b", ...command]);
       await move.follow("Let Knot sign");
-      await until("Knot has loaded the zone", () => logged().includes("loaded, serial"));
+      await until("Knot has loaded the zone", () => logged().includes("] loaded, serial"));
       await requireSameDs();
       await expectTimeToRepair(zone);
 
