@@ -1,6 +1,7 @@
 /** @module Validates a zone's SOA and DNSKEY RRsets as a resolver would (RFC 4035 §5.3), and tells which keys sign them. */
 import { createHash, hash } from "node:crypto";
 import { unlessRefused } from "../errors.js";
+import { keyTagOfData } from "./dnskey.js";
 import {
   keyRdataOf,
   rrsigHeadOf,
@@ -115,12 +116,18 @@ function isSignedBy(key: ApexKey, rrsig: Buffer, rdatas: readonly Buffer[]): boo
 }
 
 /** Whether a resolver that has these DS records accepts one of the keys. Without a usable record, it does not validate. */
-export function isAnchored(keys: readonly ApexKey[], dsRecords: readonly Buffer[]): boolean {
+export function isAnchored(
+  keys: readonly Pick<ApexKey, "owner" | "data">[],
+  dsRecords: readonly Buffer[],
+): boolean {
   const matches = dsRecords.flatMap((ds) => {
     const digest = digests.get(ds[3] ?? 0);
     if (digest === undefined) return [];
-    return keys.some(({ owner, data }) =>
-      createHash(digest).update(wireOf(owner)).update(data).digest().equals(ds.subarray(4)),
+    return keys.some(
+      ({ owner, data }) =>
+        ds.readUInt16BE() === keyTagOfData(data) &&
+        ds[2] === data[3] &&
+        createHash(digest).update(wireOf(owner)).update(data).digest().equals(ds.subarray(4)),
     );
   });
   return matches.length === 0 || matches.includes(true);

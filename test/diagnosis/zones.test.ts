@@ -168,9 +168,16 @@ describe("a name server's verdict on a zone", () => {
 
   it("goes by the parent's DS records if it has them", () => {
     const dsOf = ({ data }: Key): Answers["parent"] => {
+      const tag = keyTagOfData(data);
       const digest = createHash("sha256").update(wireOf(zone)).update(data).digest();
       return [
-        reply([{ owner: zone, type: "DS", data: Buffer.concat([Buffer.of(0, 0, 15, 2), digest]) }]),
+        reply([
+          {
+            owner: zone,
+            type: "DS",
+            data: Buffer.concat([Buffer.of(tag >> 8, tag & 0xff, 15, 2), digest]),
+          },
+        ]),
       ];
     };
     const causeWith = (parent: Answers["parent"]): unknown =>
