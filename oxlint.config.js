@@ -5,7 +5,7 @@ const base = "util process native validation metrics";
 const formats = `${base} dns identity ceremony`;
 const rules = `${formats} scheme streams keys`;
 const member = `${rules} checkpoint members custodians evidence`;
-const tools = `${member} client audit deployment diagnosis approvals`;
+const tools = `${member} client audit deployment diagnosis approvals knot`;
 
 /** What each folder of src/ may import: whole folders, and after a slash, only a part of one. */
 const layers = {
@@ -19,6 +19,7 @@ const layers = {
   identity: base,
   checkpoint: `${base} identity`,
   approvals: `${base} identity`,
+  knot: `${base} dns identity`,
   ceremony: formats,
   "streams/wire": `${base} identity ceremony`,
   streams: `${base} identity checkpoint ceremony`,
@@ -36,7 +37,7 @@ const layers = {
   diagnosis: tools,
   reports: tools,
   procedures: `${tools} reports node/index.js`,
-  cli: `${formats} streams approvals custodians deployment diagnosis reports procedures client/index.js audit/index.js`,
+  cli: `${formats} streams approvals custodians deployment knot diagnosis reports procedures client/index.js audit/index.js`,
   api: `${tools} procedures`,
 };
 

@@ -209,6 +209,12 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     advice:
       "For an export, use another copy. Otherwise follow docs/repair/incidents.md, “The audit log was altered”.",
   },
+  ERR_NAME_SERVER: {
+    meaning: "`thsm knot` could not read or change the state of Knot.",
+    causes:
+      "Knot or `thsm-knot-watch.service` is not running, a transaction of `knotc` is open, or Knot cannot use the token.",
+    advice: "Run the command as root. Read Knot's log, and run `thsm doctor`.",
+  },
   ERR_INTERNAL: {
     meaning: "An unexpected failure occurred inside Threshold HSM.",
     causes: "A bug, a crashed worker thread, or a key share that a node cannot read.",

@@ -38,6 +38,7 @@ export type HsmErrorCode =
   | "ERR_STREAM_FULL"
   | "ERR_JOURNAL"
   | "ERR_AUDIT_MISMATCH"
+  | "ERR_NAME_SERVER"
   | "ERR_INTERNAL";
 
 /**

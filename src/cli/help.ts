@@ -41,7 +41,6 @@ function overview(program: Command, help: Help): string {
     `  ${one.name().padEnd(11)}${one.summary()}`,
   ]);
   return `Usage: thsm [--config FILE] [--json] [--quiet] COMMAND
-
 ${lines.join("\n")}
 
 More: thsm COMMAND --help, thsm --help-all, man thsm

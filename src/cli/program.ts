@@ -24,6 +24,7 @@ const commands: Record<string, Add> = {
   audit: async (parent) => (await import("./auditing/command.js")).addAuditCommands(parent),
   node: async (parent) => (await import("./node.js")).addNodeCommands(parent),
   agent: async (parent) => (await import("./agent.js")).addAgentCommands(parent),
+  knot: async (parent) => (await import("./knot.js")).addKnotCommands(parent),
   identity: async (parent) => (await import("./identity.js")).addIdentityCommands(parent),
   init: async (parent) => (await import("./init.js")).addInitCommand(parent),
   provision: async (parent) => (await import("./provision.js")).addProvision(parent, parent),
@@ -54,12 +55,13 @@ const tasks: Record<string, Record<string, string>> = {
     audit: "verify, search and archive the audit log",
     node: "on a node: approve requests, seal or erase shares",
     agent: "on a NATS server: change storage, block a member",
+    knot: "on a name server: take over from the other signer",
   },
 };
 
 /** These commands read no client.toml, or take their configuration from a flag of their own. */
 const withoutConfig =
-  /^(approver|audit|backup export|ceremony (approve|audit|digests|veto)|cluster(?! provision)|custodian|dev|enroll|identity|init|join|node clear)\b/;
+  /^(approver|audit|backup export|ceremony (approve|audit|digests|veto)|cluster(?! provision)|custodian|dev|enroll|identity|init|join|knot (status|watch)|node clear)\b/;
 
 /** A warning and not an error, because scripts put the same --config in front of every command. */
 function warnOfUnusedConfig(program: Command, action: Command): void {

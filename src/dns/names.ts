@@ -154,3 +154,8 @@ export function algorithmNumber(text: string): number | undefined {
 export function algorithmName(number: number): string {
   return algorithms.get(number)?.[0] ?? `algorithm ${number}`;
 }
+
+/** keymgr takes a leading hyphen for an option. `--` does not help, because Knot 3.6 takes that for the zone. */
+export function keymgrZone(zone: string): string {
+  return zone.replace(/^-/, "\\045");
+}

@@ -38,6 +38,7 @@ const table = {
   ERR_STREAM_FULL: ckr.DEVICE_MEMORY,
   ERR_JOURNAL: ckr.DEVICE_ERROR,
   ERR_AUDIT_MISMATCH: ckr.DEVICE_ERROR,
+  ERR_NAME_SERVER: ckr.GENERAL_ERROR,
   ERR_INTERNAL: ckr.GENERAL_ERROR,
 } as const satisfies Record<HsmErrorCode, number>;
 

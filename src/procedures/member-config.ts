@@ -16,7 +16,11 @@ const defaultConfig = "/etc/thsm/client.toml";
 
 /** Returns the path of client.toml. From here on, root acts as that client's user. */
 export function configFile(options: ClientChoice): string {
-  return actingFor(options.config ?? process.env["THSM_CONFIG"] ?? defaultConfig);
+  return actingFor(chosenConfig(options));
+}
+
+export function chosenConfig({ config }: ClientChoice): string {
+  return config ?? process.env["THSM_CONFIG"] ?? defaultConfig;
 }
 
 /** Returns the path of this client's cluster.toml. */

@@ -13,6 +13,7 @@ const speakers: Readonly<Record<string, string>> = {
   "pkcs11-bridge": "daemon",
   client: "daemon",
   agent: "agent",
+  knot: "knot-watch",
   streams: "both",
   metrics: "both",
 };

@@ -16,6 +16,8 @@ const mayRename = {
   "agent/replica/repair.ts": "moves directories aside, and syncs their parents",
   "audit/history/export.ts": "completes a large file that it has synced",
   "audit/archive/append.ts": "completes a directory that it has synced",
+  "knot/report.ts": "a report does not count after a reboot",
+  "knot/state.ts": "moves a damaged file aside",
   "procedures/roster/change.ts": "moves a directory aside",
 };
 

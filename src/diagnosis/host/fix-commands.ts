@@ -214,8 +214,3 @@ export function substitute(user: Owner, path: string, from: string, to: string):
     asFileOwner(user, path, (file) => `sed -i ${shellQuote(`s|${from}|${to}|`)} ${file}`),
   );
 }
-
-/** keymgr takes a leading hyphen for an option. `--` does not help, because Knot 3.6 takes that for the zone. */
-export function keymgrZone(zone: string): string {
-  return zone.replace(/^-/, "\\045");
-}

@@ -1,5 +1,6 @@
 /** @module Asks Knot for its zones, what it is doing with each, and their keys. */
 import { join, resolve } from "node:path";
+import { keymgrZone } from "../../dns/names.js";
 import { apexRecordsIn } from "../../dns/apex.js";
 import type { WireRecord } from "../../dns/query.js";
 import { codeOf } from "../../errors.js";
@@ -12,7 +13,8 @@ import type { ZoneKey } from "../key-names.js";
 import type { Knot } from "./applications.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { publicly } from "./public-text.js";
-import { chain, chown, comment, keymgrZone, restore, runAs, shellQuote } from "./fix-commands.js";
+import { chain, chown, comment, restore, runAs, shellQuote } from "./fix-commands.js";
+import { checkPair } from "./knot-pair.js";
 import { knotc, runKnotTool, type KnotEntry } from "./knot-settings.js";
 import { supplyEndOf } from "./knot-supply.js";
 import type { Listing, SignedZone, Signer, WatchedZone } from "./zone-types.js";
@@ -78,6 +80,7 @@ export async function askKnot(
       run.report("KNOT_ZONE", text, restore(user, database));
     }
   }
+  await checkPair(run, knot);
   const listings = new Map([...saved].map(([name, { listing }]) => [name, listing]));
   const ageOf = (zone: KnotZone): number =>
     isStuck(zone) ? -1 : (listings.get(zone.name)?.listedMs ?? 0);
@@ -132,7 +135,7 @@ export async function askKnot(
     server: settings.server,
     zones: new Map(told),
     read: () => readApexes(knot),
-    fix: `knotc zone-sign    # after correcting any other findings; Knot's log says why it fails. If a zone stays unloaded: ${restart}`,
+    fix: `knotc zone-keys-load    # after correcting any other findings; Knot's log says why it fails. If a zone stays unloaded: ${restart}`,
   };
 }
 

@@ -16,7 +16,7 @@ export function publicly(parts: TemplateStringsArray, ...given: unknown[]): Word
 
 /** Each alternative is a constant, so a match has no character of the host's choice. */
 const fixedNames =
-  /(?<![\w-])(thsm-(node@node|node@|renew@|node|pkcs11d|nats|agent|report|archive|monitor|knot-reload)(\.(service|socket|timer|path))?|nats-server|(knot|named)\.service|(client|node|auditor|operator|agent|cluster|plan|pkcs11d|zones)\.toml|watched-zones\.json|(pkcs11|knot|server|named)\.conf|(ca|cert|key)\.pem|(ca|server)\.crt|(server|identity|login)\.key|pinSource|pin-source|backupDirectory|dataDir)(?:(?<=@)|(?![\w-]))/g;
+  /(?<![\w-])(thsm-(node@node|node@|renew@|node|pkcs11d|nats|agent|report|archive|monitor|knot-reload|knot-watch)(\.(service|socket|timer|path))?|nats-server|(knot|named)\.service|(client|node|auditor|operator|agent|cluster|plan|pkcs11d|zones)\.toml|watched-zones\.json|(pkcs11|knot|server|named)\.conf|(ca|cert|key)\.pem|(ca|server)\.crt|(server|identity|login)\.key|pinSource|pin-source|backupDirectory|dataDir)(?:(?<=@)|(?![\w-]))/g;
 
 function namesIn(text: string): string[] {
   const errors = (text.match(/\bERR_\w+/g) ?? []).filter((code) =>

@@ -40,7 +40,7 @@ const fixes: Partial<Record<ZoneCause, string>> = {
   "ds-mismatch": "dig +short DS ZONE    # send the parent the DS record of the KSK that signs",
   "ksk-replaced":
     "dig +short DS ZONE    # restore the keys that match it, or send the parent the new DS record",
-  stalled: "knotc zone-status    # then zone-thaw, zone-commit, zone-abort or zone-sign",
+  stalled: "knotc zone-status    # then zone-thaw, zone-commit, zone-abort or zone-keys-load",
 };
 
 /** Returns the zones to save. `signers` start with the one whose word counts most. */

@@ -5,12 +5,14 @@ import { asHsmError, describeError, isDenial, type HsmError } from "../../errors
 import { tryLogins } from "./logins.js";
 import { listNodeShares } from "./node-shares.js";
 import { publishOwnReport } from "./publish.js";
+import type { listTokenKeys } from "./token-keys.js";
 import { findZoneKeys } from "./zone-keys.js";
 
 interface Signatures {
   readonly logins: typeof tryLogins;
   readonly nodeShares: typeof listNodeShares;
   readonly publish: typeof publishOwnReport;
+  readonly tokenKeys: typeof listTokenKeys;
   readonly zoneKeys: typeof findZoneKeys;
   readonly status: (
     options: LocalStatusOptions & { readonly configFile: string },
@@ -25,6 +27,8 @@ export const jobs: { readonly [N in JobName]: (input: JobInput<N>) => Promise<Jo
   logins: tryLogins,
   nodeShares: listNodeShares,
   publish: publishOwnReport,
+  // The other jobs start faster without the client.
+  tokenKeys: async (input) => await (await import("./token-keys.js")).listTokenKeys(input),
   zoneKeys: findZoneKeys,
   status: (options) => statusWith(options.configFile, options),
 };

@@ -12,6 +12,7 @@ const limitsMs: Readonly<Record<JobName, number>> = {
   logins: 90_000,
   nodeShares: 1_800_000,
   publish: 30_000,
+  tokenKeys: 1_800_000,
   zoneKeys: 40_000,
   status: 1_800_000,
 };

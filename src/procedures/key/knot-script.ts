@@ -2,7 +2,8 @@
  * @module The shell script that gives Knot a batch of keys. The dealer knows neither Knot's keys nor when the script will
  * run, so the script itself skips the keys that Knot has, and computes all times.
  */
-import { keymgrZone, shellQuote } from "../../diagnosis/host/fix-commands.js";
+import { keymgrZone } from "../../dns/names.js";
+import { shellQuote } from "../../diagnosis/host/fix-commands.js";
 import { groupKeys } from "../../util/key-groups.js";
 import type { BatchKey } from "./pregenerate.js";
 

@@ -2,10 +2,10 @@
 import type { KeyInfo } from "../../client/index.js";
 import { isDestroyed } from "../../custodians/current-backup.js";
 import type { OnRemark, SavedKey } from "../../custodians/saved-keys.js";
-import { keymgrZone, shellQuote } from "../../diagnosis/host/fix-commands.js";
+import { shellQuote } from "../../diagnosis/host/fix-commands.js";
 import { dnskeysIn } from "../../dns/dnskey-file.js";
 import { dnskeyIn, keyTagOf, possibleDnskeys, type Dnskey } from "../../dns/dnskey.js";
-import { absolute, algorithmName } from "../../dns/names.js";
+import { absolute, algorithmName, keymgrZone } from "../../dns/names.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { dnskeyOf, publicKeyObject } from "../../keys/public-key.js";
 import { toHex } from "../../util/encoding.js";

@@ -105,7 +105,7 @@ describe("the daemon under systemd", function () {
 
   it("has its memory neither swapped nor dumped, nor have a node and the containers", () => {
     const services = readdirSync(units).filter((name) => name.endsWith(".service"));
-    expect(services).to.have.lengthOf(10);
+    expect(services).to.have.lengthOf(11);
     for (const name of services) {
       expect(readFileSync(join(units, name), "utf8"), name)
         .to.match(/^MemorySwapMax=0$/m)

@@ -1,0 +1,35 @@
+/** @module Applies the other signer's list of keys to this signer's database. */
+import { HsmError } from "../errors.js";
+import { has, signersOf, tagsOf } from "./fit.js";
+import { isNewer } from "./key-lists.js";
+import type { Survey } from "./signer.js";
+import { newestOf } from "./versions.js";
+
+/** Returns whether the keys have changed. Knot then signs only what the change affects. @throws HsmError */
+export async function follow(survey: Survey, zone: string): Promise<boolean> {
+  const { state, copies, kasp, served, control } = survey;
+  const [own, copy] = [state.lists.get(zone), copies.get(zone)];
+  const { versions, isAnswered } = survey.published(zone);
+  const [list, newest] = [
+    copy !== undefined && isNewer(copy, own) ? copy : own,
+    newestOf(versions),
+  ];
+  if (list === undefined || !isAnswered) return false;
+  // A list is applied once, so that it does not undo the operator's repairs, and again if the database is lost.
+  if (list === own && (served.has(zone) || newest === undefined)) return false;
+  const present = await kasp.list(zone, own?.keys);
+  const signers = newest === undefined ? [] : signersOf(newest);
+  if (list === own && !signers.some((key) => has(own.keys, key) && !has(present, key)))
+    return false;
+  const needed = signers.filter((key) => has(present, key) && !has(list.keys, key));
+  if (needed.length > 0) {
+    const text = `the other signer's list was not applied, because it lacks key ${tagsOf(needed)}, which signs the published zone`;
+    throw new HsmError("ERR_CONFLICT", text);
+  }
+  const hasChanged = await kasp.replace(zone, present, list.keys);
+  // Also without a change, because an earlier process may have been killed here.
+  // A load from the journal would not restore the source's serial, which a lost database also held.
+  await control.run(served.has(zone) ? "zone-keys-load" : "zone-retransfer", zone);
+  state.lists.set(zone, list);
+  return hasChanged;
+}

@@ -1,0 +1,56 @@
+/** @module The result of the service's last round, which `thsm knot status` and the doctor read. */
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { rename, writeFile } from "../process/files.js";
+import { parseJson, validated } from "../validation/validate.js";
+import { IsArray, IsIn, IsInt, IsOptional, IsString } from "../validation/validators.js";
+
+export const watchUnit = "thsm-knot-watch.service";
+/** A round waits while Knot signs, and a copy takes a few rounds. */
+export const patienceMs = 600_000;
+
+const roles = ["active", "waiting", "new", "standby", "shadow"] as const;
+const rollovers = ["automatic", "paused", "manual"] as const;
+
+export class ZoneReport {
+  @IsString() zone!: string;
+  @IsIn(roles) role!: (typeof roles)[number];
+  @IsOptional() @IsInt() serial?: number | undefined;
+  @IsOptional() @IsInt() publishedSerial?: number | undefined;
+  @IsIn(rollovers) rollovers!: (typeof rollovers)[number];
+  @IsOptional() @IsString() problem?: string | undefined;
+}
+
+export class Report {
+  @IsInt() timeMs!: number;
+  /** That of Knot's socket, so that a role from before a reboot is not shown. */
+  @IsString() stamp!: string;
+  /** When the oldest of the present problems began. */
+  @IsOptional() @IsInt() troubledSinceMs?: number | undefined;
+  @IsArray() zones!: readonly ZoneReport[];
+  @IsArray() @IsString({ each: true }) problems!: readonly string[];
+}
+
+export function problemsIn({ zones, problems }: Pick<Report, "zones" | "problems">): string[] {
+  return [
+    ...problems,
+    ...zones.flatMap(({ zone, problem }) => (problem ? `${zone} ${problem}` : [])),
+  ];
+}
+
+export async function writeReport(directory: string, report: Report): Promise<void> {
+  await writeFile(join(directory, "status.new"), JSON.stringify(report));
+  await rename(join(directory, "status.new"), join(directory, "status.json"));
+}
+
+/** Undefined unless the service has recently finished a round. */
+export async function readReport(directory: string): Promise<Report | undefined> {
+  try {
+    const plain = parseJson(await readFile(join(directory, "status.json")));
+    const report = validated(Report, plain, "ERR_INVALID_MESSAGE");
+    report.zones = report.zones.map((one) => validated(ZoneReport, one, "ERR_INVALID_MESSAGE"));
+    return Math.abs(Date.now() - report.timeMs) < patienceMs ? report : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,297 @@
+/**
+ * @module Keeps Knot's running configuration in line with this signer's role. Knot always starts as a standby.
+ *
+ * Only a takeover gives a signer a published zone. The secondaries then show who has it, because one signer's serials are
+ * even and the other's are odd. A signer rolls keys only while the secondaries serve its own serials.
+ */
+import { reasonOf } from "../errors.js";
+import { stampOf } from "../util/file-stamp.js";
+import { isAuthentic, misfitOf, signersOf, withRestartedWaits } from "./fit.js";
+import { Flow } from "./flow.js";
+import { follow } from "./follow.js";
+import { isSame, type ListedKey } from "./key-lists.js";
+import type { Report, ZoneReport } from "./report.js";
+import { isAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
+import { secondariesGroup, type Zone } from "./setup.js";
+import type { Signer, Survey } from "./signer.js";
+import { delegationsOf, newestOf, type Version } from "./versions.js";
+
+interface Verdict {
+  readonly role: ZoneReport["role"];
+  readonly feeds: boolean;
+  readonly problem?: string | undefined;
+}
+
+/** keymgr needs a process for each zone, so a round looks at only some zones for changes that the apex does not show. */
+const mostListed = 20;
+
+export class Roles {
+  readonly #signer: Signer;
+  /** The zone that was listed longest ago comes first. */
+  readonly #listed = new Map<string, { stamp: string; apex: string }>();
+  /** A secondary that is down will return with its last version. */
+  readonly #lastPublished = new Map<string, readonly Version[]>();
+  readonly #flow = new Flow();
+  readonly #forced: readonly string[];
+
+  /** The `forced` zones are published even if their keys do not fit. */
+  constructor(signer: Signer, forced: readonly string[] = []) {
+    this.#signer = signer;
+    this.#forced = forced;
+  }
+
+  /** Needs the signer's lock. A failure of one zone, or of the disk, does not affect the other steps. */
+  async round(): Promise<Report> {
+    const [timeMs, stamp] = [Date.now(), stampOf(this.#signer.socket)];
+    const survey = await this.#signer.survey();
+    const { setup, state, problems, served } = survey;
+    const names = new Set(setup.zones.map(({ name }) => name));
+    const outdated = [...this.#listed].filter(
+      ([name, listed]) => listed.stamp !== survey.kaspStamp || !names.has(name),
+    );
+    for (const [name] of outdated.slice(0, mostListed)) this.#listed.delete(name);
+
+    const verdicts = new Map<Zone, Verdict>();
+    const decide = async (zones: readonly Zone[]): Promise<void> => {
+      const added = await addedAmong(survey, zones);
+      for (const zone of zones) {
+        const verdict = await this.#decide(survey, zone, added.has(zone.name)).catch(
+          (error: unknown): Verdict => {
+            const isOwn = state.claims.has(zone.name);
+            const role = isOwn ? "waiting" : "standby";
+            return { role, feeds: isOwn && zone.isFed, problem: reasonOf(error) };
+          },
+        );
+        const stall = await this.#flow
+          .problemOf(survey, zone, verdict.role === "active")
+          .catch(reasonOf);
+        verdicts.set(zone, {
+          ...verdict,
+          problem:
+            verdict.role === "active" ? (stall ?? verdict.problem) : (verdict.problem ?? stall),
+        });
+      }
+    };
+    // A zone that no secondary serves shows no takeover, so it goes with the others.
+    const published = setup.zones.filter(({ name }) => survey.published(name).versions.length > 0);
+    const claimed = state.claims.size;
+    await decide(published);
+    if (state.claims.size < claimed && !published.some(({ name }) => state.claims.has(name)))
+      state.claims.clear();
+    if (claimed > 0 && state.claims.size === 0) state.isActive = false;
+    await decide(setup.zones.filter((zone) => !verdicts.has(zone)));
+    if (claimed > 0 && state.claims.size === 0) state.isActive = false;
+
+    const paused = new Set<string>();
+    for (const [{ policy }, { role }] of verdicts)
+      if (role !== "active" && role !== "new") paused.add(policy.id);
+    const attempt = (what: string, step: Promise<void>): Promise<unknown> =>
+      step.catch((error: unknown) => problems.push(`cannot ${what}: ${reasonOf(error)}`));
+    await attempt(
+      "store and send the lists of keys",
+      state.save().then(() => this.#signer.send(survey)),
+    );
+    await attempt("change Knot's running configuration", configure(survey, verdicts, paused));
+    const zones = Array.from(verdicts, ([{ name, policy }, { role, problem }]): ZoneReport => {
+      const rollovers = paused.has(policy.id) ? "paused" : "automatic";
+      return {
+        zone: name,
+        role,
+        serial: served.get(name)?.serial,
+        publishedSerial: newestOf(survey.published(name).versions)?.serial,
+        rollovers: policy.isAutomatic ? rollovers : "manual",
+        problem,
+      };
+    });
+    if (state.lists.size > 0 && !survey.sourceSerials.has(setup.peerZone))
+      problems.push(silentPeer);
+    return { timeMs, stamp, zones, problems: [...setup.faults, ...problems] };
+  }
+
+  async #decide(survey: Survey, zone: Zone, isAdded: boolean): Promise<Verdict> {
+    const { state, setup } = survey;
+    const { name } = zone;
+    const { versions, isAnswered } = survey.published(name);
+    const [served, newest] = [survey.served.get(name), newestOf(versions)];
+    if (isAdded) {
+      if (served === undefined) return { role: "new", feeds: false, problem: notLoaded };
+      state.claims.set(name, serialAfter(served.serial, takeoverLead, setup.parity));
+    }
+    const claim = state.claims.get(name);
+    const verdict = claim === undefined ? undefined : await this.#lead(survey, zone, claim);
+    if (verdict !== undefined) return verdict;
+    state.claims.delete(name);
+    await follow(survey, name);
+    const list = state.lists.get(name);
+    const standby = (problem?: string): Verdict => ({
+      role: list === undefined ? "shadow" : "standby",
+      feeds: false,
+      problem,
+    });
+    if (!isAnswered) return standby(noAnswer);
+    if (served === undefined) return standby(notLoaded);
+    if (list === undefined || newest === undefined) return standby();
+    if (list.since % 2 === setup.parity)
+      return standby("this signer was the last active one, and has no news from the other signer");
+    return standby(misfitOf(served, list.keys, newest, newest.keys));
+  }
+
+  /** Undefined if the other signer has taken the zone over since. */
+  async #lead(survey: Survey, zone: Zone, claim: number): Promise<Verdict | undefined> {
+    const { state, setup, transactions } = survey;
+    const { name, isFed } = zone;
+    const [served, copy] = [survey.served.get(name), survey.copies.get(name)];
+    const { versions, silent, isAnswered } = survey.published(name);
+    const isTakeover = (serial: number): boolean =>
+      serial % 2 !== setup.parity && isAfter(serial, claim);
+    let keys = await this.#keysOf(survey, zone);
+    const authentic = versions.filter((one) => isAuthentic(one, keys));
+    const newest = newestOf(authentic) ?? newestOf(versions);
+    if (authentic.length > 0 && newest !== undefined && isTakeover(newest.serial)) return undefined;
+    // The other signer's word counts only if a secondary might confirm it.
+    if (authentic.length < setup.secondaries.length && copy && isTakeover(copy.since))
+      return undefined;
+
+    const waiting = (problem: string, feeds: boolean = isFed): Verdict => ({
+      role: "waiting",
+      feeds,
+      problem,
+    });
+    const isAccepted = newest === undefined || !isAfter(claim, newest.serial);
+    const isBehind =
+      served && newest && !isAfter(served.serial, newest.serial) && served.digest !== newest.digest;
+    const misfit = served && newest && misfitOf(served, keys, newest, signersOf(newest));
+    if (isFed && isBehind && authentic.length > 0)
+      return waiting("this signer was restored to an earlier state", false);
+    // Until the secondaries accept a takeover, the other signer rolls on. After a restore, its list is the newer one.
+    const mayBeOutdated = !isAccepted || (!isFed && (!served || isBehind || misfit));
+    // The comparisons below decide whether a list that cannot be applied matters.
+    if (mayBeOutdated && (await follow(survey, name).catch(() => false)))
+      return waiting("Knot is loading newer keys");
+    const absent = this.#lastPublished.get(name)?.filter(({ server }) => silent.includes(server));
+    this.#lastPublished.set(name, [...authentic, ...(absent ?? [])]);
+    keys = await this.#restartWaits(survey, zone, keys);
+    if (!isAnswered) return waiting(noAnswer);
+    if (newest !== undefined && authentic.length === 0 && isAccepted)
+      return waiting(`${newest.server} serves a zone that none of this signer's keys has signed`);
+    if (served === undefined)
+      return { ...waiting(notLoaded), ...(newest === undefined && { role: "new" }) };
+    if (!isFed) {
+      if (misfit && !this.#forced.includes(name))
+        return waiting(`${misfit}: run thsm knot takeover`);
+      if (isBehind && isAccepted && !(await hasCaughtUp(survey, name, served, newest)))
+        return waiting(
+          "this signer has older data or keys than the secondaries: run thsm knot takeover",
+        );
+      // After a restore, a secondary that is down may have a later serial than the others.
+      const least = isBehind
+        ? latestOf(claim, serialAfter(newest.serial, takeoverLead / 10, setup.parity))
+        : claim;
+      if (isAfter(least, served.serial)) await transactions.raiseSerial(name, least);
+    }
+    if (!isAccepted) return waiting("no secondary has accepted this signer's zone yet", true);
+
+    let list = state.lists.get(name);
+    const isCurrent = list?.since === claim && isSame(list.keys, keys);
+    if (!isCurrent && keys.length > 0) {
+      const revision = Math.max(
+        list?.since === claim ? list.revision + 1 : 0,
+        Math.floor(Date.now() / 1000),
+      );
+      state.lists.set(name, (list = { zone: name, since: claim, revision, keys }));
+    }
+    const problem =
+      newest === undefined
+        ? "no secondary serves the zone"
+        : isSame(list, copy)
+          ? undefined
+          : "the standby has not confirmed the current keys";
+    return { role: "active", feeds: true, problem };
+  }
+
+  async #keysOf(survey: Survey, { name, isFed }: Zone): Promise<readonly ListedKey[]> {
+    const { keys, zoneSigners, algorithms } = survey.served.get(name) ?? {};
+    const apex = JSON.stringify([keys, zoneSigners, algorithms]);
+    const known = survey.state.lists.get(name)?.keys;
+    if (known !== undefined && isFed && this.#listed.get(name)?.apex === apex) return known;
+    this.#listed.delete(name);
+    const listed = await survey.kasp.list(name, known);
+    if (isSame(listed, known)) this.#listed.set(name, { stamp: survey.kaspStamp, apex });
+    return listed;
+  }
+
+  async #restartWaits(
+    { kasp, time: now }: Survey,
+    { name, policy }: Zone,
+    keys: readonly ListedKey[],
+  ): Promise<readonly ListedKey[]> {
+    const published = this.#lastPublished.get(name);
+    if (published === undefined || !policy.isAutomatic) return keys;
+    if (isSame(keys, withRestartedWaits(keys, published, policy, now))) return keys;
+    this.#listed.delete(name);
+    const present = await kasp.list(name, keys);
+    const wanted = withRestartedWaits(present, published, policy, now);
+    await kasp.replace(name, present, wanted);
+    return wanted;
+  }
+}
+
+/** A restored signer must not publish old records or a withdrawn key under a new serial. */
+async function hasCaughtUp(
+  { kasp, control, sourceSerials }: Survey,
+  zone: string,
+  served: Version,
+  published: Version,
+): Promise<boolean> {
+  const [signed, offered] = [await kasp.sourceSerial(zone), sourceSerials.get(zone)];
+  if (signed === undefined || offered === undefined) return false;
+  if (!isAfter(offered, signed)) return served.keys.every((key) => published.keys.includes(key));
+  await control.run("zone-refresh", zone);
+  return false;
+}
+
+/** The zones that the active signer takes by itself, because nobody serves or validates them yet. */
+async function addedAmong(
+  { state, copies, published }: Survey,
+  zones: readonly Zone[],
+): Promise<Set<string>> {
+  const unknown = zones.filter(
+    ({ name }) =>
+      state.isActive &&
+      ![state.claims, state.lists, copies].some((known) => known.has(name)) &&
+      published(name).isAnswered &&
+      published(name).versions.length === 0,
+  );
+  const added = [...(await delegationsOf(unknown))].filter(([, delegation]) => {
+    const answers = [...delegation.values()].filter((one) => one !== undefined);
+    return answers.length > 0 && answers.flat().length === 0;
+  });
+  return new Set(added.map(([name]) => name));
+}
+
+export const silentPeer = "the other signer does not answer";
+const notLoaded = "Knot has not loaded the zone: see Knot's log";
+const noAnswer = "no secondary answers this signer's queries over TCP";
+
+/** With `automatic-acl`, the servers that get a NOTIFY are also those that may transfer the zone. */
+async function configure(
+  { transactions, control, served }: Survey,
+  verdicts: ReadonlyMap<Zone, Verdict>,
+  paused: ReadonlySet<string>,
+): Promise<void> {
+  const changes = new Map<string, string[]>();
+  const [notified, refreshed] = [[] as string[], [] as string[]];
+  for (const [{ name, isFed, policy }, { feeds }] of verdicts) {
+    const [notify, manual] = [`zone[${name}].notify`, `policy[${policy.id}].manual`];
+    const rolls = policy.isAutomatic && !paused.has(policy.id);
+    if (feeds !== isFed)
+      changes.set(notify, [feeds ? "conf-set" : "conf-unset", notify, secondariesGroup]);
+    if (feeds && !isFed) notified.push(name);
+    if (rolls === policy.isRolling) continue;
+    changes.set(manual, ["conf-set", manual, rolls ? "off" : "on"]);
+    if (rolls && !served.has(name)) refreshed.push(name);
+  }
+  await transactions.configure([...changes.values()]);
+  if (notified.length > 0) await control.run("zone-notify", ...notified);
+  if (refreshed.length > 0) await control.run("zone-refresh", ...refreshed);
+}

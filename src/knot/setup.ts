@@ -1,0 +1,154 @@
+/** @module Reads the setup of docs/guides/setup.md from Knot's running configuration, which is its only home. */
+import { statSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { HsmError } from "../errors.js";
+import { runTool, textOf, type RunningSettings } from "./control.js";
+
+/** Each signer publishes its lists of keys in the zone that is named after its serials. */
+export const keyZones = ["even.signer.invalid.", "odd.signer.invalid."] as const;
+/** The comment of a policy whose keys the active signer rolls. */
+export const automatic = "thsm-automatic";
+export const secondariesGroup = "secondaries";
+
+export interface Remote {
+  readonly id: string;
+  readonly addresses: readonly string[];
+}
+
+export interface Policy {
+  readonly id: string;
+  readonly isAutomatic: boolean;
+  /** Knot rolls its keys at present. */
+  readonly isRolling: boolean;
+  readonly isSingleType: boolean;
+  readonly propagationSeconds: number;
+  /** A day, unless the policy sets them. */
+  readonly ttls: { readonly dnskey: number; readonly longest: number };
+  readonly parents: readonly Remote[];
+}
+
+export interface Zone {
+  readonly name: string;
+  readonly policy: Policy;
+  readonly sources: readonly Remote[];
+  /** The secondaries may transfer it at present. */
+  readonly isFed: boolean;
+}
+
+export interface Setup {
+  /** The remainder of this signer's serials. */
+  readonly parity: 0 | 1;
+  readonly ownZone: string;
+  readonly peerZone: string;
+  readonly peers: readonly Remote[];
+  readonly directory: string;
+  readonly storage: string;
+  readonly kasp: string;
+  readonly zones: readonly Zone[];
+  readonly secondaries: readonly Remote[];
+  /** These prevent a takeover. An active signer continues, because stopping would do more harm. */
+  readonly faults: readonly string[];
+}
+
+export function directoryIn(storage: string = "/var/lib/knot"): string {
+  return join(storage, "thsm");
+}
+
+/** @throws HsmError `ERR_INVALID_CONFIG` unless Knot is one of two signers */
+export function setupIn(settings: RunningSettings): Setup {
+  const names = settings.ids("zone");
+  const own = keyZones.filter((zone) => settings.ofZone(zone, "master") === undefined);
+  if (!keyZones.every((zone) => names.includes(zone)) || own.length !== 1) {
+    const text = `Knot must be the primary of one of the zones ${keyZones.join(" and ")}, and a secondary of the other: see docs/guides/setup.md`;
+    throw new HsmError("ERR_INVALID_CONFIG", text);
+  }
+  const parity = own[0] === keyZones[0] ? 0 : 1;
+  const storage = settings.get("database.storage") ?? "/var/lib/knot";
+  const [ownZone, directory] = [keyZones[parity], directoryIn(storage)];
+  const peerZone = keyZones[parity === 0 ? 1 : 0];
+  const faults = new Set<string>();
+  const demand = (isMet: boolean, fault: string): boolean => isMet || (faults.add(fault), false);
+  const remotes = (ids: readonly string[]): Remote[] =>
+    ids
+      .flatMap((id) => settings.get(`remotes[${id}].remote`)?.split(" ") ?? id)
+      .map((id) => ({ id, addresses: settings.list(`remote[${id}].address`) }));
+
+  const policyOf = (id: string): Policy => {
+    const get = (item: string): string | undefined => settings.get(`policy[${id}].${item}`);
+    const [isAutomatic, isRolling] = [get("comment") === automatic, get("manual") !== "on"];
+    const submission = `submission[${get("ksk-submission")}]`;
+    const parents = remotes(settings.list(`${submission}.parent`));
+    demand(parents.length > 0, `policy ${id} needs a ksk-submission that names the parent`);
+    demand(
+      Number(settings.get(`${submission}.timeout`) ?? 0) === 0,
+      `the ksk-submission of policy ${id} must have no timeout`,
+    );
+    demand(
+      !isAutomatic || Number(get("delete-delay")) >= 86_400,
+      `policy ${id} needs a delete-delay of at least 1d`,
+    );
+    const isSingleType = get("single-type-signing") === "on";
+    const propagationSeconds = Number(get("propagation-delay") ?? 3600);
+    const ttls = {
+      dnskey: Number(get("dnskey-ttl") ?? 86_400),
+      longest: Number(get("zone-max-ttl") ?? 86_400),
+    };
+    return { id, isAutomatic, isRolling, isSingleType, propagationSeconds, ttls, parents };
+  };
+
+  const zones = names.flatMap((name): Zone[] => {
+    const get = (item: string): string | undefined => settings.ofZone(name, item);
+    demand(
+      get("catalog-role") !== "interpret",
+      `the members of the catalog ${name} cannot be taken over: list them in the zone section`,
+    );
+    if (get("dnssec-signing") !== "on" || get("serial-modulo") === undefined) return [];
+    const modulo = `${parity}/2`;
+    if (!demand(get("serial-modulo") === modulo, `serial-modulo must be ${modulo} on this signer`))
+      return [];
+    demand(
+      settings.ofTemplate(name, "notify") === undefined,
+      "the template of a signed zone must have no notify setting",
+    );
+    demand(get("journal-content") === "all", "each signed zone needs journal-content: all");
+    const sources = remotes(get("master")?.split(" ") ?? []);
+    demand(sources.length > 0, "each signed zone needs a master, which is its source");
+    const isFed = settings.list(`zone[${name}].notify`).includes(secondariesGroup);
+    return [{ name, policy: policyOf(get("dnssec-policy") ?? "default"), sources, isFed }];
+  });
+  const secondaries = remotes(settings.list(`remotes[${secondariesGroup}].remote`));
+  const file = join(directory, "keys.zone");
+  demand(zones.length > 0, "no zone has dnssec-signing and serial-modulo");
+  demand(secondaries.length > 0, `the remotes section needs the group ${secondariesGroup}`);
+  demand(settings.get("server.automatic-acl") === "on", "the server needs automatic-acl: on");
+  demand(settings.ofZone(ownZone, "file") === file, `the file of ${ownZone} must be ${file}`);
+  return {
+    parity,
+    ownZone,
+    peerZone,
+    peers: remotes(settings.ofZone(peerZone, "master")?.split(" ") ?? []),
+    directory,
+    storage,
+    kasp: resolve(storage, settings.get("database.kasp-db") ?? "keys"),
+    zones,
+    secondaries,
+    faults: [...faults],
+  };
+}
+
+/** Checks that Knot would start as a standby, which the running configuration of an active signer cannot show. */
+export async function startFaults({ zones, storage }: Setup, file: string): Promise<string[]> {
+  if (statSync(join(storage, "confdb/data.mdb"), { throwIfNoEntry: false })?.size)
+    return [`Knot would stay active after a reboot: use ${file}, and remove ${storage}/confdb`];
+  const text = textOf("knotc conf-export", await runTool("knotc", ["-c", file, "conf-export"]));
+  const entriesOf = (section: string): Map<string | undefined, string> => {
+    const all = text.split(/^(?=\w)/m).find((one) => one.startsWith(`${section}:`)) ?? "";
+    return new Map(all.split(/^ {2}- /m).map((one) => [/"(.*)"/.exec(one)?.[1], one]));
+  };
+  const [policies, entries] = [entriesOf("policy"), entriesOf("zone")];
+  const faults = zones.flatMap(({ name, policy: { id } }) => [
+    ...(policies.get(id)?.includes('manual: "on"') ? [] : [`policy ${id} needs manual: on`]),
+    ...(entries.get(name)?.includes(" notify:") ? [`${name} must have no notify setting`] : []),
+  ]);
+  return [...new Set(faults)].map((fault) => `${fault} in ${file}`);
+}

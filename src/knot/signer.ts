@@ -1,0 +1,149 @@
+/** @module One of the two signers: collects what its decisions rest on, and sends its lists of keys to the other. */
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { reasonOf } from "../errors.js";
+import { writeFileDurably } from "../identity/secret-file.js";
+import { stampOf } from "../util/file-stamp.js";
+import { Control } from "./control.js";
+import { Kasp } from "./kasp.js";
+import { isSame, listsInZone, zoneFileOf, type KeyList } from "./key-lists.js";
+import { isFarAfter, latestOf } from "./serials.js";
+import { setupIn, type Remote, type Setup } from "./setup.js";
+import { State, withLock } from "./state.js";
+import { Transactions } from "./transactions.js";
+import { newestOf, serialsOf, Versions, type Published, type Version } from "./versions.js";
+
+export interface KnotPaths {
+  readonly socket: string;
+  readonly knotConfig: string;
+}
+
+export interface Survey {
+  /** Unix seconds, from before any server was asked. */
+  readonly time: number;
+  readonly setup: Setup;
+  readonly state: State;
+  readonly control: Control;
+  readonly kasp: Kasp;
+  /** Changes with the KASP database. */
+  readonly kaspStamp: string;
+  readonly transactions: Transactions;
+  readonly served: ReadonlyMap<string, Version>;
+  readonly published: (zone: string) => Published;
+  /** Of the zones whose source answers, including the other signer's zone of keys. */
+  readonly sourceSerials: ReadonlyMap<string, number>;
+  /** The other signer's lists, as last transferred. */
+  readonly copies: ReadonlyMap<string, KeyList>;
+  readonly problems: string[];
+}
+
+const copyMs = 10_000;
+
+export class Signer {
+  readonly control: Control;
+  readonly socket: string;
+  readonly configFile: string;
+  readonly #without: readonly string[];
+  readonly #versions = new Versions();
+  readonly #lists = new Map<string, { serial: number; lists: Map<string, KeyList> }>();
+  #directory: string | undefined;
+
+  /** `without` names servers that are not asked. */
+  constructor({ socket, knotConfig }: KnotPaths, without: readonly string[] = []) {
+    this.control = new Control(socket);
+    this.socket = socket;
+    this.configFile = knotConfig;
+    this.#without = without;
+  }
+
+  async setup(): Promise<Setup> {
+    return setupIn(await this.control.settings());
+  }
+
+  async exclusively<T>(action: () => Promise<T>): Promise<T> {
+    return await withLock((this.#directory ??= (await this.setup()).directory), action);
+  }
+
+  /** Needs the lock. */
+  async survey(): Promise<Survey> {
+    const [{ control }, setup] = [this, await this.setup()];
+    const { directory, ownZone, peerZone, zones } = setup;
+    const state = await State.read(directory, setup.parity);
+    const transactions = new Transactions(control, directory);
+    await transactions.abortAbandoned();
+    const time = Math.floor(Date.now() / 1000);
+    const names = zones.map(({ name }) => name);
+    const isAsked = ({ id }: Remote): boolean => !this.#without.includes(id);
+    const [published, sourceSerials] = await Promise.all([
+      this.#versions.published(setup.secondaries.filter(isAsked), names),
+      serialsOf([
+        { name: peerZone, sources: setup.peers },
+        ...zones.map(({ name, sources }) => ({ name, sources: sources.filter(isAsked) })),
+      ]),
+    ]);
+    // In this order, an update cannot make a secondary seem ahead of its signer.
+    const read = (): Promise<Survey["served"]> =>
+      this.#versions.served(control, [...names, ownZone, peerZone]);
+    let served = await read();
+    const [offered, stored] = [sourceSerials.get(peerZone), served.get(peerZone)?.serial];
+    if (offered !== undefined && offered !== stored) {
+      await this.#fetchCopies(peerZone, stored);
+      served = await read();
+    }
+    const problems: string[] = [];
+    const copies = await this.#read(peerZone, served).catch((error: unknown) => {
+      problems.push(`cannot read the other signer's lists in ${peerZone}: ${reasonOf(error)}`);
+    });
+    return {
+      time,
+      setup,
+      state,
+      control,
+      kasp: new Kasp(setup, this.configFile),
+      kaspStamp: stampOf(join(setup.kasp, "data.mdb")),
+      transactions,
+      served,
+      published: (zone) => published.get(zone) ?? { versions: [], silent: [], isAnswered: false },
+      sourceSerials,
+      // A takeover must be able to pass every list's serial, and stay within the secondaries' range.
+      copies: new Map(
+        [...(copies ?? [])].filter(([zone, { since }]) => {
+          const known = newestOf(published.get(zone)?.versions ?? []) ?? served.get(zone);
+          return known === undefined || !isFarAfter(since, known.serial);
+        }),
+      ),
+      problems,
+    };
+  }
+
+  /** The other signer may have taken over while this one was down. A blocking command would occupy a busy Knot's control thread. */
+  async #fetchCopies(zone: string, stored: number | undefined): Promise<void> {
+    await this.control.run("zone-retransfer", zone);
+    for (const endMs = performance.now() + copyMs; performance.now() < endMs; await sleep(100)) {
+      const status = await this.control.run("zone-status", zone);
+      if (!status.includes(`serial: ${stored ?? "-"} `) || !/running|pending/.test(status)) return;
+    }
+  }
+
+  /** A standby returns what it has applied, which shows the active signer that the standby is current. */
+  async send({ setup, state, served }: Survey): Promise<void> {
+    const { ownZone, directory, zones } = setup;
+    const lists = zones.flatMap(({ name }) => state.lists.get(name) ?? []);
+    const sent = await this.#read(ownZone, served).catch(() => undefined);
+    if (sent !== undefined && isSame([...sent.values()], lists)) return;
+    // With the time as the serial, the other signer also accepts the zone after a reinstallation.
+    const now = Math.floor(Date.now() / 1000);
+    const serial = latestOf(now, (served.get(ownZone)?.serial ?? now - 1) + 1) >>> 0;
+    await writeFileDurably(join(directory, "keys.zone"), zoneFileOf(lists, serial));
+    await this.control.run("zone-reload", ownZone);
+  }
+
+  async #read(zone: string, served: Survey["served"]): Promise<Map<string, KeyList> | undefined> {
+    const [serial, known] = [served.get(zone)?.serial, this.#lists.get(zone)];
+    if (serial === undefined) return undefined;
+    if (known?.serial === serial) return known.lists;
+    const lists = listsInZone(await this.control.read("zone-read", zone));
+    this.#lists.set(zone, { serial, lists });
+    return lists;
+  }
+}

@@ -1,0 +1,90 @@
+/** @module What a signer remembers across reboots, and the lock that keeps its service and a takeover apart. */
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { HsmError, unlessRefused } from "../errors.js";
+import { isMissing, writeFileDurably } from "../identity/secret-file.js";
+import { tryLock } from "../native/kernel.js";
+import { mkdir, open, rename } from "../process/files.js";
+import { parseJson, validated } from "../validation/validate.js";
+import { Equals, IsArray, IsBoolean, IsInt, IsString } from "../validation/validators.js";
+import { signingSeconds } from "./control.js";
+import { listsIn, type KeyList } from "./key-lists.js";
+
+class Claim {
+  @IsString() zone!: string;
+  @IsInt() serial!: number;
+}
+
+class StoredState {
+  @Equals(1) version!: 1;
+  @IsBoolean() isActive!: boolean;
+  @IsArray() claims!: readonly unknown[];
+  @IsArray() lists!: readonly unknown[];
+}
+
+export class State {
+  /** This signer takes the zones that are added later. */
+  isActive = false;
+  /** The zones that this signer has taken over, each with its first serial. */
+  claims: Map<string, number> = new Map();
+  /** The list that this signer has last written or applied. */
+  lists: Map<string, KeyList> = new Map();
+  readonly #file: string;
+  #stored = "";
+
+  private constructor(file: string) {
+    this.#file = file;
+  }
+
+  /** A signer without a usable file is a standby. A damaged file is kept under another name. */
+  static async read(directory: string, parity: number): Promise<State> {
+    const state = new State(join(directory, "state.json"));
+    const bytes = await readFile(state.#file).catch((error: unknown) => {
+      if (!isMissing(error)) throw error;
+    });
+    if (bytes !== undefined && unlessRefused(() => state.#load(bytes, parity)) === undefined)
+      await rename(state.#file, `${state.#file}.damaged-${Date.now()}`);
+    return state;
+  }
+
+  #load(bytes: Buffer, parity: number): true {
+    const stored = validated(StoredState, parseJson(bytes), "ERR_INVALID_MESSAGE");
+    const claims = stored.claims.map((one) => validated(Claim, one, "ERR_INVALID_MESSAGE"));
+    this.lists = listsIn(stored.lists);
+    this.#stored = bytes.toString();
+    // This machine is a clone of the other signer.
+    if (claims.some(({ serial }) => serial % 2 !== parity)) return true;
+    this.claims = new Map(claims.map(({ zone, serial }) => [zone, serial]));
+    this.isActive = stored.isActive;
+    return true;
+  }
+
+  async save(): Promise<void> {
+    const text = JSON.stringify({
+      version: 1,
+      isActive: this.isActive,
+      claims: Array.from(this.claims, ([zone, serial]) => ({ zone, serial })),
+      lists: [...this.lists.values()],
+    });
+    if (text !== this.#stored) await writeFileDurably(this.#file, text);
+    this.#stored = text;
+  }
+}
+
+/** Locks the directory itself, which works on a full disk. @throws HsmError `ERR_CONFLICT` */
+export async function withLock<T>(directory: string, action: () => Promise<T>): Promise<T> {
+  await mkdir(directory, { recursive: true, mode: 0o750 });
+  const handle = await open(directory, "r");
+  try {
+    const endMs = performance.now() + 1000 * signingSeconds;
+    while (!(await tryLock(handle.fd, "exclusive"))) {
+      if (performance.now() > endMs)
+        throw new HsmError("ERR_CONFLICT", `another thsm knot command still holds ${directory}`);
+      await sleep(50);
+    }
+    return await action();
+  } finally {
+    await handle.close();
+  }
+}

@@ -1,0 +1,302 @@
+/** @module Makes this signer the active one, unless that would break a zone. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { absolute } from "../dns/names.js";
+import { codeOf, HsmError, reasonOf } from "../errors.js";
+import { signingSeconds, textOf, zoneIn } from "./control.js";
+import { adoptedKeys, isAuthentic, type TokenKey } from "./fit.js";
+import { follow } from "./follow.js";
+import { force, keyObstacle, readLog, unloadedObstacle, type Obstacle } from "./obstacles.js";
+import { readReport, watchUnit, writeReport } from "./report.js";
+import { Roles, silentPeer } from "./roles.js";
+import { isAfter, isFarAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
+import { startFaults, type Setup, type Zone } from "./setup.js";
+import { Signer, type KnotPaths, type Survey } from "./signer.js";
+import { delegationsOf, newestOf, serialsOf, type Delegation, type Version } from "./versions.js";
+
+export interface TakeoverOptions extends KnotPaths {
+  readonly dryRun?: boolean;
+  /** Knot's ids of the remotes that are not asked. */
+  readonly without: readonly string[];
+  readonly except: readonly string[];
+  /** Zones whose keys are not compared. */
+  readonly force: readonly string[];
+  /** The token's keys, if the published keys are to replace those that do not fit. */
+  readonly token?: readonly TokenKey[] | undefined;
+  /** Seconds to wait for the secondaries. */
+  readonly wait: number;
+  readonly onProgress: (text: string) => void;
+}
+
+export interface TakeoverResult {
+  readonly outcome: "refused" | "possible" | "incomplete" | "complete";
+  readonly zones: readonly string[];
+  /** The zones whose keys were replaced by the published ones. */
+  readonly adopted: readonly string[];
+  readonly obstacles: readonly Obstacle[];
+}
+
+export class Takeover {
+  readonly #options: TakeoverOptions;
+  readonly #signer: Signer;
+  readonly #adopted: string[] = [];
+  #obstacles: Obstacle[] = [];
+  #forced: readonly string[] = [];
+  #zones: readonly Zone[] = [];
+
+  constructor(options: TakeoverOptions) {
+    this.#options = options;
+    this.#signer = new Signer(options, options.without);
+  }
+
+  /** @throws HsmError `ERR_NAME_SERVER`, `ERR_INVALID_CONFIG`, `ERR_INVALID_ARGUMENT` */
+  async run(): Promise<TakeoverResult> {
+    this.#options.onProgress("reading Knot's configuration");
+    const start = await this.#signer.exclusively(() => this.#begin());
+    const outcome = start ?? (await this.#awaitSecondaries());
+    const zones = this.#zones.map(({ name }) => name);
+    return { outcome, zones, adopted: this.#adopted, obstacles: this.#obstacles };
+  }
+
+  async #begin(): Promise<"refused" | "possible" | undefined> {
+    const setup = await this.#signer.setup();
+    this.#zones = this.#chosen(setup);
+    for (const reason of [...setup.faults, ...(await startFaults(setup, this.#signer.configFile))])
+      this.#obstacles.push({ reason, remedy: "See docs/guides/setup.md, and run knotc reload." });
+    if (this.#obstacles.length > 0) return "refused";
+    const first = await this.#signer.survey();
+    await this.#updateKeys(first);
+    const failures = await this.#updateZones(first);
+    this.#options.onProgress("comparing with the secondaries and the parent");
+    const survey = await this.#signer.survey();
+    await this.#compare(survey, failures);
+    if (this.#obstacles.length > 0) return "refused";
+    if (this.#options.dryRun === true) return "possible";
+    return (await this.#claim(survey)) ? undefined : "refused";
+  }
+
+  #chosen({ zones, secondaries }: Setup): Zone[] {
+    const remotes = [
+      ...secondaries,
+      ...zones.flatMap((one) => [...one.sources, ...one.policy.parents]),
+    ];
+    const ids = new Set(remotes.map(({ id }) => id));
+    const id = this.#options.without.find((one) => !ids.has(one));
+    if (id !== undefined)
+      throw new HsmError(
+        "ERR_INVALID_ARGUMENT",
+        `--without takes one of ${[...ids].join(", ")}, not ${id}`,
+      );
+    const named = (flag: "except" | "force"): string[] =>
+      this.#options[flag].map((text) => {
+        const zone = zones.find(({ name }) => absolute(name, ".") === absolute(text, "."));
+        if (zone !== undefined) return zone.name;
+        throw new HsmError("ERR_INVALID_ARGUMENT", `--${flag}: this signer does not sign ${text}`);
+      });
+    const except = named("except");
+    this.#forced = named("force");
+    const chosen = zones.filter(({ name }) => !except.includes(name));
+    if (chosen.length > 0 || except.length === 0) return chosen;
+    throw new HsmError("ERR_INVALID_ARGUMENT", "--except leaves no zone to take over");
+  }
+
+  async #updateKeys(survey: Survey): Promise<void> {
+    const { token, onProgress } = this.#options;
+    const followed = this.#zones.filter(({ isFed }) => !isFed);
+    onProgress("applying the other signer's keys");
+    // The comparison decides whether a list that cannot be applied matters.
+    for (const { name } of followed) await follow(survey, name).catch(() => undefined);
+    await survey.state.save();
+    if (token === undefined) return;
+    await this.#updateZones(survey);
+    const { kasp, state, served, published } = await this.#signer.survey();
+    for (const { name, policy } of followed) {
+      if (this.#forced.includes(name)) continue;
+      const [own, newest] = [served.get(name), newestOf(published(name).versions)];
+      const keys = await kasp.list(name, state.lists.get(name)?.keys);
+      if (newest === undefined || (own && isAlike(own, newest) && isAuthentic(newest, keys)))
+        continue;
+      onProgress(`adopting the keys of ${name}`);
+      try {
+        const now = Math.floor(Date.now() / 1000);
+        await kasp.replace(name, keys, adoptedKeys(keys, newest, token, policy, now));
+        this.#adopted.push(name);
+      } catch (error) {
+        this.#obstacles.push({
+          zone: name,
+          reason: reasonOf(error),
+          remedy: codeOf(error) === "ERR_UNKNOWN_KEY" ? force : readLog,
+        });
+      }
+    }
+  }
+
+  /** Has Knot load its keys and the source's latest data. Returns what has failed, by zone. */
+  async #updateZones({ served, sourceSerials }: Survey): Promise<Map<string, Obstacle>> {
+    const { onProgress } = this.#options;
+    const failures = new Map<string, Obstacle>();
+    const failing = async (command: string, zones: readonly Zone[]): Promise<Zone[]> => {
+      if (zones.length === 0) return [];
+      const names = zones.map(({ name }) => name);
+      const { errors } = await this.#signer.control.complete(signingSeconds, command, ...names);
+      textOf(`knotc ${command}`, { text: "", errors: errors.filter((one) => !zoneIn(one)) });
+      const failed = new Set(errors.map(zoneIn));
+      return zones.filter(({ name }) => failed.has(name));
+    };
+    onProgress("waiting for Knot to check its signatures");
+    // Without the source, only the journal has the zone.
+    await failing(
+      "zone-reload",
+      this.#zones.filter(({ name }) => !served.has(name) && !sourceSerials.has(name)),
+    );
+    for (const { name: zone } of await failing("zone-keys-load", this.#zones))
+      failures.set(zone, { zone, reason: "Knot cannot sign the zone", remedy: readLog });
+    onProgress("fetching the latest updates from the source");
+    const asked = this.#zones.filter(({ name }) => !failures.has(name) && sourceSerials.has(name));
+    for (const { name: zone } of await failing("zone-refresh", asked))
+      failures.set(zone, {
+        zone,
+        reason: "Knot cannot transfer or sign the source's updates",
+        remedy: readLog,
+      });
+    return failures;
+  }
+
+  async #compare(survey: Survey, failures: ReadonlyMap<string, Obstacle>): Promise<void> {
+    const delegations = await delegationsOf(this.#zones, this.#options.without);
+    for (const entry of this.#zones) {
+      const { name: zone } = entry;
+      if (this.#obstacles.some((one) => one.zone === zone)) continue;
+      const { versions, silent, isAnswered } = survey.published(zone);
+      const ds: Delegation = delegations.get(zone) ?? new Map();
+      if (!isAnswered) {
+        const remedy = "At least one secondary must answer this signer's queries over TCP.";
+        this.#obstacles.push({ zone, reason: "no secondary answers", remedy });
+        continue;
+      }
+      for (const id of [...silent, ...[...ds.keys()].filter((one) => ds.get(one) === undefined)]) {
+        const remedy = `To take over without comparing with that server, add --without ${id}.`;
+        this.#obstacles.push({ zone, reason: `${id} does not answer`, remedy });
+      }
+      const [served, list] = [survey.served.get(zone), survey.state.lists.get(zone)];
+      const keys = await survey.kasp.list(zone, list?.keys);
+      const misfit =
+        served === undefined
+          ? unloadedObstacle(keys, versions, ds)
+          : !this.#forced.includes(zone) && keyObstacle(entry, served, keys, versions, ds);
+      const obstacle =
+        misfit || (await this.#sourceObstacle(survey, entry)) || (served && failures.get(zone));
+      if (obstacle) this.#obstacles.push({ ...obstacle, zone });
+    }
+  }
+
+  async #sourceObstacle(
+    { sourceSerials, served, kasp }: Survey,
+    zone: Zone,
+  ): Promise<Obstacle | undefined> {
+    const asked = zone.sources.filter(({ id }) => !this.#options.without.includes(id));
+    const offered = sourceSerials.get(zone.name);
+    if (asked.length === 0) return undefined;
+    if (offered === undefined) {
+      const remedy = `Add ${asked.map(({ id }) => `--without ${id}`).join(" ")}. Updates that this signer has missed then disappear until the source returns.`;
+      return { reason: "the source does not answer", remedy };
+    }
+    const signed = served.has(zone.name) ? await kasp.sourceSerial(zone.name) : undefined;
+    if (signed === undefined || !isAfter(signed, offered)) return undefined;
+    // An update may have arrived since the survey.
+    if (!isAfter(signed, (await serialsOf([zone])).get(zone.name) ?? offered)) return undefined;
+    const remedy =
+      "Check that the source has the current data, and run knotc -b zone-retransfer ZONE.";
+    return { reason: "Knot ignores the source, whose serial it takes for outdated", remedy };
+  }
+
+  /** The stored claims are the decision. If this process dies afterwards, the service completes the takeover. */
+  async #claim({
+    setup,
+    state,
+    served,
+    published,
+    copies,
+    transactions,
+  }: Survey): Promise<boolean> {
+    for (const [index, { name: zone, isFed }] of this.#zones.entries()) {
+      this.#options.onProgress(`raising the serial of zone ${index + 1} of ${this.#zones.length}`);
+      const [own, claim] = [served.get(zone), state.claims.get(zone)];
+      if (own === undefined) continue;
+      const serials = published(zone).versions.map(({ serial }) => serial);
+      const earlier = [copies.get(zone), state.lists.get(zone)].flatMap(
+        (list) => list?.since ?? [],
+      );
+      const newest = latestOf(serials[0] ?? own.serial, ...serials);
+      // A false list must not carry the serial out of the secondaries' range.
+      const latest = latestOf(newest, ...earlier.filter((one) => !isFarAfter(one, newest)));
+      if (
+        isFed &&
+        claim !== undefined &&
+        latest % 2 === setup.parity &&
+        !isAfter(latest, own.serial)
+      )
+        continue;
+      const serial = serialAfter(latest, takeoverLead, setup.parity);
+      try {
+        await transactions.raiseSerial(zone, serial);
+      } catch (error) {
+        this.#obstacles.push({ zone, reason: reasonOf(error), remedy: readLog });
+        return false;
+      }
+      state.claims.set(zone, serial);
+    }
+    state.isActive = true;
+    await state.save();
+    return true;
+  }
+
+  async #awaitSecondaries(): Promise<"incomplete" | "complete"> {
+    const roles = new Roles(this.#signer, this.#forced);
+    const endMs = performance.now() + 1000 * this.#options.wait;
+    const remedy =
+      "Check that each secondary lists this signer as a primary, and read its log. The takeover continues in the background: see thsm knot status.";
+    for (let pauseMs = 200; ; pauseMs = Math.min(2 * pauseMs, 2000)) {
+      const [round, { state, published, setup }] = await this.#signer.exclusively(
+        async () => [await roles.round(), await this.#signer.survey()] as const,
+      );
+      const { zones, problems } = round;
+      const reports = new Map(zones.map((one) => [one.zone, one]));
+      const pending = this.#zones.flatMap(({ name: zone }): Obstacle[] => {
+        const [report, claim] = [reports.get(zone), state.claims.get(zone)];
+        if (report?.role !== "active" || claim === undefined)
+          return [{ zone, reason: report?.problem ?? "this signer is not active", remedy }];
+        const served = published(zone).versions.filter(({ serial }) => !isAfter(claim, serial));
+        const done = new Set([...served.map(({ server }) => server), ...this.#options.without]);
+        return setup.secondaries
+          .filter(({ id }) => !done.has(id))
+          .map(({ id }) => ({
+            zone,
+            reason: `${id} does not serve this signer's zone yet`,
+            remedy,
+          }));
+      });
+      this.#obstacles = [
+        ...pending,
+        ...problems
+          .filter((one) => one !== silentPeer)
+          .map((reason) => ({ reason, remedy: readLog })),
+      ];
+      if (this.#obstacles.length === 0 || performance.now() > endMs) {
+        if ((await readReport(setup.directory)) === undefined) {
+          const reason = "without its service, this signer becomes a standby when Knot reloads";
+          this.#obstacles.push({ reason, remedy: `Run systemctl start ${watchUnit}` });
+        } else await this.#signer.exclusively(() => writeReport(setup.directory, round));
+        return this.#obstacles.length === 0 ? "complete" : "incomplete";
+      }
+      const [first] = this.#obstacles;
+      this.#options.onProgress(`waiting: ${first?.zone ?? ""} ${first?.reason}`);
+      await sleep(pauseMs);
+    }
+  }
+}
+
+function isAlike(own: Version, published: Version): boolean {
+  return (["keys", "zoneSigners", "keySigners"] as const).every(
+    (part) => own[part].toSorted().join() === published[part].toSorted().join(),
+  );
+}

@@ -1,0 +1,201 @@
+/** @module Asks this signer, the secondaries and the parents what they serve. */
+import { hash } from "node:crypto";
+import { apexRecordsIn, validateApex } from "../dns/apex.js";
+import { absolute } from "../dns/names.js";
+import { askServer, queryTypes, rcodes, type Reply, type WireRecord } from "../dns/query.js";
+import { textOf, unlessDropped, type Control } from "./control.js";
+import { isAfter } from "./serials.js";
+import type { Remote, Zone } from "./setup.js";
+
+/** A version of a zone, as far as its apex shows it. Each key is the RDATA of its DNSKEY record, in base64. */
+export interface Version {
+  readonly server: string;
+  readonly serial: number;
+  readonly keys: readonly string[];
+  /** The keys whose RRSIG over the SOA record verifies. */
+  readonly zoneSigners: readonly string[];
+  /** The same for the DNSKEY RRset. */
+  readonly keySigners: readonly string[];
+  /** Those of all RRSIGs, including the RRSIGs of an unpublished key. */
+  readonly algorithms: readonly number[];
+  /** Tells two versions with one serial apart. */
+  readonly digest: string;
+}
+
+export interface Published {
+  readonly versions: readonly Version[];
+  /** The secondaries that gave no answer. The others may have answered that they lack the zone. */
+  readonly silent: readonly string[];
+  readonly isAnswered: boolean;
+}
+
+export function newestOf(versions: readonly Version[]): Version | undefined {
+  return versions.reduce<Version | undefined>(
+    (newest, one) => (newest === undefined || isAfter(one.serial, newest.serial) ? one : newest),
+    undefined,
+  );
+}
+
+export class Versions {
+  /** By server and zone. An unchanged apex needs no arithmetic. */
+  readonly #known = new Map<string, Version>();
+
+  /** Omits the zones that Knot has not loaded. */
+  async served(control: Control, zones: readonly string[]): Promise<Map<string, Version>> {
+    const { text, errors } = await control.attempt("zone-read", "--", "@");
+    textOf("knotc zone-read", { text, errors: errors.filter((one) => !/^[[(]/.test(one)) });
+    if (errors.length === 0) unlessDropped(text);
+    const lines = new Map(zones.map((zone) => [zone, [] as string[]]));
+    const pattern = /^\[(\S+)\] (\S+ \d+ (?:RRSIG )?(?:SOA|DNSKEY) .*)/gm;
+    for (const [, zone = "", line = ""] of text.matchAll(pattern)) lines.get(zone)?.push(line);
+    const versions = new Map<string, Version>();
+    for (const [zone, own] of lines) {
+      const version = this.#versionIn("this signer", zone, await apexRecordsIn(own));
+      if (version !== undefined) versions.set(zone, version);
+    }
+    return versions;
+  }
+
+  async published(
+    secondaries: readonly Remote[],
+    zones: readonly string[],
+  ): Promise<Map<string, Published>> {
+    const types = [queryTypes.soa, queryTypes.dnskey];
+    const replies = await Promise.all(secondaries.map((one) => ask(one, zones, types, false)));
+    return new Map(
+      zones.map((zone, index) => {
+        const silent: string[] = [];
+        const versions = secondaries.flatMap(({ id }, at) => {
+          const [soa, keys] = replies[at]?.slice(2 * index, 2 * index + 2) ?? [];
+          if (soa === undefined || keys === undefined || soa.rcode !== keys.rcode) silent.push(id);
+          else if (soa.isAuthoritative)
+            return this.#versionIn(id, zone, [...soa.records, ...keys.records]) ?? [];
+          return [];
+        });
+        return [zone, { versions, silent, isAnswered: silent.length < secondaries.length }];
+      }),
+    );
+  }
+
+  #versionIn(server: string, zone: string, all: readonly WireRecord[]): Version | undefined {
+    const name = absolute(zone, ".");
+    const records = all.filter(
+      ({ owner, type, data }) =>
+        owner === name &&
+        (type === "RRSIG"
+          ? data[0] === 0 && (data[1] === queryTypes.soa || data[1] === queryTypes.dnskey)
+          : type === "SOA" || type === "DNSKEY"),
+    );
+    const soa = records.find(({ type }) => type === "SOA")?.data;
+    if (soa === undefined || soa.length < 22) return undefined;
+    const texts = records.map(({ data }) => data.toString("base64"));
+    const digest = hash("sha256", texts.toSorted().join(), "base64");
+    const known = this.#known.get(`${server} ${zone}`);
+    if (known?.digest === digest) return known;
+    const { keys } = validateApex(name, records, Date.now());
+    const signersOf = (type: string): string[] =>
+      keys
+        .filter(({ signed }) => signed.some(({ covered }) => covered === type))
+        .map(({ data }) => data.toString("base64"));
+    const version = {
+      server,
+      serial: serialIn(soa),
+      keys: texts.filter((_, index) => records[index]?.type === "DNSKEY"),
+      zoneSigners: signersOf("SOA"),
+      keySigners: signersOf("DNSKEY"),
+      algorithms: records.flatMap(({ type, data }) => (type === "RRSIG" ? (data[2] ?? 0) : [])),
+      digest,
+    };
+    this.#known.set(`${server} ${zone}`, version);
+    return version;
+  }
+}
+
+/** Each zone's serial at the first of its primaries that answers. */
+export async function serialsOf(
+  zones: readonly Pick<Zone, "name" | "sources">[],
+): Promise<Map<string, number>> {
+  const serials = new Map<string, number>();
+  const answers = await askEach(zones, ({ sources }) => sources, queryTypes.soa);
+  for (const [zone, replies] of answers) {
+    const [soa] = [...replies.values()].flatMap((reply) =>
+      reply?.isAuthoritative === true
+        ? reply.records.filter(({ type, data }) => type === "SOA" && data.length >= 22)
+        : [],
+    );
+    if (soa !== undefined) serials.set(zone, serialIn(soa.data));
+  }
+  return serials;
+}
+
+function serialIn(soa: Buffer): number {
+  return soa.readUInt32BE(soa.length - 20);
+}
+
+/** A zone's DS records, by the parent's server. Undefined for a server without an answer. */
+export type Delegation = ReadonlyMap<string, readonly Buffer[] | undefined>;
+
+export async function delegationsOf(
+  zones: readonly Zone[],
+  without: readonly string[] = [],
+): Promise<Map<string, Delegation>> {
+  const parentsOf = ({ policy }: Zone): Remote[] =>
+    policy.parents.filter(({ id }) => !without.includes(id));
+  return new Map(
+    Array.from(await askEach(zones, parentsOf, queryTypes.ds), ([zone, replies]) => [
+      zone,
+      new Map(
+        Array.from(replies, ([id, reply]) => [id, reply && dsIn(reply, absolute(zone, "."))]),
+      ),
+    ]),
+  );
+}
+
+function dsIn({ rcode, records }: Reply, zone: string): Buffer[] | undefined {
+  if (rcode !== rcodes.noError && rcode !== rcodes.nxdomain) return undefined;
+  const ds = records.filter(({ owner, type }) => owner === zone && type === "DS");
+  // A referral, or an answer from the zone itself, does not show that the parent has no DS record.
+  const isDenied = records.some(({ owner, type }) => owner !== zone && type === "SOA");
+  return ds.length > 0 || isDenied ? ds.map(({ data }) => data) : undefined;
+}
+
+/** Asks all servers at once. Returns the replies by zone and server. */
+async function askEach<T extends { readonly name: string }>(
+  zones: readonly T[],
+  remotesOf: (zone: T) => readonly Remote[],
+  type: number,
+): Promise<Map<string, Map<string, Reply | undefined>>> {
+  const answers = new Map(
+    zones.map((zone) => [
+      zone.name,
+      new Map<string, Reply | undefined>(remotesOf(zone).map(({ id }) => [id, undefined])),
+    ]),
+  );
+  const remotes = new Map(zones.flatMap(remotesOf).map((one) => [one.id, one]));
+  await Promise.all(
+    Array.from(remotes, async ([id, remote]) => {
+      const names = [...answers].flatMap(([zone, replies]) => (replies.has(id) ? zone : []));
+      // A resolver may stand for the parent.
+      const replies = await ask(remote, names, [type], type === queryTypes.ds);
+      for (const [index, zone] of names.entries()) answers.get(zone)?.set(id, replies[index]);
+    }),
+  );
+  return answers;
+}
+
+/** Uses the first address that answers. */
+async function ask(
+  { addresses }: Remote,
+  zones: readonly string[],
+  types: readonly number[],
+  isResolver: boolean,
+): Promise<(Reply | undefined)[]> {
+  const questions = zones.flatMap((name) => types.map((type) => ({ name, type })));
+  const limits = { totalMs: 25_000 + 20 * questions.length };
+  for (const address of addresses) {
+    const replies = await askServer({ address, mayBeRemote: true, isResolver }, questions, limits);
+    if (replies.some((one) => typeof one === "object"))
+      return replies.map((one) => (one === "silent" ? undefined : one));
+  }
+  return [];
+}
