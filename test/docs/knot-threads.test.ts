@@ -28,7 +28,8 @@ describe("Knot's signing threads", () => {
   // There the threads take turns, so in an outage each waits for its own timeout.
   it("come with a warning for older releases of Knot wherever the manual sets them", () => {
     const lines = readdirSync("docs", { recursive: true, encoding: "utf8" })
-      .filter((file) => file.endsWith(".md"))
+      // The reference setup needs Knot 3.4.
+      .filter((file) => file.endsWith(".md") && file !== "guides/setup.md")
       .flatMap(
         (file) => readFileSync(`docs/${file}`, "utf8").match(/^ +signing-threads:.*/gm) ?? [],
       );

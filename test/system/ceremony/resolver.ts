@@ -37,7 +37,7 @@ export async function dig(port: number, ...questions: string[]): Promise<string>
 export async function startResolver(
   cluster: TestCluster,
   clock: Clock,
-  zonePort: number,
+  zonePort: number | readonly number[],
   parent?: { readonly port: number; readonly ttl: number },
 ): Promise<Resolver> {
   const [port, parentPort] = [await reservePort(), parent?.port ?? (await reservePort())];
@@ -116,9 +116,17 @@ zone:
 `;
 }
 
-function resolverSettings(dir: string, port: number, stubs: Record<string, number>): string {
+function resolverSettings(
+  dir: string,
+  port: number,
+  stubs: Record<string, number | readonly number[]>,
+): string {
   const zones = Object.entries(stubs).map(
-    ([name, at]) => `stub-zone:\n  name: "${name}"\n  stub-addr: 127.0.0.1@${at}\n`,
+    ([name, at]) =>
+      `stub-zone:\n  name: "${name}"\n${[at]
+        .flat()
+        .map((one) => `  stub-addr: 127.0.0.1@${one}\n`)
+        .join("")}`,
   );
   return `server:
   interface: 127.0.0.1@${port}

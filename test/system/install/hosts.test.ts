@@ -216,6 +216,30 @@ needs(...machine).describe("the packages under systemd", function () {
     },
   );
 
+  step("let root take over with the published keys, from the packages' examples", async () => {
+    // The source and the secondary run beside the signer, whose database is lost.
+    const script = String.raw`knotc -b zone-flush example.com +outdir /var/lib/knot/out
+      systemctl stop knot; mkdir /srv/{lost,source,secondary}; mv /var/lib/knot/* /srv/lost
+      cp /srv/lost/out/*.zone /srv/secondary/example.com.zone
+      printf '@ SOA ns1 root 1 1h 15m 1w 1h\n@ NS ns1\nns1 A 192.0.2.1\n' >/srv/source/example.com.zone
+      for name in source signers secondaries; do keymgr -t $name >/etc/knot/$name.tsig; done
+      example() {
+        sed -E 's/(192.0.2|198.51.100|203.0.113)\.([0-9]+)/127.0.0.1@530\2/; s/-automatic/-paused/' \
+          /usr/share/doc/threshold-hsm/examples/knot/$1.conf
+      }
+      for name in source secondary; do
+        example $name | sed -E "s,/(run|var/lib)/knot,/srv/$name," >/srv/$name/knot.conf
+        systemd-run knotd -c /srv/$name/knot.conf
+      done
+      example signer >/etc/knot/knot.conf; systemctl start knot`;
+    await hosts.on("ns", script);
+    await hosts.until("ns", "knotc -s /srv/source/knot.sock zone-read example.com @ SOA");
+    await hosts.until("ns", "{ thsm knot status || :; } | grep -E 'shadow +- +[0-9]'");
+    const flags = "--adopt-keys --without secondary2 --without parent1 --wait 120";
+    expect(await hosts.on("ns", `thsm knot takeover ${flags}`)).to.include("has adopted");
+    expect(await hosts.on("ns", "find /var/lib/knot ! -user knot")).to.equal("");
+  });
+
   slowStep("name the cause of a failed signature", async () => {
     await hosts.on("n2", "systemctl stop thsm-node@node");
     const script = `key=$(thsm key list | head -1 | cut -c 1-32)

@@ -4,14 +4,13 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { TestCluster } from "../../support/dev-cluster.js";
 import { reservePort } from "../../support/ports.js";
-import { run, succeed } from "../../support/run.js";
+import { run } from "../../support/run.js";
 import { until } from "../../support/until.js";
 
 export interface Secondary {
   readonly port: number;
   /** Transfers any changes of the zone. Returns false if the primary does not answer. */
   readonly refresh: () => Promise<boolean>;
-  readonly setPrimary: (port: number) => Promise<void>;
 }
 
 export async function startSecondary(
@@ -22,7 +21,7 @@ export async function startSecondary(
   const dir = cluster.path(`secondary-${port}`);
   const conf = join(dir, "knot.conf");
   await mkdir(dir);
-  const settings = (from: number): string => `server:
+  const settings = `server:
   rundir: ${dir}
   listen: 127.0.0.1@${port}
 log:
@@ -32,25 +31,16 @@ database:
   storage: ${dir}
 remote:
   - id: primary
-    address: 127.0.0.1@${from}
-acl:
-  - id: signers
-    address: 127.0.0.1
-    action: transfer
+    address: 127.0.0.1@${primaryPort}
 zone:
   - domain: example.com
     storage: ${dir}
     master: primary
-    acl: signers
 `;
-  await writeFile(conf, settings(primaryPort));
+  await writeFile(conf, settings);
   cluster.adopt(spawn("knotd", ["-c", conf], { stdio: "ignore" }));
   const refresh = async (): Promise<boolean> =>
     (await run("knotc", ["-c", conf, "-b", "zone-refresh", "example.com"])).code === 0;
   await until("the first transfer", refresh);
-  const setPrimary = async (from: number): Promise<void> => {
-    await writeFile(conf, settings(from));
-    await succeed("knotc", ["-c", conf, "reload"]);
-  };
-  return { port, refresh, setPrimary };
+  return { port, refresh };
 }

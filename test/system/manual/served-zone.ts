@@ -1,8 +1,9 @@
 /** @module The zone of docs/guides/knot.md as the public sees it: through a secondary, a signed parent and a caching Unbound. */
+import type { ChildProcess } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import type { TestCluster } from "../../support/dev-cluster.js";
+import { thsmProgram, type TestCluster } from "../../support/dev-cluster.js";
 import { reservePort } from "../../support/ports.js";
 import { until } from "../../support/until.js";
 import { Clock } from "../ceremony/clock.js";
@@ -19,14 +20,17 @@ export interface Signer {
   readonly guide: (page: string, more?: Changes) => Guide;
   /** Runs a script in the guides' working directory. */
   readonly shell: (script: string) => Promise<string>;
+  readonly log: () => Promise<string>;
+  /** Starts what thsm-knot-watch.service runs. */
+  readonly watch: () => ChildProcess;
   readonly start: () => Promise<void>;
   readonly stop: () => Promise<void>;
   /** Waits until Knot has loaded the zone, and has done what is due. */
   readonly settle: () => Promise<void>;
 }
 
-/** Configures a name server, without starting it. `env` selects its clock and its PKCS#11 daemon. */
-export async function createSigner(
+/** Configures a name server, without starting it. `env` selects its clock. */
+async function createSigner(
   cluster: TestCluster,
   program: Program,
   env: NodeJS.ProcessEnv,
@@ -43,9 +47,9 @@ export async function createSigner(
     "signing-threads: 32": "",
     // Here knotd runs as root, and drops the capability to read the files of other users.
     "knot:knot": "root:root",
-    "-o knot": "-o root",
+    "runuser -u knot -- ": "",
     "# listen:": `listen: 127.0.0.1@${port} #`,
-    "\nzone:": `\nlog:\n  - target: ${log}\n    any: info\nacl:\n  - id: secondary\n    address: 127.0.0.1\n    action: transfer\nzone:`,
+    "\nzone:": `\nlog:\n  - target: ${log}\n    any: debug\nacl:\n  - id: secondary\n    address: 127.0.0.1\n    action: transfer\nzone:`,
     "dnssec-signing: on": "dnssec-signing: on\n    acl: secondary",
   };
   const guide: Signer["guide"] = (page, more) =>
@@ -66,6 +70,11 @@ export async function createSigner(
     port,
     guide,
     shell,
+    log: () => readFile(log, "utf8"),
+    watch: () =>
+      cluster.adopt(
+        host.start(process.execPath, [thsmProgram, "knot", "watch", "--interval", "0.5"]),
+      ),
     async start() {
       const { length } = await readFile(log, "utf8");
       server = await guide("knot").start("Start");
@@ -89,8 +98,7 @@ export async function createSigner(
 }
 
 export class ServedZone {
-  /** The server from which the secondary transfers. */
-  active: Signer;
+  readonly active: Signer;
   readonly clock: Clock;
   readonly secondary: Secondary;
   readonly #resolver: Resolver;

@@ -1,0 +1,153 @@
+/** @module What two signers exchange and store, and the comparisons that the system tests do not reach. */
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { dnskeyIn, dsDigestOf } from "../../src/dns/dnskey.js";
+import { HsmError } from "../../src/errors.js";
+import { tagOf } from "../../src/knot/kasp.js";
+import {
+  isNewer,
+  isSame,
+  keyWith,
+  listsInZone,
+  zoneFileOf,
+  type KeyList,
+} from "../../src/knot/key-lists.js";
+import { keyObstacle } from "../../src/knot/obstacles.js";
+import { serialAfter } from "../../src/knot/serials.js";
+import type { Zone } from "../../src/knot/setup.js";
+import { State } from "../../src/knot/state.js";
+import type { Version } from "../../src/knot/versions.js";
+
+const [ksk, zsk, next] = [1, 2, 3].map((byte) =>
+  Buffer.concat([Buffer.of(1, Number(byte === 1), 3, 13), Buffer.alloc(64, byte)]).toString(
+    "base64",
+  ),
+) as [string, string, string];
+const keyOf = (dnskey: string, active = 1) =>
+  keyWith({
+    id: "ab",
+    dnskey,
+    ksk: dnskey === ksk,
+    zsk: dnskey !== ksk,
+    isPublicOnly: false,
+    active,
+  });
+const list: KeyList = {
+  zone: "a.",
+  since: 0xff_ff_ff_fe,
+  revision: 5,
+  keys: [keyOf(ksk), keyOf(zsk)],
+};
+
+describe("the signers' lists of keys", () => {
+  const linesOf = (one: unknown): string[] =>
+    zoneFileOf([one as KeyList], 1)
+      .replaceAll(/^\d+/gm, "[z.] $&.z.")
+      .split("\n");
+
+  it("survive any order of their records, but not the loss of one", () => {
+    expect(isSame(listsInZone(linesOf(list).toReversed().join("\n")).get("a."), list)).to.equal(
+      true,
+    );
+    expect(() => listsInZone(linesOf(list).toSpliced(3, 1).join("\n"))).to.throw(HsmError);
+  });
+
+  it("pass no option to keymgr", () => {
+    for (const field of [{ id: "-c/tmp/x" }, { remove: "1 -c" }, { dnskey: "a\nb" }]) {
+      const keys = [Object.assign(keyOf(zsk), field)];
+      expect(() => listsInZone(linesOf(Object.assign({}, list, { keys })).join("\n"))).to.throw(
+        HsmError,
+      );
+    }
+  });
+
+  it("are ordered by their takeovers, also when the serial wraps", () => {
+    const later = { zone: "a.", keys: [], since: serialAfter(list.since, 1000, 1), revision: 1 };
+    expect([
+      later.since,
+      isNewer(later, list),
+      isNewer(list, later),
+      isNewer(list, list),
+    ]).to.deep.equal([999, true, false, false]);
+  });
+
+  it("make a signer a standby if its file is damaged or the other signer's", async () => {
+    const dir = mkdtempSync(join(tmpdir(), "thsm-knot-"));
+    try {
+      const state = await State.read(dir, 0);
+      state.claims.set("a.", 2);
+      await state.save();
+      expect((await State.read(dir, 0)).claims.size).to.equal(1);
+      expect((await State.read(dir, 1)).claims.size).to.equal(0);
+      writeFileSync(join(dir, "state.json"), "{");
+      expect((await State.read(dir, 0)).claims.size).to.equal(0);
+      expect(readdirSync(dir).join()).to.include("damaged");
+    } finally {
+      rmSync(dir, { recursive: true });
+    }
+  });
+});
+
+describe("the comparison before a takeover", () => {
+  const zone = {
+    name: "a.",
+    policy: { isAutomatic: false, ttls: { dnskey: 3600, longest: 3600 } },
+  } as Zone;
+  const published: Version = {
+    server: "s1",
+    serial: 5,
+    keys: [ksk, zsk],
+    zoneSigners: [zsk],
+    keySigners: [ksk],
+    algorithms: [13],
+    digest: "",
+  };
+
+  it("refuses a scheduled ZSK that would sign before resolvers have it", () => {
+    const served = { ...published, keys: [ksk, zsk, next] };
+    const reasons = [600, 7200].map((seconds) => {
+      const keys = [...list.keys, keyOf(next, Math.floor(Date.now() / 1000) + seconds)];
+      return keyObstacle(zone, served, keys, [published], new Map())?.reason.includes("DNSKEY TTL");
+    });
+    expect(reasons).to.deep.equal([true, undefined]);
+  });
+
+  it("names a secondary whose higher serial has no signature", () => {
+    const forged = {
+      ...published,
+      server: "s2",
+      serial: 9,
+      keys: [],
+      zoneSigners: [],
+      keySigners: [],
+    };
+    expect(
+      keyObstacle(zone, published, list.keys, [published, forged], new Map())?.remedy,
+    ).to.include("--without s2");
+  });
+
+  it("compares the tag and the algorithm of a DS record", () => {
+    const digest = Buffer.from(dsDigestOf("a.", dnskeyIn(Buffer.from(ksk, "base64"))), "hex");
+    const fits = (tag: number, algorithm: number): boolean => {
+      const ds = Buffer.concat([Buffer.of(tag >> 8, tag & 0xff, algorithm, 2), digest]);
+      return keyObstacle(zone, published, list.keys, [], new Map([["p", [ds]]])) === undefined;
+    };
+    expect([fits(tagOf(ksk), 13), fits(tagOf(ksk), 8), fits(1, 13)]).to.deep.equal([
+      true,
+      false,
+      false,
+    ]);
+  });
+});
+
+describe("the packages' examples for Knot", () => {
+  it("are the files that the manual shows", () => {
+    const shown = readFileSync("docs/guides/setup.md", "utf8").match(/(?<=```yaml\n)[^`]+/g);
+    const folder = "packaging/examples/knot";
+    expect(shown).to.have.members(
+      readdirSync(folder).map((name) => readFileSync(join(folder, name), "utf8")),
+    );
+  });
+});

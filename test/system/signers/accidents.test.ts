@@ -1,0 +1,258 @@
+/** @module Mistakes and failures around the two signers, and the procedures that the zone's life leaves out. */
+import { expect } from "chai";
+import type { TestCluster } from "../../support/dev-cluster.js";
+import { needs } from "../../support/needs.js";
+import { until } from "../../support/until.js";
+import { hour, newerKnot, Reference, rolloverStep, startCluster } from "./reference.js";
+import type { Server } from "./server.js";
+
+needs(newerKnot).describe("two signers", function () {
+  this.timeout(600_000);
+  let cluster: TestCluster;
+  let dns: Reference;
+
+  before(async () => (cluster = await startCluster()));
+  beforeEach(async () => {
+    dns = await Reference.start(cluster);
+    await dns.inStep();
+  });
+  afterEach(() => dns?.close());
+  after(() => cluster?.close());
+
+  it("take over without an unreachable server only if the operator names it", async () => {
+    const { source, secondary2 } = dns.servers;
+    await Promise.all([dns.active, source, secondary2].map((server) => server.kill()));
+    expect(await refusal(""))
+      .to.include("--without source")
+      .and.include("--without secondary2");
+    expect(await refusal("--without secondary1 --without secondary2")).to.include(
+      "no secondary answers",
+    );
+    await dns.standby.shell("thsm knot takeover --without source --without secondary2");
+    dns.active = dns.standby;
+    for (const server of [source, secondary2]) await server.start();
+    await dns.update();
+  });
+
+  it("refuse a takeover by a signer that would start as the active one, or ignores its source", async () => {
+    await dns.standby.shell("sed -i 's/manual: on/manual: off/' /etc/knot/knot.conf");
+    expect(await refusal("")).to.include("needs manual: on");
+    await dns.standby.shell(
+      "sed -i 's/manual: off/manual: on/' /etc/knot/knot.conf; keymgr example.com master-serial 500",
+    );
+    expect(await refusal("")).to.include("zone-retransfer");
+    await dns.standby.shell("knotc -b zone-retransfer example.com");
+    expect(await dns.standby.shell("thsm knot takeover --dry-run")).to.include(
+      "can take over 1 zone",
+    );
+    expect((await dns.reportOf(dns.standby)).zones[0]).to.include({ role: "standby" });
+  });
+
+  it("keep a former signer passive if it boots while the active one is down", async () => {
+    await dns.active.kill();
+    await dns.takeOver();
+    await dns.active.kill();
+    await dns.boot(dns.standby);
+    expect(await dns.standby.shell("knotc conf-read"))
+      .to.include(".manual = on")
+      .and.not.include("notify = secondaries");
+    await dns.takeOver();
+    await dns.boot(dns.standby);
+    await dns.inStep();
+    expect((await dns.reportOf(dns.standby)).zones[0]).to.include({ role: "standby" });
+  });
+
+  it("repair a lost KASP database, and a disk that was restored from before a rollover", async () => {
+    const { active } = dns;
+    await active.kill();
+    await active.shell("cp -a /var/lib/knot snapshot; rm -r /var/lib/knot/keys");
+    await dns.boot(active);
+    await dns.update();
+    await dns.roll("ZSK");
+    await dns.inStep();
+    const tags = await dns.tags("ZSK");
+    await active.kill();
+    await active.shell("rm -r /var/lib/knot/*; cp -a snapshot/* /var/lib/knot");
+    await dns.servers.source.kill();
+    await dns.boot(active);
+    await problem(active, "older data");
+    await dns.judge();
+    await dns.servers.source.start();
+    await dns.inStep();
+    await dns.update();
+    for (const signer of [active, dns.standby])
+      expect(await dns.tags("ZSK", signer)).to.deep.equal(tags);
+  });
+
+  it("continue from the secondaries and the token after the loss of both disks", async () => {
+    await dns.follow("knot", "Roll the KSK");
+    for (const signer of [dns.active, dns.standby]) {
+      await signer.kill();
+      await signer.shell("rm -r /var/lib/knot/*");
+    }
+    for (const signer of [dns.active, dns.standby]) await dns.boot(signer);
+    expect(await refusal("")).to.include("has no keys");
+    await dns.takeOver("Take over with outdated keys");
+    await dns.inStep();
+  });
+
+  it("destroy no key and sign nothing again when the standby follows", async () => {
+    const { active, standby } = dns;
+    const spare = "keymgr example.com generate publish=0 active=0";
+    const [soa, own, shared] = [
+      await dns.soaAt(standby),
+      await standby.shell(spare),
+      await active.shell(spare),
+    ];
+    await until("the standby has replaced its key", async () => {
+      const list = await standby.shell("keymgr example.com list");
+      return list.includes(shared) && !list.includes(own);
+    });
+    await dns.inStep();
+    expect(await dns.soaAt(standby)).to.equal(soa);
+    expect((await standby.attempt("keymgr example.com trash-list")).text).not.to.include(own);
+    await standby.shell(
+      `keymgr $(grep ${own} /var/lib/knot/thsm/replaced-keys.log | cut -d ' ' -f 4-)`,
+    );
+  });
+
+  it("postpone a rollover while a secondary gets no transfers, and report that secondary", async () => {
+    const { active, servers, clock } = dns;
+    await servers.secondary2.shell("knotc -b zone-freeze example.com");
+    await active.shell("knotc -b zone-key-rollover example.com zsk");
+    await problem(active, "secondary2 stays at serial");
+    for (let hours = 0; hours < 3; hours++) {
+      clock.advanceTo(clock.now + hour);
+      await problem(active, "secondary2 stays at serial");
+    }
+    expect(await active.shell("keymgr example.com list")).not.to.include("retire=");
+    expect((await active.attempt("thsm doctor /etc/knot/knot.conf")).text).to.include(
+      "secondary2 stays at serial",
+    );
+    await servers.secondary2.shell("knotc -b zone-thaw example.com");
+    await dns.update();
+    await dns.wait(rolloverStep);
+    await dns.wait(rolloverStep);
+    expect(await dns.tags("ZSK")).to.have.length(1);
+  });
+
+  it("take a new zone, and abort the transaction of a killed takeover", async () => {
+    await dns.servers.source.shell(
+      "cd /var/lib/knot; sed s/example/other/g example.com.zone >other.com.zone",
+    );
+    for (const server of [dns.servers.source, dns.standby, ...dns.secondaries, dns.active])
+      await server.shell("echo '  - domain: other.com' >>/etc/knot/knot.conf; knotc reload");
+    await dns.inStep();
+    await dns.standby.stopWatch();
+    await dns.standby.shell(
+      "knotc -b zone-begin example.com; printf 'zone-abort example.com.' >/var/lib/knot/thsm/transaction",
+    );
+    dns.standby.startWatch();
+    await dns.takeOver();
+    await dns.inStep();
+    expect((await dns.reportOf(dns.active)).zones.map(({ role }) => role)).to.deep.equal([
+      "active",
+      "active",
+    ]);
+  });
+
+  it("take over at each step of an algorithm rollover", async () => {
+    const [old] = await dns.tags("KSK");
+    for (const signer of [dns.active, dns.standby])
+      await signer.guide("knot", { ed25519: "ecdsap384sha384" }).follow("Change the algorithm");
+    await dns.inStep();
+    for (const seconds of [0, rolloverStep, rolloverStep, 660, 25 * hour + 60, rolloverStep]) {
+      await dns.wait(seconds);
+      await dns.inStep();
+      await dns.takeOver();
+      if (await dns.waitingDs()) await dns.replaceDs();
+    }
+    expect(await dns.tags("KSK"))
+      .to.have.length(1)
+      .and.not.include(old);
+  });
+
+  it("publish an unrelated ZSK only with --force, and validate again after the TTL", async () => {
+    await dns.active.kill();
+    await dns.standby
+      .shell(`keymgr example.com set ${(await dns.tags("ZSK")).join()} retire=+0 remove=+0
+      keymgr example.com generate`);
+    expect(await refusal("")).to.include("which the DNSKEY RRset of this signer lacks");
+    await dns.standby.shell("thsm knot takeover --force example.com");
+    dns.active = dns.standby;
+    await dns.wait(rolloverStep);
+  });
+
+  it("take over although the last list names a key that the token has lost", async () => {
+    const { active, standby } = dns;
+    await standby.stopWatch();
+    const id = await active.shell("keymgr example.com generate publish=0 active=0");
+    await problem(active, "the standby has not confirmed");
+    await active.shell("knotc -b zone-reload even.signer.invalid");
+    await standby.shell("knotc -b zone-refresh even.signer.invalid");
+    await active.kill();
+    const key = (await (await cluster.client()).keys("dns")).find(
+      (one) => Buffer.from(one.id).toString("hex") === id,
+    );
+    await standby.shell(`thsm key destroy --yes ${key?.keyId}`);
+    standby.startWatch();
+    await problem(standby, "from the token failed");
+    await dns.takeOver();
+  });
+
+  it("take over while the source changes all the time, without signing the zone again", async () => {
+    const signers = [dns.active, dns.standby];
+    const work = { isDone: false };
+    const updates = async (): Promise<void> => {
+      while (!work.isDone) {
+        await dns.register();
+        await dns.servers.source.shell("knotc -b zone-notify example.com");
+      }
+    };
+    const takeovers = async (): Promise<void> => {
+      for (const signer of signers.toReversed()) await signer.guide("standby").follow("Take over");
+    };
+    await Promise.all([updates(), takeovers().finally(() => (work.isDone = true))]);
+    await dns.check();
+    for (const signer of signers)
+      expect(await signer.log()).not.to.match(/blocked zone update|refresh.*fallback to AXFR/);
+  });
+
+  it("grow out of a single signer with a zone file", async () => {
+    const { active, standby } = dns;
+    await active.shell("knotc -b zone-backup example.com +backupdir $PWD/kept +keysonly");
+    await Promise.all([active.kill(), standby.kill()]);
+    await standby.shell("rm -r /var/lib/knot/*");
+    const serial = Number(
+      / SOA \S+\. \S+ (\d+)/.exec(await dns.soaAt(dns.servers.secondary1))?.[1],
+    );
+    await active.shell(`cp /etc/knot/knot.conf reference.conf
+      rm -r /var/lib/knot/*; cp -r kept/keys /var/lib/knot`);
+    const single = active.guide("knot", {
+      rsasha256: "ecdsap256sha256",
+      "hostmaster 1": `hostmaster ${serial}`,
+    });
+    await single.follow("Configure");
+    await single.follow("Create a zone");
+    await active.start();
+    await active.shell("knotc -b zone-reload example.com");
+    await active.kill();
+    await active.shell("cp reference.conf /etc/knot/knot.conf");
+    await dns.boot(active);
+    await active.guide("standby").follow("Take over");
+    await dns.boot(standby);
+    await dns.inStep();
+    await dns.update();
+  });
+
+  async function refusal(flags: string): Promise<string> {
+    const { code, text } = await dns.standby.attempt(`thsm knot takeover ${flags}`);
+    expect(code, text).to.equal(3);
+    expect(text).to.include("was refused");
+    return text;
+  }
+
+  async function problem(signer: Server, text: string): Promise<void> {
+    await dns.reportOf(signer, ({ zones }) => zones[0]?.problem?.includes(text) === true);
+  }
+});
