@@ -48,9 +48,9 @@ export function textOf(command: string, { text, errors }: Output): string {
   throw new HsmError("ERR_NAME_SERVER", `${command} failed: ${errors.slice(0, 3).join("; ")}`);
 }
 
-/** The zone that an error of knotc concerns. */
+/** The zone that an error of knotc concerns. Knot 3.6 prints it last. */
 export function zoneIn(error: string): string | undefined {
-  return /^\[(\S+)\] /.exec(error)?.[1];
+  return /\[(\S+)\]/.exec(error)?.[1];
 }
 
 /** A zone's line of `knotc zone-status`, by field. */
@@ -114,7 +114,9 @@ export class RunningSettings {
   readonly #ids = new Map<string, string[]>();
 
   constructor(text: string) {
-    for (const [, item = "", value = ""] of text.matchAll(/^(?!key)(.+?) = (.*)$/gm)) {
+    // Knot 3.6 omits the equals sign. The sections key and keystore have secrets.
+    const pattern = /^(?!key)([\w-]+(?:\[.*?\])?\.[\w-]+) (?:= )?(.*)$/gm;
+    for (const [, item = "", value = ""] of text.matchAll(pattern)) {
       const [, section] = /^([\w-]+)\.(?:id|domain)$/.exec(item) ?? [];
       if (section === undefined) this.#items.set(item, value);
       else if (this.#ids.has(section)) this.#ids.get(section)?.push(value);

@@ -102,7 +102,7 @@ export function zoneFileOf(lists: readonly KeyList[], serial: number): string {
 
 /** `text` is the output of `knotc zone-read`. @throws HsmError `ERR_INVALID_MESSAGE` */
 export function listsInZone(text: string): Map<string, KeyList> {
-  const parts = [...text.matchAll(/^\S+ (\d+)\.\S+ \d+ TXT "(.*)"$/gm)].toSorted(
+  const parts = [...text.matchAll(/^(?:\[\S+\] )?(\d+)\.\S+ \d+ TXT "(.*)"$/gm)].toSorted(
     (a, b) => Number(a[1]) - Number(b[1]),
   );
   if (parts.some(([, number], index) => Number(number) !== index))

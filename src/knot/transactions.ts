@@ -88,7 +88,7 @@ export class Transactions {
       ...zone,
     );
     if (errors.some((one) => /no active transaction|no such zone/.test(one))) return false;
-    return !text.includes("] role: ") || text.includes("transaction: open");
+    return !text.includes("role: ") || text.includes("transaction: open");
   }
 
   async #release(zone: readonly string[]): Promise<void> {

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { dnskeyIn, dsDigestOf } from "../../src/dns/dnskey.js";
 import { HsmError } from "../../src/errors.js";
+import { RunningSettings } from "../../src/knot/control.js";
 import { tagOf } from "../../src/knot/kasp.js";
 import {
   isNewer,
@@ -139,6 +140,17 @@ describe("the comparison before a takeover", () => {
       false,
       false,
     ]);
+  });
+});
+
+describe("Knot's running configuration", () => {
+  it("is read with and without the equals signs", () => {
+    const text = "zone.domain = a.\nzone[a.].master = x y\n";
+    for (const settings of [text, text.replaceAll("= ", "")].map((one) => new RunningSettings(one)))
+      expect([settings.ids("zone"), settings.ofZone("a.", "master")]).to.deep.equal([
+        ["a."],
+        "x y",
+      ]);
   });
 });
 

@@ -194,7 +194,7 @@ needs(newerKnot).describe("two signers", function () {
     const key = (await (await cluster.client()).keys("dns")).find(
       (one) => Buffer.from(one.id).toString("hex") === id,
     );
-    await standby.shell(`thsm key destroy --yes ${key?.keyId}`);
+    await standby.shell(`thsm key destroy ${key?.keyId}`);
     standby.startWatch();
     await problem(standby, "from the token failed");
     await dns.takeOver();
