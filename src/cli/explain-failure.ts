@@ -16,15 +16,15 @@ export async function explainFailure(code: string): Promise<boolean> {
   const isInstalled = role === "client" || role === "operator" || role === "auditor";
   if (!isInstalled && !process.stderr.isTTY) return true;
   if (process.stderr.isTTY) printMessage("looking for the cause…");
-  const [{ examine }, { hardeningCodes }, { formatDoctorFinding }] = await Promise.all([
+  const [{ examine }, { faults }, { formatDoctorFinding }] = await Promise.all([
     import("../diagnosis/host/examine.js"),
-    import("../diagnosis/host/doctor-run.js"),
+    import("../diagnosis/faults.js"),
     import("./doctor.js"),
   ]);
   const checks = examine([file], {}, "failure").catch(() => ({ findings: [] }));
   const run = await Promise.race([checks, delay(limitMs, undefined, { ref: false })]);
   const causes = (run?.findings ?? []).filter(
-    (one) => one.code !== "UNCHECKED" && !hardeningCodes.has(one.code),
+    (one) => one.code !== "UNCHECKED" && !faults[one.code].isRisk,
   );
   for (const cause of causes.slice(0, mostCauses)) printMessage(formatDoctorFinding(cause));
   if (causes.length === 0 || causes.length > mostCauses)

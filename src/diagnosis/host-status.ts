@@ -8,13 +8,13 @@ import { codeOf, reasonOf } from "../errors.js";
 import { currentUser } from "../process/users.js";
 import { statOf } from "../process/trust.js";
 import type { ClusterStatus } from "./cluster/types.js";
-import { doubtfulCodes, stoppingCodes } from "./findings.js";
+import { hostWarnings } from "./faults.js";
 import { examine } from "./host/examine.js";
 import { HostFacts } from "./host/facts.js";
 import { runJob } from "./jobs/run-job.js";
 import { ownOperator } from "../deployment/find-workstation.js";
 
-const signingCodes = new Set([...stoppingCodes, ...doubtfulCodes, "knot-setup", "keys-run-out"]);
+const signingCodes = new Set(hostWarnings("stops", "may-stop", "endangers"));
 
 /** The configuration with which this host sees most of the cluster. A user other than root gets their own, if they have one. */
 export function ownViewer(): string | undefined {

@@ -10,7 +10,8 @@ export type {
   OlderShares,
   StreamStatus,
 } from "./cluster/types.js";
-export { warningCodes, type StatusFinding, type WarningCode } from "./findings.js";
+export { warningCodes, type WarningCode } from "./faults.js";
+export type { StatusFinding } from "./findings.js";
 export type { ZoneStatus } from "./cluster/zone-status.js";
 export type { ZoneApproval } from "./cluster/approvals.js";
 export type { GuardedKeyStatus } from "./cluster/guards.js";

@@ -2,8 +2,6 @@
  * @module The suggested commands that no file's path or owner affects. `host/fix-commands.ts` builds the others. With a
  * roster, bundles and agents do the copying and editing that other clusters leave to people.
  */
-import type { DoctorCode } from "./doctor-codes.js";
-import type { WarningCode } from "./findings.js";
 import { editor, shellQuote } from "./host/fix-commands.js";
 
 const onServers = "thsm doctor    # on each NATS server";
@@ -126,67 +124,3 @@ export function remedy(name: RemedyName, hasRoster: boolean, fields: Fields = {}
     (_, field: string) => shellQuote(values.get(field) ?? field),
   );
 }
-
-/**
- * How the doctor shows a warning of `thsm status`, by its code and cause, or else by its code. All others get the code
- * STATUS, and the doctor of the affected host.
- */
-export const remediesOfWarnings: Partial<
-  Record<WarningCode | `${WarningCode} ${string}`, readonly [DoctorCode, RemedyName]>
-> = {
-  unchecked: ["UNCHECKED", "status"],
-  "cannot-unseal": ["NODE_DATA", "checkSeal"],
-  "server-away": ["SERVER_AWAY", "onServers"],
-  "server-stopped": ["JETSTREAM_OFF", "repairServer"],
-  "server-stopped account": ["JETSTREAM_OFF", "editServers"],
-  "server-behind": ["STATUS", "onServers"],
-  "agent-down": ["AGENT", "onServers"],
-  "agent-behind": ["AGENT", "onServers"],
-  "agent-warning": ["AGENT", "onServers"],
-  "replica-damaged": ["AGENT", "repairReplica"],
-  "stream-leaderless": ["JETSTREAM_OFF", "onServers"],
-  "stream-full": ["STREAM_FILLS", "growStream"],
-  "stream-filling": ["STREAM_FILLS", "growStream"],
-  "stream-filling account": ["STREAM_FILLS", "growAccount"],
-  "stream-misconfigured": ["STREAM_ALTERED", "editStream"],
-  "archive-overdue": ["STATUS", "enableArchiving"],
-  "consumer-missing": ["CONSUMER_WRONG", "createConsumer"],
-  "node-stalled consumer": ["CONSUMER_WRONG", "recreateConsumer"],
-  "permission-denied": ["PERMISSION_MISSING", "onServers"],
-  "node-away": ["NODE_AWAY", "startNode"],
-  "node-twice": ["NODE_TWICE", "stopCopy"],
-  "node-blamed": ["NODE_REFUSES", "clearNode"],
-  "node-disk-full": ["DISK_FULL", "onItsHost"],
-  "clock-off": ["CLOCK_OFF", "synchronise"],
-  "certificate-ends": ["CERTIFICATE_ENDS", "renew"],
-  "certificate-ends ca": ["CERTIFICATE_ENDS", "replaceCa"],
-  "request-lifetime": ["SETTING_WRONG", "editNode"],
-  "cluster-file-differs": ["SETTING_WRONG", "copyClusterFile"],
-  "client-without-token": ["TOKEN_WRONG", "addClient"],
-  "key-without-client": ["TOKEN_WRONG", "allowClient"],
-  "share-unusable": ["KEY_SHARES", "onItsHost"],
-  "share-unrecorded": ["KEY_SHARES", "auditFirst"],
-  "older-shares": ["KEY_SHARES", "showKey"],
-  "key-needs-restore": ["KEY_SHARES", "restoreKey"],
-  "key-destroyed": ["KEY_SHARES", "keepKey"],
-  "key-without-quorum": ["KEY_SHARES", "onThoseNodes"],
-  "key-at-risk": ["KEY_SHARES", "redealHelp"],
-  "backup-for-other-custodians": ["STATUS", "redealHelp"],
-  "key-lacks-shares": ["KEY_SHARES", "redealHelp"],
-  "rollover-blocked": ["STATUS", "onThoseNodes"],
-  "key-not-moved": ["KEY_SHARES", "redealAll"],
-  "key-unconfirmed": ["KEY_SHARES", "onThoseNodes"],
-  "knot-fault zone-key": ["KNOT_ZONE", "keepZoneKey"],
-  "knot-fault foreign-key": ["KNOT_ZONE", "listDestroyed"],
-  "backup-missing": ["BACKUP_DAMAGED", "verifyBackups"],
-  "backup-not-copied": ["STATUS", "copyBackups"],
-  "redeal-unfinished": ["STATUS", "reviewRedeal"],
-  "refresh-unfinished": ["STATUS", "refresh"],
-  "key-lacks-tags": ["STATUS", "requireTags"],
-  "resharing-limit": ["STATUS", "redealByDealer"],
-  "key-locked": ["STATUS", "guardHelp"],
-  "guard-pending": ["STATUS", "approveGuard"],
-  "guard-incomplete": ["STATUS", "listStatements"],
-  "veto-incomplete": ["STATUS", "listStatements"],
-  "approvals-end": ["STATUS", "planCeremony"],
-};

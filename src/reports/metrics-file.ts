@@ -9,11 +9,13 @@ import { describeError, HsmError } from "../errors.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { metricsText, type Metric, type Sample } from "../metrics/open-metrics.js";
 import { streamMetrics } from "../streams/stream-usage.js";
+import { faultOf } from "../diagnosis/faults.js";
 import {
   warningCodes,
   type ClusterStatus,
   type NodeStatus,
   type Standing,
+  type StatusFinding,
   type StreamStatus,
 } from "../diagnosis/index.js";
 
@@ -34,9 +36,13 @@ function timeSample(labels: Sample["labels"], time: string | undefined): Sample 
   return { labels, value: time === undefined ? undefined : Date.parse(time) / 1000 };
 }
 
+function pages(finding: Pick<StatusFinding, "code" | "cause">): boolean {
+  return faultOf(finding).urgency === "page";
+}
+
 const zoneStates = ["valid", "expiring", "failing", "unknown", "pending"] as const;
 
-/** The alerts use the counts, so that one fault of 2,000 zones is one alert. Each zone adds three series. */
+/** Each zone adds three series. Alertmanager makes one notification of the alerts of all zones. */
 function zoneMetrics({
   zones = [],
   deadlines = [],
@@ -154,6 +160,15 @@ export function statusMetrics(
         labels: { code },
         value: findings?.filter((one) => one.code === code).length,
       })),
+    },
+    {
+      name: "thsm_cluster_paging_warnings",
+      type: "gauge",
+      help: "Warnings of the last status check that have the urgency page, by code.",
+      samples: warningCodes.flatMap((code) => {
+        const value = findings?.filter((one) => one.code === code && pages(one)).length;
+        return value || pages({ code }) ? { labels: { code }, value } : [];
+      }),
     },
     {
       name: "thsm_cluster_servers_away",

@@ -15,7 +15,8 @@ import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { readLog } from "../../src/diagnosis/host/service-log.js";
 import { need, otherUsers, skipWithout } from "../support/needs.js";
 import { statusOnHost } from "../../src/diagnosis/host-status.js";
-import { remedy, remediesOfWarnings } from "../../src/diagnosis/remedies.js";
+import { faults } from "../../src/diagnosis/faults.js";
+import { remedy } from "../../src/diagnosis/remedies.js";
 import { wrongMode } from "../../src/identity/secret-file.js";
 import { userFor } from "../../src/process/service-user.js";
 
@@ -23,7 +24,7 @@ const [nobody, other] = [65_534, 54_321];
 
 describe("the doctor's suggestions", () => {
   it("does not suggest approving a redeal that nobody may have ordered", () => {
-    const [, name = "status"] = remediesOfWarnings["redeal-unfinished"] ?? [];
+    const name = faults["redeal-unfinished"].remedy ?? "status";
     expect(remedy(name, true)).to.include("thsm node reject").and.not.include("approve");
   });
 

@@ -35,7 +35,7 @@ needs(fromPath).describe("a policy without Knot's trash bin", () => {
       await writeFile(join(dir, "knotc"), '#!/bin/sh\ncat "$2"\n', { mode: 0o755 });
       await writeFile(join(dir, "knot.conf"), exported, { mode: 0o600 });
       process.env["PATH"] = `${dir}:${path}`;
-      await run.about("knot-fault", () => knotOf(run, join(dir, "knot.conf"), undefined));
+      await knotOf(run.of("signer"), join(dir, "knot.conf"), undefined);
     } finally {
       process.env["PATH"] = path;
       await rm(dir, { recursive: true });

@@ -1,7 +1,7 @@
 /** @module What a machine's report discloses of its findings. */
 import { expect } from "chai";
 import { withOwn } from "../../src/diagnosis/cluster/machines.js";
-import { doctorCodes, type DoctorCode } from "../../src/diagnosis/doctor-codes.js";
+import { doctorCodes } from "../../src/diagnosis/faults.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { publicly } from "../../src/diagnosis/host/public-text.js";
 import { currentUser } from "../../src/process/users.js";
@@ -26,7 +26,7 @@ function reportAfter(checks: (run: DoctorRun) => void, staysHere = false) {
 describe("a published finding", () => {
   it("quotes nothing, whatever its code", () => {
     const text = `/etc/thsm/${pin}, thsm-node@${pin}.service, ${pin}.toml, NATS server ${pin}:1`;
-    for (const code of Object.keys(doctorCodes) as DoctorCode[]) {
+    for (const code of doctorCodes) {
       const found = (staysHere: boolean): string =>
         reportAfter((run) => run.report(code, text, ""), staysHere).findings.join();
       expect(found(false), code).not.to.include(pin);
@@ -36,13 +36,24 @@ describe("a published finding", () => {
 
   it("names the cause, and our own files and units", () => {
     const { findings } = reportAfter((run) => {
-      run.report("FILE_MISSING", `pinSource in /etc/thsm/client.toml names ${pin}`, "");
+      run
+        .of("client")
+        .report("FILE_MISSING", `pinSource in /etc/thsm/client.toml names ${pin}`, "");
       run.report("UNIT", publicly`${"thsm-archive.timer"} of ${"ns"} has logged ${pin}`, "");
     });
     expect(findings).to.deep.equal([
-      "machine-fault FILE_MISSING a file that a configuration names does not exist (FILE_MISSING, pinSource, client.toml)",
+      "machine-fault FILE_MISSING a file that the client needs does not exist (FILE_MISSING, pinSource, client.toml)",
       "unit-fault UNIT thsm-archive.timer of ns has logged …",
     ]);
+  });
+
+  it("names the part whose disk is full, and what that does to a rollover", () => {
+    const { findings } = reportAfter((run) => {
+      run.of("node").report("DISK_FULL", "/a", "");
+      run.of("backups").report("DISK_FULL", "/b", "");
+    });
+    expect(findings[0]).to.include("disk space for the node");
+    expect(findings[1]).to.include("a rollover stops its zone");
   });
 
   it("names a server of the roster as release 0.4.0 expects it", () => {

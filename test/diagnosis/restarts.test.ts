@@ -6,9 +6,12 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
 import { sealCredential, sealDropIn } from "../../src/deployment/layouts.js";
+import { reportWarnings } from "../../src/diagnosis/host/cluster-view.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
-import { runNatsServerCheck } from "../../src/diagnosis/host/programs.js";
+import { loadModule, runNatsServerCheck } from "../../src/diagnosis/host/programs.js";
 import { checkReplaced } from "../../src/diagnosis/host/replaced-files.js";
+import { applyCommand, reportDown, type Service } from "../../src/diagnosis/host/service.js";
+import { currentUser } from "../../src/process/users.js";
 import { checkSeal } from "../../src/diagnosis/host/seal-check.js";
 import { checkServices, parseUnits } from "../../src/diagnosis/host/units.js";
 
@@ -85,6 +88,68 @@ describe("the doctor's look at services", () => {
     expect(await after(Date.now() - 60_000, new DoctorRun("failure"))).to.deep.equal([]);
   });
 
+  it("names a removed module once, and advises no restart", async () => {
+    const file = join(root, "libthsm-pkcs11.so");
+    copyFileSync("/bin/cat", file);
+    const pid = await start(file);
+    rmSync(file);
+    const run = new DoctorRun("report");
+    await loadModule(run, file);
+    await checkServices(run, parseUnits(`Id=knot.service\nActiveState=active\nMainPID=${pid}`), 0);
+    expect(warningsOf(run)).to.deep.equal(["module-config MODULE"]);
+    expect(run.findings[0]?.text).to.include("do not restart");
+  });
+
+  it("withholds a restart beside a fault that makes it unsafe, but not beside a risk", () => {
+    const [run, restart] = [new DoctorRun(), "systemctl restart knot"];
+    run.reportAs("restart-needed", "RESTART_NEEDED", "replaced", restart);
+    run.report("KNOT_ZONE", "late", restart);
+    run.reportRisk("SETTING_WRONG", "risky", "edit");
+    const commands = (): string[] => run.findings.map(({ command }) => command.split("    #")[0]!);
+    expect(commands()).to.deep.equal([restart, restart, "edit"]);
+    run.report("PIN_LOCKED", "locked", "unlock");
+    expect(commands()).to.deep.equal(["thsm doctor", "thsm doctor", "edit", "unlock"]);
+    expect(warningsOf(run).join()).not.to.include("restart-needed");
+  });
+
+  it("restarts a node, but no signer, while the quorum is lost", () => {
+    const run = new DoctorRun();
+    run.of("signer").report("KNOT_ZONE", "late", "systemctl restart knot");
+    run.of("nodeProcess").report("NODE_AWAY", "down", "systemctl restart thsm-node@node");
+    reportWarnings(run, { findings: [{ code: "key-without-quorum", text: "too few" }] });
+    expect(run.findings[0]?.command).to.match(/^thsm doctor /);
+    expect(run.findings[1]?.command).to.match(/^systemctl /);
+  });
+
+  for (const [settings, cause] of [
+    ["MemoryDenyWriteExecute=yes", "MemoryDenyWriteExecute"],
+    ["Result=signal\nExecMainStatus=31\nDropInPaths=/etc/strict.conf", "/etc/strict.conf"],
+  ] as const) {
+    it(`blames ${cause} for a node's crashes, and advises no useless restart`, async () => {
+      const [run, unit] = [new DoctorRun(), "thsm-node@node.service"];
+      const service: Service = { program: "thsm-node", configFile: "", unit, running: [] };
+      reportDown(run, service, currentUser(), "down", undefined, false);
+      await checkServices(run, parseUnits(`Id=${unit}\nActiveState=failed\n${settings}`), 0);
+      expect(run.findings[0]?.command).to.match(/^thsm doctor /);
+      expect(run.findings[1]?.text).to.include(cause);
+    });
+  }
+
+  it("names the path of a nats-server that is not on the PATH", () => {
+    const program = (process.env["THSM_NATS_SERVER"] = put("nats-server"));
+    const service = { program: "nats-server", configFile: put("server.conf"), running: [{}] };
+    expect(applyCommand(service as unknown as Service, currentUser())).to.include(`${program} -t`);
+  });
+
+  it("does not quote a job's success as its failure", async () => {
+    put("journalctl", "#!/bin/sh\necho the latest audit had 2 findings\necho backups copied: 1");
+    const [run, path] = [new DoctorRun(), process.env["PATH"]];
+    process.env["PATH"] = root;
+    const unit = "Id=thsm-archive.service\nActiveState=failed\nInvocationID=1\nExecMainStatus=3";
+    await checkServices(run, parseUnits(unit), 0).finally(() => (process.env["PATH"] = path));
+    expect(run.findings[0]?.text).to.include("2 findings").and.not.include("backups copied");
+  });
+
   it("tells whether the TPM would unseal a node, or that this is unknown", () => {
     const timer = "Id=thsm-seal-check@node.timer\nActiveState=active\n\n";
     const failed = (result: string, status: number): string =>
@@ -125,11 +190,9 @@ describe("the doctor's look at services", () => {
   it("does not take a lack of file descriptors for a wrong setting", async () => {
     const run = new DoctorRun();
     const cause = Object.assign(new Error("too many open files"), { code: "EMFILE" });
-    await run.about("login-impossible", () =>
-      run.attempt("SETTING_WRONG", "edit", () =>
-        Promise.reject(new Error("cannot read", { cause })),
-      ),
-    );
+    await run
+      .of("pinCounter")
+      .attempt("SETTING_WRONG", "edit", () => Promise.reject(new Error("cannot read", { cause })));
     expect(warningsOf(run)).to.deep.equal(["unchecked UNCHECKED"]);
   });
 });

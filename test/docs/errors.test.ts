@@ -4,7 +4,7 @@ import { expect } from "chai";
 import { adviceFor, type Advice } from "../../src/audit/checks/advice.js";
 import { severities, type Severity } from "../../src/audit/checks/findings.js";
 import { zoneAdvice } from "../../src/audit/questions/zone-advice.js";
-import { doctorCodes } from "../../src/diagnosis/doctor-codes.js";
+import { doctorCodes, faults, warningCodes } from "../../src/diagnosis/faults.js";
 import { errorAdvice } from "../../src/error-advice.js";
 import { HsmError, type HsmErrorCode } from "../../src/errors.js";
 import { ckr } from "../../src/pkcs11-bridge/ckr.js";
@@ -103,7 +103,17 @@ describe(page, () => {
 
   it("has what thsm doctor finds", async () => {
     await expectTables(page, {
-      "findings of thsm doctor": adviceTable(Object.entries(doctorCodes)),
+      "findings of thsm doctor": adviceTable(doctorCodes.map((code) => [code, faults[code]])),
+    });
+  });
+
+  it("has the warnings of thsm status beside it", async () => {
+    const rows = warningCodes.toSorted().map((code) => {
+      const { urgency, doctor = "STATUS", meaning } = faults[code];
+      return [quoted(code), urgency, quoted(doctor), meaning];
+    });
+    await expectTables("docs/reference/status.md", {
+      warnings: tableOf(["Warning", "Urgency", "Doctor's code", "Meaning"], rows),
     });
   });
 

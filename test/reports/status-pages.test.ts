@@ -52,6 +52,23 @@ describe("the warnings of the status and the dashboard", () => {
       ]);
   });
 
+  for (const [code, cause, effect] of [
+    ["machine-fault", "DISK_READ_ONLY", "node-files"],
+    ["machine-fault", "CERTIFICATE_WRONG", "report-missing"],
+    ["unit-fault", "SETTING_WRONG", "node-away"],
+  ] as const) {
+    it(`list ${effect} below ${cause}, but only on the same host`, () => {
+      const findings = [
+        { code: effect, machine: "n2", text: "effect" },
+        { code, cause, machine: "n2", text: "cause" },
+        { code: effect, machine: "n3", text: "other" },
+      ];
+      const text = formatStatus(statusWith({ findings }), false);
+      expect(text.match(/^WARNING .*/gm)).to.have.members(["WARNING cause", "WARNING other"]);
+      expect(text).to.match(/^WARNING cause\n +- effect$/m);
+    });
+  }
+
   it("call a host down only if nothing on it shows life", () => {
     const stopped = { code: "node-away", machine: "n2", text: "n2 is not running" } as const;
     expect(downOf(statusWith({ down: h2 }))).to.deep.equal(["h2.example.net"]);
@@ -89,8 +106,8 @@ describe("the warnings of the status and the dashboard", () => {
       { code: "stream-leaderless", text: "THSM_KEY" },
     ];
     expect(causesOf(statusWith({ overdue: ["ns"], findings }))).to.deep.equal([
+      "ns1.example.net! report-missing zone-unchecked",
       "cluster! stream-leaderless",
-      "ns1.example.net report-missing zone-unchecked",
     ]);
   });
 

@@ -1,7 +1,8 @@
 /** @module What `thsm status` concludes from the reports that machines make of themselves. Pure. */
 import type { Cluster } from "../../identity/cluster.js";
 import type { MachineReport } from "../../streams/machine-report.js";
-import { doubtfulCodes, hostCodes, stoppingCodes, type StatusFinding } from "../findings.js";
+import { faults, hostWarnings, warningCodes } from "../faults.js";
+import type { StatusFinding } from "../findings.js";
 import { roundedSpan } from "../../util/durations.js";
 import { withVerdict, type Standing } from "./health.js";
 import { type Deadline, type MachineStatus, type NodeStatus } from "./types.js";
@@ -33,7 +34,10 @@ export function withOwn(
     const old = published.find(({ name }) => name === fresh.name);
     if (!isPartial || old === undefined || nowMs - Date.parse(old.time) > overdueMs) return fresh;
     // Every user can check what stops all applications. A published finding has other words than a fresh one.
-    const seen = [...stoppingCodes, ...fresh.findings.map((line) => line.split(" ", 2).join(" "))];
+    const seen = [
+      ...hostWarnings("stops"),
+      ...fresh.findings.map((line) => line.split(" ", 2).join(" ")),
+    ];
     const kept = old.findings.filter((line) => !seen.some((start) => line.startsWith(`${start} `)));
     const { zones, zonesTime, zoneStates = [], zoneCount = 0 } = fresh;
     const isWhole =
@@ -120,7 +124,7 @@ export function findingsIn(report: Reported): StatusFinding[] {
 function findingsAs({ name, role, findings }: Reported, verb: string): StatusFinding[] {
   return findings.map((line) => {
     const [given, cause = "", ...words] = line.split(" ");
-    const code = hostCodes.find((one) => one === given) ?? "machine-fault";
+    const code = warningCodes.find((one) => one === given && faults[one].onHost) ?? "machine-fault";
     const text = `${role} ${name} ${verb}: ${words.join(" ")}. Run thsm doctor on its host`;
     return { code, machine: name, cause, text };
   });
@@ -245,12 +249,12 @@ export function withHostFaults(
       names.includes(machine) ? code : [],
     );
     return [...new Set(codes)].filter((code) =>
-      [...stoppingCodes, ...doubtfulCodes, "report-missing"].includes(code),
+      [...hostWarnings("stops", "may-stop"), "report-missing"].includes(code),
     );
   };
   const local = faultsOf(own);
   if (local.length > 0) {
-    const signing = local.some((code) => stoppingCodes.includes(code)) ? "fails" : "unknown";
+    const signing = local.some((code) => faults[code].onHost === "stops") ? "fails" : "unknown";
     return withVerdict(standing, signing, `this host: ${local.join(" ")}`);
   }
   const stopped = tokens.flatMap(({ clients }) => {

@@ -53,12 +53,13 @@ export async function checkClient(
   if (config === undefined) return undefined;
   const { identityFile, pinAttemptsFile = `${identityFile}.attempts`, backupDirectory } = config;
   const service = daemon && sandboxOf(daemon);
+  const counter = run.of("pinCounter");
   const checkCounter = async (): Promise<void> => {
     const directory = { path: dirname(pinAttemptsFile), setting: "for pinAttemptsFile", service };
-    if (!(await run.passes(path, () => checkDirectory(run, owner, directory)))) return;
-    await findLockHolder(run, owner, directory.path);
+    if (!(await counter.passes(path, () => checkDirectory(counter, owner, directory)))) return;
+    await findLockHolder(counter, owner, directory.path);
     const isPresent = await stat(pinAttemptsFile).then(Boolean, () => false);
-    if (isPresent) await checkSecret(run, owner, pinAttemptsFile);
+    if (isPresent) await checkSecret(counter, owner, pinAttemptsFile);
   };
   // With socket activation, systemd creates the directory when it starts the daemon.
   const isPending =
@@ -67,9 +68,7 @@ export async function checkClient(
     daemon.running.length === 0 &&
     !existsSync(dirname(pinAttemptsFile));
   if (isPending) return undefined;
-  const canCount = await run.about("login-impossible", () =>
-    run.passes(pinAttemptsFile, checkCounter),
-  );
+  const canCount = await run.passes(pinAttemptsFile, checkCounter);
   if (config.outboxDirectory !== dirname(pinAttemptsFile)) {
     const directory = { path: config.outboxDirectory, setting: "outboxDirectory", service };
     await checkDirectory(run, owner, directory);
@@ -84,7 +83,12 @@ export async function checkClient(
   if (backupDirectory !== undefined && hasCustodians) {
     const setting =
       "backupDirectory, without which no key can be generated, so a rollover stops its zone";
-    await checkDirectory(run, owner, { path: backupDirectory, setting, isCreated: true, service });
+    await checkDirectory(run.of("backups"), owner, {
+      path: backupDirectory,
+      setting,
+      isCreated: true,
+      service,
+    });
     await asOwner(owner, () => checkBackups(run, member, backupDirectory));
     for (const file of config.custodians ?? []) await checkCustodian(run, owner, file);
     // `checkCustodian` has reported a file that cannot be read.
@@ -132,8 +136,8 @@ async function checkAttempts(
       if (state.wrong === 0 || performance.now() > endMs) return state;
     }
   };
-  const state = await run.about("login-impossible", () =>
-    asOwner(owner, () => run.attempt("PIN_LOCKED", unlock, count)),
+  const state = await asOwner(owner, () =>
+    run.of("pinCounter").attempt("PIN_LOCKED", unlock, count),
   );
   if (state?.left === 0) {
     const text = publicly`the PIN is locked after ${state.wrong} wrong attempts; first find the application that tried them: its name is beside ERR_WRONG_PIN in the daemon's log`;

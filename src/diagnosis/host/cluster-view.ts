@@ -2,9 +2,8 @@
 import { sizedStreams, sizeFlagsLike } from "../../streams/settings.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import type { ClusterStatus } from "../cluster/types.js";
-import type { DoctorCode } from "../doctor-codes.js";
+import { faultOf, faults, type DoctorCode } from "../faults.js";
 import type { StatusFinding } from "../findings.js";
-import { remediesOfWarnings } from "../remedies.js";
 import type { DoctorRun } from "./doctor-run.js";
 
 /** The doctor is stricter than status, which must not warn on a busy host. */
@@ -31,36 +30,28 @@ export function reportWarnings(run: DoctorRun, view: View): void {
 /** Whether a more detailed finding names the cause. */
 function isExplained(run: DoctorRun, { code, node, machine }: StatusFinding, view: View): boolean {
   const has = (wanted: DoctorCode): boolean => run.findings.some((one) => one.code === wanted);
-  const warns = (wanted: StatusFinding["code"]): boolean =>
-    view.findings.some((one) => one.code === wanted);
+  const known = [...run.findings.map((one) => faults[one.code]), ...view.findings.map(faultOf)];
+  if (known.some(({ replaces }) => replaces?.includes(code))) return true;
+  // These depend on more than the codes.
   const isLimited = run.has("SETTING_WRONG", "max_payload");
   const explained: Partial<Record<StatusFinding["code"], boolean>> = {
-    "server-away": has("SERVER_AWAY"),
-    "client-without-token": has("TOKEN_WRONG"),
     "permission-denied": node === undefined && has("PERMISSION_MISSING"),
     "no-signing": run.findings.some((one) => one.code !== "SERVER_OLD"),
     "server-stopped": isLimited,
-    "cannot-publish": isLimited || warns("stream-missing") || warns("server-stopped"),
-    "key-destroyed": view.findings.some(({ cause }) => cause === "zone-key"),
-    "key-without-quorum": warns("request-lifetime"),
+    "cannot-publish": isLimited,
     "node-away": machine !== undefined,
   };
   return explained[code] === true;
 }
 
 function reportWarning(run: DoctorRun, finding: StatusFinding, view: View): void {
-  const { code, cause, text, node, machine, keys: [key] = [], streams: [stream] = [] } = finding;
+  const { code, text, node, machine, keys: [key] = [], streams: [stream] = [] } = finding;
   const host = machine ?? node;
-  const own =
-    remediesOfWarnings[`${code} ${cause}`] ??
-    (machine === undefined ? remediesOfWarnings[code] : undefined);
+  const { doctor = "STATUS", remedy, blocksRestart = false } = faultOf(finding);
   // A guard forbids the dealer that this remedy would use.
   const isForbidden =
     code === "resharing-limit" && view.guardedKeys?.some(({ keyId }) => keyId === key) === true;
-  const [found, usual] = (isForbidden ? undefined : own) ?? [
-    "STATUS",
-    host ? "onItsHost" : "status",
-  ];
+  const usual = (isForbidden ? undefined : remedy) ?? (host ? "onItsHost" : "status");
   // A rotation keeps all of THSM_KEY.
   const name = usual === "growStream" && stream === streamNames.keys ? "growKeys" : usual;
   const kind = sizedStreams.find((one) => streamNames[one] === stream);
@@ -85,7 +76,9 @@ function reportWarning(run: DoctorRun, finding: StatusFinding, view: View): void
     "stream-leaderless": "leader",
   };
   const subject = new Map(Object.entries(subjects)).get(code) ?? stream ?? text;
-  run.report(found, text + caveat, command, subject);
+  run
+    .of("cluster")
+    .add({ code: doctor, text: text + caveat, fix: command, blocksRestart }, subject);
 }
 
 /** The command gives a lost stream a capacity in proportion to the others, never the small default. */

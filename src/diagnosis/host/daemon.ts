@@ -88,7 +88,7 @@ export async function checkDaemon(
   });
   const isExplained = !isValid || client?.login === undefined;
   run.recordCheck(`whether the daemon answers on ${config.socket}`);
-  if (await run.about("daemon-away", async () => findFrozen(run, before))) return;
+  if (findFrozen(run.of("daemonProcess"), before)) return;
   const probe: unknown = await asOwner(owner, () => DaemonProbe.connect(config.socket)).catch(
     (error: unknown) => error,
   );
@@ -105,8 +105,13 @@ export async function checkDaemon(
     // Applications may have access even though the user of the status does not.
     const isClosed = ["EACCES", "ERR_REFUSED_BY_POLICY"].includes(codeOf(probe));
     if (run.isLight && isClosed && process.geteuid?.() !== 0) return;
-    await run.about("daemon-away", () =>
-      explainUnreachable(run, service, owner, config.socket, probe, isExplained),
+    await explainUnreachable(
+      run.of("daemonProcess"),
+      service,
+      owner,
+      config.socket,
+      probe,
+      isExplained,
     );
     return;
   }

@@ -72,7 +72,7 @@ export async function checkDirectory(
       path,
     );
   } else if (code === "ENOSPC" || code === "EDQUOT" || error === undefined) {
-    await checkSpace(run, place, code);
+    await checkSpace(run, place, code, setting);
   } else {
     run.report("FILE_MISSING", `${what}: ${reasonOf(error)}`, `namei -l ${shellQuote(path)}`, path);
   }
@@ -98,11 +98,16 @@ async function tryWriting(directory: string): Promise<void> {
 }
 
 /** `code` is that of a write that has failed. */
-export async function checkSpace(run: DoctorRun, path: string, code: string = ""): Promise<void> {
+export async function checkSpace(
+  run: DoctorRun,
+  path: string,
+  code: string = "",
+  setting?: string,
+): Promise<void> {
   const { bavail, bsize, blocks, files, ffree } = await statfs(path);
   const { point } = await mountOf("self", path);
   run.facts.disks.add(point);
-  const keep = `free some space or enlarge the disk, but delete nothing in ${path}`;
+  const keep = `free some space or enlarge the disk, but delete nothing in ${path}${setting ? ` (${setting})` : ""}`;
   const free = bavail * bsize;
   if (files > 0 && ffree < Math.min(1000, minFreeFraction * files)) {
     const text = `the file system of ${path} has only ${ffree} free inodes: remove other files, but none in ${path}`;

@@ -31,13 +31,16 @@ import { asOwner, currentUser, userNamed, type Owner } from "../../process/users
 import { isRightPin, readPin } from "./pin.js";
 import { findConfigFiles, type ConfigFile } from "./config-files.js";
 import { installedModule, loadModule, checkP11Kit, trySigning } from "./programs.js";
-import { DoctorRun, hardeningCodes, type Purpose } from "./doctor-run.js";
+import { faults } from "../faults.js";
+import { DoctorRun, type Purpose } from "./doctor-run.js";
 import { applyCommand, findService } from "./service.js";
 import { checkPlan } from "./workstation.js";
 import { forecastDisks } from "./disk-forecast.js";
 import { checkUnits } from "./units.js";
 import { clockLimitMs, reportWarnings } from "./cluster-view.js";
 import { runJob } from "../jobs/run-job.js";
+
+const memberRoles = ["node", "client", "auditor", "operator"] as const;
 
 export interface DoctorOptions {
   readonly pinFile?: string;
@@ -74,12 +77,13 @@ export async function examine(
       "found no readable Threshold HSM configuration in /etc/thsm and /etc/nats: run this command as root, specify a file, or see docs/install/install.md";
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  for (const path of pathsOf("server")) await run.passes(path, () => checkNatsServer(run, path));
+  for (const path of pathsOf("server"))
+    await run.passes(path, () => checkNatsServer(run.of("server"), path));
   for (const path of pathsOf("plan")) await run.passes(path, () => checkPlan(run, path));
   const daemons: Daemon[] = [];
   for (const path of pathsOf("daemon")) {
     await run.passes(path, async () => {
-      const one = await readDaemon(run, path);
+      const one = await readDaemon(run.of("daemon"), path);
       if (one !== undefined && (purpose === "doctor" || isDaemonExpected(one))) daemons.push(one);
     });
   }
@@ -88,28 +92,28 @@ export async function examine(
   for (const path of new Set([...pathsOf("member"), ...clientFiles])) {
     const daemon = daemons.find(({ clientFile }) => clientFile === path);
     await run.passes(path, async () => {
-      const one = await checkMember(run, path, daemon);
+      // A damaged configuration does not show its role.
+      const role = memberRoles.find((one) => basename(path) === `${one}.toml`);
+      const one = await checkMember(run.of(role ?? "host"), path, daemon);
       if (one !== undefined) examined.push(one);
     });
   }
   const clientOf = (daemon: Daemon | undefined): Examined | undefined =>
-    examined.find(({ member, isClient }) =>
-      daemon ? member.path === daemon.clientFile : isClient,
-    );
+    examined.find((one) => (daemon ? one.member.path === daemon.clientFile : one.isClient));
   for (const daemon of daemons) {
     const client = clientOf(daemon);
     const isGood = client !== undefined && client.isGood && client.isConnected;
-    await run.passes("the daemon", () => checkDaemon(run, daemon, client?.member, isGood));
+    await run.passes("the daemon", () =>
+      checkDaemon(run.of("daemon"), daemon, client?.member, isGood),
+    );
   }
 
   const [daemon] = daemons;
   const client = clientOf(daemon);
   const hasKnot = pathsOf("knot").includes(usualKnotConfig());
   const modules = purpose === "doctor" || daemon !== undefined ? pathsOf("module") : [];
-  const moduleConfig = await run.about("module-config", () =>
-    run.withRestart(hasKnot ? knotRestart : undefined, () =>
-      checkModule(run, modules, daemons, clientOf, options),
-    ),
+  const moduleConfig = await run.withRestart(hasKnot ? knotRestart : undefined, () =>
+    checkModule(run.of("module"), modules, daemons, clientOf, options),
   );
   const components = {
     client: client?.member,
@@ -122,29 +126,27 @@ export async function examine(
   const isRelevant = named.length > 0 || client !== undefined || moduleConfig !== undefined;
   const signersOf = (kind: ConfigFile["kind"]): string[] => (isRelevant ? pathsOf(kind) : []);
   const [applications, knots]: [Application[], Knot[]] = [[], []];
-  const pin = await run.about("knot-fault", async () => {
-    const member = client?.member;
-    const settings = member ? await readZoneSettings(run, member) : new ZoneSettings();
-    const namerOf = (path: string): Owner | undefined =>
-      member && configFiles.every((one) => one.path !== path)
-        ? readerFor(run, settingsFileOf(member))
-        : undefined;
-    await run.passes("the DNS software's configuration", async () => {
-      for (const path of new Set([signersOf("knot"), settings.knot ?? []].flat())) {
-        const knot = await knotOf(run, path, daemon?.config?.allowSha1, namerOf(path));
-        if (knot !== undefined) knots.push(knot);
-        applications.push(...[...(knot?.keystores.values() ?? [])].flatMap((one) => one ?? []));
-      }
-      for (const path of signersOf("opendnssec"))
-        applications.push(...(await openDnssecOf(run, path)));
-    });
-    const found = await checkApplications(run, applications, components, options);
-    const others: Signer[] = [];
-    for (const path of new Set([signersOf("bind"), settings.bind ?? []].flat()))
-      others.push(...(await bindOf(run, path, namerOf(path))));
-    await checkZones(run, member, settings, { knots, others }, options.forgetZone);
-    return found;
+  const signer = run.of("signer");
+  const member = client?.member;
+  const settings = member ? await readZoneSettings(signer, member) : new ZoneSettings();
+  const namerOf = (path: string): Owner | undefined =>
+    member && configFiles.every((one) => one.path !== path)
+      ? readerFor(signer, settingsFileOf(member))
+      : undefined;
+  await signer.passes("the DNS software's configuration", async () => {
+    for (const path of new Set([signersOf("knot"), settings.knot ?? []].flat())) {
+      const knot = await knotOf(signer, path, daemon?.config?.allowSha1, namerOf(path));
+      if (knot !== undefined) knots.push(knot);
+      applications.push(...[...(knot?.keystores.values() ?? [])].flatMap((one) => one ?? []));
+    }
+    for (const path of signersOf("opendnssec"))
+      applications.push(...(await openDnssecOf(signer, path)));
   });
+  const pin = await checkApplications(signer, applications, components, options);
+  const others: Signer[] = [];
+  for (const path of new Set([signersOf("bind"), settings.bind ?? []].flat()))
+    others.push(...(await bindOf(signer, path, namerOf(path))));
+  await checkZones(signer, member, settings, { knots, others }, options.forgetZone);
   run.facts.hasApplication =
     applications.length + run.facts.zones.length > 0 || hasApplicationUsers();
   if (options.sign !== undefined) await sign(run, client, pin ?? client?.pin, options.sign);
@@ -152,7 +154,7 @@ export async function examine(
     await run.passes("the systemd units", () => checkUnits(run));
   if (named.length === 0) await forecastDisks(run);
   if (!run.isLight) await viewCluster(run, examined);
-  if (run.findings.every(({ code }) => hardeningCodes.has(code)))
+  if (run.findings.every(({ code }) => faults[code].isRisk))
     for (const line of run.logged) run.note(line);
   return run;
 }
@@ -194,7 +196,7 @@ async function checkMember(
   if (member === undefined) return undefined;
   const { file, login, owner, service } = member;
   if (file.dataDir !== undefined) {
-    await checkNode(run, member, file.dataDir, service);
+    await checkNode(run.of("node"), member, file.dataDir, service);
     return undefined;
   }
   const isClient =
@@ -204,7 +206,9 @@ async function checkMember(
   let pinSource: string | undefined;
   const isGood = await run.passes(path, async () => {
     if (isClient)
-      pinSource = await run.withRestart(restart, () => checkClient(run, member, daemon && service));
+      pinSource = await run.withRestart(restart, () =>
+        checkClient(run.of("client"), member, daemon && service),
+      );
     if (login?.role === "node")
       run.report("SETTING_WRONG", `${path}: dataDir is missing`, edit(path));
   });

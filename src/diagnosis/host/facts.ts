@@ -14,13 +14,12 @@ import {
   type MachineReport,
 } from "../../streams/machine-report.js";
 import { oneLine } from "../../util/one-line.js";
-import type { DoctorCode } from "../doctor-codes.js";
+import type { DoctorCode, PartName, WarningCode } from "../faults.js";
 import { existsSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { installedConfig, layouts, reportTimer } from "../../deployment/layouts.js";
 import { bundleName } from "../../deployment/bundle.js";
-import type { WarningCode } from "../findings.js";
 import { listText } from "../../util/key-groups.js";
 import { zoneKeyName } from "../key-names.js";
 import { plainZone, zoneFieldsOf } from "./zone-lines.js";
@@ -31,6 +30,7 @@ import { publicText, type Wording } from "./public-text.js";
 export interface HostWarning extends Wording {
   readonly warning: WarningCode;
   readonly code: DoctorCode;
+  readonly part?: PartName;
 }
 
 /** A member or NATS server that is configured on this host. */

@@ -29,6 +29,11 @@ export function effectOf(fix: Fix): "rewrites" | "inspects" | undefined {
   return typeof fix === "string" ? undefined : fix.effect;
 }
 
+export function restarts(fix: Fix): boolean {
+  const [command = ""] = commandOf(fix).split(commentMark);
+  return command.includes("systemctl restart ");
+}
+
 /** A command that only inspects a path stays what it is. */
 export function rewriting(fix: Fix): Fix {
   return typeof fix === "string" ? { command: fix, effect: "rewrites" } : fix;

@@ -19,7 +19,7 @@ import {
 } from "../../process/users.js";
 import { isRightPin, readPin, type Pin } from "./pin.js";
 import { readProc } from "./processes.js";
-import { installedModule, loadModule, packagedModule } from "./programs.js";
+import { installedModule, loadModule, moduleName, packagedModule } from "./programs.js";
 import type { Daemon } from "./daemon.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { startCommand } from "./service.js";
@@ -49,7 +49,10 @@ export async function checkApplication(
     return undefined;
   }
   run.user = user;
-  if (module !== undefined) {
+  if (module === packagedModule && !existsSync(module)) {
+    const text = `${name} cannot load ${module}, which does not exist`;
+    run.report("MODULE", text, run.remedy("reinstallModule"), moduleName);
+  } else if (module !== undefined) {
     const hint =
       module === packagedModule
         ? run.remedy("reinstallModule")

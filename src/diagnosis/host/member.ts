@@ -245,10 +245,8 @@ export async function checkLogin(
     servers.map(async (server) => run.isLight || (await checkLink(run, server))),
   );
   const usable = servers.filter((_, i) => areUsable[i]);
-  return await run.about("server-away", async () => {
-    const logins = await checkServers(run, owner, login, usable, unreachable);
-    for (const one of run.isLight ? [] : unreachable)
-      await checkPath(run, owner, one, servers, service.running[0]?.pid);
-    return logins;
-  });
+  const logins = await checkServers(run.of("connection"), owner, login, usable, unreachable);
+  for (const one of run.isLight ? [] : unreachable)
+    await checkPath(run.of("connection"), owner, one, servers, service.running[0]?.pid);
+  return logins;
 }

@@ -76,9 +76,12 @@ export async function checkNatsServer(run: DoctorRun, path: string): Promise<voi
     return;
   }
   const address = `${["", "0.0.0.0", "[::]"].includes(host) ? "127.0.0.1" : host}:${port}`;
-  await run.about("server-away", () =>
-    checkProcess(run, config, service, owner, { address, port, isValid, hasStore }),
-  );
+  await checkProcess(run.of("serverProcess"), config, service, owner, {
+    address,
+    port,
+    isValid,
+    hasStore,
+  });
 }
 
 async function checkProcess(
@@ -96,7 +99,7 @@ async function checkProcess(
   if (findFrozen(run, service)) return;
   // The status greets the server, and sees its routes and streams.
   if (run.isLight && service.running.length > 0) {
-    await run.about("machine-fault", () => checkRunningService(run, service, owner));
+    await checkRunningService(run.of("server"), service, owner);
     return;
   }
   run.recordCheck(`the NATS server ${address}`);

@@ -10,6 +10,9 @@ import { shellQuote } from "./fix-commands.js";
 import { runToEnd } from "./programs.js";
 import { changedSince } from "./service.js";
 
+/** V8 raises SIGTRAP if it is denied memory, and a filter of system calls sends SIGSYS. */
+const sandboxCrash = /^(signal|core-dump) (5|31)$/;
+
 /** `unit` has the properties from `systemctl show`. */
 export async function checkNextStart(
   run: DoctorRun,
@@ -18,7 +21,12 @@ export async function checkNextStart(
   startedMs: number,
 ): Promise<void> {
   const fail = (fault: string, command: string): void =>
-    run.report("UNIT", publicly`${name} could not start again, because ${fault}`, command);
+    run.add({
+      code: "UNIT",
+      ...publicly`${name} could not start again, because ${fault}`,
+      fix: command,
+      blocksRestart: true,
+    });
   const [, program] =
     /path=(\/\S+\/(?:thsm-[\w-]+|nats-server)) /.exec(unit.get("ExecStart") ?? "") ?? [];
   // A light run has just started from the same package and Node.js.
@@ -45,12 +53,28 @@ export async function checkNextStart(
       `diff /etc/${database}- /etc/${database}    # put the line back, with the id that the service's files have`,
     );
   }
-  if (unit.get("ActiveState") !== "active") return;
+  const quoted = shellQuote(name);
+  if (unit.get("MemoryDenyWriteExecute") === "yes" && name !== "thsm-nats.service") {
+    const text = publicly`${name} cannot start with MemoryDenyWriteExecute, because Node.js compiles code at run time`;
+    const fix = `systemctl edit ${quoted}    # under [Service], set MemoryDenyWriteExecute=no`;
+    return run.reportAs("unit-fault", "SETTING_WRONG", text, fix);
+  }
+  const overrides = await overridesOf(name, unit);
+  if (unit.get("ActiveState") !== "active") {
+    if (
+      overrides.length === 0 ||
+      !sandboxCrash.test(`${unit.get("Result")} ${unit.get("ExecMainStatus")}`)
+    )
+      return;
+    const text = publicly`${name} crashes with unit settings that are not the package's (${overrides.join(", ")})`;
+    const fix = `systemctl cat ${quoted}    # remove the added restrictions, and start it again`;
+    return run.reportAs("unit-fault", "SETTING_WRONG", text, fix);
+  }
   // Only a start shows whether a service can run with settings that are not the package's.
-  const changed = await changedSince(await overridesOf(name, unit), startedMs);
+  const changed = await changedSince(overrides, startedMs);
   if (changed.length === 0) return;
   const text = publicly`${changed.join(", ")} changed after ${name} started, so nobody knows whether it can start again: restart it while you watch, and while the status has no other warning`;
-  run.report("UNIT", text, `systemctl daemon-reload && systemctl restart ${shellQuote(name)}`);
+  run.report("UNIT", text, `systemctl daemon-reload && systemctl restart ${quoted}`);
 }
 
 /** Includes the files that systemd has not loaded yet. */

@@ -83,10 +83,8 @@ export async function checkNode(
     if (failure === undefined && service.unit !== undefined && existsSync(sealDropIn(service.unit)))
       run.note(`node ${name} is sealed: if it does not start, run thsm node seal --check`);
     const state = `node ${name} ${isRunning ? "exits after each start" : "is not running"}`;
-    await run.about("node-away", async () =>
-      reportDown(run, service, owner, state, failure, !isValid || isBlocked, name),
-    );
-  } else if (!(await run.about("node-away", async () => findFrozen(run, service)))) {
+    reportDown(run.of("nodeProcess"), service, owner, state, failure, !isValid || isBlocked, name);
+  } else if (!findFrozen(run.of("nodeProcess"), service)) {
     await checkProcess(run, member, dataDir, service, {
       isHeld,
       isUsable: isValid && isConnected,

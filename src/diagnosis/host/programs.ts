@@ -17,7 +17,7 @@ import { open } from "../../process/files.js";
 import { findProgram } from "../../process/find-program.js";
 import { hasAgent } from "../../deployment/layouts.js";
 import { harmlessEnvironment, isImpersonating } from "../../process/users.js";
-import type { DoctorCode } from "../doctor-codes.js";
+import type { DoctorCode } from "../faults.js";
 import { confirmCommand } from "../../approvals/requests.js";
 import { edit, shellQuote, type Fix } from "./fix-commands.js";
 import type { DoctorRun } from "./doctor-run.js";
@@ -27,6 +27,7 @@ const programs = join(packageFolder, "dist/programs");
 const installed = join(packageFolder, "dist/module/libthsm-pkcs11.so");
 const p11KitEntry = "/usr/share/p11-kit/modules/threshold-hsm.module";
 const machine = process.arch === "arm64" ? "aarch64" : "x86_64";
+export const moduleName = "libthsm-pkcs11.so";
 export const packagedModule: string = `/usr/lib/${machine}-linux-gnu/pkcs11/libthsm-pkcs11.so`;
 
 export interface ProgramResult {
@@ -170,16 +171,20 @@ export async function trySigning(
   run.report("SIGNING", text, isPolicy ? `thsm key show ${shellQuote(key)}` : "thsm status");
 }
 
+/** The packages' server is not on the PATH. */
+export function natsServerFor(configFile: string): string | undefined {
+  return hasAgent(configFile) && existsSync(packagedServer)
+    ? packagedServer
+    : process.env["THSM_NATS_SERVER"] || findProgram("nats-server");
+}
+
 /** Validates the configuration with `nats-server -t`. */
 export async function runNatsServerCheck(
   run: DoctorRun,
   configFile: string,
   command: Fix,
 ): Promise<void> {
-  const program =
-    hasAgent(configFile) && existsSync(packagedServer)
-      ? packagedServer
-      : process.env["THSM_NATS_SERVER"] || findProgram("nats-server");
+  const program = natsServerFor(configFile);
   if (program === undefined) {
     run.note(`did not check the syntax of ${configFile}: nats-server is not on the PATH`);
     return;
@@ -212,7 +217,12 @@ export async function loadModule(
     out.trim() ||
     `a process that loads it ${code === null ? "crashes" : `exits with code ${code}`}`;
   if (!isLoaded)
-    run.report("MODULE", `applications cannot load ${file}: ${why}`, run.remedy("reinstallModule"));
+    run.report(
+      "MODULE",
+      `applications cannot load ${file}: ${why}`,
+      run.remedy("reinstallModule"),
+      basename(file),
+    );
   return isLoaded;
 }
 

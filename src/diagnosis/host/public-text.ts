@@ -1,6 +1,6 @@
 /** @module The text of a finding that may leave its host. A full text may quote a file, and so a misplaced PIN or TSIG key. */
 import { errorAdvice } from "../../error-advice.js";
-import { doctorCodes, type DoctorCode } from "../doctor-codes.js";
+import { faults, parts as hostParts, type DoctorCode, type PartName } from "../faults.js";
 
 /** A text whose constant parts are known. */
 export interface Wording {
@@ -8,7 +8,7 @@ export interface Wording {
   readonly template?: { readonly parts: TemplateStringsArray; readonly values: readonly string[] };
 }
 
-/** Tags a finding's text, so that a report has its constant parts instead of the meaning of its code. */
+/** Tags a finding's text, so that a report has its constant parts instead of the fixed text of its code. */
 export function publicly(parts: TemplateStringsArray, ...given: unknown[]): Wording {
   const values = given.map(String);
   return { text: String.raw({ raw: parts }, ...values), template: { parts, values } };
@@ -27,7 +27,12 @@ function namesIn(text: string): string[] {
 
 /** `checked` are words that the cluster knows already. Other values appear only as the fixed names in them. */
 export function publicText(
-  { code, text, template }: Wording & { readonly code: DoctorCode },
+  {
+    code,
+    text,
+    template,
+    part = "host",
+  }: Wording & { readonly code: DoctorCode; readonly part?: PartName },
   checked: ReadonlySet<string>,
 ): string {
   const shown = (value: string): string =>
@@ -36,6 +41,8 @@ export function publicText(
   // Status finds the address by these words.
   const [server = "", address = ""] = /NATS server (\S+:\d+)/.exec(text) ?? [];
   const names = [code, ...(checked.has(address) ? [server] : []), ...namesIn(text)];
-  const meaning = doctorCodes[code].meaning.replaceAll(/`|\.( .*)?$/g, "");
+  const meaning =
+    faults[code].remote?.replace("{}", hostParts[part].name) ??
+    faults[code].meaning.replaceAll(/`|\.( .*)?$/g, "");
   return `${meaning.replace(/^(?!Knot|NATS)./, (first) => first.toLowerCase())} (${names.join(", ")})`;
 }

@@ -1,10 +1,12 @@
 /** @module Whether a process still runs code that an upgrade has replaced on the disk. */
+import { existsSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
-import { basename } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { codeOf, reasonOf } from "../../errors.js";
 import type { DoctorRun } from "./doctor-run.js";
 import type { Fix } from "./fix-commands.js";
 import { readProc } from "./processes.js";
+import { moduleName } from "./programs.js";
 import { publicly } from "./public-text.js";
 
 export interface Loaded {
@@ -38,10 +40,16 @@ export async function checkReplaced(run: DoctorRun, loaded: Loaded): Promise<voi
   }
   const mapped = Array.from(maps.matchAll(deletedCode), ([, file = ""]) => file);
   const files = isForeign
-    ? mapped.filter((file) => basename(file).startsWith("libthsm-pkcs11.so"))
+    ? mapped.filter((file) => basename(file).startsWith(moduleName))
     : [...mapped, ...(await replacedScript(pid, startedMs))];
   if (files.length === 0) return;
-  const text = publicly`${name} runs code that has been replaced on the disk (${[...new Set(files)].join(", ")}): restart it, on one machine at a time (docs/install/upgrade.md, “Routine updates”)`;
+  // dpkg renames a file before it deletes it.
+  if (isForeign && files.every((file) => !existsSync(join(dirname(file), moduleName)))) {
+    const text = publicly`the PKCS#11 module has been removed, and ${name} can sign only until it stops: do not restart it`;
+    run.withdraw("MODULE", moduleName);
+    return run.of("module").report("MODULE", text, run.remedy("reinstallModule"), moduleName);
+  }
+  const text = publicly`${name} runs code that has been replaced on the disk (${[...new Set(files)].join(", ")}): see docs/install/upgrade.md, “Routine updates”`;
   run.reportAs("restart-needed", "RESTART_NEEDED", text, restart, `process ${pid}`);
 }
 

@@ -16,6 +16,9 @@ const maxNotes = 5;
 const [warnLevel, errorLevel] = [40, 50];
 /** Other checks try the connection and the streams, and report their present state. */
 const triedAnyway = /ERR_BROKER_UNREACHABLE|ERR_ABORTED/;
+/** A job's last line may be about a step that has succeeded. */
+const failureWords =
+  /^thsm[\w-]*: |error|fail|cannot|could not|denied|no agent|no such|[1-9]\d* findings/i;
 
 /** Returns no lines if neither source exists. */
 export async function readLog(
@@ -33,10 +36,13 @@ async function readJournal(match: string): Promise<string[]> {
   return (await runProgram(journalctl, args)).out.trim().split("\n");
 }
 
-/** The first line of one run of a unit that has an error code or an audit finding, or else its last line. */
+/** The first line of one run of a unit that has an error code or an audit finding, or else that reads like a failure. */
 export async function failureLineOf(invocation: string): Promise<string | undefined> {
   const lines = invocation === "" ? [] : await readJournal(`_SYSTEMD_INVOCATION_ID=${invocation}`);
-  return lines.find((line) => /\b(ERR|AUDIT)_[A-Z]/.test(line)) ?? lines.at(-1);
+  return (
+    lines.find((line) => /\b(ERR|AUDIT)_[A-Z]/.test(line)) ??
+    lines.find((line) => failureWords.test(line))
+  );
 }
 
 /**

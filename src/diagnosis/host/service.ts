@@ -4,10 +4,11 @@ import { setTimeout as delay } from "node:timers/promises";
 import { adviceFor } from "../../error-advice.js";
 import { failureFileOf, recoveredMs } from "../../process/last-failure.js";
 import { readSmallFile } from "../../util/small-file.js";
-import type { DoctorCode } from "../doctor-codes.js";
+import type { DoctorCode } from "../faults.js";
 import { chain, lasting, runAs, shellQuote, type Fix } from "./fix-commands.js";
 import { asOwner, type Owner } from "../../process/users.js";
 import { checkMemory, ownProcesses, processesOf, readProc, type Running } from "./processes.js";
+import { natsServerFor } from "./programs.js";
 import { publicly } from "./public-text.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { checkReplaced, startMarginMs } from "./replaced-files.js";
@@ -79,6 +80,10 @@ export function sandboxOf({
   return first && { pid: first.pid, unit };
 }
 
+function executable(program: Service["program"], configFile: string): string {
+  return shellQuote((program === "nats-server" && natsServerFor(configFile)) || program);
+}
+
 export function startCommand(
   { program, configFile, unit, running }: Service,
   owner: Owner,
@@ -86,7 +91,7 @@ export function startCommand(
   if (unit !== undefined) {
     return `systemctl restart ${program === "thsm-pkcs11d" ? `${unit}.socket ` : ""}${unit}`;
   }
-  const start = `${runAs(owner)}${program} --config ${shellQuote(configFile)}`;
+  const start = `${runAs(owner)}${executable(program, configFile)} --config ${shellQuote(configFile)}`;
   const [first] = running;
   return first === undefined ? start : `kill ${first.pid}    # and when it has exited: ${start}`;
 }
@@ -99,7 +104,7 @@ export function applyCommand(service: Service, owner: Owner): Fix | undefined {
   const { program, configFile, running } = service;
   if (running.length === 0) return undefined;
   const flags = program === "nats-server" ? "-t -c" : "--check-files --config";
-  const check = `${runAs(owner)}${program} ${flags} ${shellQuote(configFile)}`;
+  const check = `${runAs(owner)}${executable(program, configFile)} ${flags} ${shellQuote(configFile)}`;
   return chain(program === "thsm-pkcs11d" ? "" : check, startCommand(service, owner));
 }
 

@@ -17,7 +17,7 @@ import { failureLineOf } from "./service-log.js";
 export type Unit = ReadonlyMap<string, string>;
 
 const properties =
-  "Id,InvocationID,MainPID,ExecMainStatus,ExecStart,User,Group,NextElapseUSecRealtime,DropInPaths,FragmentPath,LoadState,ActiveState,UnitFileState,Result,Unit,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic";
+  "Id,InvocationID,MainPID,ExecMainStatus,ExecStart,User,Group,MemoryDenyWriteExecute,NextElapseUSecRealtime,DropInPaths,FragmentPath,LoadState,ActiveState,UnitFileState,Result,Unit,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic";
 /** The longest period of a timer is a day. */
 const overdueMs = 3 * dayMs;
 const tmpfsMagic = 0x01_02_19_94;
@@ -79,7 +79,10 @@ export async function checkServices(
       await checkReplaced(run, { name, pid, startedMs, restart, isForeign });
     if (state !== "failed" || isForeign || name.startsWith("thsm-seal-check@")) continue;
     const line = await failureLineOf(unit.get("InvocationID") ?? "");
-    const text = publicly`${name} has failed (${unit.get("Result")}); it logged: ${line || "nothing"}`;
+    const hasFindings = name === "thsm-archive.service" && unit.get("ExecMainStatus") === "3";
+    const text = hasFindings
+      ? publicly`${name} has failed, because the audit of the archive has findings, as after the loss of its volume; it logged: ${line ?? "no error"}`
+      : publicly`${name} has failed (${unit.get("Result")}); it logged: ${line ?? "no error"}`;
     run.report(
       "UNIT",
       text,
@@ -124,7 +127,7 @@ export function judgeUnits(run: DoctorRun, units: ReadonlyMap<string, Unit>, now
   for (const [name, code] of run.facts.units) {
     const [unit, quoted] = [units.get(name), shellQuote(name)];
     const report = (text: Wording, command: string): void =>
-      run.reportAs("unit-fault", code, text, command, name);
+      run.add({ warning: "unit-fault", code, ...text, fix: command, blocksRestart: false }, name);
     const [boot, load] = [unit?.get("UnitFileState"), unit?.get("LoadState")];
     // The programs may run under another service manager.
     if (unit === undefined || load === "not-found") continue;

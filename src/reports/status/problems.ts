@@ -1,5 +1,5 @@
 /** @module Groups the warnings by host, and puts those that follow from one cause below it. Pure. */
-import { doubtfulCodes, stoppingCodes } from "../../diagnosis/findings.js";
+import { faultOf } from "../../diagnosis/faults.js";
 import type { ClusterStatus, StatusFinding } from "../../diagnosis/index.js";
 import { roundedSpan } from "../../util/durations.js";
 import { groupKeys } from "../../util/key-groups.js";
@@ -24,29 +24,9 @@ export interface ProblemGroup {
 
 interface Placed extends StatusFinding {
   readonly resident: Resident | undefined;
+  readonly explains: readonly string[];
   readonly isUrgent: boolean;
 }
-
-/** Any other code can wait, including those of later releases. */
-const urgentCodes: ReadonlySet<string> = new Set([
-  ...stoppingCodes,
-  ...doubtfulCodes,
-  "no-signing",
-  "zone-failing",
-  "zone-expiring",
-  "key-needs-restore",
-  "key-without-quorum",
-  "key-without-client",
-  "key-destroyed",
-  "client-without-token",
-  "stream-missing",
-  "stream-leaderless",
-  "stream-full",
-]);
-/** These are urgent only if too few nodes or servers remain. */
-const nodeOutages = /^(node-(away|halted|disk-full|behind|stalled|blamed)|share-unusable)$/;
-const serverOutages = /^(server-(away|stopped)|replica-damaged)$/;
-const signsOfDeath = /^((node|server|daemon)-away|agent-down|report-missing|zone-unchecked)$/;
 
 /** The most urgent first. `status` is absent while NATS is unreachable. */
 export function problemsOf(
@@ -60,13 +40,14 @@ export function problemsOf(
     .map((one): Placed => ({
       ...one,
       resident: residentFor(one, residents),
+      explains: faultOf(one).explains ?? [],
       isUrgent: cannotWait(one, status),
     }));
   const groups = [...hosts, undefined].map((host): ProblemGroup => {
     const own = placed.filter(({ resident }) =>
       resident ? host?.residents.includes(resident) === true : host === undefined,
     );
-    const problems = groupKeys(own, (one) => causeOf(one, host))
+    const problems = groupKeys(own, (one) => causeOf(rootOf(one, own), host))
       .map(([cause, same]) =>
         host && status && cause === "down" ? deathOf(host, same, status.time) : problemOf(same),
       )
@@ -85,11 +66,18 @@ function rank({ isUrgent, host }: ProblemGroup): number {
   return 2 * Number(isUrgent) + Number(host?.residents.some(({ isUp }) => isUp === false) === true);
 }
 
-function cannotWait({ code }: StatusFinding, status: ClusterStatus | undefined): boolean {
-  const { nodes, servers } = status?.standing ?? {};
-  if (nodeOutages.test(code)) return (nodes?.spare ?? -1) < 0;
-  if (serverOutages.test(code)) return (servers?.spare ?? -1) < 0;
-  return urgentCodes.has(code);
+function cannotWait(finding: StatusFinding, status: ClusterStatus | undefined): boolean {
+  const { urgency } = faultOf(finding);
+  if (urgency === "nodes" || urgency === "servers")
+    return (status?.standing[urgency].spare ?? -1) < 0;
+  return urgency !== "ticket";
+}
+
+/** The warning among those of one host that explains this one, or else the warning itself. */
+function rootOf(finding: Placed, all: readonly Placed[]): Placed {
+  const others = all.filter(({ code }) => code !== finding.code);
+  const cause = others.find(({ explains }) => explains.includes(finding.code));
+  return cause ? rootOf(cause, others) : finding;
 }
 
 function residentFor(finding: StatusFinding, all: readonly Resident[]): Resident | undefined {
@@ -107,7 +95,7 @@ function residentFor(finding: StatusFinding, all: readonly Resident[]): Resident
 /** The same text for the warnings of a host that have the same cause. */
 function causeOf(finding: Placed, host: Host | undefined): string {
   const { code, cause, text, resident } = finding;
-  if (host?.isDown === true && signsOfDeath.test(code)) return "down";
+  if (host?.isDown === true && faultOf(finding).isSilence === true) return "down";
   // One timer makes the reports of all residents.
   if (code === "report-missing" || cause === "no-report") return "report";
   if (code === "stream-leaderless" || code === "restart-needed") return code;
@@ -131,10 +119,10 @@ function repeatsZone(
 
 function problemOf(same: readonly Placed[]): Problem {
   // A host's own report knows why a program is down.
+  const weight = (one: Placed): number =>
+    2 * Number(rootOf(one, same) === one) + Number(one.machine !== undefined);
   const [text = "", ...effects] = new Set(
-    same
-      .toSorted((a, b) => Number(b.machine !== undefined) - Number(a.machine !== undefined))
-      .map((one) => one.text),
+    same.toSorted((a, b) => weight(b) - weight(a)).map((one) => one.text),
   );
   return {
     text,

@@ -155,7 +155,7 @@ needs(...machine).describe("the packages under systemd", function () {
     await hosts.report(["n2", "n3", "ns", "aud"]);
     const status = await hosts.asAdmin("thsm status || :");
     expect(status)
-      .to.match(/^WARNING node n3 reported .* ago: a node is not running/m)
+      .to.match(/^WARNING node n3 reported .* ago: the node is not running/m)
       .and.match(/^WARNING node n2 reported .* ago: thsm-node@node.service is disabled/m)
       .and.match(/^WARNING key example.com [KZ]SK \d+ .*no machine reports the current backup/m)
       .and.match(/^backup of key example.com [KZ]SK \d+ .*: 2 copies, on aud, ns$/m);

@@ -51,14 +51,12 @@ zone:
     );
 
   async function warnings(): Promise<string[]> {
-    const doctor = new DoctorRun("status");
+    const doctor = new DoctorRun("status").of("signer");
     const knot = await knotOf(doctor, at("doctor.conf"), undefined);
     const [running] = await processesOf("knotd", at("knot.conf"));
-    await doctor.about("knot-fault", async () => {
-      const signer = await askKnot(doctor, { ...knot!, running }, saved);
-      const zones = await watchZones(doctor, undefined, {}, [signer], saved);
-      saved = new Map(zones.map((one) => [one.zone, one]));
-    });
+    const signer = await askKnot(doctor, { ...knot!, running }, saved);
+    const zones = await watchZones(doctor, undefined, {}, [signer], saved);
+    saved = new Map(zones.map((one) => [one.zone, one]));
     return doctor.warnings.map(({ warning, code, text }) => `${warning} ${code} ${text}`);
   }
 

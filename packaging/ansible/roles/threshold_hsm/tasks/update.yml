@@ -19,9 +19,11 @@
   when: not ansible_check_mode
   vars:
     # The doctor's suggestions only select among the known units. Root does not run them.
+    # A suggestion starts with thsm doctor while another fault makes the restart unsafe.
     thsm_stale_words: >-
       {{ (thsm_doctor.stdout | from_json).findings | selectattr('code', '==', 'RESTART_NEEDED')
-         | map(attribute='command') | join(' ') | regex_findall('systemctl restart ([\w@-]+)') }}
+         | map(attribute='command') | reject('match', 'thsm doctor')
+         | join(' ') | regex_findall('systemctl restart ([\w@-]+)') }}
     thsm_stale: "{{ (thsm_units + thsm_restart_signers) | select('in', thsm_stale_words) | list }}"
   block:
     # The package restarts the daemon and the agent.
