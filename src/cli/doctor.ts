@@ -63,7 +63,7 @@ docs/reference/errors.md, “Doctor findings”. A note names a check that was
 skipped, or an unexplained error that a service logged in the last five minutes.
 
 Run it as root. It repairs nothing, and connects only to the cluster's own
-servers, this host's DNS server, and those in zones.toml. A wrong PIN is not
+servers, this host's DNS server, and its zones' servers. A wrong PIN is not
 counted if the client's files are on this machine.
 A configuration that another user can modify is checked as that user.
 

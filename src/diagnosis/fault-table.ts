@@ -414,12 +414,16 @@ export const faultTable = {
   },
   "sealing-mixed": { meaning: "Only some nodes are sealed.", urgency: "ticket" },
   "zone-failing": { meaning: "A zone does not validate.", urgency: "page" },
-  "zone-expiring": { meaning: "A zone's RRSIGs are not being renewed.", urgency: "page" },
+  "zone-expiring": { meaning: "A zone's RRSIGs or data are not being renewed.", urgency: "page" },
   "zone-unchecked": { meaning: "A zone has no recent check.", urgency: "page", isSilence: true },
   "zone-check-fails": {
     meaning: "A name server could check no zone, or no agent passes its report on.",
     urgency: "page",
     onHost: "may-stop",
+  },
+  "zone-risk": {
+    meaning: "A zone validates, but a takeover, a rollover or a further failure could break it.",
+    urgency: "ticket",
   },
   "zone-foreign": {
     meaning: "A zone validates, but its keys are not on the token.",

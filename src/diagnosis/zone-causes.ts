@@ -9,7 +9,10 @@ export const zoneCauses = {
     "has stopped answering at one of its addresses, over UDP, or to some sources: check the DNS server's listeners and access lists, and the firewall",
   ],
   unsigned: ["failing", "is served without an RRSIG or DNSKEY: read the signer's log"],
-  bogus: ["failing", "has an SOA or DNSKEY RRset whose RRSIGs do not verify"],
+  bogus: [
+    "failing",
+    "has an RRset without a valid RRSIG, or a broken NSEC or NSEC3 chain: have the signer sign the whole zone again",
+  ],
   expired: ["failing", "has expired RRSIGs"],
   premature: ["failing", "has RRSIGs that are not valid yet: check the signer's clock"],
   "ds-mismatch": ["failing", "is signed with no key that matches the parent's DS records"],
@@ -17,14 +20,80 @@ export const zoneCauses = {
     "failing",
     "has a new KSK, but no rollover was seen: restore the signer's key database, unless the parent has had that KSK's DS record for longer than its TTL",
   ],
+  "too-fast": [
+    "failing",
+    "has changed its keys or DS records before their TTL had passed: publish the former ones again, and sign with those keys until the caches have expired",
+  ],
+  "keys-differ": [
+    "failing",
+    "is signed on one server with a key that another does not publish: give all servers the same ZSKs, or declare a shadow signer in zones.toml",
+  ],
+  "tag-collision": [
+    "failing",
+    "is signed with a key whose tag another key has too: remove the unused key, because some resolvers try only one",
+  ],
+  "ds-gone": [
+    "failing",
+    "has lost its DS record, so resolvers no longer validate it: send the parent the record again, or declare the zone as insecure in zones.toml",
+  ],
+  "secondary-bogus": [
+    "failing",
+    "does not validate on another of its servers: transfer the whole zone to that server again",
+  ],
+  unpublished: [
+    "failing",
+    "is served by none of its secondaries: check them, and this host's connections to them over TCP",
+  ],
+  "secondary-behind": [
+    "expiring",
+    "stays at another serial on a secondary: read that server's log, and check its TSIG key, NOTIFY and the signer's serial",
+  ],
+  "load-failed": [
+    "expiring",
+    "has old data, because the signer could not load its file or transfer it from its source: read the signer's log, correct the cause, and reload or refresh the zone",
+  ],
+  "no-active": [
+    "expiring",
+    "has only a standby: run thsm knot status, and then thsm knot takeover",
+  ],
   late: ["expiring", "has RRSIGs that the signer should have renewed by now: read its log"],
   stalled: ["expiring", "is frozen, waits for an open transaction, or has no signing scheduled"],
   "off-token": ["expiring", "has the token's keys, but Knot's policy no longer has that keystore"],
   "key-lost": ["expiring", "needs a key that its name server cannot use"],
   foreign: ["valid", "is signed with keys that are not on the token"],
-  unchecked: ["unknown", "could not be checked in time, or not by this user"],
+  "standby-stale": [
+    "valid",
+    "has other keys on this standby than on the active signer: bring the standby up to date before a takeover (docs/guides/standby.md)",
+  ],
+  "two-active": [
+    "valid",
+    "has two signers that both roll its keys: make one a standby before the next rollover (docs/guides/standby.md)",
+  ],
+  "tag-repeated": [
+    "valid",
+    "publishes two keys with the same tag: replace one before either of them signs",
+  ],
+  "secondary-down": [
+    "valid",
+    "gets no answer from one of its other servers: check that server, and this host's connections to it over TCP",
+  ],
+  recovering: [
+    "valid",
+    "is correct again, but some resolvers fail until the TTL of the faulty records has passed",
+  ],
+  unchecked: [
+    "unknown",
+    "could not be checked: allow queries from this host over TCP, or set server in zones.toml. A lack of time or rights, or an unsupported algorithm, has the same effect",
+  ],
+  "secondary-unchecked": [
+    "unknown",
+    "validates, but none of its secondaries has answered for it yet: check their addresses, and this host's connections to them over TCP",
+  ],
   "keys-unchecked": ["unknown", "validates, but its keys could not be compared with the token's"],
-  "ds-unchecked": ["unknown", "validates, but the resolver in zones.toml gave no answer on its DS"],
+  "ds-unchecked": [
+    "unknown",
+    "validates, but its parent or the resolver in zones.toml gave no answer on its DS",
+  ],
   "no-report": [
     "unknown",
     "has not been checked recently, because its name server does not report",
@@ -36,14 +105,33 @@ export const zoneCauses = {
 
 export type ZoneCause = keyof typeof zoneCauses;
 
+/** A standby and a shadow signer publish nothing. */
+export const signerRoles = ["active", "standby", "shadow"] as const;
+export type SignerRole = (typeof signerRoles)[number];
+/** A `provider` signs the zone itself, with its own serials. */
+export const serverKinds = ["secondary", "provider", "parent"] as const;
+export type ServerKind = (typeof serverKinds)[number];
+/** The worst first. */
+export const serverStates = [
+  "bogus",
+  "other-keys",
+  "behind",
+  "down",
+  "unchecked",
+  "no-ds",
+  "valid",
+] as const;
+export type ServerState = (typeof serverStates)[number];
+
 /** The most urgent first. */
-const zoneStates = ["failing", "expiring", "unknown", "pending", "valid"] as const;
+export const zoneStates = ["failing", "expiring", "unknown", "pending", "valid"] as const;
 
 const mayBeIntended: readonly ZoneCause[] = [
   "refused",
   "shut-out",
   "unsigned",
   "ksk-replaced",
+  "too-fast",
   "foreign",
   "off-token",
 ];
@@ -61,4 +149,11 @@ export function isZoneCause(code: string): code is ZoneCause {
 /** Sorts the valid zones without a cause last. */
 export function urgencyOf(cause: string = ""): number {
   return isZoneCause(cause) ? zoneStates.indexOf(zoneCauses[cause][0]) : zoneStates.length;
+}
+
+/** The first of the most urgent. */
+export function worstOf(
+  ...causes: readonly (ZoneCause | false | undefined)[]
+): ZoneCause | undefined {
+  return causes.flatMap((one) => one || []).toSorted((a, b) => urgencyOf(a) - urgencyOf(b))[0];
 }

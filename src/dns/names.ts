@@ -76,9 +76,14 @@ export function nameEnd(data: Buffer, at: number): number | undefined {
   return undefined;
 }
 
+/** The labels of an absolute name, without the root's. */
+export function labelsIn(name: string): string[] {
+  return labelsOf(name).filter((label) => label !== "");
+}
+
 /** A domain name in lower-case wire format. */
 export function wireOf(name: string): Buffer {
-  const labels = labelsOf(absolute(name, ".")).filter((label) => label !== "");
+  const labels = labelsIn(absolute(name, "."));
   const bytes = labels.map((label) =>
     Buffer.from(
       label.replace(/\\(\d{3})|\\(.)/g, (_, code?: string, plain = "") =>

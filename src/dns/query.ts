@@ -15,7 +15,8 @@ export interface WireRecord {
   /** Lower-case and absolute. */
   readonly owner: string;
   readonly type: string;
-  /** RDATA. That of an SOA record is in canonical form (RFC 4034 §6.2). */
+  readonly ttl?: number;
+  /** RDATA. The names in the common types are in canonical form (RFC 4034 §6.2). */
   readonly data: Buffer;
 }
 
@@ -25,6 +26,9 @@ export interface Reply {
   /** Those of the answer and authority sections. */
   readonly records: readonly WireRecord[];
 }
+
+/** `silent` stands for a question without a usable reply, and undefined for one that was not asked in time. */
+export type Answer = Reply | "silent" | undefined;
 
 export interface Server {
   /** `ADDRESS` or `ADDRESS@PORT`. */
@@ -53,16 +57,13 @@ export function isServerAddress(text: string): boolean {
   return isIP(host) !== 0 && Number(port) > 0 && Number(port) <= 0xff_ff;
 }
 
-/**
- * The replies, in the order of the questions. `silent` stands for a question without a usable reply, and undefined for
- * one that was not asked within `totalMs`.
- */
+/** The replies, in the order of the questions. */
 export async function askServer(
   server: Server,
   questions: readonly Question[],
   { silenceMs = 5000, totalMs = 25_000 }: { silenceMs?: number; totalMs?: number } = {},
-): Promise<(Reply | "silent" | undefined)[]> {
-  const replies: (Reply | "silent" | undefined)[] = questions.map(() => undefined);
+): Promise<Answer[]> {
+  const replies: Answer[] = questions.map(() => undefined);
   const endMs = performance.now() + totalMs;
   // Some servers close a connection after a number of queries.
   while (replies.includes(undefined) && performance.now() < endMs) {
@@ -76,7 +77,7 @@ export async function askServer(
 function exchange(
   { address, mayBeRemote = false, isResolver = false, source }: Server,
   questions: readonly Question[],
-  replies: (Reply | "silent" | undefined)[],
+  replies: Answer[],
   silenceMs: number,
   endMs: number,
 ): Promise<number> {
@@ -180,8 +181,8 @@ export function replyIn(message: Buffer): Reply | undefined {
       at = start + message.readUInt16BE(end + 8);
       const owner = nameInWire(wire, 0)?.name;
       if (owner === undefined || at > message.length) return undefined;
-      const data = type === "SOA" ? soaIn(message, start, at) : message.subarray(start, at);
-      records.push({ owner, type, data });
+      const ttl = Math.max(0, message.readInt32BE(end + 4));
+      records.push({ owner, type, ttl, data: canonicalData(message, type, start, at) });
     }
     const flags = message.readUInt16BE(2);
     return { rcode: flags & 0xf, isAuthoritative: (flags & 0x04_00) !== 0, records };
@@ -191,10 +192,28 @@ export function replyIn(message: Buffer): Reply | undefined {
   }
 }
 
-function soaIn(message: Buffer, start: number, end: number): Buffer {
-  const server = expand(message, start);
-  const mailbox = expand(message, server.end);
-  return Buffer.concat([server.wire, mailbox.wire, message.subarray(mailbox.end, end)]);
+/** Where the names start in a type's RDATA, and how many there are. */
+const namesIn: Readonly<Record<string, readonly [offset: number, count: number]>> = {
+  NS: [0, 1],
+  CNAME: [0, 1],
+  DNAME: [0, 1],
+  PTR: [0, 1],
+  SOA: [0, 2],
+  MX: [2, 1],
+  SRV: [6, 1],
+};
+
+function canonicalData(message: Buffer, type: string, start: number, end: number): Buffer {
+  const [offset, count] = namesIn[type] ?? [0, 0];
+  if (count === 0) return message.subarray(start, end);
+  let at = start + offset;
+  const parts = [message.subarray(start, at)];
+  while (parts.length <= count) {
+    const name = expand(message, at);
+    parts.push(name.wire);
+    at = name.end;
+  }
+  return Buffer.concat([...parts, message.subarray(at, end)]);
 }
 
 /** A name in lower case and without compression (RFC 1035 §4.1.4). @throws RangeError */

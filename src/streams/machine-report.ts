@@ -43,6 +43,10 @@ export function copyMark(backup: string): string {
 export const zoneForm: RegExp =
   /^[\w./-]{1,254} (-|[\w-]{1,64})( [0-9a-f]{2,12}:(KSK|ZSK|CSK):\d{1,5}){0,32}$/;
 export const zoneStateForm: RegExp = /^[\w./-]{1,254} [a-z-]{1,40} \d{1,10} \d{1,10}$/;
+export const zoneViewForm: RegExp =
+  /^[a-z-]{1,20} [01] \d{1,10} (-|\d{1,10}) [\d.,+*-]{1,700} [\w,:-]{1,1200}$/;
+export const zoneServerForm: RegExp = /^[a-z]{1,20} [\w.:%@-]{1,80}$/;
+export const mostZoneServers = 1000;
 export const hostForm: RegExp = /^[\w.-]{1,64}$/;
 const timeForm = /^[a-z-]{1,40} \d{1,13} [!-~]{1,254}$/;
 
@@ -67,6 +71,10 @@ export class MachineReport {
   @MayBeAbsent() @IsList(zoneForm, 0, 20_000, 1200) readonly zones?: string[];
   /** Clients only, the most urgent first: `zone cause expiry renewal`. The cause may be `ok`. The times are in seconds, or 0. */
   @MayBeAbsent() @IsList(zoneStateForm, 0, 20_000, 320) readonly zoneStates?: string[];
+  /** Clients only, in the order of `zoneStates`: `role rolls since serial keys servers`. It may lack the last ones. */
+  @MayBeAbsent() @IsList(zoneViewForm, 0, 20_000, 2000) readonly zoneViews?: string[];
+  /** Clients only: `kind address` of each server that `zoneViews` refers to. */
+  @MayBeAbsent() @IsList(zoneServerForm, 0, mostZoneServers, 120) readonly zoneServers?: string[];
   /** How many zones it watches. `zoneStates` may lack the last ones. */
   @MayBeAbsent() @IsInt() @Min(0) readonly zoneCount?: number;
   /** When the oldest entry of `zones` was read from the name server. */
@@ -124,16 +132,21 @@ export async function signReport(
   return { payload, signature: await signAsServer(signedBytes(payload), tls.keyFile) };
 }
 
-/** The zones' states get at most half of the room, and their keys the rest. */
-function fitted({ zones, zoneStates, ...rest }: MachineReport): string {
-  const empty = { ...rest, zones: [], zoneStates: [] };
+/** The zones' states get at most half of the room, their keys what they need of the rest, and their views the remainder. */
+function fitted({ zones, zoneStates, zoneViews, ...rest }: MachineReport): string {
+  const empty = { ...rest, zones: [], zoneStates: [], zoneViews: [] };
   const half = (maxReportBytes - Buffer.byteLength(JSON.stringify(empty))) / 2;
   let room = 0;
-  const within = (lines: string[] | undefined): string[] | undefined => {
-    room = Math.max(0, room) + half;
+  const within = (lines: string[] | undefined, more: number): string[] | undefined => {
+    room = Math.max(0, room) + more;
     return lines?.filter((line) => (room -= line.length + '"",'.length) >= 0);
   };
-  return JSON.stringify({ ...rest, zoneStates: within(zoneStates), zones: within(zones) });
+  return JSON.stringify({
+    ...rest,
+    zoneStates: within(zoneStates, half),
+    zones: within(zones, half),
+    zoneViews: within(zoneViews, 0),
+  });
 }
 
 const clientFields = new Set([
@@ -141,6 +154,8 @@ const clientFields = new Set([
   "zones",
   "zonesTime",
   "zoneStates",
+  "zoneViews",
+  "zoneServers",
   "zoneCount",
   "backups",
 ]);

@@ -12,8 +12,14 @@ import {
 import { bindZonesIn } from "../../src/diagnosis/host/bind-zones.js";
 import { KnotSettings } from "../../src/diagnosis/host/knot-settings.js";
 import { zoneFieldsOf } from "../../src/diagnosis/host/zone-lines.js";
-import type { WatchedZone } from "../../src/diagnosis/host/zone-types.js";
-import { judgeZone, type Answers } from "../../src/diagnosis/host/zone-verdict.js";
+import type { Remote, WatchedZone } from "../../src/diagnosis/host/zone-types.js";
+import { excused, judgeZone } from "../../src/diagnosis/host/zone-verdict.js";
+import { failureAfter, loadsIn } from "../../src/diagnosis/host/signer-log.js";
+import { judgeTogether } from "../../src/diagnosis/host/zone-agreement.js";
+import { judgeRemote } from "../../src/diagnosis/host/zone-remotes.js";
+import { formatViews, parseViews, type ZoneView } from "../../src/diagnosis/zone-views.js";
+import type { Answers } from "../../src/dns/samples.js";
+import { validateApex } from "../../src/dns/apex.js";
 import { dataOf, keyTagOfData, rsaKeyData } from "../../src/dns/dnskey.js";
 import { typeNumber, wireOf } from "../../src/dns/names.js";
 import type { Reply, WireRecord } from "../../src/dns/query.js";
@@ -47,7 +53,7 @@ function signed(type: string, rdatas: Buffer[], keys: Key[], from = 0): WireReco
     const prefix = [wireOf(zone), head.subarray(0, 2), Buffer.of(0, 1), head.subarray(4, 8)];
     const rrset = rdatas
       .toSorted((a, b) => a.compare(b))
-      .flatMap((one) => prefix.concat(Buffer.of(0, one.length), one));
+      .flatMap((one) => prefix.concat(Buffer.of(one.length >> 8, one.length & 0xff), one));
     const input = Buffer.concat([head, wireOf(zone), ...rrset]);
     return Buffer.concat([
       head,
@@ -91,8 +97,9 @@ describe("a name server's verdict on a zone", () => {
     ),
   ];
   const apex = apexOf([ksk]);
+  const [zsk2, hour] = [newKey(256), 1 / 24];
   const judge = (days: number, answers: Partial<Answers> = {}, more: Partial<WatchedZone> = {}) =>
-    judgeZone({ ...watched, ...more }, undefined, { apex, ...answers }, day(days));
+    judgeZone({ ...watched, ...more }, { apex, ...answers }, day(days));
 
   it("is overdue while more than half of the refresh margin is left", () => {
     expect([-1, 1, 7.1, 7.3, 14.1].map((days) => judge(days).cause)).to.deep.equal([
@@ -111,16 +118,41 @@ describe("a name server's verdict on a zone", () => {
     expect(causes).to.deep.equal([undefined, "late"]);
   });
 
-  it("sees an old RRSIG below a fresh apex, and asks for that name again", () => {
-    const sample = reply(signed("NSEC3", [soa], [zsk]), 3);
-    expect(judge(9, { apex: apexOf([ksk], 8), sample })).to.include({
+  it("expects no more of a Knot without rrsig-refresh than that an RRSIG outlasts its TTL", () => {
+    const knot = { refreshMs: undefined, isScheduled: true };
+    expect([1, 0.5].map((left) => judge(14 - left * hour, {}, knot).cause)).to.deep.equal([
+      undefined,
+      "late",
+    ]);
+  });
+
+  it("sees an old RRSIG beside a fresh apex, and asks for that RRset again", () => {
+    const question = { name: zone, type: 16 };
+    const samples = [{ question, reply: reply(signed("TXT", [soa], [zsk])) }];
+    expect(judge(9, { apex: apexOf([ksk], 8), samples })).to.include({
       cause: "late",
-      keepsProbe: true,
+      suspect: question,
     });
-    expect(judge(7, { apex: apexOf([ksk], 6), sample })).to.include({
+    expect(judge(7, { apex: apexOf([ksk], 6), samples })).to.include({
       cause: undefined,
-      keepsProbe: false,
+      suspect: undefined,
     });
+    expect(judgeZone(watched, { apex }, day(1), question)).to.include({
+      cause: "unchecked",
+      suspect: question,
+    });
+  });
+
+  it("reports a repeated key tag, which is a failure once that tag signs", () => {
+    // Swapping two 16-bit words keeps the tag.
+    const twinOf = (key: Key): Key => ({
+      ...key,
+      data: Buffer.concat([key.data.subarray(0, 4), key.data.subarray(6), key.data.subarray(4, 6)]),
+    });
+    const causes = [zsk2, zsk].map(
+      (one) => judge(1, version([zsk], [zsk, zsk2, twinOf(one)])).cause,
+    );
+    expect(causes).to.deep.equal(["tag-repeated", "tag-collision"]);
   });
 
   it("names what keeps a resolver from validating", () => {
@@ -149,53 +181,228 @@ describe("a name server's verdict on a zone", () => {
         { length: count },
         (_, i) => signed("SOA", [Buffer.of(i)], [zsk])[1]!,
       );
-      return judge(1, { apex: [reply([...wrong, ...apex[0]!.records]), apex[1]] }).cause;
+      return validateApex(zone, [...wrong, ...apex.flatMap((one) => one.records)], day(1)).validator
+        .proofs.size;
     };
-    expect([10, 20].map(behind)).to.deep.equal([undefined, "bogus"]);
+    expect([10, 20].map(behind)).to.deep.equal([2, 1]);
   });
 
-  it("follows a KSK rollover, but not a replacement", () => {
-    const first = judge(1).keys!;
-    expect(first.map(({ role }) => role)).to.deep.equal(["ZSK", "KSK"]);
-    expect(judge(1, { apex: apexOf([next]) }, { keys: first }))
-      .to.include({ cause: "ksk-replaced" })
-      .and.not.have.property("keys");
-    const offline = { keys: first, isOffline: true };
-    expect(judge(1, { apex: apexOf([next]) }, offline).cause).to.equal(undefined);
-    const both = judge(1, { apex: apexOf([ksk, next]) }, { keys: first }).keys!;
-    expect(judge(1, { apex: apexOf([next]) }, { keys: both }).cause).to.equal(undefined);
+  function version(signers = [zsk], published = signers, ksks = [ksk], serial = 0): Answers {
+    const keys = [...published, ...ksks].map(({ data }) => data);
+    return {
+      apex: [
+        reply(signed("SOA", [Buffer.from(soa).fill(serial, 5, 6)], signers)),
+        reply(signed("DNSKEY", keys, ksks)),
+      ],
+    };
+  }
+
+  const denialBy = (owner: string): Answers => ({
+    apex: [reply([{ owner, type: "SOA", data: soa }])],
+  });
+  const silent: Answers = { apex: ["silent", "silent"] };
+
+  function dsOf({ data, algorithm }: Key): Answers {
+    const [tag, digest] = [
+      keyTagOfData(data),
+      createHash("sha256").update(wireOf(zone)).update(data).digest(),
+    ];
+    const ds = Buffer.concat([Buffer.of(tag >> 8, tag & 0xff, algorithm, 2), digest]);
+    return { apex: [reply([{ owner: zone, type: "DS", ttl: 86_400, data: ds }])] };
+  }
+
+  type Round = [hours: number, own: Answers, ...others: Answers[]];
+
+  /** The cause after each round of answers. */
+  function causesOf(
+    kinds: Remote["kind"][],
+    rounds: Round[],
+    more: Partial<WatchedZone> = {},
+    isInsecure = false,
+  ): string {
+    let known: WatchedZone = {
+      ...watched,
+      remotes: kinds.map((kind) => ({ kind, addresses: [] })),
+      ...more,
+    };
+    const causes = rounds.map(([hours, answers, ...others]) => {
+      const nowMs = day(hours * hour);
+      const own = judgeZone(known, answers, nowMs);
+      const remotes = known.remotes!.map((last, i) =>
+        judgeRemote({ watched: known, own }, last, others[i]!, nowMs),
+      );
+      const { cause, cached, hadDs, isDoubted } = judgeTogether(
+        { ...known, remotes },
+        own,
+        { isInsecure, maxLagMs: 900_000 },
+        nowMs,
+      );
+      known = {
+        ...known,
+        remotes,
+        cached,
+        hadDs,
+        keys: (isDoubted ? undefined : own.keys) ?? known.keys,
+      };
+      return cause ?? "ok";
+    });
+    return causes.join(" ");
+  }
+
+  const [first, rolled] = [version(), version([zsk2])];
+  const [bothKsks, nextKsk] = [version([zsk], [zsk], [ksk, next]), version([zsk], [zsk], [next])];
+
+  it("accepts a ZSK rollover only if each step waits for the TTL", () => {
+    const [published, switched] = [version([zsk], [zsk, zsk2]), version([zsk2], [zsk, zsk2])];
+    const roll = (one: number, two: number): string =>
+      causesOf(
+        [],
+        [
+          [0, first],
+          [0, published],
+          [one, published],
+          [one, switched],
+          [one + two, rolled],
+        ],
+      );
+    expect(roll(1, 1)).to.equal("ok ok ok ok ok");
+    expect(roll(0.9, 1.1)).to.equal("ok ok ok too-fast ok");
+    expect(roll(1, 0.9)).to.equal("ok ok ok ok too-fast");
   });
 
-  it("goes by the parent's DS records if it has them", () => {
-    const dsOf = ({ data }: Key): Answers["parent"] => {
-      const tag = keyTagOfData(data);
-      const digest = createHash("sha256").update(wireOf(zone)).update(data).digest();
-      return [
-        reply([
-          {
-            owner: zone,
-            type: "DS",
-            data: Buffer.concat([Buffer.of(tag >> 8, tag & 0xff, 15, 2), digest]),
-          },
-        ]),
-      ];
-    };
-    const causeWith = (parent: Answers["parent"]): unknown =>
-      judge(1, { apex: apexOf([next]), parent: parent! }, { keys: judge(1).keys! }).cause;
-    expect([dsOf(next), dsOf(ksk), dsOf(zsk)].map(causeWith)).to.deep.equal([
-      undefined,
-      "ds-mismatch",
-      "ds-mismatch",
-    ]);
-    const denialBy = (owner: string): [Reply] => [reply([{ owner, type: "SOA", data: soa }])];
-    const lacking: [Reply][] = [denialBy("test."), denialBy(zone), [reply([])], [reply([], 2)]];
-    expect(lacking.map((parent) => judge(1, { parent }).cause)).to.deep.equal([
-      undefined,
-      "ds-unchecked",
-      "ds-unchecked",
-      "ds-unchecked",
-    ]);
-    expect(new Set(lacking.map(causeWith))).to.have.keys("ksk-replaced");
+  it("accepts the removal of a KSK only after the TTL of its DS record", () => {
+    const roll = (wait: number): string =>
+      causesOf(
+        ["parent"],
+        [
+          [0, first, dsOf(ksk)],
+          [2, bothKsks, dsOf(ksk)],
+          [2, bothKsks, dsOf(next)],
+          [2 + wait, nextKsk, dsOf(next)],
+        ],
+      );
+    expect([24, 23].map(roll)).to.deep.equal(["ok ok ok ok", "ok ok ok too-fast"]);
+  });
+
+  it("stops failing after a repair, and warns until the caches have expired", () => {
+    expect(
+      causesOf(
+        ["parent"],
+        [
+          [0, first, dsOf(ksk)],
+          [1, first, dsOf(zsk)],
+          [2, first, dsOf(ksk)],
+          [25, first, dsOf(ksk)],
+        ],
+      ),
+    ).to.equal("ok ds-mismatch recovering ok");
+    expect(
+      causesOf(
+        [],
+        [
+          [0, first],
+          [0.1, rolled],
+          [0.2, rolled],
+          [0.3, first],
+          [1.3, first],
+        ],
+      ),
+    ).to.equal("ok too-fast too-fast recovering ok");
+  });
+
+  it("follows a KSK rollover without the parent, but not a replacement", () => {
+    const replaced: Round[] = [
+      [0, first],
+      [2, nextKsk],
+      [4, nextKsk],
+    ];
+    expect(causesOf([], replaced)).to.equal("ok ksk-replaced ksk-replaced");
+    expect(causesOf([], replaced, { isOffline: true })).to.equal("ok ok ok");
+    expect(
+      causesOf(
+        [],
+        [
+          [0, first],
+          [2, bothKsks],
+          [4, nextKsk],
+        ],
+      ),
+    ).to.equal("ok ok ok");
+  });
+
+  it("takes only the parent's denial as a missing DS record", () => {
+    const answers = [
+      denialBy("test."),
+      denialBy(zone),
+      { apex: [reply([])] },
+      { apex: [reply([], 2)] },
+      dsOf(ksk),
+      denialBy("test."),
+    ];
+    expect(
+      causesOf(
+        ["parent"],
+        answers.map((one, i) => [i, first, one]),
+      ),
+    ).to.equal("ok ds-unchecked ds-unchecked ds-unchecked ok ds-gone");
+  });
+
+  it("permits a declared exit from DNSSEC, but only after the TTL of the DS record", () => {
+    const [unsigned, none] = [version([], [], []), denialBy("test.")];
+    expect(
+      causesOf(
+        ["parent"],
+        [
+          [0, first, dsOf(ksk)],
+          [1, first, none],
+          [23, unsigned, none],
+          [24, unsigned, none],
+        ],
+        {},
+        true,
+      ),
+    ).to.equal("ok ok unsigned ok");
+  });
+
+  it("reports a secondary that stays at one serial, but not one that advances", () => {
+    const at = (serial: number): Answers => version([zsk], [zsk], [ksk], serial);
+    const rounds: Round[] = [
+      [0, at(2), at(1)],
+      [1, at(3), at(2)],
+      [1.2, at(4), at(2)],
+      [1.3, at(4), at(2)],
+      [2, at(4), at(4)],
+    ];
+    expect(causesOf(["secondary"], rounds)).to.equal("ok ok ok secondary-behind ok");
+    expect(causesOf(["provider"], rounds)).to.equal("ok ok ok ok ok");
+    expect(causesOf(["secondary"], rounds, { role: "standby" })).to.equal("ok ok ok ok ok");
+  });
+
+  it("tells secondaries that it has never reached from those that have stopped", () => {
+    const rounds: Round[] = [
+      [0, first, silent, silent],
+      [1, first, first, first],
+      [2, first, first, silent],
+      [3, first, silent, silent],
+      [4, first, first, version([zsk2], [zsk])],
+    ];
+    expect(causesOf(["secondary", "secondary"], rounds)).to.equal(
+      "secondary-unchecked ok secondary-down unpublished secondary-bogus",
+    );
+  });
+
+  it("compares the signer's keys with the secondaries' according to its role", () => {
+    const causes = (["active", "standby", "shadow"] as const).map((role) =>
+      causesOf(
+        ["secondary"],
+        [
+          [0, rolled, first],
+          [0.1, first, first],
+        ],
+        { role },
+      ),
+    );
+    expect(causes).to.deep.equal(["keys-differ ok", "standby-stale ok", "ok ok"]);
   });
 
   it("names only a token that the cluster has, because the name may be a misplaced PIN", () => {
@@ -206,46 +413,83 @@ describe("a name server's verdict on a zone", () => {
   });
 
   it("excuses only a zone that was never served", () => {
-    const causeWith = (keys: WatchedZone["keys"]): unknown =>
-      judgeZone({ ...watched, keys }, "loading", { apex: [reply([], 2), reply([], 2)] }, day(1))
-        .cause;
-    expect([[], judge(1).keys!].map(causeWith)).to.deep.equal(["loading", "servfail"]);
+    const zones = [watched, { ...watched, keys: judge(1).keys! }];
+    expect(zones.map((one) => excused("servfail", one, "loading"))).to.deep.equal([
+      "loading",
+      "servfail",
+    ]);
+    expect(zones.map((one) => excused("refused", one, undefined))).to.deep.equal([
+      "unchecked",
+      "refused",
+    ]);
   });
 });
 
-const knotOf = (version: string, text: string): KnotSettings =>
-  new KnotSettings(`# Configuration export (Knot DNS ${version})\n\n${text}`);
-
 describe("what signers print of their configuration", () => {
-  it("gives Knot's margin, whose default depends on the release", () => {
-    const margins = ["3.2.6", "3.4.6"].map((one) => knotOf(one, "").marginOf(new Map()).refreshMs);
-    expect(margins).to.deep.equal([3_600_000, 3_600_000 + 1.4 * dayMs].map(Math.round));
-  });
-
-  it("gives Knot's address, and the template of a catalog's group", () => {
-    const knot = knotOf(
-      "3.4.6",
-      `server:\n    listen: [ "/run/k", "::@5353" ]\n\ntemplate:\n  - id: "a"\n\n  - id: "b"\n    file: "x"y"\n\nzone:\n  - domain: "cat."\n    catalog-template: [ "a", "b" ]\n`,
+  it("gives the template of a catalog's group, and no policy to a zone that names none", () => {
+    const knot = new KnotSettings(
+      `policy:\n  - id: "default"\n\ntemplate:\n  - id: "a"\n\n  - id: "b"\n    file: "x"y"\n\nzone:\n  - domain: "cat."\n    catalog-template: [ "a", "b" ]\n`,
     );
-    expect(knot.server).to.equal("::1@5353");
     expect(["b", "c"].map((group) => knot.member("cat.", group)?.get("file"))).to.deep.equal([
       'x"y',
       undefined,
     ]);
+    expect(knot.policyOf(knot.zone("cat.")).size).to.equal(0);
   });
 
-  it("gives BIND's zones, also in views, with their policies' margins", () => {
-    const { server, zones } = bindZonesIn(
-      `dnssec-policy "p" {\n\tsignatures-refresh P1DT12H;\n\toffline-ksk yes;\n};\noptions {\n\tlisten-on port 5300 {\n\t\t192.0.2.1/32;\n\t};\n\tdnssec-policy "p";\n};
+  it("gives BIND's zones in all views, with their key stores and explicit margins", () => {
+    const zones = bindZonesIn(
+      `dnssec-policy "p" {\n\tkeys {\n\t\tcsk key-store "s" lifetime unlimited;\n\t};\n\tsignatures-refresh P1DT12H;\n\toffline-ksk yes;\n};
+key-store "s" {\n\tpkcs11-uri "pkcs11:token=dns;pin-source=/p";\n};\noptions {\n\tdnssec-policy "p";\n};
 view "v" {\n\tzone "A.test" {\n\t\ttype primary;\n\t};\n\tzone "." {\n\t\ttype hint;\n\t};\n};
-zone "b.test" IN {\n\ttype master;\n\tdnssec-policy "default";\n};\n`,
+view "w" {\n\tzone "a.test" {\n\t\ttype primary;\n\t};\n\tzone "b.test" IN {\n\t\ttype master;\n\t};\n\tdnssec-policy "default";\n};\n`,
+      ["dns"],
     );
-    expect(server).to.equal("192.0.2.1@5300");
     expect(Object.fromEntries(zones)).to.deep.equal({
-      "a.test.": { refreshMs: 1.5 * dayMs, isOffline: true },
-      "b.test.": { refreshMs: 5 * dayMs, isOffline: false },
+      "a.test.": { refreshMs: 1.5 * dayMs, isOffline: true, keys: "token", hint: "unchecked" },
+      "b.test.": {},
     });
   });
+});
+
+describe("a signer's log", () => {
+  const loads = loadsIn([
+    "2027-01-01T00:00:00+0000 error: [a.] zone event 'load' failed (failed)",
+    "1798761600.000001 ns1 knotd[7]: error: [b.] zone event 'refresh' failed (no usable master)",
+    "1798761600.000002 ns1 knotd[7]: error: [c.] zone event 'refresh' failed (no usable master)",
+    "1798761600.000003 ns1 knotd[7]: info: [c.] refresh, remote ::1@53, remote serial 1, zone is up-to-date",
+    "1798761600.000004 ns1 named[8]: zone D/IN/v (unsigned): not loaded due to errors.",
+    "01-Jan-2027 00:00:00.000 zone D/IN/v (signed): loaded serial 4",
+    "01-Jan-2027 00:00:00.000 client @0x1 ::1#5 (x): zone e/IN: not loaded due to errors",
+  ]);
+
+  it("gives each zone's last load", () => {
+    expect(Array.from(loads, ([name, { outcome }]) => `${name} ${outcome}`)).to.deep.equal([
+      "a. rejected",
+      "b. untransferred",
+      "c. loaded",
+      "d. rejected",
+    ]);
+  });
+
+  it("ends a failure with a new serial only if it cannot show a success", () => {
+    const failure = failureAfter(undefined, loads.get("a."), 1, true, 0);
+    expect(
+      [true, false].map((logs) => failureAfter(failure, loads.get("a."), 2, logs, 1)?.isOver),
+    ).to.deep.equal([false, true]);
+    expect(failureAfter(failure, undefined, 1, false, 1)).to.deep.equal(failure);
+  });
+});
+
+const viewOf = (key: string, more: Partial<ZoneView> = {}): ZoneView => ({
+  role: undefined,
+  rolls: false,
+  published: [key],
+  signers: [key],
+  sinceMs: 0,
+  serial: 1,
+  servers: [],
+  ...more,
 });
 
 const reportOf = (
@@ -289,15 +533,55 @@ describe("the zones in status", () => {
     expect(withZoneFaults(standing, [], true).signing).to.equal("unknown");
   });
 
-  it("are unknown without a current report, unless a standby has them or the host may be off", () => {
+  it("are unknown without a current report, unless the active signer has them or the host may be off", () => {
     expect(zonesAt(day(1), reportOf("ns", ["ok"], old))[0])
       .to.include({ state: "unknown" })
       .and.not.have.property("expires");
     expect(verdict(reportOf("ns", ["ok"], old))).to.match(/^unknown /);
-    expect(verdict(reportOf("ns", ["ok"], old), reportOf("standby", ["ok"]))).to.match(/^works /);
+    const beside = (role: ZoneView["role"]): string =>
+      verdict(
+        reportOf("ns", ["ok"], old),
+        reportOf("ns2", ["ok"], formatViews([viewOf("13.1", { role })])),
+      );
+    expect(beside("active")).to.match(/^works /);
+    expect(beside("standby")).to.match(/^unknown /);
     expect(zonesAt(day(1), reportOf("ns", ["ok"], { ...old, mayBeOffline: true }))).to.deep.equal(
       [],
     );
+  });
+
+  it("are compared between name servers", () => {
+    const causes = (...views: ZoneView[]): string =>
+      zonesAt(day(1), ...views.map((view, i) => reportOf(`ns${i}`, ["ok"], formatViews([view]))))
+        .flatMap(({ machine, cause }) => (cause ? `${machine} ${cause}` : []))
+        .join(", ");
+    const [active, standby] = [
+      viewOf("13.1", { role: "active", rolls: true }),
+      viewOf("13.1", { role: "standby" }),
+    ];
+    expect(causes(active, standby)).to.equal("");
+    expect(causes(viewOf("13.1"), viewOf("13.2"))).to.equal("ns0 keys-differ, ns1 keys-differ");
+    expect(causes(active, viewOf("13.2", { role: "shadow", rolls: true }))).to.equal("");
+    expect(causes(active, viewOf("13.2"))).to.equal("ns1 standby-stale");
+    expect(causes(active, active)).to.equal("ns0 two-active, ns1 two-active");
+    expect(causes(standby, standby)).to.equal("ns0 no-active, ns1 no-active");
+    for (const before of [active, standby])
+      expect(
+        causes(before, { ...before, sinceMs: day(1) + 1000 }),
+        "a takeover between two reports",
+      ).to.equal("");
+  });
+
+  it("keep their keys and servers in a report", () => {
+    const servers: ZoneView["servers"] = [
+      { kind: "secondary", address: "2001:db8::1@53", state: "behind" },
+      { kind: "parent", address: "192.0.2.1", state: "valid" },
+    ];
+    const views = [
+      viewOf("", { published: ["8.11", "8.22"], signers: ["8.22", "13.33"], servers }),
+      viewOf("13.1", { serial: undefined }),
+    ];
+    expect(parseViews(formatViews(views))).to.deep.equal(views);
   });
 
   it("do not rely on the name server's clock", () => {

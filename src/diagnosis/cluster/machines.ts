@@ -39,7 +39,7 @@ export function withOwn(
       ...fresh.findings.map((line) => line.split(" ", 2).join(" ")),
     ];
     const kept = old.findings.filter((line) => !seen.some((start) => line.startsWith(`${start} `)));
-    const { zones, zonesTime, zoneStates = [], zoneCount = 0 } = fresh;
+    const { zones, zonesTime, zoneStates = [], zoneCount = 0, zoneViews, zoneServers } = fresh;
     const isWhole =
       zoneCount >= (old.zoneCount ?? Infinity) && !zoneStates.join().includes("unchecked ");
     const findings = [...new Set([...fresh.findings, ...kept])];
@@ -47,7 +47,7 @@ export function withOwn(
       {},
       old,
       { findings },
-      isWhole && { zones, zonesTime, zoneStates, zoneCount },
+      isWhole && { zones, zonesTime, zoneStates, zoneCount, zoneViews, zoneServers },
     );
   });
   return [...published.filter(({ name }) => own.every((one) => one.name !== name)), ...merged];

@@ -1,4 +1,6 @@
 /** @module What `thsm status` shows of a zone. */
+import type { SignerRole } from "../zone-causes.js";
+import type { ZoneServer } from "../zone-views.js";
 
 /** A zone as one name server answers for it. Several name servers can have the same zone. */
 export interface ZoneStatus {
@@ -7,7 +9,7 @@ export interface ZoneStatus {
   /** The client that has checked it. */
   readonly machine: string;
   /**
-   * `failing`: resolvers cannot validate it. `expiring`: it validates, but its RRSIGs are not being renewed. `unknown`:
+   * `failing`: resolvers cannot validate it. `expiring`: it validates, but its RRSIGs or its data are not being renewed. `unknown`:
    * there is no recent check. `pending`: the signer has never served it, and is loading it or awaits its first SKR.
    */
   readonly state: "valid" | "expiring" | "failing" | "unknown" | "pending";
@@ -21,4 +23,9 @@ export interface ZoneStatus {
   readonly checked: string;
   /** The zone's keys on the token, such as `KSK 12345`. */
   readonly keys: readonly string[];
+  /** Absent for a single signer. A standby and a shadow signer publish nothing. */
+  readonly role?: SignerRole;
+  readonly serial?: number;
+  /** The secondaries, other providers and parents that this name server has queried. */
+  readonly servers?: readonly ZoneServer[];
 }

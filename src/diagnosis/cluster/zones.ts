@@ -3,10 +3,19 @@ import { idDigits, type MachineReport } from "../../streams/machine-report.js";
 import { groupKeys, listText } from "../../util/key-groups.js";
 import type { StatusFinding, WarningCode } from "../findings.js";
 import { parseZone, zoneKeyName } from "../key-names.js";
-import { isZoneCause, urgencyOf, wordsOf, zoneCauses, type ZoneCause } from "../zone-causes.js";
+import {
+  isZoneCause,
+  urgencyOf,
+  wordsOf,
+  worstOf,
+  zoneCauses,
+  type ZoneCause,
+} from "../zone-causes.js";
+import { parseViews } from "../zone-views.js";
 import { withVerdict, type Standing } from "./health.js";
 import type { KeyOverview } from "./key-overview.js";
 import { currentOf, findingsIn, overdueMs, type Reports } from "./machines.js";
+import { compareSigners, overallOf } from "./zone-signers.js";
 import type { ZoneStatus } from "./zone-status.js";
 
 const mostZones = 10;
@@ -14,13 +23,13 @@ const warnings: Readonly<Partial<Record<ZoneStatus["state"], WarningCode>>> = {
   failing: "zone-failing",
   expiring: "zone-expiring",
   unknown: "zone-unchecked",
-  valid: "zone-foreign",
+  valid: "zone-risk",
 };
 
 /** `lost` are the results of `findingsOfZoneKeys`. */
 export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneStatus[] {
   const current = currentOf(reports);
-  const zones = reports.all.flatMap((report) => {
+  const checks = reports.all.flatMap((report) => {
     const { name: machine, time: checked, zoneStates: lines = [], mayBeOffline } = report;
     const isCurrent = current.includes(report);
     if (!isCurrent && mayBeOffline) return [];
@@ -28,7 +37,8 @@ export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneS
     // A key that the token never had may only be prepared for a move to another keystore.
     const own = lost.filter((one) => one.machine === machine && one.cause !== "foreign-key");
     const lacking = new Set(own.flatMap((one) => one.zones ?? []));
-    return lines.map((line): ZoneStatus => {
+    const views = parseViews(report);
+    return lines.map((line, i) => {
       const [name = "", code = "", ...seconds] = line.split(" ");
       const [zone, [endMs = 0, renewMs = 0]] = [
         zoneKeyName(name),
@@ -37,20 +47,32 @@ export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneS
       const cause = isCurrent
         ? causeOf(code, endMs, renewMs, lacking.has(zone), reports.nowMs)
         : "no-report";
-      const state: ZoneStatus["state"] = cause === undefined ? "valid" : zoneCauses[cause][0];
       const times = endMs > 0 &&
         isCurrent && {
           expires: new Date(endMs).toISOString(),
           renewBefore: new Date(renewMs).toISOString(),
         };
       const keys = (keysOf.get(name) ?? []).map(({ role, tag }) => `${role} ${tag}`);
-      return Object.assign(
-        { zone, machine, state, checked, keys },
-        cause && { cause, text: wordsOf(cause) },
+      const { role, serial, servers = [] } = views[i] ?? {};
+      const facts = Object.assign(
+        { zone, machine, checked, keys },
         times,
+        role && { role },
+        isCurrent && {
+          ...(serial !== undefined && { serial }),
+          ...(servers.length > 0 && { servers }),
+        },
       );
+      return { facts, cause, timeMs: Date.parse(checked), view: isCurrent ? views[i] : undefined };
     });
   });
+  const zones = groupKeys(checks, ({ facts }) => facts.zone).flatMap(([, same]) =>
+    same.map((check): ZoneStatus => {
+      const cause = worstOf(check.cause, compareSigners(check, same));
+      const state: ZoneStatus["state"] = cause === undefined ? "valid" : zoneCauses[cause][0];
+      return Object.assign(check.facts, { state }, cause && { cause, text: wordsOf(cause) });
+    }),
+  );
   return zones.toSorted(
     (a, b) =>
       urgencyOf(a.cause) - urgencyOf(b.cause) || (a.expires ?? "").localeCompare(b.expires ?? ""),
@@ -87,12 +109,20 @@ export function findingsOfZones(zones: readonly ZoneStatus[]): {
     if (first === undefined) continue;
     const { machine, cause = "", state, text: words } = first;
     const names = group.map(({ zone }) => zone);
-    const text = `on ${machine}, ${names.length === 1 ? "the zone" : "each of the zones"} ${listText(names, mostZones)} ${words}`;
-    const code = warnings[state];
+    const text = `on ${machine}, ${names.length === 1 ? "the zone" : "each of the zones"} ${listText(names, mostZones)} ${words}${faultyServers(group)}`;
+    const code = cause === "foreign" ? "zone-foreign" : warnings[state];
     if (code === undefined) notes.push(text);
     else findings.push({ code, machine, cause, zones: names, text });
   }
   return { findings, notes };
+}
+
+function faultyServers(zones: readonly ZoneStatus[]): string {
+  const names = zones
+    .flatMap(({ servers = [] }) => servers)
+    .filter(({ state }) => state !== "valid" && state !== "no-ds")
+    .map(({ kind, address, state }) => `${kind} ${address}: ${state}`);
+  return names.length > 0 ? ` (${listText([...new Set(names)], 4)})` : "";
 }
 
 /** The reports come through the agents. */
@@ -102,13 +132,17 @@ export const unrelayed: StatusFinding = {
 };
 
 export function notesOnZones(reports: readonly MachineReport[], hasKeys: boolean): string[] {
-  return reports.flatMap(({ name, mayBeOffline, zoneCount, zoneStates: { length } = [] }) => {
-    if (zoneCount === 0 && hasKeys && !mayBeOffline)
-      return `client ${name} watches no zone: list its zones in zones.toml (docs/operate/monitoring.md, “Zones”)`;
-    return length > 0 && length < (zoneCount ?? 0)
-      ? `the report of ${name} has room for only the ${length} most urgent of its ${zoneCount} zones`
-      : [];
-  });
+  return reports.flatMap(
+    ({ name, mayBeOffline, zoneCount, zoneStates: { length } = [], zoneViews }) => {
+      if (zoneCount === 0 && hasKeys && !mayBeOffline)
+        return `client ${name} watches no zone: list its zones in zones.toml (docs/operate/zones.md)`;
+      if (length > 0 && length < (zoneCount ?? 0))
+        return `the report of ${name} has room for only the ${length} most urgent of its ${zoneCount} zones`;
+      return zoneViews !== undefined && zoneViews.length < length
+        ? `the report of ${name} has room to compare only ${zoneViews.length} of its ${length} zones with other signers`
+        : [];
+    },
+  );
 }
 
 /** The zones outrank what the cluster knows of itself, unless that explains why none can be signed. */
@@ -133,9 +167,9 @@ export function withZoneFaults(
     const signing = zones.some((zone) => zone.state === "valid") ? "partly" : "fails";
     return { ...standing, signing, summary: standing.summary.replace(/^[^;]*/, verdict) };
   }
-  // A zone counts as checked if any of its name servers has checked it.
-  const known = new Set(namesOf(({ state }) => state !== "unknown"));
-  const unknown = namesOf(({ zone }) => !known.has(zone));
+  const unknown = groupKeys(zones, ({ zone }) => zone).flatMap(([zone, checks]) =>
+    overallOf(checks)?.state === "unknown" ? zone : [],
+  );
   return (unknown.length === 0 && !isBlind) || standing.signing !== "works"
     ? standing
     : withVerdict(

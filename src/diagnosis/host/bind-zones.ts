@@ -1,21 +1,27 @@
-/** @module Asks BIND for its zones, their refresh margins and its address. Only a zone's keys show whether it uses the token. */
+/** @module Asks BIND for its zones, their key stores and their refresh margins. */
+import { unescape } from "node:querystring";
 import { absolute } from "../../dns/names.js";
 import { findProgram } from "../../process/find-program.js";
-import { asOwner, packagedUser, type Owner } from "../../process/users.js";
-import { dayMs } from "../../util/durations.js";
+import { asOwner, packagedUser, userNamed, type Owner } from "../../process/users.js";
 import { readerFor } from "./authors.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { runAs, shellQuote } from "./fix-commands.js";
+import { listenersOf } from "./listeners.js";
+import { processesOf } from "./processes.js";
 import { runProgram } from "./programs.js";
+import { loadsOf } from "./signer-log.js";
 import type { SignedZone, Signer } from "./zone-types.js";
 
-/** Of `signatures-refresh`. */
-const usualRefreshMs = 5 * dayMs;
 const dateUnits = { Y: 365 * 86_400, M: 31 * 86_400, W: 7 * 86_400, D: 86_400 };
 const timeUnits = { H: 3600, M: 60, S: 1 };
 
-/** `namer` is the user who has named the file. */
-export async function bindOf(run: DoctorRun, file: string, namer?: Owner): Promise<Signer[]> {
+/** `tokens` are the cluster's. `namer` is the user who has named the file. */
+export async function bindOf(
+  run: DoctorRun,
+  file: string,
+  tokens: readonly string[],
+  namer?: Owner,
+): Promise<Signer[]> {
   const [reader, program] = [readerFor(run, file, namer), findProgram("named-checkconf")];
   if (reader === undefined || program === undefined) return [];
   const user = (reader.isAuthor ? undefined : packagedUser("bind", file, "/etc/bind")) ?? reader;
@@ -23,32 +29,54 @@ export async function bindOf(run: DoctorRun, file: string, namer?: Owner): Promi
   // With -c, it loads no plugin.
   const { code, out } = await asOwner(user, () => runProgram(program, ["-cpx", file]));
   const fix = `${runAs(user)}named-checkconf -c ${shellQuote(file)}    # then read named's log`;
-  return [{ source: file, isComplete: code === 0, fix, ...bindZonesIn(code === 0 ? out : "") }];
+  // Any user can forge a command line.
+  const running = (await processesOf("named", file, "/etc/bind/named.conf")).find((one) =>
+    [0, user.uid, userNamed("bind")?.uid].includes(one.user.uid),
+  );
+  const zones = bindZonesIn(code === 0 ? out : "", tokens);
+  for (const [name, load] of await loadsOf(running))
+    if (zones.has(name)) zones.set(name, { ...zones.get(name), load });
+  const [listeners, logsSuccess] = [await listenersOf(running), !/^logging /m.test(out)];
+  return [{ source: file, isComplete: code === 0, fix, zones, listeners, logsSuccess }];
+}
+
+function blocks(printed: string, name: string): [name: string, body: string][] {
+  return Array.from(
+    printed.matchAll(new RegExp(`^(\\t*)${name} (?:"(.*)" )?.*\\{\\n([^]*?)^\\1\\};`, "gm")),
+    ([, , id = "", body = ""]) => [id, body],
+  );
 }
 
 /** `printed` is the output of `named-checkconf -p`, which has every included file, and one statement on each line. */
-export function bindZonesIn(printed: string): Pick<Signer, "server" | "zones"> {
-  const blocks = (name: string): [name: string, body: string][] =>
-    Array.from(
-      printed.matchAll(new RegExp(`^(\\t*)${name} (?:"(.*)" )?.*\\{\\n([^]*?)^\\1\\};`, "gm")),
-      ([, , id = "", body = ""]) => [id, body],
-    );
-  const [policies, [[, options] = []]] = [new Map(blocks("dnssec-policy")), blocks("options")];
-  const zones = new Map<string, SignedZone>();
-  for (const [name, body] of blocks("zone")) {
-    if (!/\btype (primary|master|secondary|slave);/.test(body)) continue;
-    const [, policy = "none"] = /\bdnssec-policy "(.*)";/.exec(`${body}${options}`) ?? [];
-    const [, refresh] = /\bsignatures-refresh (\w+);/.exec(policies.get(policy) ?? "") ?? [];
-    const isOffline = policies.get(policy)?.includes("offline-ksk yes;") === true;
-    const refreshMs = refresh === undefined ? usualRefreshMs : 1000 * secondsOf(refresh);
-    zones.set(absolute(name, "."), policy === "none" ? {} : { refreshMs, isOffline });
-  }
-  const [, usual = "53"] = /^\tport (\d+);/m.exec(options ?? "") ?? [];
-  const lists = [
-    ...(options ?? "").matchAll(/^\tlisten-on (?:port (\d+) )?\{\n\t\t(?!"?none)(.*)/gm),
+export function bindZonesIn(printed: string, tokens: readonly string[]): Map<string, SignedZone> {
+  const [policies, [[, options] = []]] = [
+    new Map(blocks(printed, "dnssec-policy")),
+    blocks(printed, "options"),
   ];
-  const [, port = usual, first = ""] = lists[0] ?? [];
-  return { server: `${/^[\d.]+(?=\/32;)/.exec(first)?.[0] ?? "127.0.0.1"}@${port}`, zones };
+  const stores = blocks(printed, "key-store").flatMap(([id, body]) =>
+    tokens.includes(unescape(/[:;]token=([^;?"]*)/.exec(body)?.[1] ?? "")) ? id : [],
+  );
+  const views = blocks(printed, "view").map(([, body]) => body);
+  const zones = new Map<string, SignedZone>();
+  for (const view of views.length > 0 ? views : [printed]) {
+    const [inherited = ""] =
+      /^\tdnssec-policy ".*";/m.exec(`${views.length > 0 ? view : ""}${options}`) ?? [];
+    for (const [name, body] of blocks(view, "zone")) {
+      if (!/\btype (primary|master|secondary|slave);/.test(body)) continue;
+      const [, id = ""] = /\bdnssec-policy "(.*)";/.exec(body + inherited) ?? [];
+      const [zone, policy = ""] = [absolute(name, "."), policies.get(id)];
+      const [, refresh] = /\bsignatures-refresh (\w+);/.exec(policy) ?? [];
+      zones.set(zone, {
+        ...zones.get(zone),
+        ...(refresh !== undefined && { refreshMs: 1000 * secondsOf(refresh) }),
+        ...(policy.includes("offline-ksk yes;") && { isOffline: true }),
+        ...(stores.some((store) => policy.includes(` key-store "${store}"`)) && { keys: "token" }),
+        // This host may reach only an unsigned view.
+        ...(zones.has(zone) && { hint: "unchecked" }),
+      });
+    }
+  }
+  return zones;
 }
 
 const sum = (part: string, units: object): number =>

@@ -144,8 +144,9 @@ export async function examine(
   });
   const pin = await checkApplications(signer, applications, components, options);
   const others: Signer[] = [];
+  const tokens = member?.login?.cluster.tokens.map(({ name }) => name) ?? [];
   for (const path of new Set([signersOf("bind"), settings.bind ?? []].flat()))
-    others.push(...(await bindOf(signer, path, namerOf(path))));
+    others.push(...(await bindOf(signer, path, tokens, namerOf(path))));
   await checkZones(signer, member, settings, { knots, others }, options.forgetZone);
   run.facts.hasApplication =
     applications.length + run.facts.zones.length > 0 || hasApplicationUsers();

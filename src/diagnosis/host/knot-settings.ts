@@ -1,6 +1,4 @@
 /** @module Asks Knot's own tools for its configuration, so that included files, catalogs and its database count as they do for Knot. */
-import { existsSync } from "node:fs";
-import { isServerAddress } from "../../dns/query.js";
 import { findProgram } from "../../process/find-program.js";
 import { statOf } from "../../process/trust.js";
 import { asOwner, userNamed, type Owner } from "../../process/users.js";
@@ -14,7 +12,9 @@ export const knotRestart = "systemctl restart knot";
 
 /** Without an argument, knotd prefers its configuration database to the file. */
 export function usualKnotConfig(): string {
-  return existsSync("/var/lib/knot/confdb") ? "/var/lib/knot/confdb" : "/etc/knot/knot.conf";
+  return statOf("/var/lib/knot/confdb/data.mdb")?.size
+    ? "/var/lib/knot/confdb"
+    : "/etc/knot/knot.conf";
 }
 
 /** What the packaged Knot runs with, or would start with. */
@@ -44,11 +44,8 @@ export function knotc(user: Owner, path: string, ...command: string[]): Promise<
 /** The output of `knotc conf-export`, which works while Knot is stopped. */
 export class KnotSettings {
   readonly #sections = new Map<string, Map<string, KnotEntry>>();
-  readonly #hasLateDefault: boolean;
 
   constructor(exported: string) {
-    const [, major = 0, minor = 0] = /\(Knot DNS (\d+)\.(\d+)/.exec(exported)?.map(Number) ?? [];
-    this.#hasLateDefault = major === 3 && minor < 4;
     let [section, entry] = [new Map<string, KnotEntry>(), new Map<string, string>()];
     const lines = exported.matchAll(/^(?:([\w-]+):|  ([ -]) ([\w-]+): (?:\[ )?"(.*)"(?: \])?)$/gm);
     for (const [, name, dash, item = "", value = ""] of lines) {
@@ -68,14 +65,6 @@ export class KnotSettings {
     return this.section(section).get(id)?.get(item);
   }
 
-  /** The first address at which Knot answers. */
-  get server(): string | undefined {
-    return this.get("server", "listen")
-      ?.split("\n")
-      .map((one) => one.replace(/^0\.0\.0\.0\b/, "127.0.0.1").replace(/^::(?=@|$)/, "::1"))
-      .find(isServerAddress);
-  }
-
   /** The settings of a zone, with those of its template. */
   zone(name: string): KnotEntry {
     const own = this.section("zone").get(name) ?? new Map<string, string>();
@@ -91,16 +80,28 @@ export class KnotSettings {
     return this.section("template").get(templates.includes(group) ? group : (templates[0] ?? ""));
   }
 
+  /** Knot gives no special meaning to a policy named `default`. */
   policyOf(zone: KnotEntry): KnotEntry {
-    return this.section("policy").get(zone.get("dnssec-policy") ?? "default") ?? new Map();
+    return this.section("policy").get(zone.get("dnssec-policy") ?? "") ?? new Map();
   }
 
-  /** How long before its expiry Knot renews an RRSIG. */
-  marginOf(policy: KnotEntry): { refreshMs: number; addsTtl: boolean } {
-    const ms = (item: string, usual: number): number => 1000 * Number(policy.get(item) ?? usual);
-    const part = this.#hasLateDefault ? 0 : ms("rrsig-lifetime", 14 * 86_400) / 10;
-    const usualMs = part + ms("propagation-delay", 3600) + ms("zone-max-ttl", 0);
-    const addsTtl = !policy.has("rrsig-refresh") && !policy.has("zone-max-ttl");
-    return { refreshMs: ms("rrsig-refresh", usualMs / 1000), addsTtl };
+  /** The addresses of each remote in a list of remotes and groups. */
+  addressesOf(ids: string = ""): string[][] {
+    return ids
+      .split("\n")
+      .flatMap((id) => this.get("remotes", "remote", id)?.split("\n") ?? id)
+      .map((id) => this.get("remote", "address", id)?.split("\n") ?? [])
+      .filter(({ length }) => length > 0);
+  }
+
+  /** The file in which Knot logs most about its zones, and whether any log has their successful loads. */
+  get log(): { file: string | undefined; logsSuccess: boolean } {
+    const targetsAt = (levels: RegExp): string[] =>
+      [...this.section("log")].flatMap(([target, entry]) =>
+        levels.test(`${entry.get("zone")} ${entry.get("any")}`) ? target : [],
+      );
+    const verbose = targetsAt(/info|debug/);
+    const targets = verbose.length > 0 ? verbose : targetsAt(/notice|warning|error/);
+    return { file: targets.find((one) => one.startsWith("/")), logsSuccess: verbose.length > 0 };
   }
 }

@@ -4,6 +4,7 @@ import { keymgrZone } from "../../dns/names.js";
 import { apexRecordsIn } from "../../dns/apex.js";
 import type { WireRecord } from "../../dns/query.js";
 import { codeOf } from "../../errors.js";
+import { statusIn, type ZoneStatus } from "../../knot/control.js";
 import { open } from "../../process/files.js";
 import { statOf } from "../../process/trust.js";
 import { asOwner, type Owner } from "../../process/users.js";
@@ -14,9 +15,11 @@ import type { Knot } from "./applications.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { publicly } from "./public-text.js";
 import { chain, chown, comment, restore, runAs, shellQuote } from "./fix-commands.js";
-import { checkPair } from "./knot-pair.js";
-import { knotc, runKnotTool, type KnotEntry } from "./knot-settings.js";
+import { checkPair, pairedZone } from "./knot-pair.js";
+import { configFlag, knotc, runKnotTool, type KnotEntry } from "./knot-settings.js";
 import { supplyEndOf } from "./knot-supply.js";
+import { listenersOf } from "./listeners.js";
+import { loadsOf } from "./signer-log.js";
 import type { Listing, SignedZone, Signer, WatchedZone } from "./zone-types.js";
 
 /** keymgr needs a process for each zone, so a run lists only those that were listed longest ago. */
@@ -32,7 +35,7 @@ interface KnotZone {
   /** Those of the policy that have our module. */
   readonly keystores: readonly string[];
   /** Its line of `knotc zone-status`. */
-  readonly state: string | undefined;
+  readonly state: ZoneStatus | undefined;
   /** The policy has no other keystore. */
   readonly isOnToken: boolean;
 }
@@ -41,6 +44,7 @@ export async function askKnot(
   run: DoctorRun,
   knot: Knot,
   saved: ReadonlyMap<string, WatchedZone>,
+  insecure: ReadonlySet<string> = new Set(),
 ): Promise<Signer> {
   const { configFile, user, running, restart, settings, isInstalled } = knot;
   const [database = "", journal = ""] = Object.entries({ kasp: "keys", journal: "journal" }).map(
@@ -75,12 +79,12 @@ export async function askKnot(
     }
     if (status !== undefined && status.code !== 0)
       run.report("UNCHECKED", publicly`could not ask Knot for its zones: ${status.error}`, restart);
-    if (!hasKeys && signed.some(({ state = "" }) => /serial: \d/.test(state))) {
+    if (!hasKeys && signed.some(isLoaded)) {
       const text = publicly`Knot's key database in ${database} is gone. Do not restart Knot, which would generate keys that match no DS record: put the directory back`;
       run.report("KNOT_ZONE", text, restore(user, database));
     }
   }
-  await checkPair(run, knot);
+  const pair = await checkPair(run, knot);
   const listings = new Map([...saved].map(([name, { listing }]) => [name, listing]));
   const ageOf = (zone: KnotZone): number =>
     isStuck(zone) ? -1 : (listings.get(zone.name)?.listedMs ?? 0);
@@ -114,38 +118,53 @@ export async function askKnot(
       `Knot still has private key files of ${run.facts.named(withFiles)} in ${keyFiles}, and anyone who reads them can sign. Complete the checks in docs/guides/move.md, “Remove Knot's key files”, before you destroy them`,
     );
   }
-  const idle = ours.filter(({ name, isSigned }) => !isSigned && listings.get(name)?.keys.length);
+  const idle = ours.filter(
+    ({ name, isSigned }) => !isSigned && !insecure.has(name) && listings.get(name)?.keys.length,
+  );
   if (idle.length > 0) {
     const text = publicly`Knot has keys for ${run.facts.named(idle.map(({ name }) => name))}, but dnssec-signing is off, so it renews no signature. If that is intended, remove the zone's dnssec-policy too`;
     run.report("KNOT_ZONE", text, knot.change);
   }
+  const { file, logsSuccess } = settings.log;
+  const loads = await loadsOf(running, file);
   const told = zones.map((zone): [string, SignedZone] => {
     const { name, policy, isSigned, keystores, isOnToken } = zone;
     const listing = keystores.length > 0 ? listings.get(name) : undefined;
-    if (!isSigned) return [name, { listing }];
+    const load = loads.get(name);
+    // A plain secondary also asks the standby, whose serial is outdated.
+    if (!isSigned)
+      return [name, { listing, load: load?.outcome === "untransferred" ? undefined : load }];
     const keys = isOnToken ? "token" : keystores.length === 0 ? "elsewhere" : undefined;
     const hint = waiting.has(name) ? "no-skr" : running === undefined ? "stopped" : hintOf(zone);
     const isOffline = policy.get("offline-ksk") === "on";
-    return [name, { ...settings.marginOf(policy), keys, hint, isOffline, listing }];
+    const refreshMs = 1000 * Number(policy.get("rrsig-refresh") ?? 0) || undefined;
+    const part = {
+      rolls: policy.get("manual") !== "on",
+      ...(pair && pairedZone(knot, name, pair.get(name), saved.get(name))),
+    };
+    return [name, { refreshMs, isScheduled: true, keys, hint, isOffline, listing, load, ...part }];
   });
+  const tool = `${runAs(user)}knotc ${configFlag(configFile)} ${shellQuote(configFile)}`;
   return {
     source: configFile,
     isKnot: true,
     isComplete: status?.code === 0,
-    server: settings.server,
+    listeners: await listenersOf(running),
+    logsSuccess,
     zones: new Map(told),
     read: () => readApexes(knot),
-    fix: `knotc zone-keys-load    # after correcting any other findings; Knot's log says why it fails. If a zone stays unloaded: ${restart}`,
+    knotc: tool,
+    fix: `${tool} zone-keys-load    # after correcting any other findings; Knot's log says why it fails. If a zone stays unloaded: ${restart}`,
   };
 }
 
 /** `status` is the output of `knotc zone-status`, which adds the members of catalogs. */
 function zonesOf({ settings, keystores: ours }: Knot, status: string): KnotZone[] {
   const lines = status.matchAll(/^\[(\S+)\] (role: .*)$/gm);
-  const states = new Map(Array.from(lines, ([, name = "", state = ""]) => [name, state]));
+  const states = new Map(Array.from(lines, ([, name = "", state = ""]) => [name, statusIn(state)]));
   return [...new Set([...settings.section("zone").keys(), ...states.keys()])].flatMap((name) => {
     const state = states.get(name);
-    const [, catalog, group = ""] = /catalog: (\S*?\.)(?:#(\S*))?(?: |$)/.exec(state ?? "") ?? [];
+    const [, catalog, group = ""] = /^(\S*?\.)(?:#(\S*))?$/.exec(state?.get("catalog") ?? "") ?? [];
     const isMember = catalog !== undefined && !settings.section("zone").has(name);
     const entry = (isMember ? settings.member(catalog, group) : undefined) ?? settings.zone(name);
     // Each query for such a zone would make signatures.
@@ -165,22 +184,20 @@ function zonesOf({ settings, keystores: ours }: Knot, status: string): KnotZone[
   });
 }
 
-function isLoaded({ state = "" }: KnotZone): boolean {
-  return /serial: \d/.test(state);
+function isLoaded({ state }: KnotZone): boolean {
+  return /^\d/.test(state?.get("serial") ?? "");
 }
 
-function isBusy({ state = "" }: KnotZone): boolean {
-  return /: (running|pending)/.test(state);
-}
+const isDue = (event: string): boolean => /^(running|pending)/.test(event);
 
 /** Knot runs, but has not loaded the zone, or does not mean to sign it again. */
 function isStuck(zone: KnotZone): boolean {
   const { state, isSigned } = zone;
   if (state === undefined || !isSigned) return false;
-  return (
-    /freeze: yes|transaction: open.*re-sign: (running|pending)/.test(state) ||
-    (!isBusy(zone) && !(isLoaded(zone) && /re-sign: (?!-|not )/.test(state)))
-  );
+  const signing = state.get("re-sign") ?? state.get("DNSSEC re-sign") ?? "-";
+  if (state.get("freeze") === "yes" || (state.get("transaction") === "open" && isDue(signing)))
+    return true;
+  return ![...state.values()].some(isDue) && (!isLoaded(zone) || /^(-|not )/.test(signing));
 }
 
 /** Knot may not have read a new zone's settings yet, or have no control socket while it signs its first zones. */

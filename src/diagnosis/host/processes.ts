@@ -27,7 +27,11 @@ export async function processesOf(
 ): Promise<Running[]> {
   const [wanted, found]: [string, Running[]] = [await real(configFile), []];
   for (const { pid, file = defaultConfig } of await commandsOf(program)) {
-    const one = file !== undefined && (await real(file)) === wanted && (await describe(pid));
+    if (file === undefined || (await real(file)) !== wanted) continue;
+    // A container has its own file at that path.
+    const [theirs, ours] = [statOf(`/proc/${pid}/root${wanted}`), statOf(wanted)];
+    if (theirs && ours && (theirs.ino !== ours.ino || theirs.ctimeMs !== ours.ctimeMs)) continue;
+    const one = await describe(pid);
     if (one) found.push(one);
   }
   return found.toSorted((a, b) => a.startedMs - b.startedMs);

@@ -9,49 +9,112 @@ import { asOwner } from "../../process/users.js";
 import { readSmallFile } from "../../util/small-file.js";
 import { secondsIn } from "../../util/time.js";
 import { Setting } from "../../validation/setting.js";
-import { IsArray, IsOptional, Matches, ValidateBy } from "../../validation/validators.js";
+import { IsArray, IsOptional, ValidateBy } from "../../validation/validators.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { publicly } from "./public-text.js";
 import { edit, shellQuote } from "./fix-commands.js";
 import type { Member } from "./member.js";
 import type { WatchedZone } from "./zone-types.js";
 
-function Satisfies(test: (text: string) => boolean, form: string): PropertyDecorator {
+function Satisfies(
+  test: (text: string) => boolean,
+  form: string,
+  each: boolean = false,
+): PropertyDecorator {
   const validate = (value: unknown): boolean => typeof value === "string" && test(value);
-  return ValidateBy({ name: "form", validator: { validate } }, { message: `$property ${form}` });
+  return ValidateBy(
+    { name: "form", validator: { validate } },
+    { each, message: `$property ${form}` },
+  );
 }
 
 const IsServer = (): PropertyDecorator => Satisfies(isServerAddress, "must be ADDRESS[@PORT]");
 
 const zoneName = /^(?=.{1,254}$)(\.|([\w/-]{1,63}(\.|$))+)$/;
 
+const IsDuration = (): PropertyDecorator =>
+  Satisfies((text) => secondsIn(text) !== undefined, 'must be a duration, such as "3d"');
+const AreZones = (): PropertyDecorator =>
+  Satisfies((text) => zoneName.test(text), "must be domain names, in ASCII", true);
+const AreServers = (): PropertyDecorator =>
+  Satisfies(
+    (text) =>
+      text.split(/ +/).every((word, i) => (i === 0 ? isServerAddress(word) : zoneName.test(word))),
+    'must have entries of the form "ADDRESS[@PORT]" or "ADDRESS[@PORT] ZONE…"',
+    true,
+  );
+
 /** zones.toml, beside client.toml. */
 export class ZoneSettings {
   @Setting("zones to watch, besides those that Knot or BIND names", "none")
   @IsOptional()
   @IsArray()
-  @Matches(zoneName, { each: true, message: "zones must be domain names, in ASCII" })
+  @AreZones()
   readonly zones?: string[];
 
   @Setting(
     "the DNS server to query, as ADDRESS or ADDRESS@PORT",
-    "the signer's address, or 127.0.0.1",
+    "where the signer listens, or this host's port 53",
   )
   @IsOptional()
   @IsServer()
   readonly server?: string;
 
-  @Setting("a resolver or parent server that answers for the zones' DS records", "none")
+  @Setting(
+    "a resolver or parent server that answers for the zones' DS records",
+    "the parents of the reference setup, or none",
+  )
   @IsOptional()
   @IsServer()
   readonly resolver?: string;
 
   @Setting(
-    "how long before their expiry another signer than Knot or BIND renews RRSIGs, such as 3d",
-    "22 % of their validity",
+    "the secondaries, each as ADDRESS or ADDRESS@PORT, followed by its zones unless it has all",
+    "those of the reference setup, or none",
   )
   @IsOptional()
-  @Satisfies((text) => secondsIn(text) !== undefined, 'must be a duration, such as "3d"')
+  @IsArray()
+  @AreServers()
+  readonly secondaries?: string[];
+
+  @Setting("the servers of a second provider that signs the zones itself, in the same form", "none")
+  @IsOptional()
+  @IsArray()
+  @AreServers()
+  readonly providers?: string[];
+
+  @Setting(
+    "how long a secondary may stay behind, and how long transfers from the source may fail",
+    "15m",
+  )
+  @IsOptional()
+  @IsDuration()
+  readonly maxLag?: string;
+
+  @Setting("zones that this host signs without publishing them", "none")
+  @IsOptional()
+  @IsArray()
+  @AreZones()
+  readonly shadow?: string[];
+
+  @Setting("zones for which you are turning DNSSEC off", "none")
+  @IsOptional()
+  @IsArray()
+  @AreZones()
+  readonly insecure?: string[];
+
+  @Setting("zones that you are moving to keys outside the token", "none")
+  @IsOptional()
+  @IsArray()
+  @AreZones()
+  readonly leaving?: string[];
+
+  @Setting(
+    "how long before their expiry the signer renews RRSIGs, such as 3d, unless its own settings say so",
+    "derived from each RRSIG",
+  )
+  @IsOptional()
+  @IsDuration()
   readonly refresh?: string;
 
   @Setting("a further Knot's configuration file or database", "none")
@@ -63,6 +126,10 @@ export class ZoneSettings {
   @IsOptional()
   @IsPath()
   readonly bind?: string;
+}
+
+export function zoneSet(names: readonly string[] = []): Set<string> {
+  return new Set(names.map((zone) => absolute(zone, ".")));
 }
 
 export function settingsFileOf({ path }: Member): string {

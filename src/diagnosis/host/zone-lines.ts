@@ -1,6 +1,7 @@
 /** @module The fields of a name server's report that describe its zones. */
 import { zoneForm, zoneStateForm, type MachineReport } from "../../streams/machine-report.js";
 import { formatZone, type Zone } from "../key-names.js";
+import { formatViews, type ZoneView } from "../zone-views.js";
 import type { CheckedZone, WatchedZone } from "./zone-types.js";
 
 const seconds = (ms = 0): number => Math.max(0, Math.floor(ms / 1000));
@@ -12,11 +13,15 @@ export function plainZone(zone: string): string {
 export function zoneFieldsOf(
   zones: readonly CheckedZone[],
   checked: ReadonlySet<string>,
-): Pick<MachineReport, "zones" | "zonesTime" | "zoneStates" | "zoneCount"> {
+): Pick<
+  MachineReport,
+  "zones" | "zonesTime" | "zoneStates" | "zoneCount" | "zoneViews" | "zoneServers"
+> {
   const states = zones.map(
     ({ watched: { zone }, cause = "ok", expiresMs, renewMs }) =>
       `${plainZone(zone)} ${cause} ${seconds(expiresMs)} ${seconds(renewMs)}`,
   );
+  const views = zones.filter((_, i) => zoneStateForm.test(states[i] ?? "")).map(viewOf);
   const times = zones.map(({ watched }) => watched.listing?.listedMs ?? Infinity);
   return {
     zones: zones
@@ -25,7 +30,21 @@ export function zoneFieldsOf(
     zonesTime: new Date(times.reduce((a, b) => Math.min(a, b), Date.now())).toISOString(),
     zoneStates: states.filter((one) => zoneStateForm.test(one)),
     zoneCount: zones.length,
+    ...(views.length > 0 && formatViews(views)),
   };
+}
+
+function viewOf({
+  watched: { role, view, remotes = [] },
+  serial,
+  states = [],
+}: CheckedZone): ZoneView {
+  const servers = remotes.map(({ kind, addresses: [address = ""] }, i) => ({
+    kind,
+    address,
+    state: states[i] ?? "unchecked",
+  }));
+  return { published: [], signers: [], sinceMs: 0, ...view, role, serial, servers };
 }
 
 /** Knot also knows the keys that a zone will need. Of other signers, only those that sign are known to be needed. */

@@ -1,22 +1,64 @@
 /** @module What signers tell of their zones, and what a name server remembers of each. */
-import type { WireRecord } from "../../dns/query.js";
+import type { CachedSet } from "../../dns/caches.js";
+import type { Question, WireRecord } from "../../dns/query.js";
 import type { Zone, ZoneKey } from "../key-names.js";
-import type { ZoneCause } from "../zone-causes.js";
+import type { ServerKind, ServerState, SignerRole, ZoneCause } from "../zone-causes.js";
+import type { ZoneView } from "../zone-views.js";
 import type { Fix } from "./fix-commands.js";
 
 /** What a signer tells of one of its zones. */
 export interface SignedZone {
   /** `token`: it must sign with the token. `elsewhere`: it must not. Otherwise only the zone's keys can tell. */
   readonly keys?: "token" | "elsewhere" | undefined;
-  /** How long before its expiry it renews an RRSIG. */
+  /** How long before its expiry it renews an RRSIG, if a setting says so. */
   readonly refreshMs?: number | undefined;
-  /** That time grows by the zone's longest TTL. */
-  readonly addsTtl?: boolean;
+  /** The signer shows whether it has planned the next signing. */
+  readonly isScheduled?: boolean;
   /** Another signer makes the RRSIGs of the DNSKEY RRset, at its own times. */
   readonly isOffline?: boolean;
-  readonly hint?: Extract<ZoneCause, "stalled" | "loading" | "no-skr" | "stopped"> | undefined;
+  readonly hint?:
+    | Extract<ZoneCause, "stalled" | "loading" | "no-skr" | "stopped" | "unchecked">
+    | undefined;
+  readonly role?: SignerRole | undefined;
+  /** It starts rollovers by itself. */
+  readonly rolls?: boolean | undefined;
+  readonly remotes?: readonly Remote[];
+  readonly load?: Load | undefined;
   /** Knot only. */
   readonly listing?: Listing | undefined;
+}
+
+/** Another server of a zone. */
+export interface Remote {
+  readonly kind: ServerKind;
+  /** The first one names it. */
+  readonly addresses: readonly string[];
+}
+
+/** What such a server has last answered. */
+export interface RemoteState extends Remote {
+  readonly checkedMs?: number;
+  readonly cause?: ZoneCause | undefined;
+  /** Absent if it has never served the zone. */
+  readonly serial?: number | undefined;
+  /** Since when it has stayed at that serial, while the signer has had another. */
+  readonly behindMs?: number | undefined;
+  readonly sets?: readonly CachedSet[];
+  readonly suspect?: Question | undefined;
+}
+
+/** A signer's attempt to read a zone from its file or its primary. */
+export interface Load {
+  readonly outcome: "loaded" | "rejected" | "untransferred";
+  /** Identifies the line of the log. */
+  readonly mark: string;
+}
+
+export interface LoadFailure extends Load {
+  readonly sinceMs: number;
+  readonly serial: number | undefined;
+  /** The log still has the line, but the zone has changed since. */
+  readonly isOver: boolean;
 }
 
 /** The keys in Knot's database. */
@@ -33,13 +75,17 @@ export interface Signer {
   readonly isKnot?: boolean;
   /** It has named all its zones. A Knot that is stopped does not name those of its catalogs. */
   readonly isComplete?: boolean;
-  /** Where it answers queries. */
-  readonly server: string | undefined;
+  /** Where it answers queries. Undefined if that is unknown. */
+  readonly listeners?: readonly string[] | undefined;
+  /** Its log has successful loads too. */
+  readonly logsSuccess?: boolean;
   /** By absolute name. */
   readonly zones: ReadonlyMap<string, SignedZone>;
   /** Reads the apex records of a signer that answers no queries. */
   readonly read?: () => Promise<WireRecord[] | undefined>;
   readonly fix?: Fix;
+  /** The command that reaches this Knot. */
+  readonly knotc?: string;
 }
 
 /** A DNSKEY. It has an `id` and a `token` if it belongs to the cluster. */
@@ -52,10 +98,11 @@ export interface SeenKey extends Omit<ZoneKey, "id"> {
   readonly signs: boolean;
 }
 
-export interface WatchedZone extends Omit<SignedZone, "keys" | "hint"> {
+export interface WatchedZone extends Omit<SignedZone, "keys" | "hint" | "load"> {
   readonly zone: string;
   readonly source: string;
   readonly isKnot: boolean;
+  /** Where it has last answered. */
   readonly server?: string | undefined;
   /** It is configured to use the token, or has been signed with one of the cluster's keys. */
   readonly isOurs: boolean;
@@ -69,14 +116,29 @@ export interface WatchedZone extends Omit<SignedZone, "keys" | "hint"> {
   readonly comparedMs?: number | undefined;
   /** The pairs of source and address on which it has answered. */
   readonly paths?: readonly string[];
-  /** A name whose answer had an overdue RRSIG. */
-  readonly probe?: string | undefined;
+  /** A question whose answer was faulty or overdue. */
+  readonly suspect?: Question | undefined;
+  readonly remotes?: readonly RemoteState[];
+  /** What resolvers can still have in their caches. */
+  readonly cached?: readonly CachedSet[];
+  /** The parent has had a DS record. */
+  readonly hadDs?: boolean;
+  /** The last check has found a fault. */
+  readonly isTroubled?: boolean;
+  readonly failure?: LoadFailure | undefined;
+  /** What other name servers are compared with. It is absent while the apex does not validate. */
+  readonly view?: View | undefined;
 }
+
+export type View = Omit<ZoneView, "serial" | "servers">;
 
 export interface Verdict {
   readonly cause?: ZoneCause | undefined;
   readonly expiresMs?: number;
   readonly renewMs?: number;
+  readonly serial?: number | undefined;
+  /** In the order of the zone's `remotes`. */
+  readonly states?: readonly ServerState[];
 }
 
 export interface CheckedZone extends Verdict {

@@ -1,120 +1,151 @@
-/** @module Judges one zone by the answers of its DNS server, and by what was seen of it before. Pure. */
-import { isAnchored, isCurrent, validateApex, validityIn } from "../../dns/apex.js";
-import type { ApexKey, Validity } from "../../dns/apex.js";
-import { rcodes, type Reply } from "../../dns/query.js";
+/** @module Judges what one DNS server answers for one zone. Pure. */
+import { serialOf, validateApex } from "../../dns/apex.js";
+import { longestTtlMs, merged, type CachedSet } from "../../dns/caches.js";
+import { rcodes, type Answer, type Question, type Reply } from "../../dns/query.js";
+import { checkSample, type Answers } from "../../dns/samples.js";
+import { isCurrent, type ApexKey, type Validity } from "../../dns/validator.js";
+import { dayMs } from "../../util/durations.js";
 import { markOf } from "../jobs/zone-keys.js";
 import type { ZoneCause } from "../zone-causes.js";
 import type { SeenKey, SignedZone, Verdict, WatchedZone } from "./zone-types.js";
 
-type Answer = Reply | "silent" | undefined;
-
-export interface Answers {
-  /** To the questions for SOA and DNSKEY. */
-  readonly apex: readonly Answer[];
-  /** To a question for another name, which shows RRSIGs that may be older. */
-  readonly sample?: Answer;
-  /** Present if a resolver is named. */
-  readonly parent?: readonly [Answer];
-}
-
 export interface Judgement extends Verdict {
-  /** The DNSKEY RRset, if later ones must continue it. */
+  /** The DNSKEY RRset. This field and the next three are present if the apex validates. */
   readonly keys?: readonly SeenKey[];
+  /** No KSK that signs was in the zone's last DNSKEY RRset. */
+  readonly isKskNew?: boolean;
+  /** Those of the DNSKEY and SOA RRsets come first. */
+  readonly sets?: readonly CachedSet[];
   readonly proofs?: readonly string[];
-  /** The same name must be asked for again. */
-  readonly keepsProbe?: boolean;
+  /** The question to ask again. */
+  readonly suspect?: Question | undefined;
 }
 
 /** A renewal is overdue when this part of the refresh margin is left. An alert then comes before half of it has passed. */
 const overduePart = 0.85;
-/** The margin of a signer that does not state its own, as a part of the validity period. It suits the signers' defaults. */
-const usualPart = 0.22;
+/** The margin of a signer that does not state its own: this part of an RRSIG's validity, up to a limit. */
+const [usualPart, longestUsualMs] = [0.22, 3 * dayMs];
+const mostProofs = 12;
 
+/** `suspect` is the question that this server was asked again. */
 export function judgeZone(
   watched: WatchedZone,
-  hint: SignedZone["hint"],
-  { apex, sample, parent }: Answers,
+  { apex, samples = [] }: Answers,
   nowMs: number,
+  suspect?: Question,
 ): Judgement {
   const { zone } = watched;
-  const isNew = watched.keys.length === 0 && hint !== undefined && hint !== "stalled";
   const replies = apex.flatMap((one) => (one instanceof Object ? one : []));
   const records = replies.flatMap((one) => one.records);
   const lack = lackIn(zone, apex, replies);
-  if (lack !== undefined) return { cause: isNew ? hint : lack, keepsProbe: true };
-  const { fault, keys, proofs } = validateApex(zone, records, nowMs, watched.proofs);
-  const others = (sample instanceof Object ? sample.records : []).flatMap(({ type, data }) =>
-    type === "RRSIG" ? (validityIn(zone, data, nowMs) ?? []) : [],
+  if (lack !== undefined) return { cause: lack, suspect };
+  const { validator, keys, rrsets } = validateApex(zone, records, nowMs, watched.proofs);
+  const [[dnskey, soa], serial] = [rrsets, serialOf(zone, records)];
+  const fault = dnskey.fault ?? soa.fault;
+  const sampled = (fault === undefined ? samples : []).flatMap((sample) =>
+    checkSample(validator, sample).map((one) => Object.assign({ question: sample.question }, one)),
   );
-  // Resolvers need only one current RRSIG of an RRset.
-  const periods = [...keys.flatMap(({ signed }) => signed), ...others];
-  const latest = periods.filter((one) =>
-    periods.every(({ covered, endMs }) => covered !== one.covered || endMs <= one.endMs),
+  const periods = [...rrsets, ...sampled].flatMap(({ validity }) => validity ?? []);
+  const renewalOf = (one: Validity): number => one.endMs - overduePart * marginOf(watched, one);
+  const renewMs = Math.min(...periods.map(renewalOf));
+  const times = periods.length > 0 && {
+    expiresMs: Math.min(...periods.map(({ endMs }) => endMs)),
+    renewMs,
+  };
+  if (fault !== undefined) return { ...times, serial, cause: fault, suspect };
+
+  const anchors = keys.filter(({ signed }) =>
+    signed.some((one) => one.covered === "DNSKEY" && isCurrent(one, nowMs)),
   );
-  const counted = [...latest, ...others.filter(({ covered }) => covered.startsWith("NSEC"))];
-  if (counted.length === 0) return { cause: isNew ? hint : fault };
-  const lifetimeMs = Math.max(...periods.map(({ startMs, endMs }) => endMs - startMs));
-  const renewalOf = ({ covered, endMs }: Validity): number => {
-    const { refreshMs, addsTtl = false, isOffline = false } = watched;
-    const ttls = records.map(({ type, data }) => (type === "RRSIG" ? data.readUInt32BE(4) : 0));
-    const stated = refreshMs && refreshMs + (addsTtl ? 1000 * Math.max(...ttls) : 0);
-    const usual = usualPart * lifetimeMs;
-    const marginMs =
-      isOffline && covered.endsWith("KEY") ? Math.min(stated ?? usual, usual) : stated;
-    return endMs - overduePart * (marginMs ?? usual);
+  const { published } = validator;
+  const setOf = (
+    type: CachedSet["type"],
+    members: readonly string[],
+    ttlMs: number,
+  ): CachedSet => ({
+    type,
+    members: members.toSorted(),
+    untilMs: nowMs + Math.min(ttlMs, longestTtlMs),
+  });
+  const sets = merged([
+    {
+      ...setOf("DNSKEY", published, dnskey.ttlMs),
+      anchors: anchors.map(({ data }) => data.toString("base64")).toSorted(),
+    },
+    ...[soa, ...sampled].flatMap((one) =>
+      one.fault ? [] : setOf("RRSIG", one.signers, one.ttlMs),
+    ),
+  ]);
+  const worst =
+    sampled.find((one) => one.fault !== undefined) ??
+    sampled.find(({ validity }) => validity !== undefined && renewalOf(validity) < nowMs);
+  const isUnasked = suspect !== undefined && samples.every(({ question }) => question !== suspect);
+  const repeated = published.filter((key, i) => published.indexOf(key) < i);
+  const causes: (ZoneCause | false | undefined)[] = [
+    // The zone as a whole is signed, so a missing RRSIG is no exit from DNSSEC.
+    worst?.fault === "unsigned" ? "bogus" : worst?.fault,
+    rrsets.some(({ signers }) => signers.some((key) => repeated.includes(key))) && "tag-collision",
+    renewMs < nowMs && "late",
+    isUnasked && "unchecked",
+    repeated.length > 0 && "tag-repeated",
+  ];
+  return {
+    ...times,
+    serial,
+    cause: causes.find((one) => typeof one === "string"),
+    keys: keys.map((key) => seenKeyOf(key, watched)),
+    isKskNew: isKskNew(watched, keys, anchors),
+    sets,
+    proofs: [...validator.proofs].slice(0, mostProofs),
+    suspect: worst?.question ?? (isUnasked ? suspect : undefined),
   };
-  const times = {
-    expiresMs: Math.min(...counted.map(({ endMs }) => endMs)),
-    renewMs: Math.min(...counted.map(renewalOf)),
-    keepsProbe: others.some((one) => renewalOf(one) < nowMs),
-  };
-  if (fault !== undefined) return { ...times, cause: fault };
-  const chain = chainFault(watched, keys, parent, nowMs);
-  if (chain === "ds-mismatch" || chain === "ksk-replaced") return { ...times, cause: chain };
-  const seen = { ...times, proofs, keys: keys.map((key) => seenKeyOf(key, watched)) };
-  if (times.expiresMs < nowMs) return { ...seen, cause: "expired" };
-  if (times.renewMs < nowMs) return { ...seen, cause: "late" };
-  return { ...seen, cause: hint === "stalled" ? hint : chain };
+}
+
+/** A zone that has never validated may not be due yet, and one that has never answered may only be out of reach. */
+export function excused(
+  cause: ZoneCause | undefined,
+  { keys, server }: WatchedZone,
+  hint: SignedZone["hint"],
+): ZoneCause | undefined {
+  const isUnreached = cause === "no-answer" || cause === "refused" || cause === "unchecked";
+  if (keys.length > 0 || !(isUnreached || cause === "servfail" || cause === "unsigned"))
+    return cause;
+  if (hint !== undefined && hint !== "stalled") return hint;
+  return isUnreached && server === undefined ? "unchecked" : cause;
+}
+
+function marginOf({ refreshMs, isScheduled, isOffline }: WatchedZone, rrsig: Validity): number {
+  const partMs = usualPart * (rrsig.endMs - rrsig.startMs);
+  // Every signer must renew an RRSIG while it outlasts its TTL.
+  const unstatedMs = Math.min(
+    partMs,
+    longestUsualMs,
+    isScheduled === true ? rrsig.ttlMs : Infinity,
+  );
+  const marginMs = refreshMs ?? unstatedMs;
+  return isOffline === true && rrsig.covered === "DNSKEY" ? Math.min(marginMs, partMs) : marginMs;
 }
 
 function lackIn(zone: string, apex: readonly Answer[], replies: Reply[]): ZoneCause | undefined {
   if (apex.includes("silent")) return "no-answer";
-  if (apex.includes(undefined)) return "unchecked";
+  if (replies.length < 2) return "unchecked";
   if (replies.some(({ rcode }) => rcode === rcodes.servfail)) return "servfail";
   // A parent zone or a resolver at the same address answers too.
-  const hasSoa = replies[0]?.records.some(({ owner, type }) => owner === zone && type === "SOA");
-  return hasSoa === true && replies.every((one) => one.isAuthoritative) ? undefined : "refused";
+  const hasSoa = serialOf(zone, replies[0]?.records ?? []) !== undefined;
+  return hasSoa && replies.every((one) => one.isAuthoritative) ? undefined : "refused";
 }
 
-/** Without a DS record to compare with, a KSK is trusted only if the zone has published it before. */
-function chainFault(
-  { zone, keys: known, isOffline }: WatchedZone,
+function isKskNew(
+  { keys: known, isOffline }: WatchedZone,
   keys: readonly ApexKey[],
-  parent: Answers["parent"],
-  nowMs: number,
-): ZoneCause | undefined {
-  const anchors = keys.filter(({ signed }) =>
-    signed.some((one) => one.covered === "DNSKEY" && isCurrent(one, nowMs)),
-  );
-  const [reply] = parent ?? [];
-  const isAnswer =
-    reply instanceof Object && [rcodes.noError, rcodes.nxdomain].some((c) => c === reply.rcode);
-  const records = isAnswer ? reply.records : [];
-  const ds = records.flatMap(({ owner, type, data }) =>
-    owner === zone && type === "DS" ? data : [],
-  );
-  if (ds.length > 0) return isAnchored(anchors, ds) ? undefined : "ds-mismatch";
-  // Only a parent can say that the zone has no DS record. A referral does not, nor does the zone's own server.
-  const isDenied = records.some(
-    ({ owner, type }) => type === "SOA" && (owner !== zone || zone === "."),
-  );
+  anchors: readonly ApexKey[],
+): boolean {
   const ksks = anchors.some(isKsk) ? anchors.filter(isKsk) : anchors;
   // A ceremony replaces a KSK at once (double-DS rollover), but keeps the ZSKs.
   const isKnown = (isOffline === true ? keys : ksks).some((key) =>
     known.some(({ mark }) => mark === markOf(key.publicKey)),
   );
-  if (known.length > 0 && !isKnown) return "ksk-replaced";
-  return parent === undefined || isDenied ? undefined : "ds-unchecked";
+  return known.length > 0 && !isKnown;
 }
 
 function isKsk({ flags }: ApexKey): boolean {
@@ -125,5 +156,7 @@ function seenKeyOf(key: ApexKey, { keys: known }: WatchedZone): SeenKey {
   const [mark, signsSoa] = [markOf(key.publicKey), key.signed.some((one) => one.covered === "SOA")];
   const role = isKsk(key) ? (signsSoa ? "CSK" : "KSK") : "ZSK";
   const earlier = known.find((one) => one.mark === mark);
-  return { ...earlier, mark, role, tag: key.keyTag, signs: key.signed.length > 0 };
+  // A retired key's RRSIGs can last below the apex.
+  const signs = signsSoa || key.signed.some((one) => one.covered === "DNSKEY");
+  return { ...earlier, mark, role, tag: key.keyTag, signs };
 }

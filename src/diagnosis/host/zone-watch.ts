@@ -1,47 +1,27 @@
-/** @module Queries this host's DNS server for every watched zone, compares their keys with the cluster's, and reports the faults. */
-import { randomBytes } from "node:crypto";
-import { absolute } from "../../dns/names.js";
-import {
-  askServer,
-  queryTypes,
-  rcodes,
-  type Question,
-  type Reply,
-  type WireRecord,
-} from "../../dns/query.js";
+/** @module Checks every watched zone on all its servers, compares their keys with the cluster's, and reports the faults. */
 import { groupKeys } from "../../util/key-groups.js";
 import { secondsIn } from "../../util/time.js";
 import { runJob } from "../jobs/run-job.js";
 import type { OwnKey } from "../jobs/zone-keys.js";
 import { zoneKeyName } from "../key-names.js";
-import { urgencyOf, wordsOf, zoneCauses, type ZoneCause } from "../zone-causes.js";
+import { urgencyOf, wordsOf, worstOf, zoneCauses } from "../zone-causes.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { publicly } from "./public-text.js";
 import type { Member } from "./member.js";
+import { failureAfter } from "./signer-log.js";
 import type { ZoneSettings } from "./watched-zones.js";
-import type { SignedZone, Signer, Verdict, WatchedZone } from "./zone-types.js";
-import { mostPaths, tryPaths } from "./zone-reach.js";
-import { judgeZone, type Answers } from "./zone-verdict.js";
+import { judgeTogether } from "./zone-agreement.js";
+import { entriesOf, type Entry } from "./zone-entries.js";
+import { fixOf } from "./zone-fixes.js";
+import { queryLocally, type LocalAnswers } from "./zone-queries.js";
+import { queryRemotes } from "./zone-remotes.js";
+import type { Signer, View, WatchedZone } from "./zone-types.js";
+import { excused, judgeZone, type Judgement } from "./zone-verdict.js";
 
-interface Entry {
-  watched: WatchedZone;
-  /** Undefined if no signer has named the zone in this run. */
-  readonly signer?: Signer;
-  readonly told?: SignedZone;
-  verdict: Verdict;
-}
-
-const { soa, txt, ds, dnskey } = queryTypes;
-const usualServer = "127.0.0.1";
+const usualLag = "15m";
 /** How often the cluster is asked about keys that it lacked, or about the keys of a zone that no signer has. */
 const compareMs = 600_000;
 const mostDeadlines = 10;
-const fixes: Partial<Record<ZoneCause, string>> = {
-  "ds-mismatch": "dig +short DS ZONE    # send the parent the DS record of the KSK that signs",
-  "ksk-replaced":
-    "dig +short DS ZONE    # restore the keys that match it, or send the parent the new DS record",
-  stalled: "knotc zone-status    # then zone-thaw, zone-commit, zone-abort or zone-keys-load",
-};
 
 /** Returns the zones to save. `signers` start with the one whose word counts most. */
 export async function watchZones(
@@ -52,9 +32,9 @@ export async function watchZones(
   saved: ReadonlyMap<string, WatchedZone>,
 ): Promise<WatchedZone[]> {
   const entries = entriesOf(settings, signers, saved);
-  if (entries.length > 0) run.recordCheck(`the RRSIGs of ${entries.length} zones`);
-  const groups = groupKeys(entries, ({ watched }) => watched.server ?? `of ${watched.source}`);
-  for (const [, group] of groups) await queryZones(group, settings, signers);
+  if (entries.length > 0)
+    run.recordCheck(`the apex and a sample of the RRSIGs of ${entries.length} zones`);
+  await checkServers(entries, settings, signers);
   const own = client?.login && (await compareKeys(run, client, entries));
   const kept = entries.filter(({ watched: { source, keys, isOurs, comparedMs }, signer }) => {
     if (signer !== undefined) return isOurs || keys.length > 0;
@@ -75,120 +55,108 @@ export async function watchZones(
   return kept.map(({ watched }) => watched);
 }
 
-function entriesOf(
-  settings: ZoneSettings,
-  signers: readonly Signer[],
-  saved: ReadonlyMap<string, WatchedZone>,
-): Entry[] {
-  const named = new Set(settings.zones?.map((zone) => absolute(zone, ".")));
-  const refreshMs = 1000 * (secondsIn(settings.refresh ?? "") ?? 0) || undefined;
-  const names = new Set([...saved.keys(), ...signers.flatMap(({ zones }) => [...zones.keys()])]);
-  return [...names].map((zone): Entry => {
-    const known = saved.get(zone);
-    const having = signers.filter(({ zones }) => zones.has(zone));
-    const signer = having.find(({ zones }) => zones.get(zone)?.keys === "token") ?? having[0];
-    const told = signer?.zones.get(zone);
-    const isKnot = signer === undefined ? known?.isKnot === true : signer.isKnot === true;
-    const usesToken = told?.keys === "token" || known?.usesToken === true;
-    // A zone that is no longer signed keeps the margin that it had.
-    const margin = told?.refreshMs === undefined ? known : told;
-    // Status excuses every key that was destroyed after the oldest listing, so a dropped zone must not keep its own.
-    const mayReturn = signers.some((one) => one.source === known?.source && !one.isComplete);
-    const watched: WatchedZone = {
-      keys: [],
-      ...known,
-      zone,
-      source: signer?.source ?? known?.source ?? "",
-      isKnot,
-      // A Knot that has stopped listening must fail.
-      server:
-        settings.server ?? signer?.server ?? (signer && !isKnot ? usualServer : known?.server),
-      isOurs: usesToken || named.has(zone) || known?.isOurs === true,
-      usesToken,
-      refreshMs: told?.refreshMs ?? refreshMs ?? margin?.refreshMs,
-      addsTtl: margin?.addsTtl === true,
-      isOffline: margin?.isOffline === true,
-      listing: told === undefined && mayReturn ? known?.listing : told?.listing,
-    };
-    return { watched, verdict: {}, ...(signer && told && { signer, told }) };
-  });
-}
-
-/** The zones have the same server. Any RRset may have the oldest RRSIG, so each run also samples the answer for a random name. */
-async function queryZones(
+/** This host's server comes first, so that a secondary has had the time to follow it. */
+async function checkServers(
   entries: readonly Entry[],
   settings: ZoneSettings,
   signers: readonly Signer[],
 ): Promise<void> {
-  const zones = entries.map(({ watched }) => watched);
-  const [address, { resolver }] = [zones[0]?.server, settings];
-  const label = `thsm-${randomBytes(6).toString("hex")}`;
-  const probeOf = ({ probe, zone }: WatchedZone): string =>
-    probe ?? (zone.length > 230 ? zone : absolute(label, zone));
-  const questions = zones.flatMap((one): Question[] => [
-    { name: one.zone, type: soa },
-    { name: one.zone, type: dnskey },
-    { name: probeOf(one), type: txt },
-  ]);
-  const ours = zones.flatMap(({ zone, isOurs }) => (isOurs ? zone : []));
-  const [replies, parents, reach] = await Promise.all([
-    address === undefined
-      ? readInstead(entries, signers.find(({ source }) => source === zones[0]?.source)?.read)
-      : askServer({ address, mayBeRemote: address === settings.server }, questions),
-    askServer(
-      { address: resolver ?? "", mayBeRemote: true, isResolver: true },
-      resolver === undefined ? [] : ours.map((name) => ({ name, type: ds })),
-    ),
-    address === undefined
-      ? []
-      : tryPaths(
-          address,
-          ours,
-          zones.flatMap(({ paths = [] }) => paths),
-        ),
-  ]);
-  const byZone = new Map(parents.map((reply, i) => [ours[i], [reply] as const]));
-  const pathsOf = new Map(reach.map((paths, i) => [ours[i], paths]));
-  for (const [i, entry] of entries.entries()) {
-    const { watched, told } = entry;
-    const parent = byZone.get(watched.zone);
-    const answers: Answers = {
-      apex: replies.slice(3 * i, 3 * i + 2),
-      sample: replies[3 * i + 2],
-      ...(parent && { parent }),
-    };
-    const verdict = judgeZone(watched, told?.hint, answers, Date.now());
-    const { keys = watched.keys, keepsProbe = false, expiresMs } = verdict;
+  const maxLagMs = 1000 * (secondsIn(settings.maxLag ?? usualLag) ?? 0);
+  const asking = groupKeys(entries, ({ watched }) => watched.source).map(
+    async ([source, group]) => {
+      const signer = signers.find((one) => one.source === source);
+      const answers = await queryLocally(
+        group.map(({ watched }) => watched),
+        signer,
+        settings.server,
+      );
+      return group.flatMap((entry, i) => {
+        const [{ view, isTroubled = false }, own] = [
+          entry.watched,
+          answers[i] && judgeOwn(entry, answers[i], maxLagMs),
+        ];
+        const { watched } = entry;
+        return own
+          ? {
+              entry,
+              watched,
+              own,
+              isUrgent: isTroubled || view !== watched.view || own.isKskNew === true,
+            }
+          : [];
+      });
+    },
+  );
+  const subjects = (await Promise.all(asking)).flat();
+  const remotes = await queryRemotes(subjects);
+  for (const [i, { entry, own }] of subjects.entries()) {
+    const watched = { ...entry.watched, remotes: remotes[i] ?? [] };
+    const intent = { isInsecure: entry.isInsecure, maxLagMs };
+    const { cause, states, isDoubted, ...memory } = judgeTogether(watched, own, intent, Date.now());
+    const keys = (isDoubted ? undefined : own.keys) ?? watched.keys;
     const isNew = keys.some((key) => watched.keys.every(({ mark }) => mark !== key.mark));
-    const tried = pathsOf.get(watched.zone);
-    const isShut = watched.paths?.some((path) => tried?.get(path) === false) === true;
-    const isWorse = isShut && urgencyOf(verdict.cause) > urgencyOf("shut-out");
-    entry.verdict = isWorse ? { ...verdict, cause: "shut-out" } : verdict;
-    const open = [...(tried ?? [])].flatMap(([path, isOpen]) => (isOpen ? path : []));
+    const isPending = own.cause !== undefined && zoneCauses[own.cause][0] === "pending";
+    entry.verdict = { ...own, states, cause: isPending ? own.cause : cause };
     entry.watched = {
       ...watched,
+      ...memory,
       keys,
-      proofs: verdict.proofs,
-      paths: [...new Set([...(watched.paths ?? []), ...open])].slice(-2 * mostPaths),
+      isTroubled: cause !== undefined,
       comparedMs: isNew ? undefined : watched.comparedMs,
-      probe: keepsProbe ? (expiresMs === undefined ? watched.probe : probeOf(watched)) : undefined,
     };
   }
 }
 
-/** The replies that a signer without an address would give. */
-async function readInstead(
-  entries: readonly Entry[],
-  read: Signer["read"],
-): Promise<(Reply | "silent" | undefined)[]> {
-  const all = await read?.();
-  const byZone = new Map<string, WireRecord[]>(groupKeys(all ?? [], ({ owner }) => owner));
-  return entries.flatMap(({ watched, signer }) => {
-    const records = byZone.get(watched.zone) ?? [];
-    const rcode = records.length === 0 && signer !== undefined ? rcodes.servfail : rcodes.noError;
-    const reply = all ? { rcode, isAuthoritative: true, records } : read && "silent";
-    return [reply, reply, reply];
-  });
+/** Adds what the signer has told to what its server has answered, and remembers that in the entry. */
+function judgeOwn(entry: Entry, answers: LocalAnswers, maxLagMs: number): Judgement {
+  const [{ watched, told, signer }, { paths, isShut }, nowMs] = [entry, answers, Date.now()];
+  const own = judgeZone(watched, answers, nowMs, watched.suspect);
+  const { serial, proofs, suspect } = own;
+  const failure = failureAfter(
+    watched.failure,
+    told?.load,
+    serial,
+    signer?.logsSuccess === true,
+    nowMs,
+  );
+  const isStale =
+    failure?.isOver === false &&
+    (failure.outcome === "rejected" || nowMs - failure.sinceMs >= maxLagMs);
+  const server = (serial === undefined ? undefined : answers.server) ?? watched.server;
+  entry.watched = {
+    ...watched,
+    paths,
+    proofs,
+    suspect,
+    failure,
+    server,
+    view: viewOf(watched, own, nowMs),
+  };
+  const isStalled = told?.hint === "stalled";
+  const cause = excused(own.cause, watched, told?.hint);
+  if (cause !== own.cause) return { ...own, cause };
+  return {
+    ...own,
+    cause: worstOf(cause, isShut && "shut-out", isStalled && "stalled", isStale && "load-failed"),
+  };
+}
+
+/** The view stays the same object until it changes. */
+function viewOf(
+  { view: last, role, rolls }: WatchedZone,
+  { sets = [] }: Judgement,
+  nowMs: number,
+): View | undefined {
+  const [published, signers] = sets.map(({ members }) => members);
+  if (published === undefined || signers === undefined) return undefined;
+  const view = {
+    role,
+    rolls,
+    published,
+    signers,
+    sinceMs: Math.min(last?.sinceMs ?? nowMs, nowMs),
+  };
+  return JSON.stringify(view) === JSON.stringify(last) ? last : { ...view, sinceMs: nowMs };
 }
 
 const isSignedByUs = ({ keys }: WatchedZone): boolean =>
@@ -221,13 +189,20 @@ async function compareKeys(
     const watched = { ...entry.watched, keys, comparedMs: Date.now() };
     entry.watched = { ...watched, isOurs: watched.isOurs || isSignedByUs(watched) };
   }
-  for (const { watched, told, verdict } of entries) {
+  for (const { watched, told, verdict, isInsecure, isLeaving } of entries) {
+    if (isInsecure || isLeaving) continue;
     const isOff = watched.usesToken && told?.keys === "elsewhere";
     const lack = watched.comparedMs === undefined ? "keys-unchecked" : "foreign";
     const cause = isSignedByUs(watched) ? (isOff ? "off-token" : undefined) : lack;
     // A lost keystore explains why a renewal is late.
     const isCause = cause === "off-token" && verdict.cause === "late";
-    Object.assign(verdict, { cause: isCause ? cause : (verdict.cause ?? cause) });
+    Object.assign(verdict, {
+      cause: isCause
+        ? cause
+        : watched.keys.length > 0
+          ? worstOf(verdict.cause, cause)
+          : verdict.cause,
+    });
   }
   return own;
 }
@@ -245,7 +220,7 @@ function reportFaults(run: DoctorRun, entries: readonly Entry[]): void {
     const [first] = group;
     const cause = first?.verdict.cause;
     if (first === undefined || cause === undefined || zoneCauses[cause][0] === "pending") continue;
-    const { watched, signer } = first;
+    const { watched } = first;
     const [state] = zoneCauses[cause];
     const names = run.facts.named(group.map((one) => one.watched.zone));
     const [subject, words] = [
@@ -255,8 +230,7 @@ function reportFaults(run: DoctorRun, entries: readonly Entry[]): void {
     run.facts.checked.add(subject).add(words);
     const text = publicly`${subject} ${names} ${words}`;
     const code = state === "unknown" ? "UNCHECKED" : watched.isKnot ? "KNOT_ZONE" : "ZONE";
-    const fix =
-      fixes[cause] ?? signer?.fix ?? "thsm status    # after correcting the signer's configuration";
+    const fix = fixOf(cause, first);
     // A report has the zones' states too. Release 0.4.0 reads only its findings.
     if (state === "failing" || state === "expiring") run.report(code, text, fix);
     else if (!run.isLight) run.reportRisk(code, text, fix);

@@ -8,7 +8,7 @@ import { checkSupply } from "./knot-supply.js";
 import { askKnot } from "./knot-zones.js";
 import { publicly } from "./public-text.js";
 import type { Member } from "./member.js";
-import { readWatchedZones, saveWatchedZones, settingsFileOf } from "./watched-zones.js";
+import { readWatchedZones, saveWatchedZones, settingsFileOf, zoneSet } from "./watched-zones.js";
 import type { ZoneSettings } from "./watched-zones.js";
 import type { Signer, WatchedZone } from "./zone-types.js";
 import { watchZones } from "./zone-watch.js";
@@ -35,7 +35,8 @@ export async function checkZones(
   try {
     const signers: Signer[] = [];
     for (const knot of knots)
-      if (canBecome(knot.user)) signers.push(await askKnot(run, knot, saved));
+      if (canBecome(knot.user))
+        signers.push(await askKnot(run, knot, saved, zoneSet(settings.insecure)));
     signers.push(...others);
     for (const { source, isComplete, fix = "" } of others) {
       const text = publicly`could not ask BIND for its zones: named-checkconf fails on ${source}`;
@@ -47,7 +48,7 @@ export async function checkZones(
     for (const { name } of client?.login?.cluster.tokens ?? []) run.facts.checked.add(name);
     if (client !== undefined) {
       const zones = new Map(settings.zones?.map((zone) => [absolute(zone, "."), {}]));
-      signers.push({ source: settingsFileOf(client), isComplete: true, server: undefined, zones });
+      signers.push({ source: settingsFileOf(client), isComplete: true, zones });
     }
     const zones = await watchZones(run, client, settings, signers, saved);
     if (client?.login?.cluster.mayDeal(client.login.name) === false) checkSupply(run, zones);

@@ -11,7 +11,7 @@ import { sparkline } from "../html/charts.js";
 import { count, counted, duration } from "../format.js";
 import { Html, markup, untrusted, type Content, type Tone } from "../html/markup.js";
 import { problemsOf } from "../status/problems.js";
-import { byZone, zoneStates } from "../status/zones.js";
+import { zoneStates, zoneSummaries } from "../status/zones.js";
 import { machinesSection } from "./machines.js";
 import { problemsSection } from "./problems.js";
 import { style } from "./style.js";
@@ -121,7 +121,7 @@ function reserveTile(name: string, { present, total, spare }: Reserve): Html {
 }
 
 function zonesTile(zones: readonly ZoneStatus[], canSign: boolean): Content {
-  const states = byZone(zones).map(([worst]) => worst?.state);
+  const states = zoneSummaries(zones).map(({ overall }) => overall.state);
   const [worst] = states;
   if (worst === undefined) return "";
   const valid = states.filter((state) => state === "valid").length;
@@ -130,6 +130,8 @@ function zonesTile(zones: readonly ZoneStatus[], canSign: boolean): Content {
     return many === 0 || state === "valid" ? [] : `${count(many)} ${words}`;
   });
   const value = `${count(valid)} of ${count(states.length)}`;
+  if (worst === "pending" && valid === 0)
+    return tile("Zones", count(states.length), "not served yet");
   if (worst === "valid")
     return tile("Healthy zones", value, canSign ? "valid and renewed" : "valid for now");
   return tile(

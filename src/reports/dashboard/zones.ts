@@ -1,9 +1,10 @@
 /** @module The dashboard's table of zones. */
 import type { ClusterStatus, ZoneStatus } from "../../diagnosis/index.js";
-import { minute, span } from "../format.js";
+import type { ZoneServer } from "../../diagnosis/zone-views.js";
+import { counted, minute, span } from "../format.js";
 import { markup, tag, untrusted, type Content, type Tone } from "../html/markup.js";
 import { table } from "../html/table.js";
-import { zoneRows, zoneStates, type ZoneRow } from "../status/zones.js";
+import { reasonIn, zoneStates, zoneSummaries, type ZoneSummary } from "../status/zones.js";
 
 export const zoneTones: Readonly<Record<ZoneStatus["state"], Tone>> = {
   failing: "bad",
@@ -13,24 +14,59 @@ export const zoneTones: Readonly<Record<ZoneStatus["state"], Tone>> = {
   valid: "good",
 };
 
+const serverWords: Readonly<Record<ZoneServer["state"], readonly [mark: string, words: string]>> = {
+  bogus: ["down", "does not validate"],
+  "other-keys": ["down", "keys do not match"],
+  behind: ["down", "stays behind"],
+  down: ["down", "no answer"],
+  unchecked: ["", "not checked"],
+  "no-ds": ["", "no DS record"],
+  valid: ["up", ""],
+};
+const titles = ["Zone", "State", "Signers", "Secondaries", "Parent", "#RRSIGs expire"];
+const mostShown = 10;
+
 export function zonesSection({ zones = [] }: ClusterStatus, nowMs: number): Content {
-  const rows = zoneRows(zones).map((row) => [
-    nameOf(row),
-    markup`${tag(zoneTones[row.state], zoneStates[row.state])} <small>${row.text && untrusted(row.text)}</small>`,
-    untrusted(row.machines.join(", ")),
-    row.keys.map(
-      (key, index) => markup`${index > 0 ? ", " : ""}<span class="keep">${untrusted(key)}</span>`,
-    ),
-    row.expires && expiryOf(row.expires, nowMs),
-  ]);
-  const titles = ["Zone", "State", "Served by", "Keys", "#RRSIGs expire"];
+  const rows = zoneSummaries(zones).map((one) => rowOf(one, nowMs));
+  const rest = rows.splice(mostShown);
   return markup`<section id="zones"><h2>Zones</h2>
-${rows.length === 0 ? markup`<p class="quiet">No name server reports a zone.</p>` : table("What each name server answers. Faulty zones come first.", titles, rows)}</section>`;
+${rows.length === 0 ? markup`<p class="quiet">No name server reports a zone.</p>` : table("Each check validates the apex and a sample of other RRsets. Faulty zones come first.", titles, rows)}
+${rest.length === 0 ? "" : markup`<details id="zones-more"><summary>${counted(rest.length, "further zone")}</summary>${table("The further zones.", titles, rest)}</details>`}</section>`;
 }
 
-function nameOf({ title, zones, state }: ZoneRow): Content {
-  if (zones.length === 1) return untrusted(title);
-  return markup`<details id="zones-${state}"><summary>${title}</summary><ul>${zones.map((zone) => markup`<li>${untrusted(zone)}</li>`)}</ul></details>`;
+function rowOf({ overall, checks, servers }: ZoneSummary, nowMs: number): Content[] {
+  const { zone, state, text, keys } = overall;
+  const [expires] = checks.flatMap((one) => one.expires ?? []).toSorted();
+  const tone = state === "valid" && text !== undefined ? "warn" : zoneTones[state];
+  return [
+    markup`${untrusted(zone)} <small>${keys.map((key) => markup`<span class="keep">${untrusted(key)}</span> `)}</small>`,
+    markup`${tag(tone, zoneStates[state])} <small>${untrusted(reasonIn(text) ?? "")}</small>`,
+    listOf(checks.map(signerOf)),
+    listOf(servers.filter(({ kind }) => kind !== "parent").map(serverOf)),
+    listOf(servers.filter(({ kind }) => kind === "parent").map(serverOf)),
+    expires && expiryOf(expires, nowMs),
+  ];
+}
+
+function signerOf({ machine, role, state, cause }: ZoneStatus): Content {
+  if (cause === "no-report") return item("down", machine, role, "no report");
+  if (state === "valid") return item("up", machine, role);
+  return item(zoneTones[state] === "bad" ? "down" : "", machine, role, zoneStates[state]);
+}
+
+function serverOf({ kind, address, state }: ZoneServer): Content {
+  const [mark, words] = serverWords[state];
+  return item(mark, address, kind === "provider" ? "other provider" : "", words);
+}
+
+function item(mark: string, name: string, ...words: (string | undefined)[]): Content {
+  return markup`<li class="${mark}">${untrusted(name)} <small>${words.filter(Boolean).join(", ")}</small></li>`;
+}
+
+function listOf(items: readonly Content[]): Content {
+  return items.length === 0
+    ? markup`<small>not watched</small>`
+    : markup`<ul class="roles">${items}</ul>`;
 }
 
 function expiryOf(time: string, nowMs: number): Content {

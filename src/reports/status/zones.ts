@@ -1,5 +1,8 @@
 /** @module Reduces any number of zones to a few rows, the faulty ones first. Pure. */
 import type { ZoneStatus } from "../../diagnosis/index.js";
+import { overallOf } from "../../diagnosis/cluster/zone-signers.js";
+import { serverStates } from "../../diagnosis/zone-causes.js";
+import type { ZoneServer } from "../../diagnosis/zone-views.js";
 import { groupKeys } from "../../util/key-groups.js";
 import { count } from "../format.js";
 
@@ -29,10 +32,47 @@ export const zoneStates: Readonly<Record<ZoneStatus["state"], string>> = {
 const mostListed = 5;
 
 /** Each zone's checks, with the worst one first. */
-export function byZone(zones: readonly ZoneStatus[]): ZoneStatus[][] {
+function byZone(zones: readonly ZoneStatus[]): ZoneStatus[][] {
   const states = Object.keys(zoneStates);
   const sorted = zones.toSorted((a, b) => states.indexOf(a.state) - states.indexOf(b.state));
   return groupKeys(sorted, ({ zone }) => zone).map(([, checks]) => checks);
+}
+
+/** A zone with all its servers. */
+export interface ZoneSummary {
+  readonly overall: ZoneStatus;
+  readonly checks: readonly ZoneStatus[];
+  /** Each in the worst state that a name server has found. */
+  readonly servers: readonly ZoneServer[];
+}
+
+/** The faulty zones come first. */
+export function zoneSummaries(zones: readonly ZoneStatus[]): ZoneSummary[] {
+  const states = Object.keys(zoneStates);
+  const rank = ({ overall }: ZoneSummary): number =>
+    2 * states.indexOf(overall.state) + Number(overall.cause === undefined);
+  const summaries = groupKeys(zones, ({ zone }) => zone).flatMap(([, checks]): ZoneSummary | [] => {
+    const overall = overallOf(checks);
+    const servers = groupKeys(
+      checks.flatMap((one) => one.servers ?? []),
+      ({ kind, address }) => `${kind} ${address}`,
+    ).flatMap(([, same]) =>
+      same
+        .toSorted((a, b) => serverStates.indexOf(a.state) - serverStates.indexOf(b.state))
+        .slice(0, 1),
+    );
+    return overall
+      ? { overall, servers, checks: checks.toSorted((a, b) => a.machine.localeCompare(b.machine)) }
+      : [];
+  });
+  return summaries.toSorted(
+    (a, b) => rank(a) - rank(b) || a.overall.zone.localeCompare(b.overall.zone),
+  );
+}
+
+/** Without the advice that follows it. */
+export function reasonIn(text: string | undefined): string | undefined {
+  return text?.split(/[:.] /)[0];
 }
 
 export function zoneRows(zones: readonly ZoneStatus[]): ZoneRow[] {
@@ -41,7 +81,9 @@ export function zoneRows(zones: readonly ZoneStatus[]): ZoneRow[] {
   const listed = all.length <= mostListed ? all.length : Math.min(faulty, mostListed);
   const single = all
     .slice(0, listed)
-    .flatMap((checks) => groupKeys(checks, ({ state, text }) => `${state} ${text}`));
+    .flatMap((checks) =>
+      groupKeys(checks, ({ state, text, keys }) => `${state} ${text} ${keys.toSorted().join()}`),
+    );
   const rest = groupKeys(
     all.slice(listed).flatMap((checks) => checks.filter(({ state }) => state === checks[0]?.state)),
     ({ state }) => state,
@@ -60,7 +102,7 @@ function rowOf(checks: readonly ZoneStatus[], isRest: boolean): ZoneRow {
     zones,
     machines: distinct((one) => one.machine).toSorted(),
     state: checks[0]?.state ?? "unknown",
-    text: texts.length === 1 ? texts[0]?.split(/[:.] /)[0] : undefined,
+    text: texts.length === 1 ? reasonIn(texts[0]) : undefined,
     expires: distinct<string>((one) => one.expires ?? []).toSorted()[0],
     keys: isOne ? distinct<string>((one) => one.keys).toSorted() : [],
   };

@@ -315,7 +315,7 @@ zone "disk.test" { type primary; file "d.zone"; dnssec-policy default; };\n`;
       expect(await report()).to.deep.equal({
         "c.test": "valid",
         "disk.test": "foreign",
-        "absent.test": "refused",
+        "absent.test": "unchecked",
       });
       expect(status.findings.map(({ code }) => code)).to.include("zone-foreign");
       await configure(`resolver = "127.0.0.1@${await reservePort()}"\n`);

@@ -1,0 +1,58 @@
+/** @module Compares what several name servers report of one zone. Pure. */
+import { conflict, type CachedSet } from "../../dns/caches.js";
+import { worstOf, zoneStates, type ZoneCause } from "../zone-causes.js";
+import type { ZoneView } from "../zone-views.js";
+import type { ZoneStatus } from "./zone-status.js";
+
+interface Check {
+  readonly timeMs: number;
+  /** Absent if the report is overdue, or comes from release 0.5.0. */
+  readonly view: ZoneView | undefined;
+}
+
+/** `all` includes `own`. */
+export function compareSigners(own: Check, all: readonly Check[]): ZoneCause | undefined {
+  const { view: mine } = own;
+  if (mine === undefined || mine.role === "shadow" || mine.published.length === 0) return undefined;
+  // A rollover or a takeover can lie between two reports, so only views that held at the same time are compared.
+  const others = all.flatMap(({ view, timeMs }) =>
+    view &&
+    view !== mine &&
+    view.published.length > 0 &&
+    view.sinceMs <= own.timeMs &&
+    mine.sinceMs <= timeMs
+      ? view
+      : [],
+  );
+  const peers = others.filter(({ role }) => role !== "shadow");
+  const differing = peers.filter((one) => conflict("", setsOf(mine), setsOf(one)));
+  const isAlone = others.length === all.length - 1 && peers.every(({ role }) => role !== "active");
+  return worstOf(
+    differing.some((one) => !follows(mine, one) && !follows(one, mine)) && "keys-differ",
+    mine.role === "standby" && isAlone && "no-active",
+    differing.some((one) => follows(mine, one)) && "standby-stale",
+    mine.rolls && peers.some(({ rolls }) => rolls) && "two-active",
+  );
+}
+
+function follows(one: ZoneView, other: ZoneView): boolean {
+  return one.role === "standby" || (one.role === undefined && !one.rolls && other.rolls === true);
+}
+
+function setsOf({ published, signers }: ZoneView): CachedSet[] {
+  return [
+    { type: "DNSKEY", members: published, untilMs: Infinity },
+    { type: "RRSIG", members: signers, untilMs: Infinity },
+  ];
+}
+
+/** The check that stands for a zone: the worst one. Only the active signer's check makes up for a missing one. */
+export function overallOf(checks: readonly ZoneStatus[]): ZoneStatus | undefined {
+  const isLed = checks.some(({ role, state }) => role === "active" && state !== "unknown");
+  const isServed = checks.some(({ state }) => state === "valid");
+  const rank = ({ state, cause }: ZoneStatus): number =>
+    2 * zoneStates.indexOf(state) + Number(cause === undefined);
+  return checks
+    .filter(({ state }) => !(state === "unknown" && isLed) && !(state === "pending" && isServed))
+    .toSorted((a, b) => rank(a) - rank(b))[0];
+}

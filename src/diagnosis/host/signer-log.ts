@@ -1,0 +1,100 @@
+/** @module Which zones a signer has failed to load. It keeps serving their old data, and only its log shows the failure. */
+import { hash } from "node:crypto";
+import { constants } from "node:fs";
+import { absolute } from "../../dns/names.js";
+import { open } from "../../process/files.js";
+import { findProgram } from "../../process/find-program.js";
+import { asOwner } from "../../process/users.js";
+import type { Running } from "./processes.js";
+import { runProgram } from "./programs.js";
+import { readLog } from "./service-log.js";
+import type { Load, LoadFailure } from "./zone-types.js";
+
+/** The words of Knot and BIND. A transfer is repeated by itself, and a file is not. */
+const outcomes: Readonly<Record<Load["outcome"], string>> = {
+  loaded: "loaded,? serial|zone is up-to-date|zone updated|transferred serial",
+  rejected: "zone event 'load' failed|not loaded due to errors",
+  untransferred: "zone event 'refresh' failed|remote is outdated",
+};
+const anyOutcome = Object.values(outcomes).join("|");
+/** A logged query can contain any words, so the zone must follow the line's time and level. */
+const linePattern = new RegExp(
+  `^[\\w .:+-]*?(?:\\S+\\[\\d+\\]: [\\w :]*)?(?:\\[(\\S*\\.)\\]|zone (\\S+)/IN\\S*(?: \\(unsigned\\))?:) (?:refresh, .*)?(${anyOutcome})`,
+);
+const tailBytes = 8 << 20;
+
+/** Each zone's last attempt. `file` is the log that the signer's configuration names, if any. */
+export async function loadsOf(
+  running: Running | undefined,
+  file?: string,
+): Promise<Map<string, Load>> {
+  if (running === undefined) return new Map();
+  const logged = loadsIn(await readLog(undefined, running.pid));
+  const lines =
+    file === undefined ? readJournal(running) : asOwner(running.user, () => readTail(file));
+  return new Map([...logged, ...loadsIn(await lines.catch(() => []))]);
+}
+
+export function loadsIn(lines: readonly string[]): Map<string, Load> {
+  const loads = new Map<string, Load>();
+  for (const line of lines) {
+    const [, ofKnot, zone = ofKnot, words = ""] = linePattern.exec(line.slice(0, 1000)) ?? [];
+    if (zone === undefined) continue;
+    const outcome = (["rejected", "untransferred"] as const).find((one) =>
+      outcomes[one].includes(words),
+    );
+    loads.set(absolute(zone, "."), {
+      outcome: outcome ?? "loaded",
+      mark: hash("sha256", line).slice(0, 12),
+    });
+  }
+  return loads;
+}
+
+/** A failure is remembered, so a report needs only the lines since the last few. */
+async function readJournal({ pid, startedMs }: Running): Promise<string[]> {
+  const journalctl = findProgram("journalctl");
+  if (journalctl === undefined) return [];
+  const since = Math.floor(Math.max(startedMs, Date.now() - 600_000) / 1000);
+  const args = [
+    `_PID=${pid}`,
+    `--since=@${since}`,
+    `--grep=${anyOutcome}`,
+    "-o",
+    "short-unix",
+    "-q",
+  ];
+  return (await runProgram(journalctl, args)).out.split("\n");
+}
+
+async function readTail(path: string): Promise<string[]> {
+  const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
+  try {
+    const { size } = await file.stat();
+    const length = Math.min(size, tailBytes);
+    const { buffer } = await file.read(Buffer.alloc(length), 0, length, size - length);
+    return buffer.toString("latin1").split("\n");
+  } finally {
+    await file.close();
+  }
+}
+
+/** If a signer logs only failures, a new serial is the only sign of a repair, although a renewal of RRSIGs looks the same. */
+export function failureAfter(
+  last: LoadFailure | undefined,
+  load: Load | undefined,
+  serial: number | undefined,
+  logsSuccess: boolean,
+  nowMs: number,
+): LoadFailure | undefined {
+  if (load?.outcome === "loaded") return undefined;
+  const isOver = last?.isOver === true || (!logsSuccess && serial !== last?.serial);
+  if (load !== undefined && load.mark !== last?.mark)
+    return {
+      ...load,
+      serial,
+      sinceMs: (isOver ? undefined : last?.sinceMs) ?? nowMs,
+      isOver: false,
+    };
+  return last && { ...last, isOver };
+}

@@ -1,0 +1,119 @@
+/** @module Queries the other servers of zones: their secondaries, a second provider's servers, and their parents. */
+import { dsRecordsIn, usableDs } from "../../dns/apex.js";
+import { longestTtlMs, type CachedSet } from "../../dns/caches.js";
+import { askServer, queryTypes, type Answer } from "../../dns/query.js";
+import { fetchZones, type Answers } from "../../dns/samples.js";
+import { groupKeys } from "../../util/key-groups.js";
+import type { Remote, RemoteState, WatchedZone } from "./zone-types.js";
+import { judgeZone, type Judgement } from "./zone-verdict.js";
+
+export interface Subject {
+  readonly watched: WatchedZone;
+  /** What this host's server has answered just before. */
+  readonly own: Judgement;
+  /** Its keys have changed, or it has had a fault. */
+  readonly isUrgent: boolean;
+}
+
+/** Reports are 80 s apart, so each zone has its turn every eight minutes. A few zones have it in each report. */
+const [turns, leastZones] = [6, 100];
+const dueMs = 8.5 * 60_000;
+const outdatedMs = 20 * 60_000;
+const totalMs = 20_000;
+
+/** Returns each zone's `remotes`. Those that were not asked keep their state. */
+export async function queryRemotes(subjects: readonly Subject[]): Promise<RemoteState[][]> {
+  const all = subjects.map((subject) =>
+    (subject.watched.remotes ?? []).map((state) => ({ subject, state })),
+  );
+  const servers = groupKeys(all.flat(), ({ state }) => `${state.kind} ${state.addresses.join()}`);
+  const asking = servers.map(async ([, group]) => {
+    const share = Math.max(leastZones, Math.ceil(group.length / turns));
+    const due = group
+      .toSorted((a, b) => (a.state.checkedMs ?? 0) - (b.state.checkedMs ?? 0))
+      .filter(
+        ({ subject, state }, i) =>
+          i < share || subject.isUrgent || ageOf(state) > dueMs || state.behindMs !== undefined,
+      );
+    const answers = await ask(due);
+    for (const [i, one] of due.entries())
+      one.state = judgeRemote(
+        one.subject,
+        one.state,
+        answers[i] ?? { apex: [undefined] },
+        Date.now(),
+      );
+  });
+  await Promise.all(asking);
+  return all.map((ones) => ones.map(({ state }) => state));
+}
+
+function ageOf({ checkedMs = 0 }: RemoteState, nowMs: number = Date.now()): number {
+  return Math.abs(nowMs - checkedMs);
+}
+
+/** Uses the first address that answers. A parent's one answer stands in `apex`. */
+async function ask(due: readonly { subject: Subject; state: RemoteState }[]): Promise<Answers[]> {
+  const { kind, addresses = [] }: Partial<Remote> = due[0]?.state ?? {};
+  const wanted = due.map(({ subject, state: { suspect } }) => ({
+    zone: subject.watched.zone,
+    isSampled: true,
+    suspect,
+  }));
+  const endMs = performance.now() + totalMs;
+  let answers: Answers[] = [];
+  for (const address of addresses) {
+    // A resolver may stand for the parent.
+    const server = { address, mayBeRemote: true, isResolver: kind === "parent" };
+    const leftMs = endMs - performance.now();
+    if (leftMs <= 0 || answers.some(({ apex }) => apex[0] instanceof Object)) break;
+    const questions = wanted.map(({ zone }) => ({ name: zone, type: queryTypes.ds }));
+    answers = server.isResolver
+      ? (await askServer(server, questions, { totalMs: leftMs })).map((one) => ({ apex: [one] }))
+      : await fetchZones(server, wanted, leftMs);
+  }
+  return answers;
+}
+
+export function judgeRemote(
+  { watched, own }: Omit<Subject, "isUrgent">,
+  last: RemoteState,
+  answers: Answers,
+  nowMs: number,
+): RemoteState {
+  const { kind, addresses } = last;
+  if (answers.apex.includes(undefined))
+    return ageOf(last, nowMs) < outdatedMs ? last : { ...last, cause: "unchecked", sets: [] };
+  const state = { kind, addresses, checkedMs: nowMs };
+  if (kind === "parent") return { ...state, ...judgeParent(watched.zone, answers.apex[0], nowMs) };
+  const known = { ...watched, proofs: own.proofs };
+  const { cause, serial, sets = [], suspect } = judgeZone(known, answers, nowMs, last.suspect);
+  const isServed = serial !== undefined;
+  // Some signers renew RRSIGs without a new serial.
+  const isBehind = serial !== own.serial || (cause === "late" && own.cause !== "late");
+  const follows = kind === "secondary" && watched.role !== "standby" && own.serial !== undefined;
+  // A busy zone's secondaries are always a little behind, but they advance.
+  const behindMs = Math.min((serial === last.serial ? last.behindMs : undefined) ?? nowMs, nowMs);
+  if (!isServed && last.serial === undefined) return { ...state, cause: "unchecked" };
+  return {
+    ...state,
+    cause: cause === "late" ? undefined : cause,
+    serial: serial ?? last.serial,
+    sets,
+    suspect,
+    behindMs: isServed ? (follows && isBehind ? behindMs : undefined) : last.behindMs,
+  };
+}
+
+function judgeParent(
+  zone: string,
+  answer: Answer,
+  nowMs: number,
+): Pick<RemoteState, "cause" | "sets"> {
+  const records = answer instanceof Object ? dsRecordsIn(answer, zone) : undefined;
+  if (records === undefined) return { cause: "unchecked" };
+  const members = usableDs(records.map(({ data }) => data)).map((ds) => ds.toString("base64"));
+  const untilMs = nowMs + Math.min(longestTtlMs, 1000 * (records[0]?.ttl ?? 0));
+  const set: CachedSet = { type: "DS", members: members.toSorted().slice(0, 32), untilMs };
+  return { sets: members.length === 0 ? [] : [set] };
+}

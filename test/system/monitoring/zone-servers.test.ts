@@ -1,0 +1,134 @@
+/** @module The check of a zone on its way from a file through a real signer and a secondary, with its parent. */
+import { expect } from "chai";
+import type { ZoneSettings } from "../../../src/diagnosis/host/watched-zones.js";
+import { reservePort } from "../../support/ports.js";
+import { procedure } from "../../support/steps.js";
+import { ZoneLab, zoneFile } from "./zone-lab.js";
+
+describe("a zone with a signer, a secondary and a parent", function () {
+  this.timeout(120_000);
+  const step = procedure();
+  let lab: ZoneLab, port: number, secondary: string, resolver: string;
+  let serial = 1;
+  const check = async (more: ZoneSettings = {}): Promise<string | undefined> =>
+    (
+      await lab.check(
+        Object.assign(
+          { zones: ["a.test"], secondaries: [secondary], resolver, maxLag: "0s" },
+          more,
+        ),
+      )
+    )["a.test"];
+  const knotc = (command: string): Promise<string> =>
+    lab.shell(`knotc -c signer.conf -b ${command} a.test`);
+  const keymgr = (command: string): Promise<string> =>
+    lab.shell(`keymgr -c signer.conf a.test ${command}`);
+  const transfer = (): Promise<string> =>
+    lab.shell("knotc -c secondary.conf -b zone-retransfer a.test");
+
+  async function delegate(isSigned: boolean): Promise<void> {
+    await lab.put(
+      "test.zone",
+      zoneFile(++serial, "a NS ns.invalid.", isSigned ? await keymgr("ds") : ""),
+    );
+    await lab.start("parent", resolver, "zone:\n  - domain: test");
+  }
+
+  before(async () => {
+    [lab, port] = [new ZoneLab(), await reservePort()];
+    [secondary, resolver] = [
+      `127.0.0.1@${await reservePort()}`,
+      `127.0.0.1@${await reservePort()}`,
+    ];
+    await lab.put("a.test.zone", zoneFile(1));
+    // The first address belongs to another host, and the access list refuses the second.
+    await lab.start(
+      "signer",
+      `192.0.2.53@${port}, 127.0.0.1@${port}, 127.0.0.3@${port}`,
+      `zone:\n  - domain: a.test\n    dnssec-signing: on\n    dnssec-policy: p\n    acl: all\n    module: mod-queryacl/own
+    zonefile-load: difference-no-serial\n    journal-content: all`,
+      "policy:\n  - id: p\n    manual: on\nacl:\n  - id: all\n    action: transfer\nmod-queryacl:\n  - id: own\n    interface: 127.0.0.3",
+    );
+    await keymgr("generate ksk=yes");
+    await keymgr("generate >zsk");
+    await knotc("zone-reload");
+    await delegate(true);
+  });
+  after(() => lab?.close());
+
+  step(
+    "is found at the address where it answers, and is unchecked until its secondary answers",
+    async () => {
+      expect(await check()).to.equal("secondary-unchecked");
+      expect(lab.saved[0]?.server).to.equal(`127.0.0.3@${port}`);
+      expect(await check({ shadow: ["a.test"] })).to.equal("valid");
+      await lab.start(
+        "secondary",
+        secondary,
+        "zone:\n  - domain: a.test\n    zonefile-load: none\n    master: signer",
+        `remote:\n  - id: signer\n    address: 127.0.0.3@${port}`,
+      );
+      await transfer();
+      expect(await check()).to.equal("valid");
+    },
+  );
+
+  step("is valid while transfers are held, until its secondary stays behind", async () => {
+    await knotc("zone-xfr-freeze");
+    expect(await check()).to.equal("valid");
+    await knotc("zone-sign");
+    expect([await check({ maxLag: "1h" }), await check()]).to.deep.equal([
+      "valid",
+      "secondary-behind",
+    ]);
+    await knotc("zone-xfr-thaw");
+    await transfer();
+    expect(await check()).to.equal("valid");
+  });
+
+  step(
+    "has old data after a rejected zone file, until the doctor's command loads a correct one",
+    async () => {
+      await lab.put("a.test.zone", zoneFile(1, "broken NS"));
+      await knotc("zone-reload a.test || true");
+      expect(await check()).to.equal("load-failed");
+      await knotc("zone-sign");
+      await transfer();
+      expect(await check()).to.equal("load-failed");
+      await lab.put("a.test.zone", zoneFile(1));
+      await lab.shell(lab.run.findings[0]!.command);
+      await transfer();
+      expect(await check()).to.equal("valid");
+    },
+  );
+
+  step("fails without its DS record, unless that is declared", async () => {
+    await delegate(false);
+    expect([await check(), await check({ insecure: ["a.test"] })]).to.deep.equal([
+      "ds-gone",
+      "valid",
+    ]);
+    await delegate(true);
+    expect(await check()).to.equal("valid");
+  });
+
+  step("fails if its ZSK is replaced at once, and recovers when both keys sign", async () => {
+    await keymgr("generate");
+    await keymgr("set $(cat zsk) retire=+0 remove=+0");
+    await knotc("zone-keys-load");
+    expect(await check()).to.equal("keys-differ");
+    await transfer();
+    expect(await check()).to.equal("too-fast");
+    await keymgr("set $(cat zsk) retire=0 remove=0");
+    await knotc("zone-keys-load");
+    await transfer();
+    expect(await check()).to.equal("recovering");
+  });
+
+  step("fails when its secondary stops, and when its signer stops", async () => {
+    await lab.stop("secondary");
+    expect(await check()).to.equal("unpublished");
+    await lab.stop("signer");
+    expect(await check()).to.equal("no-answer");
+  });
+});
