@@ -1,6 +1,7 @@
 /** @module The status of a small registry's cluster, healthy and with faults, made by the real checks where they are pure. */
 import { healthOf } from "../../src/diagnosis/cluster/health.js";
 import { findingsOf } from "../../src/diagnosis/cluster/warnings.js";
+import { withZoneFaults } from "../../src/diagnosis/cluster/zones.js";
 import type {
   ClusterStatus,
   MachineStatus,
@@ -15,6 +16,20 @@ export function zone(name: string, more: Partial<ZoneStatus> = {}): ZoneStatus {
   const keys = ["KSK 19695", "ZSK 22508"];
   const expires = at(12 * 86_400);
   return { zone: name, machine: "ns", state: "valid", expires, checked: at(-9), keys, ...more };
+}
+
+/** Six zones of the reference setup, as both signers report them. */
+export function pairedZones(active: Partial<ZoneStatus> = {}): ZoneStatus[] {
+  const servers = ["198.51.100.1", "198.51.100.2", "203.0.113.1"].map(
+    (address, i) => ({ kind: i < 2 ? "secondary" : "parent", address, state: "valid" }) as const,
+  );
+  return [
+    "example.org",
+    ..."com net edu gov mil".split(" ").map((one) => `${one}.example`),
+  ].flatMap((name) => [
+    zone(name, { role: "active", servers, ...active }),
+    zone(name, { role: "standby", servers, machine: "ns2" }),
+  ]);
 }
 
 export interface Faults {
@@ -112,7 +127,7 @@ export function statusWith(faults: Faults = {}): ClusterStatus {
   }));
   return {
     version: 1,
-    standing,
+    standing: withZoneFaults(standing, zones),
     cluster: "registry",
     zones,
     time: at(0),

@@ -6,7 +6,7 @@ import { renderDashboard } from "../../src/reports/dashboard/page.js";
 import { hostsOf } from "../../src/reports/status/hosts.js";
 import { placeOf, problemsOf } from "../../src/reports/status/problems.js";
 import { zoneRows } from "../../src/reports/status/zones.js";
-import { nowMs, statusWith, zone } from "./status-fixture.js";
+import { nowMs, pairedZones, statusWith, zone } from "./status-fixture.js";
 
 const h2 = ["n2", "nats-2"];
 
@@ -15,8 +15,8 @@ function pageOf(status: ClusterStatus): string {
   return renderDashboard({ status, standing, findings, timeMs: nowMs, freshMs: 1, samples: [] });
 }
 
-function rowsOf(status: ClusterStatus): string[] {
-  const [section = ""] = /id="machines".*?<\/section>/s.exec(pageOf(status)) ?? [];
+function rowsOf(status: ClusterStatus, id = "machines"): string[] {
+  const [section = ""] = new RegExp(`id="${id}".*?</section>`, "s").exec(pageOf(status)) ?? [];
   const rows = section.split("<tr>").slice(2);
   return rows.map((row) => row.replaceAll(/(<[^>]*>|\s)+/g, " ").trim());
 }
@@ -171,6 +171,20 @@ describe("the zones of the status and the dashboard", () => {
         .match(/(?<=<section id=")\w+/g)
         ?.slice(1, 4),
     ).to.deep.equal(["zones", "warnings", "keys"]);
+  });
+
+  it("have one row each on the dashboard, whose headline agrees with them", () => {
+    const healthy = statusWith({ zones: pairedZones() });
+    const dead = statusWith({
+      zones: pairedZones({ state: "unknown", cause: "no-report", servers: [] }),
+    });
+    expect(pageOf(healthy)).to.include("Signing works").and.include("6 of 6");
+    expect(pageOf(dead)).to.include("0 of 6").and.not.include("Signing works");
+    expect(rowsOf(dead, "zones")).to.have.length(6);
+    for (const row of rowsOf(dead, "zones"))
+      expect(row).to.include(
+        "not checked ns active, no report ns2 standby 198.51.100.1 198.51.100.2 203.0.113.1",
+      );
   });
 
   it("are summarised, except for the first faulty ones", () => {

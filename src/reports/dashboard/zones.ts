@@ -24,6 +24,7 @@ const serverWords: Readonly<Record<ZoneServer["state"], readonly [mark: string, 
   valid: ["up", ""],
 };
 const titles = ["Zone", "State", "Signers", "Secondaries", "Parent", "#RRSIGs expire"];
+const ofOtherServers = /^(secondary-|ds-|unpublished)/;
 const mostShown = 10;
 
 export function zonesSection({ zones = [] }: ClusterStatus, nowMs: number): Content {
@@ -35,7 +36,9 @@ ${rest.length === 0 ? "" : markup`<details id="zones-more"><summary>${counted(re
 }
 
 function rowOf({ overall, checks, servers }: ZoneSummary, nowMs: number): Content[] {
-  const { zone, state, text, keys } = overall;
+  const { zone, state, cause, keys } = overall;
+  // The list of signers shows a missing report.
+  const text = cause === "no-report" ? undefined : overall.text;
   const [expires] = checks.flatMap((one) => one.expires ?? []).toSorted();
   const tone = state === "valid" && text !== undefined ? "warn" : zoneTones[state];
   return [
@@ -50,7 +53,7 @@ function rowOf({ overall, checks, servers }: ZoneSummary, nowMs: number): Conten
 
 function signerOf({ machine, role, state, cause }: ZoneStatus): Content {
   if (cause === "no-report") return item("down", machine, role, "no report");
-  if (state === "valid") return item("up", machine, role);
+  if (state === "valid" || ofOtherServers.test(cause ?? "")) return item("up", machine, role);
   return item(zoneTones[state] === "bad" ? "down" : "", machine, role, zoneStates[state]);
 }
 
