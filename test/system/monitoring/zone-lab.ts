@@ -25,6 +25,16 @@ export function zoneFile(serial: number, ...records: string[]): string {
   ].join("\n");
 }
 
+export async function checkKnot(
+  file: string,
+  settings: ZoneSettings,
+  known: WatchedZone[],
+): Promise<{ run: DoctorRun; saved: WatchedZone[] }> {
+  const [run, saved] = [new DoctorRun("report"), new Map(known.map((one) => [one.zone, one]))];
+  const knot = await askKnot(run, (await knotOf(run, file, false))!, saved);
+  return { run, saved: await watchZones(run, undefined, settings, [knot], saved) };
+}
+
 export class ZoneLab {
   readonly dir: string = mkdtempSync(join(tmpdir(), "thsm-zones-"));
   saved: WatchedZone[] = [];
@@ -72,16 +82,8 @@ template:\n  - id: default\n    storage: ${this.dir}\n    zonefile-sync: -1\n${m
 
   /** Checks the zones of the Knot named `signer`, and returns their causes. */
   async check(settings: ZoneSettings): Promise<Record<string, string>> {
-    const run = (this.run = new DoctorRun("report"));
-    const saved = new Map(this.saved.map((one) => [one.zone, one]));
-    const knot = await askKnot(
-      run,
-      (await knotOf(run, join(this.dir, "signer.conf"), false))!,
-      saved,
-    );
-    this.saved = JSON.parse(
-      JSON.stringify(await watchZones(run, undefined, settings, [knot], saved)),
-    );
+    const { run, saved } = await checkKnot(join(this.dir, "signer.conf"), settings, this.saved);
+    [this.run, this.saved] = [run, JSON.parse(JSON.stringify(saved))];
     return Object.fromEntries(
       run.facts.zones.map(({ watched, cause = "valid" }) => [watched.zone.slice(0, -1), cause]),
     );

@@ -3,10 +3,12 @@ import { expect } from "chai";
 import type { TestCluster } from "../../support/dev-cluster.js";
 import { rejection } from "../../support/errors.js";
 import { needs, slow } from "../../support/needs.js";
+import { runsAll } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { dig } from "../ceremony/resolver.js";
 import type { Changes } from "../ceremony/site.js";
+import { OnCall } from "./on-call.js";
 import { hour, newerKnot, Reference, startCluster } from "./reference.js";
 import type { Server } from "./server.js";
 
@@ -23,9 +25,14 @@ needs(newerKnot).describe("the reference DNS setup", function () {
   describe("through the life of a zone", () => {
     const step = procedure();
     after(() => dns?.close());
+    // The checks double the cost of this test.
+    let onCall: OnCall | undefined;
+    before(() => (runsAll ? (onCall = new OnCall(cluster)).start() : undefined));
+    after(() => onCall?.pager.close());
 
     step("signs in the shadow of the old signer", async () => {
       await startShadow();
+      dns.onValid = async () => await onCall?.expectQuiet(dns);
       const { signer1 } = dns.servers;
       const compare = (): Promise<string> => signer1.guide("shadow").follow("Compare the zones");
       await dns.register();
@@ -133,7 +140,11 @@ needs(newerKnot).describe("the reference DNS setup", function () {
       "becomes bogus, as the page announces, if the wait for the DS TTL is skipped",
       async () => {
         await setRollovers("Pause");
+        await onCall?.pager.untilSeries('thsm_cluster_zone_state{state="valid"}', 2);
+        expect(onCall?.pager.pages() ?? []).to.deep.equal([]);
+        dns.onValid = async () => void (await onCall?.report(dns));
         await expectBogus(replaceKsk({ "86400": "0" }));
+        if (onCall) expect((await onCall.report(dns))[0]).to.include({ cause: "too-fast" });
       },
     );
   });

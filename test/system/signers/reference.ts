@@ -59,6 +59,8 @@ export class Reference {
   readonly resolver: Resolver;
   /** The server from which the secondaries should transfer. */
   active: Server;
+  /** Runs whenever the resolver has accepted the zone. */
+  onValid: (() => Promise<void>) | undefined;
   #updates = 0;
   #names: string[] = [];
   /** The RRSIG of the SOA record differs between any two signings. */
@@ -276,6 +278,7 @@ export class Reference {
       return new Set(versions).size === 1;
     });
     await this.judge();
+    await this.onValid?.();
   }
 
   /** @throws if a secondary has had another zone with this serial */
