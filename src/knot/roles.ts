@@ -41,7 +41,7 @@ export class Roles {
   }
 
   /** Needs the signer's lock. A failure of one zone, or of the disk, does not affect the other steps. */
-  async round(): Promise<Report> {
+  async round(): Promise<{ report: Report; survey: Survey }> {
     const [timeMs, stamp] = [Date.now(), stampOf(this.#signer.socket)];
     const survey = await this.#signer.survey();
     const { setup, state, problems, served } = survey;
@@ -105,7 +105,7 @@ export class Roles {
     });
     if (state.lists.size > 0 && !survey.sourceSerials.has(setup.peerZone))
       problems.push(silentPeer);
-    return { timeMs, stamp, zones, problems: [...setup.faults, ...problems] };
+    return { report: { timeMs, stamp, zones, problems: [...setup.faults, ...problems] }, survey };
   }
 
   async #decide(survey: Survey, zone: Zone, isAdded: boolean): Promise<Verdict> {

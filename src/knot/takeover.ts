@@ -42,6 +42,8 @@ export class Takeover {
   #obstacles: Obstacle[] = [];
   #forced: readonly string[] = [];
   #zones: readonly Zone[] = [];
+  /** Noted at the start, because the service cannot report while a takeover holds the lock. */
+  #wasWatched = false;
 
   constructor(options: TakeoverOptions) {
     this.#options = options;
@@ -60,6 +62,7 @@ export class Takeover {
   async #begin(): Promise<"refused" | "possible" | undefined> {
     const setup = await this.#signer.setup();
     this.#zones = this.#chosen(setup);
+    this.#wasWatched = (await readReport(setup.directory)) !== undefined;
     for (const reason of [...setup.faults, ...(await startFaults(setup, this.#signer.configFile))])
       this.#obstacles.push({ reason, remedy: "See docs/guides/setup.md, and run knotc reload." });
     if (this.#obstacles.length > 0) return "refused";
@@ -256,9 +259,8 @@ export class Takeover {
     const remedy =
       "Check that each secondary lists this signer as a primary, and read its log. The takeover continues in the background: see thsm knot status.";
     for (let pauseMs = 200; ; pauseMs = Math.min(2 * pauseMs, 2000)) {
-      const [round, { state, published, setup }] = await this.#signer.exclusively(
-        async () => [await roles.round(), await this.#signer.survey()] as const,
-      );
+      const { report: round, survey } = await this.#signer.exclusively(() => roles.round());
+      const { state, published, setup } = survey;
       const { zones, problems } = round;
       const reports = new Map(zones.map((one) => [one.zone, one]));
       const pending = this.#zones.flatMap(({ name: zone }): Obstacle[] => {
@@ -282,7 +284,7 @@ export class Takeover {
           .map((reason) => ({ reason, remedy: readLog })),
       ];
       if (this.#obstacles.length === 0 || performance.now() > endMs) {
-        if ((await readReport(setup.directory)) === undefined) {
+        if (!this.#wasWatched && (await readReport(setup.directory)) === undefined) {
           const reason = "without its service, this signer becomes a standby when Knot reloads";
           this.#obstacles.push({ reason, remedy: `Run systemctl start ${watchUnit}` });
         } else await this.#signer.exclusively(() => writeReport(setup.directory, round));

@@ -24,7 +24,7 @@ export class Watch {
   /** With the time at which each began. */
   #problems = new Map<string, number>();
   #logged = new Set<string>();
-  #file = { checkedMs: -Infinity, faults: [] as string[], directory: "" };
+  #file = { checkedMs: -Infinity, faults: [] as string[] };
 
   constructor(paths: KnotPaths, log: Logger) {
     this.#signer = new Signer(paths);
@@ -68,15 +68,15 @@ export class Watch {
   }
 
   async #maintain(): Promise<void> {
-    const { timeMs, stamp, zones, problems: found } = await this.#roles.round();
+    const { report, survey } = await this.#roles.round();
+    const { timeMs, stamp, zones } = report;
     if (performance.now() > this.#file.checkedMs + fileCheckMs || this.#file.faults.length > 0) {
-      const setup = await this.#signer.setup();
-      const faults = await startFaults(setup, this.#signer.configFile).catch(() => [
+      const faults = await startFaults(survey.setup, this.#signer.configFile).catch(() => [
         `Knot cannot read ${this.#signer.configFile}: run knotc conf-check`,
       ]);
-      this.#file = { checkedMs: performance.now(), faults, directory: setup.directory };
+      this.#file = { checkedMs: performance.now(), faults };
     }
-    const problems = [...found, ...this.#file.faults];
+    const problems = [...report.problems, ...this.#file.faults];
     for (const { zone, role, rollovers } of zones) {
       if (this.#lastRoles.get(zone) === role + rollovers) continue;
       this.#lastRoles.set(zone, role + rollovers);
@@ -87,7 +87,7 @@ export class Watch {
     }
     this.#note(problemsIn({ zones, problems }));
     const [troubledSinceMs] = [...this.#problems.values()].toSorted((a, b) => a - b);
-    await writeReport(this.#file.directory, { timeMs, stamp, troubledSinceMs, zones, problems });
+    await writeReport(survey.setup.directory, { timeMs, stamp, troubledSinceMs, zones, problems });
   }
 
   #note(problems: readonly string[]): void {
