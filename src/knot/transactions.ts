@@ -91,8 +91,15 @@ export class Transactions {
     return !text.includes("role: ") || text.includes("transaction: open");
   }
 
-  async #release(zone: readonly string[]): Promise<void> {
-    if (zone.length > 0) await this.#control.complete(signingSeconds, "zone-thaw", ...zone);
+  /** A frozen zone gets no updates, so the marker stays until Knot shows the thaw. */
+  async #release([zone]: readonly string[]): Promise<void> {
+    if (zone !== undefined) {
+      await this.#control.complete(signingSeconds, "zone-thaw", zone);
+      const { text, errors } = await this.#control.attempt("zone-status", zone);
+      const isThawed = text.includes("role: ") && !text.includes("| freeze: yes");
+      if (!isThawed && !errors.some((one) => one.includes("no such zone")))
+        throw new HsmError("ERR_NAME_SERVER", `Knot has dropped zone-thaw for ${zone}`);
+    }
     await rm(this.#marker, { force: true }).catch(() => undefined);
   }
 }
