@@ -78,9 +78,7 @@ export class Roles {
     await decide(published);
     if (state.claims.size < claimed && !published.some(({ name }) => state.claims.has(name)))
       state.claims.clear();
-    if (claimed > 0 && state.claims.size === 0) state.isActive = false;
     await decide(setup.zones.filter((zone) => !verdicts.has(zone)));
-    if (claimed > 0 && state.claims.size === 0) state.isActive = false;
 
     const paused = new Set<string>();
     for (const [{ policy }, { role }] of verdicts)
@@ -113,14 +111,16 @@ export class Roles {
     const { name } = zone;
     const { versions, isAnswered } = survey.published(name);
     const [served, newest] = [survey.served.get(name), newestOf(versions)];
-    if (isAdded) {
+    if (isAdded && !state.claims.has(name)) {
       if (served === undefined) return { role: "new", feeds: false, problem: notLoaded };
       state.claims.set(name, serialAfter(served.serial, takeoverLead, setup.parity));
     }
     const claim = state.claims.get(name);
-    const verdict = claim === undefined ? undefined : await this.#lead(survey, zone, claim);
+    const verdict =
+      claim === undefined ? undefined : await this.#lead(survey, zone, claim, isAdded);
     if (verdict !== undefined) return verdict;
-    state.claims.delete(name);
+    // Also after --except, only the signer of the latest takeover may generate keys for a new zone.
+    if (state.claims.delete(name)) state.isActive = false;
     await follow(survey, name);
     const list = state.lists.get(name);
     const standby = (problem?: string): Verdict => ({
@@ -137,7 +137,12 @@ export class Roles {
   }
 
   /** Undefined if the other signer has taken the zone over since. */
-  async #lead(survey: Survey, zone: Zone, claim: number): Promise<Verdict | undefined> {
+  async #lead(
+    survey: Survey,
+    zone: Zone,
+    claim: number,
+    isAdded: boolean,
+  ): Promise<Verdict | undefined> {
     const { state, setup, transactions } = survey;
     const { name, isFed } = zone;
     const [served, copy] = [survey.served.get(name), survey.copies.get(name)];
@@ -174,8 +179,7 @@ export class Roles {
     if (!isAnswered) return waiting(noAnswer);
     if (newest !== undefined && authentic.length === 0 && isAccepted)
       return waiting(`${newest.server} serves a zone that none of this signer's keys has signed`);
-    if (served === undefined)
-      return { ...waiting(notLoaded), ...(newest === undefined && { role: "new" }) };
+    if (served === undefined) return { ...waiting(notLoaded), ...(isAdded && { role: "new" }) };
     if (!isFed) {
       if (misfit && !this.#forced.includes(name))
         return waiting(`${misfit}: run thsm knot takeover`);
@@ -250,15 +254,15 @@ async function hasCaughtUp(
   return false;
 }
 
-/** The zones that the active signer takes by itself, because nobody serves or validates them yet. */
+/** The zones that the active signer takes by itself and may generate keys for, because nobody serves or validates them. */
 async function addedAmong(
-  { state, copies, published }: Survey,
+  { state, copies, served, published }: Survey,
   zones: readonly Zone[],
 ): Promise<Set<string>> {
   const unknown = zones.filter(
     ({ name }) =>
       state.isActive &&
-      ![state.claims, state.lists, copies].some((known) => known.has(name)) &&
+      (state.claims.has(name) ? !served.has(name) : !state.lists.has(name) && !copies.has(name)) &&
       published(name).isAnswered &&
       published(name).versions.length === 0,
   );
