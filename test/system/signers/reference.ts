@@ -29,13 +29,17 @@ export const newerKnot: Need = need(
 );
 
 /** Each signer is a client of its own. */
-export async function startCluster(parties: number = 3): Promise<TestCluster> {
+export async function startCluster(
+  parties: number = 3,
+  prepare?: (cluster: TestCluster) => Promise<void>,
+): Promise<TestCluster> {
   const cluster = await TestCluster.start({
     parties,
     threshold: parties === 3 ? 2 : 3,
     async prepare(created) {
       const pin = (await readFile(join(created.dir, "client", "pin"), "utf8")).trim();
       await writeSecondConfig(created, await addSecondClient(created, "dns", pin));
+      await prepare?.(created);
     },
   });
   await startSecondDaemon(cluster, "dns");
@@ -126,8 +130,8 @@ export class Reference {
   }
 
   /** Follows the page for a new zone. */
-  static async start(cluster: TestCluster): Promise<Reference> {
-    const reference = await Reference.create(cluster);
+  static async start(cluster: TestCluster, more: Changes = {}): Promise<Reference> {
+    const reference = await Reference.create(cluster, more);
     const { source, signer1, signer2 } = reference.servers;
     for (const server of [source, ...reference.secondaries]) await server.start();
     await reference.boot(signer1);
