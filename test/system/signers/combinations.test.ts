@@ -108,7 +108,6 @@ needs(newerKnot).describe("two signers on the standard layout", function () {
     for (const signer of [signer1, signer2]) await dns.boot(signer);
     await ceremony.shell(`echo ${cluster.pin} >/etc/knot/thsm.pin`);
     await ceremony.guide("guards").follow("Generate a KSK with keymgr");
-    await signer1.guide("setup").follow("Use an offline KSK");
     await signer1.guide("ceremony").follow("Create a request");
     await ceremony.guide("guards").follow("Sign the request with keymgr");
     await signer1.guide("ceremony").follow("Import the response");
