@@ -124,7 +124,7 @@ export const serverStates = [
 export type ServerState = (typeof serverStates)[number];
 
 /** The most urgent first. */
-export const zoneStates = ["failing", "expiring", "unknown", "pending", "valid"] as const;
+const zoneStates = ["failing", "expiring", "unknown", "pending", "valid"] as const;
 
 const mayBeIntended: readonly ZoneCause[] = [
   "refused",

@@ -1,8 +1,8 @@
 /** @module Asks this signer, the secondaries and the parents what they serve. */
 import { hash } from "node:crypto";
-import { apexRecordsIn, validateApex } from "../dns/apex.js";
+import { apexRecordsIn, dsRecordsIn, serialOf, validateApex } from "../dns/apex.js";
 import { absolute } from "../dns/names.js";
-import { askServer, queryTypes, rcodes, type Reply, type WireRecord } from "../dns/query.js";
+import { askServer, queryTypes, type Reply, type WireRecord } from "../dns/query.js";
 import { textOf, unlessDropped, type Control } from "./control.js";
 import { isAfter } from "./serials.js";
 import type { Remote, Zone } from "./setup.js";
@@ -86,8 +86,8 @@ export class Versions {
           ? data[0] === 0 && (data[1] === queryTypes.soa || data[1] === queryTypes.dnskey)
           : type === "SOA" || type === "DNSKEY"),
     );
-    const soa = records.find(({ type }) => type === "SOA")?.data;
-    if (soa === undefined || soa.length < 22) return undefined;
+    const serial = serialOf(name, records);
+    if (serial === undefined) return undefined;
     const texts = records.map(({ data }) => data.toString("base64"));
     const digest = hash("sha256", texts.toSorted().join(), "base64");
     const known = this.#known.get(`${server} ${zone}`);
@@ -99,7 +99,7 @@ export class Versions {
         .map(({ data }) => data.toString("base64"));
     const version = {
       server,
-      serial: serialIn(soa),
+      serial,
       keys: texts.filter((_, index) => records[index]?.type === "DNSKEY"),
       zoneSigners: signersOf("SOA"),
       keySigners: signersOf("DNSKEY"),
@@ -118,18 +118,13 @@ export async function serialsOf(
   const serials = new Map<string, number>();
   const answers = await askEach(zones, ({ sources }) => sources, queryTypes.soa);
   for (const [zone, replies] of answers) {
-    const [soa] = [...replies.values()].flatMap((reply) =>
-      reply?.isAuthoritative === true
-        ? reply.records.filter(({ type, data }) => type === "SOA" && data.length >= 22)
-        : [],
+    const records = [...replies.values()].flatMap((one) =>
+      one?.isAuthoritative ? one.records : [],
     );
-    if (soa !== undefined) serials.set(zone, serialIn(soa.data));
+    const serial = serialOf(absolute(zone, "."), records);
+    if (serial !== undefined) serials.set(zone, serial);
   }
   return serials;
-}
-
-function serialIn(soa: Buffer): number {
-  return soa.readUInt32BE(soa.length - 20);
 }
 
 /** A zone's DS records, by the parent's server. Undefined for a server without an answer. */
@@ -145,18 +140,13 @@ export async function delegationsOf(
     Array.from(await askEach(zones, parentsOf, queryTypes.ds), ([zone, replies]) => [
       zone,
       new Map(
-        Array.from(replies, ([id, reply]) => [id, reply && dsIn(reply, absolute(zone, "."))]),
+        Array.from(replies, ([id, reply]) => [
+          id,
+          reply && dsRecordsIn(reply, absolute(zone, "."))?.map(({ data }) => data),
+        ]),
       ),
     ]),
   );
-}
-
-function dsIn({ rcode, records }: Reply, zone: string): Buffer[] | undefined {
-  if (rcode !== rcodes.noError && rcode !== rcodes.nxdomain) return undefined;
-  const ds = records.filter(({ owner, type }) => owner === zone && type === "DS");
-  // A referral, or an answer from the zone itself, does not show that the parent has no DS record.
-  const isDenied = records.some(({ owner, type }) => owner !== zone && type === "SOA");
-  return ds.length > 0 || isDenied ? ds.map(({ data }) => data) : undefined;
 }
 
 /** Asks all servers at once. Returns the replies by zone and server. */

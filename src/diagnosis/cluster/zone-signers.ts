@@ -1,6 +1,6 @@
 /** @module Compares what several name servers report of one zone. Pure. */
 import { conflict, type CachedSet } from "../../dns/caches.js";
-import { worstOf, zoneStates, type ZoneCause } from "../zone-causes.js";
+import { urgencyOf, worstOf, type ZoneCause } from "../zone-causes.js";
 import type { ZoneView } from "../zone-views.js";
 import type { ZoneStatus } from "./zone-status.js";
 
@@ -50,9 +50,7 @@ function setsOf({ published, signers }: ZoneView): CachedSet[] {
 export function overallOf(checks: readonly ZoneStatus[]): ZoneStatus | undefined {
   const isLed = checks.some(({ role, state }) => role === "active" && state !== "unknown");
   const isServed = checks.some(({ state }) => state === "valid");
-  const rank = ({ state, cause }: ZoneStatus): number =>
-    2 * zoneStates.indexOf(state) + Number(cause === undefined);
   return checks
     .filter(({ state }) => !(state === "unknown" && isLed) && !(state === "pending" && isServed))
-    .toSorted((a, b) => rank(a) - rank(b))[0];
+    .toSorted((a, b) => urgencyOf(a.cause) - urgencyOf(b.cause))[0];
 }

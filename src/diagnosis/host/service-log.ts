@@ -60,19 +60,21 @@ async function readStderr(pid: number): Promise<string[] | undefined> {
     const flags = Number.parseInt(/^flags:\s*(\d+)/m.exec(theirs)?.[1] ?? "0", 8);
     const isWritten = (flags & (constants.O_WRONLY | constants.O_RDWR)) !== 0;
     if (!found.isFile() || !isWritten || fileOf(theirs) !== fileOf(ours)) return undefined;
-    const file = await open(
-      `/proc/self/fd/${pinned.fd}`,
-      constants.O_RDONLY | constants.O_NONBLOCK,
-    );
-    try {
-      const length = Math.min(found.size, maxBytes);
-      const { buffer } = await file.read(Buffer.alloc(length), 0, length, found.size - length);
-      return buffer.toString("utf8").split("\n");
-    } finally {
-      await file.close();
-    }
+    return await readTail(`/proc/self/fd/${pinned.fd}`, maxBytes);
   } finally {
     await pinned.close();
+  }
+}
+
+export async function readTail(path: string, mostBytes: number): Promise<string[]> {
+  const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
+  try {
+    const { size } = await file.stat();
+    const length = Math.min(size, mostBytes);
+    const { buffer } = await file.read(Buffer.alloc(length), 0, length, size - length);
+    return buffer.toString("utf8").split("\n");
+  } finally {
+    await file.close();
   }
 }
 

@@ -1,13 +1,11 @@
 /** @module Which zones a signer has failed to load. It keeps serving their old data, and only its log shows the failure. */
 import { hash } from "node:crypto";
-import { constants } from "node:fs";
 import { absolute } from "../../dns/names.js";
-import { open } from "../../process/files.js";
 import { findProgram } from "../../process/find-program.js";
 import { asOwner } from "../../process/users.js";
 import type { Running } from "./processes.js";
 import { runProgram } from "./programs.js";
-import { readLog } from "./service-log.js";
+import { readLog, readTail } from "./service-log.js";
 import type { Load, LoadFailure } from "./zone-types.js";
 
 /** The words of Knot and BIND. A transfer is repeated by itself, and a file is not. */
@@ -31,7 +29,9 @@ export async function loadsOf(
   if (running === undefined) return new Map();
   const logged = loadsIn(await readLog(undefined, running.pid));
   const lines =
-    file === undefined ? readJournal(running) : asOwner(running.user, () => readTail(file));
+    file === undefined
+      ? readJournal(running)
+      : asOwner(running.user, () => readTail(file, tailBytes));
   return new Map([...logged, ...loadsIn(await lines.catch(() => []))]);
 }
 
@@ -65,18 +65,6 @@ async function readJournal({ pid, startedMs }: Running): Promise<string[]> {
     "-q",
   ];
   return (await runProgram(journalctl, args)).out.split("\n");
-}
-
-async function readTail(path: string): Promise<string[]> {
-  const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
-  try {
-    const { size } = await file.stat();
-    const length = Math.min(size, tailBytes);
-    const { buffer } = await file.read(Buffer.alloc(length), 0, length, size - length);
-    return buffer.toString("latin1").split("\n");
-  } finally {
-    await file.close();
-  }
 }
 
 /** If a signer logs only failures, a new serial is the only sign of a repair, although a renewal of RRSIGs looks the same. */

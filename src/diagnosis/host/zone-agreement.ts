@@ -21,6 +21,7 @@ export interface Intent {
 
 const lacks: ReadonlySet<ZoneCause | undefined> = new Set(["no-answer", "servfail", "refused"]);
 const faults: ReadonlySet<ZoneCause | undefined> = new Set(["bogus", "expired", "premature"]);
+const isAbsent = (state: ServerState): boolean => state === "down" || state === "unchecked";
 const setsOf = (remotes: readonly RemoteState[]): CachedSet[] =>
   remotes.flatMap(({ sets = [] }) => sets);
 
@@ -64,7 +65,6 @@ export function judgeTogether(
   };
   const states = remotes.map(stateOf);
   const secondaries = states.filter((_, i) => remotes[i]?.kind === "secondary");
-  const isAbsent = (state: ServerState): boolean => state === "down" || state === "unchecked";
   const isUnserved = secondaries.length > 0 && secondaries.every(isAbsent);
   // Without a DS record to compare with, a KSK is trusted only if the zone has published it before.
   const isReplaced = own.isKskNew === true && ds.length === 0 && !isStandby && !isExempt;

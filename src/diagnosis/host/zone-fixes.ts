@@ -3,6 +3,7 @@ import { typeOf } from "../../dns/names.js";
 import type { ZoneCause } from "../zone-causes.js";
 import { shellQuote, type Fix } from "./fix-commands.js";
 import type { Entry } from "./zone-entries.js";
+import { plainZone } from "./zone-lines.js";
 
 /** The signer's general remedy helps with these. The others need a change elsewhere. */
 const ofSigning: readonly ZoneCause[] = [
@@ -22,7 +23,7 @@ export function fixOf(cause: ZoneCause, { watched, signer }: Entry): Fix {
   const found =
     suspect === undefined
       ? ""
-      : `    # found by a query for ${suspect.name} ${typeOf(suspect.type)}`;
+      : `    # found by a query for ${[suspect.name, typeOf(suspect.type)].map(plainZone).join(" ")}`;
   if (knotc !== undefined) {
     if (cause === "stalled")
       return `${knotc} zone-status ${name}    # then zone-thaw, zone-commit, zone-abort or zone-keys-load`;

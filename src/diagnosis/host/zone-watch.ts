@@ -143,7 +143,7 @@ function judgeOwn(entry: Entry, answers: LocalAnswers, maxLagMs: number): Judgem
 
 /** The view stays the same object until it changes. */
 function viewOf(
-  { view: last, role, rolls }: WatchedZone,
+  { view: last, role, rolls, keys }: WatchedZone,
   { sets = [] }: Judgement,
   nowMs: number,
 ): View | undefined {
@@ -156,7 +156,9 @@ function viewOf(
     signers,
     sinceMs: Math.min(last?.sinceMs ?? nowMs, nowMs),
   };
-  return JSON.stringify(view) === JSON.stringify(last) ? last : { ...view, sinceMs: nowMs };
+  if (JSON.stringify(view) === JSON.stringify(last)) return last;
+  // The first view is no change.
+  return { ...view, sinceMs: keys.length === 0 ? 0 : nowMs };
 }
 
 const isSignedByUs = ({ keys }: WatchedZone): boolean =>

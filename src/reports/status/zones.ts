@@ -1,7 +1,7 @@
 /** @module Reduces any number of zones to a few rows, the faulty ones first. Pure. */
 import type { ZoneStatus } from "../../diagnosis/index.js";
 import { overallOf } from "../../diagnosis/cluster/zone-signers.js";
-import { serverStates } from "../../diagnosis/zone-causes.js";
+import { serverStates, urgencyOf } from "../../diagnosis/zone-causes.js";
 import type { ZoneServer } from "../../diagnosis/zone-views.js";
 import { groupKeys } from "../../util/key-groups.js";
 import { count } from "../format.js";
@@ -48,9 +48,6 @@ export interface ZoneSummary {
 
 /** The faulty zones come first. */
 export function zoneSummaries(zones: readonly ZoneStatus[]): ZoneSummary[] {
-  const states = Object.keys(zoneStates);
-  const rank = ({ overall }: ZoneSummary): number =>
-    2 * states.indexOf(overall.state) + Number(overall.cause === undefined);
   const summaries = groupKeys(zones, ({ zone }) => zone).flatMap(([, checks]): ZoneSummary | [] => {
     const overall = overallOf(checks);
     const servers = groupKeys(
@@ -66,7 +63,9 @@ export function zoneSummaries(zones: readonly ZoneStatus[]): ZoneSummary[] {
       : [];
   });
   return summaries.toSorted(
-    (a, b) => rank(a) - rank(b) || a.overall.zone.localeCompare(b.overall.zone),
+    (a, b) =>
+      urgencyOf(a.overall.cause) - urgencyOf(b.overall.cause) ||
+      a.overall.zone.localeCompare(b.overall.zone),
   );
 }
 
