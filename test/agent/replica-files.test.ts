@@ -110,6 +110,23 @@ describe("the files of THSM_KEY", function () {
     }
   });
 
+  it("look the same to a reader that has seen them grow as to a new one", async () => {
+    const reader = new CopyReader(await folderWith(block));
+    for (const bytes of [
+      block.subarray(0, endOf(5)),
+      block.subarray(0, endOf(9)),
+      block.subarray(0, endOf(12) + 3),
+      block.subarray(0, endOf(20)),
+      // An old record changes while new ones arrive.
+      changedAt(endOf(3) - 1),
+      block.subarray(0, endOf(30)),
+      block,
+    ]) {
+      await folderWith(bytes, reader.folder);
+      expect(await reader.read()).to.deep.equal(await read(bytes));
+    }
+  });
+
   it("show at once an end that the server has recorded as deleted", async () => {
     const folder = await folderWith(block.subarray(0, endOf(6)));
     // As nats-server 2.15.3 wrote it after the truncation of a block with 14 entries.

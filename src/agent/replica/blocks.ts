@@ -50,12 +50,16 @@ export async function blockIndexes(folder: string): Promise<number[]> {
 
 /** @throws what reading throws */
 export async function readBlock(folder: string, index: number): Promise<Block> {
-  const bytes = await readFile(blockPath(folder, index));
+  return await parseBlock(await readFile(blockPath(folder, index)), index);
+}
+
+/** `from` is the offset of a record. */
+export async function parseBlock(bytes: Buffer, index: number, from: number = 0): Promise<Block> {
   const key = hash("sha256", `${streamNames.keys}-${index}`, "buffer");
   const entries: BlockEntry[] = [];
   let fault: string | undefined;
   let end = 0;
-  for (let [at, count] = [0, 1]; at >= 0 && at < bytes.length; count++) {
+  for (let [at, count] = [from, 1]; at >= 0 && at < bytes.length; count++) {
     // The agent's heartbeats must continue.
     if (count % 64 === 0) await nextTurn();
     const record = recordIn(bytes.subarray(at), key);

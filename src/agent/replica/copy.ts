@@ -1,8 +1,9 @@
 /** @module Summarises this server's copy of THSM_KEY. After the first pass, it reads the changed files, and one more per minute. */
-import { stat } from "node:fs/promises";
+import { hash } from "node:crypto";
+import { readFile, stat } from "node:fs/promises";
 import { constants } from "node:os";
 import { codeOf } from "../../errors.js";
-import { blockIndexes, blockPath, readBlock } from "./blocks.js";
+import { blockIndexes, blockPath, parseBlock } from "./blocks.js";
 
 /** Just under a minute, so that a resting agent does not wait for its next turn. */
 const scrubMs = 59_000;
@@ -29,6 +30,8 @@ interface Part extends Pick<Copy, "runs" | "fault" | "isReadable"> {
   readonly stamp: string;
   readonly sum: bigint;
   readonly end: number;
+  /** The bytes that were read, if they had no fault. */
+  readonly intact?: { readonly length: number; readonly digest: string };
 }
 
 export class CopyReader {
@@ -64,7 +67,9 @@ export class CopyReader {
     const indexes = await blockIndexes(this.folder);
     if (nowMs >= this.#scrubbed.atMs + scrubMs) {
       this.#scrubbed = { turn: this.#scrubbed.turn + 1, atMs: nowMs };
-      this.#parts.delete(indexes[this.#scrubbed.turn % indexes.length] ?? 0);
+      const due = indexes[this.#scrubbed.turn % indexes.length] ?? 0;
+      const part = this.#parts.get(due);
+      if (part !== undefined) this.#parts.set(due, { ...part, stamp: "" });
     }
     const parts = new Map<number, Part>();
     for (const index of indexes) parts.set(index, await this.#part(index));
@@ -79,18 +84,24 @@ export class CopyReader {
       stamp = [ino, size, ctimeMs].join();
       const known = this.#parts.get(index);
       if (known?.stamp === stamp) return known;
-      const { entries, fault, end } = await readBlock(this.folder, index);
+      const bytes = await readFile(blockPath(this.folder, index));
+      // Every byte is still read and compared, but only new records need the server's slow checksum.
+      const prefix = bytes.subarray(0, known?.intact?.length ?? 0);
+      const old = hash("sha512", prefix) === known?.intact?.digest ? known : undefined;
+      if (old !== undefined && prefix.length === bytes.length) return { ...old, stamp };
+      const { entries, fault, end } = await parseBlock(bytes, index, old?.intact?.length);
       const sum = entries.reduce(
         (total, { digest, headerBytes }) => total + digest.readBigUInt64LE() + BigInt(headerBytes),
-        0n,
+        old?.sum ?? 0n,
       );
       return {
         stamp,
         sum,
-        end,
+        end: Math.max(end, old?.end ?? 0),
+        ...(!fault && { intact: { length: bytes.length, digest: hash("sha512", bytes) } }),
         fault,
         isReadable: true,
-        runs: joined(entries.map(({ seq }) => [seq, seq])),
+        runs: joined([...(old?.runs ?? []), ...entries.map(({ seq }): Run => [seq, seq])]),
       };
     } catch (error) {
       return { ...unreadable(`${index}.blk`, error), stamp };
