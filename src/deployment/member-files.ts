@@ -4,6 +4,7 @@ import { createUser } from "@nats-io/nkeys";
 import { createIdentityFile, type Protection } from "../identity/identity-file.js";
 import { writeSecretFile } from "../identity/secret-file.js";
 import { mkdir } from "../process/files.js";
+import { loginKeyOf } from "../streams/login.js";
 import {
   checkedPart,
   isMemberRole,
@@ -51,7 +52,8 @@ export async function createMember(plan: MemberPlan): Promise<PublicPart> {
 /** Generates an NKey, writes its seed and returns its public key. */
 export async function createLogin(file: string): Promise<string> {
   const pair = createUser();
-  const publicKey = pair.getPublicKey();
+  // The library would compute this in JavaScript, slowly and not in constant time.
+  const publicKey = loginKeyOf(pair.getSeed()).nkey;
   await writeSecretFile(file, pair.getSeed());
   pair.clear();
   return publicKey;

@@ -24,14 +24,19 @@ export async function readLogin(
 export async function readLoginKey(path: string): Promise<{ key: IdentityKey; nkey: string }> {
   const bytes = await readSecretFile(path);
   try {
-    const { prefix, buf: seed } = Codec.decodeSeed(Buffer.from(decodeText(bytes).trim()));
-    const key = new IdentityKey(seed);
-    seed.fill(0);
-    const publicKey = Buffer.from(key.publicKey.text, "base64url");
-    return { key, nkey: Buffer.from(Codec.encode(prefix, publicKey)).toString("utf8") };
+    return loginKeyOf(Buffer.from(decodeText(bytes).trim()));
   } catch {
     throw new HsmError("ERR_INVALID_CONFIG", `${path} does not contain an NKey seed`);
   } finally {
     bytes.fill(0);
   }
+}
+
+/** @throws the library's error unless `encoded` is an NKey seed */
+export function loginKeyOf(encoded: Uint8Array): { key: IdentityKey; nkey: string } {
+  const { prefix, buf: seed } = Codec.decodeSeed(encoded);
+  const key = new IdentityKey(seed);
+  seed.fill(0);
+  const publicKey = Buffer.from(key.publicKey.text, "base64url");
+  return { key, nkey: Buffer.from(Codec.encode(prefix, publicKey)).toString("utf8") };
 }

@@ -1,9 +1,10 @@
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createUser } from "@nats-io/nkeys";
+import { createUser, fromSeed } from "@nats-io/nkeys";
 import { expect } from "chai";
 import { nkeyAuthenticator } from "nats";
+import { createLogin } from "../../src/deployment/member-files.js";
 import { readLogin } from "../../src/streams/login.js";
 
 describe("the login to NATS", () => {
@@ -17,6 +18,17 @@ describe("the login to NATS", () => {
       for (const nonce of ["2VQ0kmSCdRRrnx4", "", undefined]) {
         expect(ours(nonce)).to.deep.equal(nkeyAuthenticator(seed)(nonce));
       }
+    } finally {
+      await rm(dir, { recursive: true });
+    }
+  });
+
+  it("is created with the public key that the library derives from its seed", async () => {
+    const dir = await mkdtemp(join(tmpdir(), "thsm-login-"));
+    try {
+      const file = join(dir, "login.nk");
+      const nkey = await createLogin(file);
+      expect(nkey).to.equal(fromSeed(await readFile(file)).getPublicKey());
     } finally {
       await rm(dir, { recursive: true });
     }
