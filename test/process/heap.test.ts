@@ -3,7 +3,7 @@ import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { asInstalled } from "../../src/procedures/dev/programs.js";
 import { need, needs } from "../support/needs.js";
-import { succeed } from "../support/run.js";
+import { run, succeed } from "../support/run.js";
 
 const nodeProgram = fileURLToPath(new URL("../../programs/thsm-node.js", import.meta.url));
 const heap = new URL("../../src/process/heap.js", import.meta.url).href;
@@ -41,6 +41,13 @@ describe("a node's heap", () => {
       expect(text).to.match(/^Code cache of tls .*is accepted/m);
     },
   );
+
+  needs(precompiled).it("shares that property with the agent's", async () => {
+    const agent = asInstalled(nodeProgram.replace(/node\.js$/, "agent.js"));
+    const env = { ...process.env, NODE_DEBUG_NATIVE: "CODE_CACHE" };
+    const { text } = await run(process.execPath, [...agent, "--config", "/nonexistent"], { env });
+    expect(text).to.match(/^Code cache of tls .*is accepted/m);
+  });
 
   it("leaves a thread the young generation that it was given", async () => {
     const options = "{ eval: true, resourceLimits: { maxYoungGenerationSizeMb: 4 } }";
