@@ -8,7 +8,7 @@ import { readsTier, testFilesAt, usesPrograms } from "./files.js";
 import { formatFile, printSummary } from "./report.js";
 import { hashOfSources, readRun, saveRun, type SavedRun } from "./saved-run.js";
 import { runFiles, untilInterrupted } from "./schedule.js";
-import { filesOfTier, isSystemTest, runsAlone } from "./tiers.js";
+import { filesOfTier, isSystemTest, runsAlone, runsOnce } from "./tiers.js";
 import type { FileResult } from "./worker.js";
 
 const command = new Command("npm run test:only --")
@@ -80,10 +80,12 @@ function finalResultsIn(record: string): FileResult[] {
   const all = JSON.parse(readFileSync(record, "utf8")) as FileResult[];
   const final = all.filter(
     (one) =>
-      hasPassed(one) && !one.startedPrograms && one.skipped.length === 0 && !readsTier(one.file),
+      hasPassed(one) &&
+      one.skipped.length === 0 &&
+      (runsOnce(one.file) || (!one.startedPrograms && !readsTier(one.file))),
   );
   console.log(
-    `${final.length} of ${all.length} files have passed without any tool, and do not run again.`,
+    `${final.length} of ${all.length} files have passed without an optional tool, and do not run again.`,
   );
   return final;
 }

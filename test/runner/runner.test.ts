@@ -127,12 +127,21 @@ describe("a run of the tests", () => {
     };
     for (const [name, text] of Object.entries(kinds))
       await write(name, `${text} it("x", () => fs.appendFileSync(".ran", "${name} "));`);
+    // tiers.toml lists these two under `once`.
+    await mkdir(join(cwd, "dist/test/pkcs11-bridge"));
+    await writeFile(join(cwd, "package.json"), '{ "type": "module" }');
+    for (const [name, text] of Object.entries({ guest: kinds.program, tools: kinds.skipped })) {
+      await writeFile(
+        join(cwd, `dist/test/pkcs11-bridge/${name}.test.js`),
+        `import fs from "node:fs"; ${text} it("x", () => fs.appendFileSync(".ran", "${name} "));`,
+      );
+    }
     await start("main.js", "--tier", "quick", "--record", ".record");
     await rm(join(cwd, ".ran"));
     const { end } = await start("main.js", "--tier", "gate", "--after", ".record");
-    expect(end).to.equal("0: 5 passed, 0 failed, 0 skipped");
+    expect(end).to.equal("0: 8 passed, 0 failed, 0 skipped");
     const ran = (await readFile(join(cwd, ".ran"), "utf8")).trim().split(" ");
-    expect(ran).to.have.members(["program", "skipped", "tier"]);
+    expect(ran).to.have.members(["program", "skipped", "tier", "tools"]);
   });
 
   it("hides the variables of the user's own cluster", async () => {

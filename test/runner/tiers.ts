@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { parse } from "smol-toml";
 import { tiers, type Tier } from "../support/slow.js";
 
-type List = "gate" | "all" | "first" | "alone";
+type List = "gate" | "all" | "once" | "first" | "alone";
 export const lists = parse(
   readFileSync(new URL("../../../test/tiers.toml", import.meta.url), "utf8"),
 ) as Record<List, string[]>;
@@ -20,6 +20,10 @@ export function isSystemTest(file: string): boolean {
 export function tierOf(file: string): Tier {
   if (isIn("all", file)) return "all";
   return isSystemTest(file) || isIn("gate", file) ? "gate" : "quick";
+}
+
+export function runsOnce(file: string): boolean {
+  return isIn("once", file);
 }
 
 export function runsAlone(file: string): boolean {
