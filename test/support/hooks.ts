@@ -35,7 +35,7 @@ const emptyUserDirectories = isolateUserDirectories();
 
 const preloadName = "fixed-primes.mjs";
 // A run that a test starts inherits the preload.
-if (process.env["NODE_OPTIONS"]?.includes(preloadName) !== true) await preloadFixedPrimes();
+if (process.env["NODE_OPTIONS"]?.includes(preloadName) !== true) await addPreloads();
 
 export const mochaHooks: Mocha.RootHookObject = {
   beforeAll(this: Mocha.Context) {
@@ -60,7 +60,7 @@ function reverse(suite: Mocha.Suite): void {
 }
 
 /** Some tests run programs as other users, who may be unable to read the checkout. They can read a copy. */
-async function preloadFixedPrimes(): Promise<void> {
+async function addPreloads(): Promise<void> {
   const dir = mkdtempSync(join(tmpdir(), "thsm-primes-"));
   process.on("exit", () => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
   chmodSync(dir, 0o755);
@@ -70,9 +70,14 @@ async function preloadFixedPrimes(): Promise<void> {
     copyFileSync(join(packageFolder, file), join(dir, name));
     chmodSync(join(dir, name), 0o644);
   };
-  copy("dist/test/support/fixed-primes.js", preloadName);
+  const preload = (file: string, name: string): string => {
+    copy(file, name);
+    const { href } = pathToFileURL(join(dir, name));
+    process.env["NODE_OPTIONS"] = `${process.env["NODE_OPTIONS"] ?? ""} --import=${href}`.trim();
+    return href;
+  };
+  // The long loops compare speeds, and should meet the faults of the optimizer that a service would meet.
+  if (!isSlow) preload("dist/test/support/late-optimizer.js", "late-optimizer.mjs");
   copy("test/vectors/safe-primes.json", "safe-primes.json");
-  const { href } = pathToFileURL(join(dir, preloadName));
-  process.env["NODE_OPTIONS"] = `${process.env["NODE_OPTIONS"] ?? ""} --import=${href}`.trim();
-  await import(href);
+  await import(preload("dist/test/support/fixed-primes.js", preloadName));
 }
