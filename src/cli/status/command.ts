@@ -46,6 +46,7 @@ export function addStatusCommand(program: Command): void {
 The first line shows whether signing works, and how many more nodes and NATS
 servers may fail. Only nodes that have verified their share of a key count. The
 warnings include what each machine has found in itself within the last minute.
+A zone is valid if its apex and a sample of its other RRsets validate.
 The command runs on every host that has joined, and on the admin workstation.
 Root acts as the user who owns the configuration. Scripts should prefer --json,
 which has each key's margin and a code for each warning. See
