@@ -8,6 +8,7 @@ import { print, type GlobalOptions } from "./context.js";
 import { custodiansOption, custodianThresholdOption } from "./keys-flags.js";
 import { parseList, integerBetween, parseToken } from "./parse.js";
 import { workstationFlag } from "./workstation-flag.js";
+import { durationOption } from "./spellings.js";
 
 export function addChangeCommand(program: Command, cluster: Command): void {
   cluster
@@ -44,10 +45,14 @@ export function addChangeCommand(program: Command, cluster: Command): void {
     .option("--any-dealer", "remove the list of dealers, so that every client may deal")
     .option("--backup-copies", "let the archiving auditors keep a copy of every backup file")
     .option("--no-backup-copies", "stop copying backup files to the auditors")
-    .option(
-      "--wait <minutes>",
-      "how long to wait for the change; with 0, only propose it (default: 60, or 0 if only the custodians change)",
-      integerBetween(0, 99_999),
+    .addOption(
+      durationOption(
+        "--wait",
+        "how long to wait for the change; with 0, only propose it (default: 60, or 0 if only the custodians change)",
+        "minutes",
+        0,
+        99_999,
+      ),
     )
     .option(
       "--by-hand",
@@ -65,10 +70,14 @@ export function addChangeCommand(program: Command, cluster: Command): void {
       "number of nodes needed to sign with new keys (default: unchanged)",
       Number,
     )
-    .option(
-      "--destroy-delay <days>",
-      "the deletion delay of new nodes, and of those that run 'thsm join --settings'",
-      integerBetween(0, 365),
+    .addOption(
+      durationOption(
+        "--destroy-delay",
+        "the deletion delay of new nodes, and of those that run 'thsm join --settings'",
+        "days",
+        0,
+        365,
+      ),
     )
     .option(
       "--dealerless",

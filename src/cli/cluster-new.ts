@@ -22,7 +22,8 @@ import {
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { custodiansOption, custodianThresholdOption, noDealerlessOption } from "./keys-flags.js";
-import { destroyDelayOption, integerBetween, parseName, parseToken } from "./parse.js";
+import { integerBetween, parseName, parseToken } from "./parse.js";
+import { destroyDelayOption } from "./spellings.js";
 
 const whenFullTexts: Readonly<Record<WhenFull, string>> = {
   evict:

@@ -1,6 +1,7 @@
 /** @module What `--help` leaves out, and `--help-all` adds. */
 import { Help, type Command, type Option } from "commander";
 import { superseded } from "./superseded.js";
+import { RenamedOption } from "./spellings.js";
 
 /** The words that run a command, such as `thsm key list`. */
 export function pathOf(command: Command): string {
@@ -11,7 +12,12 @@ export function pathOf(command: Command): string {
 export function arrangeHelp(command: Command, showsAll: boolean, inherited?: string): void {
   const path = pathOf(command);
   const advice = superseded[path] ?? inherited;
-  const adviceOn = (part: string | undefined): string | undefined => superseded[`${path} ${part}`];
+  const adviceOn = (part: string | undefined): string | undefined => {
+    const renamed = command.options.find(
+      (one) => one instanceof RenamedOption && one.former.long === part,
+    );
+    return renamed ? `use ${renamed.long}` : superseded[`${path} ${part}`];
+  };
   const isShown = (part: string | undefined): boolean => showsAll || adviceOn(part) === undefined;
   const plain = new Help();
   const described = (part: string | undefined, text: string): string =>

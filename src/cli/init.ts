@@ -16,8 +16,9 @@ import {
 import { print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { custodiansOption, custodianThresholdOption, noDealerlessOption } from "./keys-flags.js";
-import { destroyDelayOption, parseName } from "./parse.js";
+import { parseName } from "./parse.js";
 import { withParties } from "./parties.js";
+import { destroyDelayOption } from "./spellings.js";
 
 export function addInitCommand(program: Command): void {
   withParties(program.command("init"))

@@ -1,7 +1,7 @@
 /** @module `thsm knot`: the takeover between two Knot signers, and the service beside Knot. */
 import { lstatSync, statSync } from "node:fs";
 import { dirname } from "node:path";
-import { InvalidArgumentError, Option, type Command } from "commander";
+import { Option, type Command } from "commander";
 import { HsmError, reasonOf } from "../errors.js";
 import type { TokenKey } from "../knot/fit.js";
 import { problemsIn, readReport, watchUnit } from "../knot/report.js";
@@ -19,6 +19,7 @@ import { groupKeys, listText } from "../util/key-groups.js";
 import { oneLine } from "../util/one-line.js";
 import { print, untilInterrupted, type GlobalOptions } from "./context.js";
 import { showProgress } from "./progress.js";
+import { durationOption } from "./spellings.js";
 
 interface TakeoverFlags extends KnotPaths {
   readonly dryRun?: boolean;
@@ -59,7 +60,15 @@ export function addKnotCommands(program: Command): void {
       "publish this zone although its keys do not fit, which makes it bogus at some resolvers (repeatable)",
       collect,
     )
-    .option("--wait <seconds>", "how long to wait for the secondaries", seconds, 600)
+    .addOption(
+      durationOption(
+        "--wait",
+        "how long to wait for the secondaries",
+        "seconds",
+        0.01,
+        86_400,
+      ).default(600),
+    )
     .addHelpText(
       "after",
       `
@@ -93,10 +102,14 @@ Example:
     .action((flags: KnotPaths) => showStatus(program.opts(), flags));
 
   command("watch", `repeat failed signing, and maintain this signer's role; ${watchUnit} runs this`)
-    .option(
-      "--interval <seconds>",
-      "pause between two rounds (default: 10 with two signers, otherwise 30)",
-      seconds,
+    .addOption(
+      durationOption(
+        "--interval",
+        "pause between two rounds (default: 10 with two signers, otherwise 30)",
+        "seconds",
+        0.01,
+        86_400,
+      ),
     )
     .addHelpText(
       "after",
@@ -202,9 +215,4 @@ function becomeKnot({ socket }: KnotPaths): void {
 
 function collect(value: string, earlier: readonly string[] = []): string[] {
   return [...earlier, value];
-}
-
-function seconds(text: string): number {
-  if (Number(text) > 0 && Number(text) <= 86_400) return Number(text);
-  throw new InvalidArgumentError("expected a number of seconds above 0, up to 86400");
 }

@@ -14,6 +14,7 @@ import { addConfirmCommand } from "./node-confirm.js";
 import { addErasureCommands } from "./node-erasures.js";
 import { addKeyMove } from "./key/redeal.js";
 import { addSealCommand } from "./node-seal.js";
+import { RenamedOption } from "./spellings.js";
 
 interface ClearFlags {
   readonly operator?: string;
@@ -35,9 +36,12 @@ export function addNodeCommands(program: Command): void {
     .description("clear a culprit or suspect, so that clients use the node again")
     .argument("<node>", "the node's name")
     .option("--reason <text>", "the reason, which is recorded in the audit log")
-    .option(
-      "--operator <file>",
-      "the operator's configuration, operator.toml (default: $THSM_OPERATOR_CONFIG, then this host's own)",
+    .addOption(
+      new RenamedOption(
+        "--as <file>",
+        "--operator",
+        "the operator's configuration, operator.toml (default: $THSM_OPERATOR_CONFIG, then this host's own)",
+      ),
     )
     .option("--dir <dir>", "use the operator of the development cluster in this directory")
     .addHelpText(
@@ -55,7 +59,7 @@ ${exitCodes}`,
     )
     .action(async (node: string, flags: ClearFlags) => {
       const { reason, operator, dir } = flags;
-      if (operator !== undefined && dir !== undefined) warnOfUnusedFlag("--dir", "with --operator");
+      if (operator !== undefined && dir !== undefined) warnOfUnusedFlag("--dir", "with --as");
       const configFile = actingFor(operatorConfigOf(operator, dir));
       const cleared = await clearNode(configFile, node, reason);
       const text = `node ${node} was cleared by ${cleared.operator} (entry ${cleared.seq} of THSM_AUDIT)`;

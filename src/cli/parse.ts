@@ -5,12 +5,11 @@
  */
 import { isIP } from "node:net";
 import { domainToASCII } from "node:url";
-import { InvalidArgumentError, Option } from "commander";
+import { InvalidArgumentError } from "commander";
 import { absolute, nameInWire, wireOf } from "../dns/names.js";
 import { memberName } from "../identity/names.js";
 import type { TokenPlan } from "../deployment/cluster-plan.js";
 import { metricsAddress } from "../metrics/endpoint.js";
-import { longestDestroyDelayDays } from "../streams/wire/erasures.js";
 import { typedSeconds } from "../procedures/typed-duration.js";
 
 export function parseName(text: string): string {
@@ -86,15 +85,6 @@ export function parseMetrics(text: string): string {
   const [, address = "::", port] = metricsAddress.exec(text) ?? [];
   if (Number(port) <= 65_535 && isIP(address.replace(/^\[(.*)\]$/, "$1")) !== 0) return text;
   throw new InvalidArgumentError("expected a port or address:port, such as 0.0.0.0:9748");
-}
-
-export function destroyDelayOption(byDefault: number): Option {
-  const description =
-    "deletion delay: days for which nodes keep the shares of a destroyed key, so that it can be revived";
-  return new Option("--destroy-delay <days>", description).default(byDefault).argParser((text) => {
-    if (/^\d+(\.\d+)?$/.test(text) && Number(text) <= longestDestroyDelayDays) return Number(text);
-    throw new InvalidArgumentError(`expected 0 to ${longestDestroyDelayDays} days`);
-  });
 }
 
 /** Matches a base64url id or signature that begins with a dash, as one in 64 does. It is longer than any flag. */

@@ -3,6 +3,7 @@ import { Command } from "commander";
 import { softwareVersion } from "../package.js";
 import { arrangeHelp, pathOf } from "./help.js";
 import { prepareOutputs } from "./outputs.js";
+import { addSpellings } from "./spellings.js";
 
 type Add = (parent: Command) => Promise<unknown>;
 
@@ -63,15 +64,18 @@ const tasks: Record<string, Record<string, string>> = {
 const withoutConfig =
   /^(approver|audit|backup export|ceremony (approve|audit|digests|veto)|cluster(?! provision)|custodian|dev|enroll|identity|init|join|knot (status|watch)|node clear)\b/;
 
+function logsIn(command: Command): boolean {
+  const name = pathOf(command).replace("thsm ", "");
+  return !withoutConfig.test(name) && !/^(agent|doctor|node)\b/.test(name);
+}
+
 /** A warning and not an error, because scripts put the same --config in front of every command. */
 function warnOfUnusedConfig(program: Command, action: Command): void {
   const name = pathOf(action).replace("thsm ", "");
   const isSigning = name === "audit checkpoint" && action.getOptionValue("threshold") !== undefined;
   if (program.getOptionValue("config") === undefined || isSigning || !withoutConfig.test(name))
     return;
-  const own = action.options.find(({ long = "" }) =>
-    /^--(auditor|operator|as|cluster)$/.test(long),
-  );
+  const own = action.options.find(({ long = "" }) => /^--(as|cluster)$/.test(long));
   const hint = own === undefined ? "" : `: use ${own.long}`;
   process.stderr.write(`warning: --config has no effect on thsm ${name}${hint}\n`);
 }
@@ -140,6 +144,7 @@ export async function addCommands(program: Command, name?: string): Promise<void
       if (summary !== undefined) command.helpGroup(task).summary(summary);
     }
   }
+  addSpellings(program, program, logsIn);
   const showsAll = program.getOptionValue("helpAll") === true;
   if (showsAll) program.addHelpText("after", generalNotes);
   arrangeHelp(program, showsAll);

@@ -19,6 +19,7 @@ import { parseBytes } from "./bytes.js";
 import { print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { integerBetween } from "./parse.js";
+import { durationOption } from "./spellings.js";
 
 interface Flags {
   readonly dir?: string;
@@ -47,7 +48,9 @@ export function addProvision(parent: Command, program: Command): void {
       integerBetween(1, 5),
     )
     .option("--grow", "increase the capacity of existing streams")
-    .option("--wait <seconds>", "how long to wait for NATS", integerBetween(0, 9999), 10)
+    .addOption(
+      durationOption("--wait", "how long to wait for NATS", "seconds", 0, 9999).default(10),
+    )
     .addHelpText(
       "after",
       `
@@ -79,7 +82,7 @@ ${exitCodes}`,
       const provisioned = await provisionCluster({
         configFile,
         limits,
-        waitMs: wait * 1000,
+        waitMs: Math.round(wait * 1000),
         ...(replicas === undefined ? {} : { replicas }),
         ...(grow === undefined ? {} : { grow }),
       });

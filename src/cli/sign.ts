@@ -9,6 +9,7 @@ import { chooseKey } from "../procedures/choose-key.js";
 import { withClient } from "../procedures/member-config.js";
 import { login, print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
+import { RenamedOption } from "./spellings.js";
 
 interface SignFlags extends SignChoices {
   readonly key: string;
@@ -30,7 +31,13 @@ export function addSignCommand(program: Command): void {
       ).choices([...hashes]),
     )
     .option("--pss", "RSA only: use RSASSA-PSS instead of PKCS#1 v1.5")
-    .option("-o, --output <file>", "write the signature to this file instead of standard output")
+    .addOption(
+      new RenamedOption(
+        "-o, --out <file>",
+        "--output",
+        "write the signature to this file instead of standard output",
+      ),
+    )
     .addHelpText(
       "after",
       `

@@ -6,7 +6,7 @@ import { pathOf } from "../../src/cli/help.js";
 import { addCommands, createProgram, generalNotes } from "../../src/cli/program.js";
 
 export interface Parameter {
-  /** As the help shows it, such as `-o, --output <file>` or `role`. */
+  /** As the help shows it, such as `-o, --out <file>` or `role`. */
   readonly term: string;
   readonly description: string;
   readonly choices: readonly string[];

@@ -11,7 +11,6 @@ import {
   type BackupsKept,
 } from "../../audit/index.js";
 import { print, type GlobalOptions } from "../context.js";
-import { integerBetween } from "../parse.js";
 import { showProgress, type Progress } from "../progress.js";
 import {
   type ArchiveOptions,
@@ -20,6 +19,7 @@ import {
   repeatArchiving,
 } from "../../procedures/auditing/archive.js";
 import { jobsOf, withArithmetic, type ArithmeticFlags } from "./source.js";
+import { durationOption, auditorOption } from "../spellings.js";
 
 interface ArchiveFlags extends ArchiveOptions, ArithmeticFlags {
   readonly every?: number;
@@ -28,20 +28,21 @@ interface ArchiveFlags extends ArchiveOptions, ArithmeticFlags {
 export function addArchiveCommand(program: Command, audit: Command): void {
   withArithmetic(audit.command("archive"))
     .description("add new entries to this auditor's archive, so that the streams can be trimmed")
-    .option(
-      "--auditor <file>",
-      "auditor.toml (default: $THSM_AUDITOR_CONFIG, then in /etc/thsm-auditor)",
-    )
+    .addOption(auditorOption())
     .option("--archive <dir>", "the archive (default: archive in auditor.toml)")
     .option("--now", "archive, and audit the whole archive, even if nothing is due")
     .option(
       "--import <dir...>",
       "first copy these exports of earlier rotations, or another auditor's segments, into the archive",
     )
-    .option(
-      "--every <seconds>",
-      "repeat at this interval until stopped, in place of a timer",
-      integerBetween(1, 86_400),
+    .addOption(
+      durationOption(
+        "--every",
+        "repeat at this interval until stopped, in place of a timer",
+        "seconds",
+        1,
+        86_400,
+      ),
     )
     .option("--metrics <file>", "write each audit's result to this file as Prometheus metrics")
     .addHelpText(
@@ -60,7 +61,7 @@ The command does nothing unless the roster marks this auditor as archiving. If
 it is interrupted, run it again. See docs/operate/storage.md.
 
 Examples:
-  thsm audit archive --auditor /etc/thsm-auditor/auditor.toml --now
+  thsm audit archive --as /etc/thsm-auditor/auditor.toml --now
   thsm audit archive --import /archive/2026-05 /archive/2026-11
 
 Exit codes:

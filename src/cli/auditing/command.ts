@@ -90,7 +90,7 @@ fast. The bookmark is signed with the auditor's identity key.
 Examples:
   thsm audit verify --since 2026-03-01T00:00:00Z
   # Every night, from cron:
-  thsm --quiet audit verify --auditor /etc/thsm/auditor.toml \\
+  thsm --quiet audit verify --as /etc/thsm/auditor.toml \\
     --bookmark /archive/bookmark
 
 Exit codes:

@@ -45,7 +45,7 @@ file that needs no network access.
 With --json, the same data is printed as one object, and --html is optional.
 
 Examples:
-  thsm audit report --auditor /etc/thsm/auditor.toml --html report.html
+  thsm audit report --as /etc/thsm/auditor.toml --html report.html
   thsm audit report --html march.html \\
     --since 2026-03-01T00:00:00Z --until 2026-04-01T00:00:00Z
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { InvalidArgumentError, type Command } from "commander";
+import { type Command } from "commander";
 import { formatFinding } from "../../audit/index.js";
 import { integerBetween, parseList } from "../parse.js";
 import { printMessage } from "../../process/terminal.js";
@@ -11,6 +11,7 @@ import { type RotateFlags, rotateInto } from "../../procedures/auditing/rotate.j
 import { jobsOf, withArithmetic, withSource, type ArithmeticFlags } from "./source.js";
 import { print, type GlobalOptions } from "../context.js";
 import { showProgress } from "../progress.js";
+import { durationOption } from "../spellings.js";
 
 export function addRotateCommand(program: Command, audit: Command): void {
   withArithmetic(withSource(audit.command("rotate"), { liveOnly: true }))
@@ -26,11 +27,14 @@ export function addRotateCommand(program: Command, audit: Command): void {
       "--operator <file>",
       "operator.toml (default: the one in --dir, or $THSM_OPERATOR_CONFIG)",
     )
-    .option(
-      "--keep <hours>",
-      "keep entries that are at most this many hours older than the newest one",
-      parseHours,
-      24,
+    .addOption(
+      durationOption(
+        "--keep",
+        "keep entries that are at most this much older than the newest one",
+        "hours",
+        0,
+        1_000_000,
+      ).default(24),
     )
     .option(
       "--keep-messages <n>",
@@ -63,7 +67,7 @@ provisioner may not change streams: see docs/install/older-clusters.md.
 
 Example, with the directories of all three roles on one machine:
   thsm audit rotate /archive/2026-11 --with /archive/2026-05 \\
-    --auditor /etc/thsm-auditor/auditor.toml \\
+    --as /etc/thsm-auditor/auditor.toml \\
     --provisioner ./cluster/provisioner/provisioner.toml \\
     --operator /etc/thsm-operator/operator.toml
 
@@ -103,10 +107,4 @@ Exit codes:
       if (recorded !== undefined) text.push(`recorded as entry ${recorded} of THSM_AUDIT`);
       print(program.opts<GlobalOptions>(), rotation, text.join("\n"));
     });
-}
-
-function parseHours(text: string): number {
-  const hours = Number(text);
-  if (/^\d{1,6}(?:\.\d{1,4})?$/.test(text)) return hours;
-  throw new InvalidArgumentError("expected a number of hours, such as 24 or 0.5");
 }

@@ -12,6 +12,7 @@ import { auditThreads, maxAuditThreads } from "../../process/cores.js";
 import type { Progress } from "../progress.js";
 import { parseKeyId } from "../parse.js";
 import { timeOf } from "../../util/time.js";
+import { auditorOption } from "../spellings.js";
 
 export interface ScopeFlags {
   readonly since?: string;
@@ -101,10 +102,7 @@ export function withSource(
   const help = (text: string): string =>
     liveOnly ? "not allowed: this command changes the cluster's streams" : text;
   return command
-    .option(
-      "--auditor <file>",
-      "auditor.toml (default: $THSM_AUDITOR_CONFIG, then in /etc/thsm-auditor)",
-    )
+    .addOption(auditorOption())
     .option("--dir <dir>", "directory of a development cluster, running or stopped")
     .option("--offline <dir>", help("read this export or archive instead of the cluster's streams"))
     .addOption(

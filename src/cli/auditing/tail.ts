@@ -12,6 +12,7 @@ import { print, type GlobalOptions } from "../context.js";
 import { integerBetween, parseKeyId } from "../parse.js";
 import { auditorOf } from "../../procedures/auditing/history.js";
 import { warnOfUnknownMembers } from "./source.js";
+import { auditorOption } from "../spellings.js";
 
 interface TailFlags {
   readonly auditor?: string;
@@ -30,10 +31,7 @@ export function addTailCommand(program: Command, audit: Command): void {
     .description(
       "follow the audit log: print requests, answers, results and events as they are stored",
     )
-    .option(
-      "--auditor <file>",
-      "auditor.toml (default: $THSM_AUDITOR_CONFIG, then in /etc/thsm-auditor)",
-    )
+    .addOption(auditorOption())
     .option("--dir <dir>", "directory of a development cluster")
     .option("--last <n>", "start with the last n stored messages", integerBetween(0, 100_000), 10)
     .option("--session <id>", "show only messages about this session")

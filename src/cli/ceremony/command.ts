@@ -31,6 +31,7 @@ import {
 } from "../../procedures/ceremony/sign.js";
 import { chooseKey } from "../../procedures/choose-key.js";
 import { clusterFileOf, withClient } from "../../procedures/member-config.js";
+import { RenamedOption } from "../spellings.js";
 
 export function addDigests(ceremony: Command, program: Command): void {
   ceremony
@@ -172,7 +173,13 @@ export function addSign(parent: Command, program: Command): void {
     .command("sign")
     .description("submit the approvals, sign the planned key sets, and write the SKR")
     .argument("<dir>", "the directory from thsm ceremony plan, with the approvers' files")
-    .requiredOption("-o, --output <file>", "write the signed key response to this file (required)")
+    .addOption(
+      new RenamedOption(
+        "-o, --out <file>",
+        "--output",
+        "write the signed key response to this file (required)",
+      ).makeOptionMandatory(),
+    )
     .option("--token <name>", "search only this token")
     .addHelpText(
       "after",

@@ -14,10 +14,11 @@ import { exitCodes } from "../exit-codes.js";
 import { bareFingerprint } from "../../identity/approvals.js";
 import { inTokens } from "../../procedures/key/select.js";
 import { printFingerprint } from "../key/redeal.js";
-import { parseList, integerBetween } from "../parse.js";
+import { parseList } from "../parse.js";
 import { printMessage } from "../../process/terminal.js";
 import { readDeliverable, deliverAll, type Observer } from "../../procedures/ceremony/submit.js";
 import { withClient } from "../../procedures/member-config.js";
+import { durationOption } from "../spellings.js";
 
 export function addListAndFetch(parent: Command, program: Command): void {
   parent
@@ -120,11 +121,14 @@ export function addSubmit(parent: Command, program: Command): void {
     .description("deliver the approvals and vetoes in a directory to the nodes")
     .argument("<dir>", "the statements, and the files that the approvers sent back")
     .option("--veto", "deliver only vetoes, and fail if the directory has none")
-    .option(
-      "--wait <minutes>",
-      "how long to wait for the nodes and their administrators",
-      integerBetween(0, 43_200),
-      60,
+    .addOption(
+      durationOption(
+        "--wait",
+        "how long to wait for the nodes and their administrators",
+        "minutes",
+        0,
+        43_200,
+      ).default(60),
     )
     .option(
       "--without <client>",
@@ -159,7 +163,7 @@ Exit codes: 0 complete, 1 usage error, 2 failure, 3 delivered but not complete.`
         const results = await deliverAll(
           client,
           statements,
-          { ...run, waitMs: wait * 60_000 },
+          { ...run, waitMs: Math.round(wait * 60_000) },
           observer,
         );
         if ([...results.values()].some(({ awaits }) => awaits !== undefined))

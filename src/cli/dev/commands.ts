@@ -6,7 +6,6 @@ import { givenFlags } from "../cluster-flags.js";
 import { print, warnOfUnusedFlag, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { custodiansOption, custodianThresholdOption, noDealerlessOption } from "../keys-flags.js";
-import { destroyDelayOption } from "../parse.js";
 import { withParties } from "../parties.js";
 import { printMessage } from "../../process/terminal.js";
 import type { KeysFlags } from "../../procedures/cluster/keys-plan.js";
@@ -20,6 +19,7 @@ import {
   waitForNode,
   type DevEnvironment,
 } from "../../procedures/dev/cluster.js";
+import { destroyDelayOption } from "../spellings.js";
 
 const defaultDir = "./thsm-dev";
 

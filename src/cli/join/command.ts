@@ -12,7 +12,6 @@ import { fileProblem, readText } from "../../identity/settings-file.js";
 import { oneLine } from "../../util/one-line.js";
 import { print, type GlobalOptions } from "../context.js";
 import { examine } from "../../diagnosis/host/examine.js";
-import { integerBetween } from "../parse.js";
 import { printMessage, prompted } from "../../process/terminal.js";
 import { approveCustodians } from "../../procedures/join/approval.js";
 import { requireSafeGrowth } from "../../procedures/join/growth.js";
@@ -30,6 +29,7 @@ import { formatDoctorFinding } from "../doctor.js";
 import { layouts } from "../../deployment/layouts.js";
 import { rm } from "../../process/files.js";
 import { bareFingerprint } from "../../identity/approvals.js";
+import { durationOption } from "../spellings.js";
 
 interface JoinFlags extends InstallOptions, ReviewOptions {
   readonly dir?: string;
@@ -62,11 +62,14 @@ export function addJoinCommand(program: Command): void {
       "--discard-rosters",
       "accept a change by hand that discards rosters of this host; this can lose keys",
     )
-    .option(
-      "--wait <minutes>",
-      "how long a new host waits for the approvals",
-      integerBetween(0, 99_999),
-      60,
+    .addOption(
+      durationOption(
+        "--wait",
+        "how long a new host waits for the approvals",
+        "minutes",
+        0,
+        99_999,
+      ).default(60),
     )
     .option("--no-services", "only write the files, as the calling user")
     .option("--dir <dir>", "the directory from 'thsm enroll' (default: all usual ones)")

@@ -11,6 +11,7 @@ import { describeDestruction, warningsAfterDestruction } from "../../reports/key
 import { idToDestroy, chooseDestroyed, destroyedKeys } from "../../procedures/key/select.js";
 import { backupsOf, chooseKey } from "../../procedures/choose-key.js";
 import { withClient } from "../../procedures/member-config.js";
+import { countOf } from "../spellings.js";
 
 export function addKeyDestroy(key: Command, program: Command): void {
   key
@@ -19,7 +20,10 @@ export function addKeyDestroy(key: Command, program: Command): void {
     .usage("[options] <key>")
     .argument("[key]", "the key's label, id, id prefix or CKA_ID")
     .option("--token <name>", "search only this token")
-    .option("--wait [seconds]", "wait until every node has erased its share or started its delay")
+    .option(
+      "--wait [duration]",
+      "wait until every node has erased its share or started its delay; in seconds, or with a unit such as 2h",
+    )
     .addHelpText(
       "after",
       `
@@ -35,7 +39,7 @@ their shares, repeat it with the key's full id. If the key was restored with
 --as-new, 'thsm status' lists any nodes that still have its earlier shares.
 
 Example:
-  thsm key destroy old-zsk --wait 3600
+  thsm key destroy old-zsk --wait 1h
 
 Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
     )
@@ -88,10 +92,13 @@ function argumentsOf(
     return { wanted: wait, seconds: Infinity };
   }
   if (typeof wait !== "string") return { wanted: named, seconds: wait && Infinity };
-  if (!secondsForm.test(wait)) {
-    command.error("error: option '--wait [seconds]' expects a positive number");
+  const seconds = countOf(wait, "seconds");
+  if (!(seconds >= 1 && seconds < 1e9)) {
+    command.error(
+      "error: option '--wait [duration]' expects a positive number of seconds, or a duration such as 2h",
+    );
   }
-  return { wanted: named, seconds: Number(wait) };
+  return { wanted: named, seconds };
 }
 
 export function addKeyKeep(key: Command, program: Command): void {

@@ -20,9 +20,10 @@ import { printMessage } from "../../process/terminal.js";
 import { cutReason } from "../../streams/wire/fields.js";
 import { oneLine } from "../../util/one-line.js";
 import { print, untilInterrupted, type GlobalOptions } from "../context.js";
-import { integerBetween, parseList, parseZone } from "../parse.js";
+import { parseList, parseZone } from "../parse.js";
 import { custodianScreen, exchangeOption, threeDays } from "./custodian-screen.js";
 import { parseDnssecAlgorithm } from "./kinds.js";
+import { durationOption } from "../spellings.js";
 
 interface ExportFlags {
   readonly exchange: string;
@@ -60,11 +61,10 @@ export function addExport(parent: Command, program: Command): void {
       parseDnssecAlgorithm,
     )
     .option("--reason <text>", "the reason, which the custodians see", "the cluster is lost")
-    .option(
-      "--wait <minutes>",
-      "how long to wait for the custodians",
-      integerBetween(1, 99_999),
-      threeDays,
+    .addOption(
+      durationOption("--wait", "how long to wait for the custodians", "minutes", 1, 99_999).default(
+        threeDays,
+      ),
     )
     .addHelpText(
       "after",
@@ -101,7 +101,7 @@ Exit codes: 0 success, 1 usage error, 2 at least one key was not exported.`,
       const exported = await exportKeys(
         {
           ...terms,
-          timeoutMs: wait * 60_000,
+          timeoutMs: Math.round(wait * 60_000),
           onAnswer: ({ backup }, { nodes, total }) =>
             printMessage(
               oneLine(

@@ -39,6 +39,7 @@ import { commandOf, reportLeftOut, type ClusterTask } from "./left-out.js";
 import { login, untilInterrupted, type GlobalOptions } from "../context.js";
 import { integerBetween, parseList, parseNames } from "../parse.js";
 import { labelsOf } from "../../procedures/key/names.js";
+import { durationOption } from "../spellings.js";
 
 export interface RedealFlags {
   readonly token?: string;
@@ -242,7 +243,11 @@ export function withRedealFlags(command: Command, wait: number): Command {
     )
     .option("--reason <text>", "the reason, which is shown to those who approve")
     .option("--without <client>", "do not wait for this client (repeatable)", parseList, [])
-    .option("--wait <minutes>", "how long to wait for approvals", integerBetween(1, 99_999), wait);
+    .addOption(
+      durationOption("--wait", "how long to wait for approvals", "minutes", 1, 99_999).default(
+        wait,
+      ),
+    );
 }
 
 async function redeal(
@@ -253,7 +258,14 @@ async function redeal(
   backup: Pick<RedealOptions, "backup"> = {},
 ): Promise<void> {
   const { reason = "another choice of nodes", without, lost, dealer: usesDealer = false } = flags;
-  const terms = { reason, without, lost, usesDealer, timeoutMs: flags.wait * 60_000, ...backup };
+  const terms = {
+    reason,
+    without,
+    lost,
+    usesDealer,
+    timeoutMs: Math.round(flags.wait * 60_000),
+    ...backup,
+  };
   await showRedeal(
     program,
     async (client, run, onPlanned) => {

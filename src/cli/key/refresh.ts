@@ -5,7 +5,7 @@
  */
 import { Option, type Command } from "commander";
 import { login, print, untilInterrupted, type GlobalOptions } from "../context.js";
-import { parseList, integerBetween } from "../parse.js";
+import { parseList } from "../parse.js";
 import {
   describeRefreshStep,
   describeRefresh,
@@ -30,6 +30,7 @@ import {
 import type { KeyInfo } from "../../client/index.js";
 import { printMessage } from "../../process/terminal.js";
 import { commandOf, reportLeftOut, type ClusterTask } from "./left-out.js";
+import { durationOption } from "../spellings.js";
 
 interface RefreshFlags {
   readonly all?: boolean;
@@ -48,10 +49,14 @@ export function addKeyRefresh(key: Command, program: Command): void {
     )
     .argument("[keys...]", "the keys' labels, ids, id prefixes or CKA_IDs")
     .option("--all", "select all keys of this client's tokens; --token narrows this")
-    .option(
-      "--older-than <days>",
-      "select only keys whose shares are older than this",
-      integerBetween(1, 99_999),
+    .addOption(
+      durationOption(
+        "--older-than",
+        "select only keys whose shares are older than this",
+        "days",
+        1,
+        99_999,
+      ),
     )
     .addOption(
       new Option(

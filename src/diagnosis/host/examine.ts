@@ -257,7 +257,7 @@ async function checkModule(
 }
 
 /**
- * Returns the PIN from --pin-file, or false if it is unusable. Without that flag, returns any application's
+ * Returns the PIN from --pin-source, or false if it is unusable. Without that flag, returns any application's
  * correct PIN.
  */
 async function checkApplications(
@@ -272,7 +272,7 @@ async function checkApplications(
     run.report(
       "UNCHECKED",
       `could not check ${file}: found no usable client.toml or pkcs11.conf`,
-      "thsm doctor --pin-file FILE /etc/thsm    # on the name server",
+      "thsm doctor --pin-source FILE /etc/thsm    # on the name server",
     );
     return false;
   }

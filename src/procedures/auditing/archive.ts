@@ -24,7 +24,7 @@ export async function archiveOnce(
 ): Promise<ArchiveRun> {
   const configFile = options.auditor ?? defaultAuditorConfig();
   if (configFile === undefined)
-    throw new HsmError("ERR_INVALID_CONFIG", "specify the auditor: --auditor auditor.toml");
+    throw new HsmError("ERR_INVALID_CONFIG", "specify the auditor: --as auditor.toml");
   const run = await runArchive({
     configFile: actingFor(configFile),
     directory: options.archive,

@@ -57,7 +57,7 @@ export async function rotateInto(
 ): Promise<Rotation | undefined> {
   const { dir, configFile } = auditorOf(options);
   const provisionerFile = options.provisioner ?? provisionerConfigOf(dir);
-  const operatorFile = operatorConfigOf(options.operator, dir);
+  const operatorFile = operatorConfigOf(options.operator, dir, "--operator");
   actingFor(configFile, provisionerFile, operatorFile);
   return await withHistory({ ...options, with: [], archive: false }, async (history) => {
     if (!existsSync(join(target, "manifest.json"))) {

@@ -174,7 +174,7 @@ Knot generates its keys, which takes about a minute, and then signs the zone. To
   kdig @127.0.0.1 -p ${hosts.length === 1 ? 5300 : 53} +tcp AXFR ${zone}
 To verify the audit log:
   podman run --rm --network threshold-hsm_bus -v ${join(dir, "auditor")}:/etc/thsm:ro \\
-    localhost/threshold-hsm-thsm thsm audit verify --auditor /etc/thsm/auditor.toml
+    localhost/threshold-hsm-thsm thsm audit verify --as /etc/thsm/auditor.toml
 ${caAdvice(dir, tls)}`;
 }
 

@@ -22,7 +22,7 @@ const completions = {
   "thsm node approve --fing": "thsm node approve --fing",
   "thsm audit prove inc": "thsm audit prove inclusion",
   "thsm join my": "thsm join my.bundle",
-  "thsm sign --output my": "thsm sign --output my.bundle",
+  "thsm sign --out my": "thsm sign --out my.bundle",
 };
 
 const shells = {
