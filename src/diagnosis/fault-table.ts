@@ -685,7 +685,7 @@ export const faultTable = {
   KNOT_ZONE: {
     meaning:
       "Knot is not running, has not loaded a signed zone, has stopped signing it, or needs a key that the token lacks.",
-    advice: "Correct the other findings, and restart Knot.",
+    advice: "Correct the other findings, follow the finding's text, and read Knot's log.",
   },
   ZONE: {
     meaning:

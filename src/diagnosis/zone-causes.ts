@@ -69,6 +69,10 @@ export const zoneCauses = {
     "valid",
     "has two signers that both roll its keys: make one a standby before the next rollover (docs/guides/standby.md)",
   ],
+  "transfer-failed": [
+    "valid",
+    "has not changed since a transfer from its source failed, and the signer's log cannot show a later success: compare the zone with its source",
+  ],
   "tag-repeated": [
     "valid",
     "publishes two keys with the same tag: replace one before either of them signs",
@@ -92,7 +96,7 @@ export const zoneCauses = {
   "keys-unchecked": ["unknown", "validates, but its keys could not be compared with the token's"],
   "ds-unchecked": [
     "unknown",
-    "validates, but its parent or the resolver in zones.toml gave no answer on its DS",
+    "has unknown DS records: check that its parent answers this host over TCP, or set resolver in zones.toml",
   ],
   "no-report": [
     "unknown",

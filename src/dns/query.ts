@@ -121,7 +121,7 @@ function exchange(
       open.delete(id);
       replies[index] = replyIn(message) ?? "silent";
       count += 1;
-      timer.refresh();
+      if (performance.now() < endMs) timer.refresh();
     }
     send();
   });

@@ -1,7 +1,7 @@
 /** @module Fetches the apex of zones and a varying sample of their other RRsets, and validates a sampled answer. */
 import { randomInt } from "node:crypto";
 import { denialsIn } from "./denial.js";
-import { absolute, labelsIn, typeNumber } from "./names.js";
+import { absolute, labelsIn, typeNumber, typeOf } from "./names.js";
 import { askServer, queryTypes, rcodes } from "./query.js";
 import type { Answer, Question, Reply, Server } from "./query.js";
 import type { CheckedRrset, Validator } from "./validator.js";
@@ -141,17 +141,22 @@ export function checkSample(validator: Validator, { question, reply }: Sample): 
         : type !== "NS" || question.type === nsType;
       return needsRrsig || checked.fault !== "unsigned" ? checked : [];
     });
-  return isAlias(reply) || isProven(zone, name, reply) ? rrsets : [...rrsets, unproven];
+  return isAlias(reply) || isProven(zone, question, reply) ? rrsets : [...rrsets, unproven];
 }
 
-/** Checks only names directly below the apex, whose closest encloser is known. */
-function isProven(zone: string, name: string, { rcode, records }: Reply): boolean {
+function isProven(zone: string, question: Question, { rcode, records }: Reply): boolean {
+  const [{ name }, denials] = [question, denialsIn(records)];
+  const isAnswered = records.some(
+    ({ owner, type }) => owner === name && type === typeOf(question.type),
+  );
+  const matching = denials.find((one) => one.matches(name));
+  if (matching && !isAnswered) return rcode === rcodes.noError && !matching.has(question.type);
+  // Only directly below the apex is the closest encloser known.
   const { length } = labelsIn(name);
   if (length !== labelsIn(zone).length + 1 || name.startsWith("*.")) return true;
   const own = records.filter(({ owner }) => owner === name);
   const isExpanded = own.some(({ type, data }) => type === "RRSIG" && (data[3] ?? 0) < length);
   if (own.length > 0 && !isExpanded) return true;
-  const denials = denialsIn(records);
   const absent = rcode === rcodes.nxdomain ? [name, absolute("*", zone)] : [name];
   return absent.every((one) => denials.some((denial) => denial.spans(one)));
 }

@@ -16,6 +16,7 @@ import type { Remote, WatchedZone } from "../../src/diagnosis/host/zone-types.js
 import { excused, judgeZone } from "../../src/diagnosis/host/zone-verdict.js";
 import { failureAfter, loadsIn } from "../../src/diagnosis/host/signer-log.js";
 import { judgeTogether } from "../../src/diagnosis/host/zone-agreement.js";
+import { entriesOf } from "../../src/diagnosis/host/zone-entries.js";
 import { judgeRemote } from "../../src/diagnosis/host/zone-remotes.js";
 import { formatViews, parseViews, type ZoneView } from "../../src/diagnosis/zone-views.js";
 import type { Answers } from "../../src/dns/samples.js";
@@ -349,6 +350,7 @@ describe("a name server's verdict on a zone", () => {
 
   it("permits a declared exit from DNSSEC, but only after the TTL of the DS record", () => {
     const [unsigned, none] = [version([], [], []), denialBy("test.")];
+    expect(causesOf([], [[0, unsigned]], {}, true)).to.equal("ds-unchecked");
     expect(
       causesOf(
         ["parent"],
@@ -374,6 +376,10 @@ describe("a name server's verdict on a zone", () => {
       [2, at(4), at(4)],
     ];
     expect(causesOf(["secondary"], rounds)).to.equal("ok ok ok secondary-behind ok");
+    for (const lead of [-5, 100]) {
+      const apart = [0, 1].map((i): Round => [i, at(10 + i), at(10 + lead + i)]);
+      expect(causesOf(["secondary"], apart)).to.equal("ok secondary-behind");
+    }
     expect(causesOf(["provider"], rounds)).to.equal("ok ok ok ok ok");
     expect(causesOf(["secondary"], rounds, { role: "standby" })).to.equal("ok ok ok ok ok");
   });
@@ -403,6 +409,13 @@ describe("a name server's verdict on a zone", () => {
       ),
     );
     expect(causes).to.deep.equal(["keys-differ ok", "standby-stale ok", "ok ok"]);
+  });
+
+  it("forgets a refresh margin that the signer no longer states", () => {
+    const signer = { source: "", zones: new Map([[zone, {}]]) };
+    expect(entriesOf({}, [signer], new Map([[zone, watched]]))[0]?.watched.refreshMs).to.equal(
+      undefined,
+    );
   });
 
   it("names only a token that the cluster has, because the name may be a misplaced PIN", () => {
@@ -455,11 +468,14 @@ view "w" {\n\tzone "a.test" {\n\t\ttype primary;\n\t};\n\tzone "b.test" IN {\n\t
 describe("a signer's log", () => {
   const loads = loadsIn([
     "2027-01-01T00:00:00+0000 error: [a.] zone event 'load' failed (failed)",
+    "2027-01-01T00:00:01+0000 warning: [a.] zone file changed with SOA serial decreased, ignoring zone file and loading from journal",
+    "2027-01-01T00:00:01+0000 info: [a.] loaded, serial none -> 4, 1 bytes",
     "1798761600.000001 ns1 knotd[7]: error: [b.] zone event 'refresh' failed (no usable master)",
     "1798761600.000002 ns1 knotd[7]: error: [c.] zone event 'refresh' failed (no usable master)",
     "1798761600.000003 ns1 knotd[7]: info: [c.] refresh, remote ::1@53, remote serial 1, zone is up-to-date",
     "1798761600.000004 ns1 named[8]: zone D/IN/v (unsigned): not loaded due to errors.",
     "01-Jan-2027 00:00:00.000 zone D/IN/v (signed): loaded serial 4",
+    "01-Jan-2027 00:00:00.000 0x7f: transfer of 'f/IN (unsigned)' from ::1#53: failed while receiving responses: REFUSED",
     "01-Jan-2027 00:00:00.000 client @0x1 ::1#5 (x): zone e/IN: not loaded due to errors",
   ]);
 
@@ -469,6 +485,7 @@ describe("a signer's log", () => {
       "b. untransferred",
       "c. loaded",
       "d. rejected",
+      "f. untransferred",
     ]);
   });
 

@@ -73,6 +73,16 @@ describe("a DNS query", () => {
     expect(owners(await replies)).to.deep.equal(["z0.test.", "silent", "z2.test."]);
   });
 
+  it("is not prolonged by answers that arrive after its deadline", async () => {
+    const address = await serve((queries, socket) => {
+      for (const [i, query] of queries.entries())
+        setTimeout(() => socket.write(framed(answerTo(query))), 300 * i).unref();
+    });
+    expect(
+      await askServer({ address }, questions(20), { silenceMs: 400, totalMs: 200 }),
+    ).to.include("silent");
+  });
+
   it("ends if the server sends only noise, and tells that from a lack of time", async () => {
     const address = await serve((_, socket) => socket.write(framed(Buffer.alloc(12, 0xff))));
     expect(new Set(await askServer({ address }, questions(50), { silenceMs: 100 }))).to.have.keys(

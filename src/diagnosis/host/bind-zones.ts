@@ -34,10 +34,14 @@ export async function bindOf(
     [0, user.uid, userNamed("bind")?.uid].includes(one.user.uid),
   );
   const zones = bindZonesIn(code === 0 ? out : "", tokens);
-  for (const [name, load] of await loadsOf(running))
+  const [[, logging] = []] = blocks(out, "logging");
+  const files = logging?.match(/(?<=\tfile ")\/[^"]*/g) ?? [];
+  for (const [name, load] of await loadsOf(running, files))
     if (zones.has(name)) zones.set(name, { ...zones.get(name), load });
-  const [listeners, logsSuccess] = [await listenersOf(running), !/^logging /m.test(out)];
-  return [{ source: file, isComplete: code === 0, fix, zones, listeners, logsSuccess }];
+  const listeners = await listenersOf(running);
+  // BIND does not log that a zone is up to date.
+  const logsEndOf = logging === undefined ? (["rejected"] as const) : [];
+  return [{ source: file, isComplete: code === 0, fix, zones, listeners, logsEndOf }];
 }
 
 function blocks(printed: string, name: string): [name: string, body: string][] {

@@ -81,7 +81,7 @@ export async function askKnot(
       run.report("UNCHECKED", publicly`could not ask Knot for its zones: ${status.error}`, restart);
     if (!hasKeys && signed.some(isLoaded)) {
       const text = publicly`Knot's key database in ${database} is gone. Do not restart Knot, which would generate keys that match no DS record: put the directory back`;
-      run.report("KNOT_ZONE", text, restore(user, database));
+      run.add({ code: "KNOT_ZONE", ...text, fix: restore(user, database), blocksRestart: true });
     }
   }
   const pair = await checkPair(run, knot);
@@ -126,7 +126,7 @@ export async function askKnot(
     run.report("KNOT_ZONE", text, knot.change);
   }
   const { file, logsSuccess } = settings.log;
-  const loads = await loadsOf(running, file);
+  const loads = await loadsOf(running, file === undefined ? [] : [file]);
   const told = zones.map((zone): [string, SignedZone] => {
     const { name, policy, isSigned, keystores, isOnToken } = zone;
     const listing = keystores.length > 0 ? listings.get(name) : undefined;
@@ -150,11 +150,11 @@ export async function askKnot(
     isKnot: true,
     isComplete: status?.code === 0,
     listeners: await listenersOf(running),
-    logsSuccess,
+    logsEndOf: logsSuccess ? ["rejected", "untransferred"] : [],
     zones: new Map(told),
     read: () => readApexes(knot),
     knotc: tool,
-    fix: `${tool} zone-keys-load    # after correcting any other findings; Knot's log says why it fails. If a zone stays unloaded: ${restart}`,
+    fix: `${tool} zone-keys-load    # after correcting any other findings; Knot's log says why it fails`,
   };
 }
 

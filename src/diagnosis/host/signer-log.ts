@@ -12,34 +12,37 @@ import type { Load, LoadFailure } from "./zone-types.js";
 const outcomes: Readonly<Record<Load["outcome"], string>> = {
   loaded: "loaded,? serial|zone is up-to-date|zone updated|transferred serial",
   rejected: "zone event 'load' failed|not loaded due to errors",
-  untransferred: "zone event 'refresh' failed|remote is outdated",
+  untransferred:
+    "zone event 'refresh' failed|remote is outdated|refresh: retry limit|refresh: unexpected rcode|refresh: failure trying|failed while receiving|failed to connect",
 };
-const anyOutcome = Object.values(outcomes).join("|");
+/** At its start, Knot then reports the journal's old data as loaded. */
+const fallback = "ignoring zone file";
+const anyOutcome = [...Object.values(outcomes), fallback].join("|");
 /** A logged query can contain any words, so the zone must follow the line's time and level. */
 const linePattern = new RegExp(
-  `^[\\w .:+-]*?(?:\\S+\\[\\d+\\]: [\\w :]*)?(?:\\[(\\S*\\.)\\]|zone (\\S+)/IN\\S*(?: \\(unsigned\\))?:) (?:refresh, .*)?(${anyOutcome})`,
+  `^[\\w .:+-]*?(?:\\S+\\[\\d+\\]: [\\w :]*)?(?:\\[(\\S*\\.)\\]|(?:zone |transfer of ')(\\S+)/IN[^\\s']*(?: \\(unsigned\\))?(?:' from \\S+)?:) (?:refresh, .*|zone file .*)?(${anyOutcome})`,
 );
-const tailBytes = 8 << 20;
+const [mostFiles, tailBytes] = [16, 4 << 20];
 
-/** Each zone's last attempt. `file` is the log that the signer's configuration names, if any. */
+/** Each zone's last attempt. `files` are the logs that the signer's configuration names. */
 export async function loadsOf(
   running: Running | undefined,
-  file?: string,
+  files: readonly string[],
 ): Promise<Map<string, Load>> {
   if (running === undefined) return new Map();
-  const logged = loadsIn(await readLog(undefined, running.pid));
-  const lines =
-    file === undefined
-      ? readJournal(running)
-      : asOwner(running.user, () => readTail(file, tailBytes));
-  return new Map([...logged, ...loadsIn(await lines.catch(() => []))]);
+  const logs = [await readLog(undefined, running.pid), await readJournal(running)];
+  for (const file of files.slice(0, mostFiles))
+    logs.push(await asOwner(running.user, () => readTail(file, tailBytes)).catch(() => []));
+  return new Map(logs.flatMap((lines) => Array.from(loadsIn(lines))));
 }
 
 export function loadsIn(lines: readonly string[]): Map<string, Load> {
-  const loads = new Map<string, Load>();
+  const [loads, ignored] = [new Map<string, Load>(), new Set<string>()];
   for (const line of lines) {
     const [, ofKnot, zone = ofKnot, words = ""] = linePattern.exec(line.slice(0, 1000)) ?? [];
     if (zone === undefined) continue;
+    if (words === fallback) ignored.add(zone);
+    if (words === fallback || (ignored.delete(zone) && words.startsWith("loaded"))) continue;
     const outcome = (["rejected", "untransferred"] as const).find((one) =>
       outcomes[one].includes(words),
     );

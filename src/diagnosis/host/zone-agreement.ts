@@ -39,7 +39,7 @@ export function judgeTogether(
   const hasParent = parents.some(({ cause }) => cause === undefined);
   const hasDs = [...ds, ...cached].some(({ type }) => type === "DS");
   // No resolver validates such a zone, so its keys may change at any speed.
-  const isExempt = !hasDs && (hasParent || isInsecure);
+  const isExempt = !hasDs && hasParent;
   const fails = (ones: readonly CachedSet[], others: readonly CachedSet[]): boolean =>
     !isExempt && conflict(zone, ones, others);
 
@@ -54,14 +54,14 @@ export function judgeTogether(
       cached.filter(({ isSuspect }) => isSuspect !== true),
     ) && "too-fast",
   );
-  const stateOf = ({ kind, cause, sets = [], behindMs = Infinity }: RemoteState): ServerState => {
+  const stateOf = ({ kind, cause, sets = [], lag }: RemoteState): ServerState => {
     if (cause === "unchecked") return "unchecked";
     if (kind === "parent")
       return sets.length === 0 ? "no-ds" : fails(sets, offered) ? "other-keys" : "valid";
     if (lacks.has(cause)) return "down";
     if (faults.has(cause) || (cause === "unsigned" && !isExempt)) return "bogus";
     if (fails(sets, offered)) return "other-keys";
-    return nowMs - behindMs >= maxLagMs ? "behind" : "valid";
+    return lag && nowMs - lag.sinceMs >= maxLagMs ? "behind" : "valid";
   };
   const states = remotes.map(stateOf);
   const secondaries = states.filter((_, i) => remotes[i]?.kind === "secondary");
@@ -76,7 +76,9 @@ export function judgeTogether(
     hadDs && hasParent && ds.length === 0 && !isInsecure && "ds-gone",
     isUnserved && (secondaries.includes("down") ? "unpublished" : "secondary-unchecked"),
     states.includes("behind") && "secondary-behind",
-    parents.length > 0 && !hasParent && "ds-unchecked",
+    (parents.length > 0 || (isInsecure && own.cause === "unsigned")) &&
+      !hasParent &&
+      "ds-unchecked",
     isStandby && fails(mine, present) && "standby-stale",
     states.some((state, i) => isAbsent(state) && remotes[i]?.kind !== "parent") && "secondary-down",
     fails([...present, ...cached], cached) && "recovering",

@@ -34,7 +34,7 @@ export function entriesOf(
     const isOurs = usesToken || named.has(zone) || known?.isOurs === true;
     // A zone that is no longer signed keeps the margin that it had.
     const margin =
-      (told?.keys ?? told?.refreshMs ?? told?.isScheduled) === undefined ? known : told;
+      told === undefined || (known?.isScheduled === true && !told.isScheduled) ? known : told;
     // Status excuses every key that was destroyed after the oldest listing, so a dropped zone must not keep its own.
     const mayReturn = signers.some((one) => one.source === known?.source && !one.isComplete);
     const listing = told === undefined && mayReturn ? known?.listing : told?.listing;

@@ -3,6 +3,7 @@ import { dsRecordsIn, usableDs } from "../../dns/apex.js";
 import { longestTtlMs, type CachedSet } from "../../dns/caches.js";
 import { askServer, queryTypes, type Answer } from "../../dns/query.js";
 import { fetchZones, type Answers } from "../../dns/samples.js";
+import { isAfter } from "../../knot/serials.js";
 import { groupKeys } from "../../util/key-groups.js";
 import type { Remote, RemoteState, WatchedZone } from "./zone-types.js";
 import { judgeZone, type Judgement } from "./zone-verdict.js";
@@ -19,7 +20,9 @@ export interface Subject {
 const [turns, leastZones] = [6, 100];
 const dueMs = 8.5 * 60_000;
 const outdatedMs = 20 * 60_000;
-const totalMs = 20_000;
+const [totalMs, judgingMs] = [20_000, 20_000];
+/** One more than a DS record with SHA-384 has, so that a longer one still matches no key. */
+const mostDsBytes = 53;
 
 /** Returns each zone's `remotes`. Those that were not asked keep their state. */
 export async function queryRemotes(subjects: readonly Subject[]): Promise<RemoteState[][]> {
@@ -33,18 +36,19 @@ export async function queryRemotes(subjects: readonly Subject[]): Promise<Remote
       .toSorted((a, b) => (a.state.checkedMs ?? 0) - (b.state.checkedMs ?? 0))
       .filter(
         ({ subject, state }, i) =>
-          i < share || subject.isUrgent || ageOf(state) > dueMs || state.behindMs !== undefined,
+          i < share || subject.isUrgent || ageOf(state) > dueMs || state.lag !== undefined,
       );
     const answers = await ask(due);
-    for (const [i, one] of due.entries())
-      one.state = judgeRemote(
-        one.subject,
-        one.state,
-        answers[i] ?? { apex: [undefined] },
-        Date.now(),
-      );
+    return { due, answers };
   });
-  await Promise.all(asking);
+  // The arithmetic waits for all answers, because it would make another server look silent.
+  for (const { due, answers } of await Promise.all(asking)) {
+    const endMs = performance.now() + judgingMs / servers.length;
+    for (const [i, one] of due.entries()) {
+      const answer = performance.now() < endMs ? answers[i] : undefined;
+      one.state = judgeRemote(one.subject, one.state, answer ?? { apex: [undefined] }, Date.now());
+    }
+  }
   return all.map((ones) => ones.map(({ state }) => state));
 }
 
@@ -88,21 +92,38 @@ export function judgeRemote(
   if (kind === "parent") return { ...state, ...judgeParent(watched.zone, answers.apex[0], nowMs) };
   const known = { ...watched, proofs: own.proofs };
   const { cause, serial, sets = [], suspect } = judgeZone(known, answers, nowMs, last.suspect);
-  const isServed = serial !== undefined;
   // Some signers renew RRSIGs without a new serial.
   const isBehind = serial !== own.serial || (cause === "late" && own.cause !== "late");
-  const follows = kind === "secondary" && watched.role !== "standby" && own.serial !== undefined;
-  // A busy zone's secondaries are always a little behind, but they advance.
-  const behindMs = Math.min((serial === last.serial ? last.behindMs : undefined) ?? nowMs, nowMs);
-  if (!isServed && last.serial === undefined) return { ...state, cause: "unchecked" };
+  const follows = kind === "secondary" && watched.role !== "standby";
+  if (serial === undefined && last.serial === undefined) return { ...state, cause: "unchecked" };
   return {
     ...state,
     cause: cause === "late" ? undefined : cause,
     serial: serial ?? last.serial,
     sets,
     suspect,
-    behindMs: isServed ? (follows && isBehind ? behindMs : undefined) : last.behindMs,
+    lag:
+      serial === undefined || own.serial === undefined
+        ? last.lag
+        : follows && isBehind
+          ? lagOf(last, serial, own.serial, nowMs)
+          : undefined,
   };
+}
+
+/** A busy zone's secondary always differs a little. It follows if it reaches the signer's earlier serial, and the signer reaches its own. */
+function lagOf(
+  last: RemoteState,
+  serial: number,
+  signers: number,
+  nowMs: number,
+): RemoteState["lag"] {
+  const { lag, serial: earlier = serial } = last;
+  const isOver =
+    lag === undefined ||
+    lag.sinceMs > nowMs ||
+    (serial !== earlier && !isAfter(lag.wanted, serial) && !isAfter(earlier, signers));
+  return isOver ? { sinceMs: nowMs, wanted: signers } : lag;
 }
 
 function judgeParent(
@@ -112,7 +133,9 @@ function judgeParent(
 ): Pick<RemoteState, "cause" | "sets"> {
   const records = answer instanceof Object ? dsRecordsIn(answer, zone) : undefined;
   if (records === undefined) return { cause: "unchecked" };
-  const members = usableDs(records.map(({ data }) => data)).map((ds) => ds.toString("base64"));
+  const members = usableDs(records.map(({ data }) => data)).map((ds) =>
+    ds.toString("base64", 0, mostDsBytes),
+  );
   const untilMs = nowMs + Math.min(longestTtlMs, 1000 * (records[0]?.ttl ?? 0));
   const set: CachedSet = { type: "DS", members: members.toSorted().slice(0, 32), untilMs };
   return { sets: members.length === 0 ? [] : [set] };

@@ -41,8 +41,8 @@ export interface RemoteState extends Remote {
   readonly cause?: ZoneCause | undefined;
   /** Absent if it has never served the zone. */
   readonly serial?: number | undefined;
-  /** Since when it has stayed at that serial, while the signer has had another. */
-  readonly behindMs?: number | undefined;
+  /** Since when it has not followed the signer, and the signer's serial at that time. */
+  readonly lag?: { readonly sinceMs: number; readonly wanted: number } | undefined;
   readonly sets?: readonly CachedSet[];
   readonly suspect?: Question | undefined;
 }
@@ -77,8 +77,8 @@ export interface Signer {
   readonly isComplete?: boolean;
   /** Where it answers queries. Undefined if that is unknown. */
   readonly listeners?: readonly string[] | undefined;
-  /** Its log has successful loads too. */
-  readonly logsSuccess?: boolean;
+  /** The failures whose end its log shows. */
+  readonly logsEndOf?: readonly Load["outcome"][];
   /** By absolute name. */
   readonly zones: ReadonlyMap<string, SignedZone>;
   /** Reads the apex records of a signer that answers no queries. */

@@ -3,7 +3,7 @@ import { serialOf, validateApex } from "../../dns/apex.js";
 import { longestTtlMs, merged, type CachedSet } from "../../dns/caches.js";
 import { rcodes, type Answer, type Question, type Reply } from "../../dns/query.js";
 import { checkSample, type Answers } from "../../dns/samples.js";
-import { isCurrent, type ApexKey, type Validity } from "../../dns/validator.js";
+import { isCurrent, type ApexKey, type CheckedRrset, type Validity } from "../../dns/validator.js";
 import { dayMs } from "../../util/durations.js";
 import { markOf } from "../jobs/zone-keys.js";
 import type { ZoneCause } from "../zone-causes.js";
@@ -26,6 +26,8 @@ const overduePart = 0.85;
 /** The margin of a signer that does not state its own: this part of an RRSIG's validity, up to a limit. */
 const [usualPart, longestUsualMs] = [0.22, 3 * dayMs];
 const mostProofs = 12;
+/** Another party's server must not use up a report's time. */
+const mostVerified = 128;
 
 /** `suspect` is the question that this server was asked again. */
 export function judgeZone(
@@ -42,9 +44,12 @@ export function judgeZone(
   const { validator, keys, rrsets } = validateApex(zone, records, nowMs, watched.proofs);
   const [[dnskey, soa], serial] = [rrsets, serialOf(zone, records)];
   const fault = dnskey.fault ?? soa.fault;
-  const sampled = (fault === undefined ? samples : []).flatMap((sample) =>
-    checkSample(validator, sample).map((one) => Object.assign({ question: sample.question }, one)),
-  );
+  const sampled: (CheckedRrset & { question: Question })[] = [];
+  for (const sample of fault === undefined ? samples : []) {
+    if (validator.proofs.size > mostVerified || sampled.some((one) => one.fault)) break;
+    for (const one of checkSample(validator, sample))
+      sampled.push({ ...one, question: sample.question });
+  }
   const periods = [...rrsets, ...sampled].flatMap(({ validity }) => validity ?? []);
   const renewalOf = (one: Validity): number => one.endMs - overduePart * marginOf(watched, one);
   const renewMs = Math.min(...periods.map(renewalOf));

@@ -112,16 +112,11 @@ function judgeOwn(entry: Entry, answers: LocalAnswers, maxLagMs: number): Judgem
   const [{ watched, told, signer }, { paths, isShut }, nowMs] = [entry, answers, Date.now()];
   const own = judgeZone(watched, answers, nowMs, watched.suspect);
   const { serial, proofs, suspect } = own;
-  const failure = failureAfter(
-    watched.failure,
-    told?.load,
-    serial,
-    signer?.logsSuccess === true,
-    nowMs,
-  );
+  const { outcome = "loaded" } = told?.load ?? watched.failure ?? {};
+  const logsSuccess = signer?.logsEndOf?.includes(outcome) === true;
+  const failure = failureAfter(watched.failure, told?.load, serial, logsSuccess, nowMs);
   const isStale =
-    failure?.isOver === false &&
-    (failure.outcome === "rejected" || nowMs - failure.sinceMs >= maxLagMs);
+    failure?.isOver === false && (outcome === "rejected" || nowMs - failure.sinceMs >= maxLagMs);
   const server = (serial === undefined ? undefined : answers.server) ?? watched.server;
   entry.watched = {
     ...watched,
@@ -137,7 +132,12 @@ function judgeOwn(entry: Entry, answers: LocalAnswers, maxLagMs: number): Judgem
   if (cause !== own.cause) return { ...own, cause };
   return {
     ...own,
-    cause: worstOf(cause, isShut && "shut-out", isStalled && "stalled", isStale && "load-failed"),
+    cause: worstOf(
+      cause,
+      isShut && "shut-out",
+      isStalled && "stalled",
+      isStale && (logsSuccess || outcome === "rejected" ? "load-failed" : "transfer-failed"),
+    ),
   };
 }
 

@@ -58,6 +58,7 @@ const rows: Record<string, Row> = {
   "no RRSIGs of A records, with NSEC3": { ...missing("A"), flags: nsec3 },
   "no RRSIG of an alias": { ...missing("CNAME"), records: ["www CNAME @"] },
   "data that changed after signing": { cause: "bogus", damage: '$4 == "A" { $5 = "192.0.2.2" } 1' },
+  "an RRset that was deleted after signing": { cause: "bogus", damage: '$4 != "MX" && $5 != "MX"' },
   "no NSEC records": { cause: "bogus", damage: '$4 != "NSEC" && $5 != "NSEC"' },
   "no NSEC3 records": { cause: "bogus", damage: "$4 !~ /^NSEC3/ && $5 !~ /^NSEC3/", flags: nsec3 },
   "no RRSIGs": { cause: "unsigned", damage: '$4 != "RRSIG"' },
