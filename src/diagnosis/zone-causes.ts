@@ -8,7 +8,10 @@ export const zoneCauses = {
     "failing",
     "has stopped answering at one of its addresses, over UDP, or to some sources: check the DNS server's listeners and access lists, and the firewall",
   ],
-  unsigned: ["failing", "is served without an RRSIG or DNSKEY: read the signer's log"],
+  unsigned: [
+    "failing",
+    "is served without an RRSIG or DNSKEY: read the signer's log. Resolvers fail while they have the parent's DS record",
+  ],
   bogus: [
     "failing",
     "has an RRset without a valid RRSIG, or a broken NSEC or NSEC3 chain: have the signer sign the whole zone again",
@@ -40,17 +43,21 @@ export const zoneCauses = {
     "failing",
     "does not validate on another of its servers: transfer the whole zone to that server again",
   ],
+  unresolved: [
+    "failing",
+    "no longer resolves, or is no longer delegated: check the parent's NS records, glue and signatures",
+  ],
   unpublished: [
     "failing",
     "is served by none of its secondaries: check them, and this host's connections to them over TCP",
   ],
   "secondary-behind": [
     "expiring",
-    "stays at another serial on a secondary: read that server's log, and check its TSIG key, NOTIFY and the signer's serial",
+    "stays at another serial on a secondary: read that server's log, and check its TSIG key and NOTIFY. If its serial is higher than the signer's, force a transfer there, as with knotc zone-retransfer",
   ],
   "load-failed": [
     "expiring",
-    "has old data, because the signer could not load its file or transfer it from its source: read the signer's log, correct the cause, and reload or refresh the zone",
+    "has old data, because the signer could not load, transfer or sign the new version: correct the cause that its log names, and reload or refresh the zone. If the source's serial has decreased, force a transfer, as with knotc zone-retransfer",
   ],
   "no-active": [
     "expiring",
@@ -73,6 +80,11 @@ export const zoneCauses = {
     "valid",
     "has not changed since a transfer from its source failed, and the signer's log cannot show a later success: compare the zone with its source",
   ],
+  "delegation-differs": [
+    "valid",
+    "is no longer confirmed as delegated to its own name servers: compare its NS records with the parent's",
+  ],
+  "signing-failed": ["valid", "could not be signed at the last attempt: read Knot's log"],
   "tag-repeated": [
     "valid",
     "publishes two keys with the same tag: replace one before either of them signs",
@@ -119,6 +131,7 @@ export type ServerKind = (typeof serverKinds)[number];
 export const serverStates = [
   "bogus",
   "other-keys",
+  "lame",
   "behind",
   "down",
   "unchecked",
@@ -134,6 +147,7 @@ const mayBeIntended: readonly ZoneCause[] = [
   "refused",
   "shut-out",
   "unsigned",
+  "delegation-differs",
   "ksk-replaced",
   "too-fast",
   "foreign",

@@ -38,6 +38,13 @@ export function serialOf(zone: string, records: readonly WireRecord[]): number |
   return soa === undefined || soa.length < 22 ? undefined : soa.readUInt32BE(soa.length - 20);
 }
 
+/** The RDATA of the zone's NS records, in base64. */
+export function nameServersIn(zone: string, records: readonly WireRecord[]): string[] {
+  return records.flatMap(({ owner, type, data }) =>
+    owner === zone && type === "NS" ? data.toString("base64") : [],
+  );
+}
+
 /** Undefined if the reply does not show whether the parent has a DS record, as a referral or an answer from the zone itself. */
 export function dsRecordsIn({ rcode, records }: Reply, zone: string): WireRecord[] | undefined {
   if (rcode !== rcodes.noError && rcode !== rcodes.nxdomain) return undefined;

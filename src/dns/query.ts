@@ -40,7 +40,7 @@ export interface Server {
   readonly source?: string | undefined;
 }
 
-export const queryTypes = { soa: 6, txt: 16, ds: 43, dnskey: 48 } as const;
+export const queryTypes = { ns: 2, soa: 6, txt: 16, ds: 43, dnskey: 48 } as const;
 export const rcodes = { noError: 0, servfail: 2, nxdomain: 3 } as const;
 
 const headerBytes = 12;
@@ -163,7 +163,10 @@ function queryOf(id: number, { name, type }: Question, isRecursive: boolean): Bu
   const question = Buffer.concat([wireOf(name), Buffer.of(type >> 8, type & 0xff, 0, 1)]);
   const head = Buffer.alloc(2 + headerBytes);
   const length = headerBytes + question.length + ednsRecord.length;
-  const flags = isRecursive ? recursionDesired | checkingDisabled : 0;
+  // A DS record must arrive even if it breaks the zone.
+  const flags = isRecursive
+    ? recursionDesired | (type === queryTypes.ds ? checkingDisabled : 0)
+    : 0;
   for (const [i, value] of [length, id, flags, 1, 0, 0, 1].entries())
     head.writeUInt16BE(value, 2 * i);
   return Buffer.concat([head, question, ednsRecord]);

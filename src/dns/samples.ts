@@ -25,10 +25,9 @@ export interface Wanted {
   readonly suspect?: Question | undefined;
 }
 
-const { soa, txt, ds, dnskey } = queryTypes;
-const nsType = 2;
+const { ns, soa, txt, ds, dnskey } = queryTypes;
 /** `query.ts` knows their canonical forms. */
-const sampledTypes = "A NS CNAME PTR MX TXT AAAA SRV DS TLSA HTTPS"
+const sampledTypes = "A CNAME PTR MX TXT AAAA SRV DS TLSA HTTPS"
   .split(" ")
   .flatMap((type) => typeNumber(type) ?? []);
 /** The zones share this many random names, but each gets one. */
@@ -79,7 +78,8 @@ function firstQuestions({ zone, isSampled, suspect }: Wanted, count: number): Qu
     .map((type): Question => ({ name: zone, type }))
     .concat(suspect ?? []);
   if (!isSampled) return always;
-  if (zone.length > longestZone) return [...always, { name: zone, type: nsType }];
+  always.push({ name: zone, type: ns });
+  if (zone.length > longestZone) return always;
   const random = Array.from({ length: count }, () => ({
     name: absolute(
       `${randomInt(36 ** 6)
@@ -102,7 +102,7 @@ function revealedBy(zone: string, samples: readonly Sample[]): Question[] {
     for (const denial of isAlias(reply) ? [] : denialsIn(reply.records)) {
       const name = denial.name ?? [zone, question.name].find((one) => denial.matches(one));
       if (name === undefined) continue;
-      const isDelegated = name !== zone && denial.has(nsType);
+      const isDelegated = name !== zone && denial.has(ns);
       for (const type of isDelegated ? [ds] : sampledTypes.filter((one) => denial.has(one)))
         found.set(`${name} ${type}`, { name, type });
     }
@@ -138,7 +138,7 @@ export function checkSample(validator: Validator, { question, reply }: Sample): 
       const checked = validator.check(records, owner, type);
       const needsRrsig = isAlias(reply)
         ? type === aliasType && [name, zone].includes(owner)
-        : type !== "NS" || question.type === nsType;
+        : type !== "NS" || question.type === ns;
       return needsRrsig || checked.fault !== "unsigned" ? checked : [];
     });
   return isAlias(reply) || isProven(zone, question, reply) ? rrsets : [...rrsets, unproven];

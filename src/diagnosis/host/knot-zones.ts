@@ -19,7 +19,7 @@ import { checkPair, pairedZone } from "./knot-pair.js";
 import { configFlag, knotc, runKnotTool, type KnotEntry } from "./knot-settings.js";
 import { supplyEndOf } from "./knot-supply.js";
 import { listenersOf } from "./listeners.js";
-import { loadsOf } from "./signer-log.js";
+import { loadsOf, signingOf } from "./signer-log.js";
 import type { Listing, SignedZone, Signer, WatchedZone } from "./zone-types.js";
 
 /** keymgr needs a process for each zone, so a run lists only those that were listed longest ago. */
@@ -142,7 +142,20 @@ export async function askKnot(
       rolls: policy.get("manual") !== "on",
       ...(pair && pairedZone(knot, name, pair.get(name), saved.get(name))),
     };
-    return [name, { refreshMs, isScheduled: true, keys, hint, isOffline, listing, load, ...part }];
+    return [
+      name,
+      {
+        refreshMs,
+        isScheduled: true,
+        keys,
+        hint,
+        isOffline,
+        listing,
+        load,
+        signing: loads.get(signingOf(name)),
+        ...part,
+      },
+    ];
   });
   const tool = `${runAs(user)}knotc ${configFlag(configFile)} ${shellQuote(configFile)}`;
   return {

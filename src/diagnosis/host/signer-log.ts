@@ -10,8 +10,8 @@ import type { Load, LoadFailure } from "./zone-types.js";
 
 /** The words of Knot and BIND. A transfer is repeated by itself, and a file is not. */
 const outcomes: Readonly<Record<Load["outcome"], string>> = {
-  loaded: "loaded,? serial|zone is up-to-date|zone updated|transferred serial",
-  rejected: "zone event 'load' failed|not loaded due to errors",
+  loaded: "loaded,? serial|zone is up-to-date|zone updated|transferred serial|successfully signed",
+  rejected: "zone event 'load' failed|not loaded due to errors|re-sign' failed",
   untransferred:
     "zone event 'refresh' failed|remote is outdated|refresh: retry limit|refresh: unexpected rcode|refresh: failure trying|failed while receiving|failed to connect",
 };
@@ -20,7 +20,7 @@ const fallback = "ignoring zone file";
 const anyOutcome = [...Object.values(outcomes), fallback].join("|");
 /** A logged query can contain any words, so the zone must follow the line's time and level. */
 const linePattern = new RegExp(
-  `^[\\w .:+-]*?(?:\\S+\\[\\d+\\]: [\\w :]*)?(?:\\[(\\S*\\.)\\]|(?:zone |transfer of ')(\\S+)/IN[^\\s']*(?: \\(unsigned\\))?(?:' from \\S+)?:) (?:refresh, .*|zone file .*)?(${anyOutcome})`,
+  `^[\\w .:+-]*?(?:\\S+\\[\\d+\\]: [\\w :]*)?(?:\\[(\\S*\\.)\\]|(?:zone |transfer of ')(\\S+)/IN[^\\s']*(?: \\(unsigned\\))?(?:' from \\S+)?:) (refresh, .*|zone file .*|DNSSEC, |zone event '(?:DNSSEC )?)?(${anyOutcome})`,
 );
 const [mostFiles, tailBytes] = [16, 4 << 20];
 
@@ -36,17 +36,26 @@ export async function loadsOf(
   return new Map(logs.flatMap((lines) => Array.from(loadsIn(lines))));
 }
 
+/** The key of a zone's last attempt to sign. */
+export function signingOf(zone: string): string {
+  return `${zone} signing`;
+}
+
 export function loadsIn(lines: readonly string[]): Map<string, Load> {
   const [loads, ignored] = [new Map<string, Load>(), new Set<string>()];
   for (const line of lines) {
-    const [, ofKnot, zone = ofKnot, words = ""] = linePattern.exec(line.slice(0, 1000)) ?? [];
-    if (zone === undefined) continue;
+    const [, ofKnot, zone = ofKnot, topic = "", words = ""] =
+      linePattern.exec(line.slice(0, 1000)) ?? [];
+    // Knot logs a failed refresh for each NOTIFY of a zone that has no primary.
+    if (zone === undefined || line.includes("'refresh' failed (operation not supported)")) continue;
     if (words === fallback) ignored.add(zone);
-    if (words === fallback || (ignored.delete(zone) && words.startsWith("loaded"))) continue;
+    if (words === fallback || (topic === "" && ignored.delete(zone) && words.startsWith("loaded")))
+      continue;
     const outcome = (["rejected", "untransferred"] as const).find((one) =>
       outcomes[one].includes(words),
     );
-    loads.set(absolute(zone, "."), {
+    const name = absolute(zone, ".");
+    loads.set(/^(DNSSEC|zone event)/.test(topic) ? signingOf(name) : name, {
       outcome: outcome ?? "loaded",
       mark: hash("sha256", line).slice(0, 12),
     });

@@ -61,7 +61,7 @@ export class ZoneSettings {
   readonly server?: string;
 
   @Setting(
-    "a resolver or parent server that answers for the zones' DS records",
+    "a resolver or parent server that answers for the zones' DS and NS records",
     "the parents of the reference setup, or none",
   )
   @IsOptional()

@@ -36,7 +36,8 @@ export function judgeTogether(
   const parents = remotes.filter(({ kind }) => kind === "parent");
   const [ds, served] = [setsOf(parents), setsOf(remotes.filter(({ kind }) => kind !== "parent"))];
   const cached = saved.filter(({ untilMs }) => untilMs > nowMs);
-  const hasParent = parents.some(({ cause }) => cause === undefined);
+  const answering = parents.filter(({ cause }) => cause === undefined);
+  const hasParent = answering.length > 0;
   const hasDs = [...ds, ...cached].some(({ type }) => type === "DS");
   // No resolver validates such a zone, so its keys may change at any speed.
   const isExempt = !hasDs && hasParent;
@@ -54,8 +55,15 @@ export function judgeTogether(
       cached.filter(({ isSuspect }) => isSuspect !== true),
     ) && "too-fast",
   );
-  const stateOf = ({ kind, cause, sets = [], lag }: RemoteState): ServerState => {
+  const stateOf = ({
+    kind,
+    cause,
+    sets = [],
+    lag,
+    delegation = "ours",
+  }: RemoteState): ServerState => {
     if (cause === "unchecked") return "unchecked";
+    if (delegation !== "ours") return "lame";
     if (kind === "parent")
       return sets.length === 0 ? "no-ds" : fails(sets, offered) ? "other-keys" : "valid";
     if (lacks.has(cause)) return "down";
@@ -74,11 +82,13 @@ export function judgeTogether(
     misfit,
     states.includes("bogus") && "secondary-bogus",
     hadDs && hasParent && ds.length === 0 && !isInsecure && "ds-gone",
+    answering.some(({ delegation }) => delegation === "broken") && "unresolved",
     isUnserved && (secondaries.includes("down") ? "unpublished" : "secondary-unchecked"),
     states.includes("behind") && "secondary-behind",
     (parents.length > 0 || (isInsecure && own.cause === "unsigned")) &&
       !hasParent &&
       "ds-unchecked",
+    answering.some(({ delegation }) => delegation === "doubted") && "delegation-differs",
     isStandby && fails(mine, present) && "standby-stale",
     states.some((state, i) => isAbsent(state) && remotes[i]?.kind !== "parent") && "secondary-down",
     fails([...present, ...cached], cached) && "recovering",

@@ -13,6 +13,7 @@ const ofSigning: readonly ZoneCause[] = [
   "unsigned",
   "expired",
   "late",
+  "signing-failed",
   "off-token",
 ];
 

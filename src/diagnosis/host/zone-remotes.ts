@@ -1,8 +1,8 @@
 /** @module Queries the other servers of zones: their secondaries, a second provider's servers, and their parents. */
-import { dsRecordsIn, usableDs } from "../../dns/apex.js";
+import { dsRecordsIn, nameServersIn, usableDs } from "../../dns/apex.js";
 import { longestTtlMs, type CachedSet } from "../../dns/caches.js";
-import { askServer, queryTypes, type Answer } from "../../dns/query.js";
-import { fetchZones, type Answers } from "../../dns/samples.js";
+import { askServer, queryTypes, rcodes, type Answer, type Server } from "../../dns/query.js";
+import { fetchZones, type Answers, type Wanted } from "../../dns/samples.js";
 import { isAfter } from "../../knot/serials.js";
 import { groupKeys } from "../../util/key-groups.js";
 import type { Remote, RemoteState, WatchedZone } from "./zone-types.js";
@@ -56,7 +56,7 @@ function ageOf({ checkedMs = 0 }: RemoteState, nowMs: number = Date.now()): numb
   return Math.abs(nowMs - checkedMs);
 }
 
-/** Uses the first address that answers. A parent's one answer stands in `apex`. */
+/** Uses the first address that answers. */
 async function ask(due: readonly { subject: Subject; state: RemoteState }[]): Promise<Answers[]> {
   const { kind, addresses = [] }: Partial<Remote> = due[0]?.state ?? {};
   const wanted = due.map(({ subject, state: { suspect } }) => ({
@@ -71,12 +71,25 @@ async function ask(due: readonly { subject: Subject; state: RemoteState }[]): Pr
     const server = { address, mayBeRemote: true, isResolver: kind === "parent" };
     const leftMs = endMs - performance.now();
     if (leftMs <= 0 || answers.some(({ apex }) => apex[0] instanceof Object)) break;
-    const questions = wanted.map(({ zone }) => ({ name: zone, type: queryTypes.ds }));
-    answers = server.isResolver
-      ? (await askServer(server, questions, { totalMs: leftMs })).map((one) => ({ apex: [one] }))
-      : await fetchZones(server, wanted, leftMs);
+    answers = await (server.isResolver ? askParent : fetchZones)(server, wanted, leftMs);
   }
   return answers;
+}
+
+/** `apex` has the answers for DS and NS. A resolver is slow to give up on a dead delegation, so NS has its own connection. */
+async function askParent(
+  server: Server,
+  zones: readonly Wanted[],
+  leftMs: number,
+): Promise<Answers[]> {
+  const askFor = (type: number): Promise<Answer[]> =>
+    askServer(
+      server,
+      zones.map(({ zone }) => ({ name: zone, type })),
+      { totalMs: leftMs },
+    );
+  const [ds, ns] = await Promise.all([askFor(queryTypes.ds), askFor(queryTypes.ns)]);
+  return ds.map((one, i) => ({ apex: [one, ns[i] ?? "silent"] }));
 }
 
 export function judgeRemote(
@@ -89,7 +102,12 @@ export function judgeRemote(
   if (answers.apex.includes(undefined))
     return ageOf(last, nowMs) < outdatedMs ? last : { ...last, cause: "unchecked", sets: [] };
   const state = { kind, addresses, checkedMs: nowMs };
-  if (kind === "parent") return { ...state, ...judgeParent(watched.zone, answers.apex[0], nowMs) };
+  if (kind === "parent")
+    return {
+      ...state,
+      ...judgeParent(watched.zone, answers.apex[0], nowMs),
+      delegation: delegationOf(watched.zone, own, last, answers.apex[1]),
+    };
   const known = { ...watched, proofs: own.proofs };
   const { cause, serial, sets = [], suspect } = judgeZone(known, answers, nowMs, last.suspect);
   // Some signers renew RRSIGs without a new serial.
@@ -124,6 +142,19 @@ function lagOf(
     lag.sinceMs > nowMs ||
     (serial !== earlier && !isAfter(lag.wanted, serial) && !isAfter(earlier, signers));
   return isOver ? { sinceMs: nowMs, wanted: signers } : lag;
+}
+
+/** A parent may name the same servers differently, or not delegate the zone yet, so only a change counts. */
+function delegationOf(
+  zone: string,
+  { nameServers = [] }: Judgement,
+  { delegation: last }: RemoteState,
+  answer: Answer,
+): RemoteState["delegation"] {
+  if (nameServers.length === 0) return last;
+  if (!(answer instanceof Object)) return last === "ours" ? "doubted" : last;
+  if (nameServersIn(zone, answer.records).some((one) => nameServers.includes(one))) return "ours";
+  return last && (answer.rcode === rcodes.noError ? "doubted" : "broken");
 }
 
 function judgeParent(

@@ -24,6 +24,7 @@ export interface SignedZone {
   readonly rolls?: boolean | undefined;
   readonly remotes?: readonly Remote[];
   readonly load?: Load | undefined;
+  readonly signing?: Load | undefined;
   /** Knot only. */
   readonly listing?: Listing | undefined;
 }
@@ -43,11 +44,13 @@ export interface RemoteState extends Remote {
   readonly serial?: number | undefined;
   /** Since when it has not followed the signer, and the signer's serial at that time. */
   readonly lag?: { readonly sinceMs: number; readonly wanted: number } | undefined;
+  /** Absent until a parent's NS records have agreed with the zone's. `broken`: the answer is an error. */
+  readonly delegation?: "ours" | "doubted" | "broken" | undefined;
   readonly sets?: readonly CachedSet[];
   readonly suspect?: Question | undefined;
 }
 
-/** A signer's attempt to read a zone from its file or its primary. */
+/** A signer's attempt to read a zone from its file or its primary, or to sign it. */
 export interface Load {
   readonly outcome: "loaded" | "rejected" | "untransferred";
   /** Identifies the line of the log. */
@@ -98,7 +101,7 @@ export interface SeenKey extends Omit<ZoneKey, "id"> {
   readonly signs: boolean;
 }
 
-export interface WatchedZone extends Omit<SignedZone, "keys" | "hint" | "load"> {
+export interface WatchedZone extends Omit<SignedZone, "keys" | "hint" | "load" | "signing"> {
   readonly zone: string;
   readonly source: string;
   readonly isKnot: boolean;
@@ -125,6 +128,7 @@ export interface WatchedZone extends Omit<SignedZone, "keys" | "hint" | "load"> 
   readonly hadDs?: boolean;
   /** The last check has found a fault. */
   readonly isTroubled?: boolean;
+  readonly signingFailure?: LoadFailure | undefined;
   readonly failure?: LoadFailure | undefined;
   /** What other name servers are compared with. It is absent while the apex does not validate. */
   readonly view?: View | undefined;

@@ -1,5 +1,5 @@
 /** @module Judges what one DNS server answers for one zone. Pure. */
-import { serialOf, validateApex } from "../../dns/apex.js";
+import { nameServersIn, serialOf, validateApex } from "../../dns/apex.js";
 import { longestTtlMs, merged, type CachedSet } from "../../dns/caches.js";
 import { rcodes, type Answer, type Question, type Reply } from "../../dns/query.js";
 import { checkSample, type Answers } from "../../dns/samples.js";
@@ -17,6 +17,7 @@ export interface Judgement extends Verdict {
   /** Those of the DNSKEY and SOA RRsets come first. */
   readonly sets?: readonly CachedSet[];
   readonly proofs?: readonly string[];
+  readonly nameServers?: readonly string[];
   /** The question to ask again. */
   readonly suspect?: Question | undefined;
 }
@@ -101,6 +102,7 @@ export function judgeZone(
     keys: keys.map((key) => seenKeyOf(key, watched)),
     isKskNew: isKskNew(watched, keys, anchors),
     sets,
+    nameServers: samples.flatMap(({ reply }) => nameServersIn(zone, reply.records)),
     proofs: [...validator.proofs].slice(0, mostProofs),
     suspect: worst?.question ?? (isUnasked ? suspect : undefined),
   };

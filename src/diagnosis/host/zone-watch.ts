@@ -117,6 +117,7 @@ function judgeOwn(entry: Entry, answers: LocalAnswers, maxLagMs: number): Judgem
   const failure = failureAfter(watched.failure, told?.load, serial, logsSuccess, nowMs);
   const isStale =
     failure?.isOver === false && (outcome === "rejected" || nowMs - failure.sinceMs >= maxLagMs);
+  const signingFailure = failureAfter(watched.signingFailure, told?.signing, serial, false, nowMs);
   const server = (serial === undefined ? undefined : answers.server) ?? watched.server;
   entry.watched = {
     ...watched,
@@ -124,6 +125,7 @@ function judgeOwn(entry: Entry, answers: LocalAnswers, maxLagMs: number): Judgem
     proofs,
     suspect,
     failure,
+    signingFailure,
     server,
     view: viewOf(watched, own, nowMs),
   };
@@ -137,6 +139,9 @@ function judgeOwn(entry: Entry, answers: LocalAnswers, maxLagMs: number): Judgem
       isShut && "shut-out",
       isStalled && "stalled",
       isStale && (logsSuccess || outcome === "rejected" ? "load-failed" : "transfer-failed"),
+      signingFailure?.isOver === false &&
+        nowMs - signingFailure.sinceMs >= maxLagMs &&
+        "signing-failed",
     ),
   };
 }
@@ -216,7 +221,8 @@ function reportFaults(run: DoctorRun, entries: readonly Entry[]): void {
   run.facts.deadlines.push(...ends.toSorted((a, b) => a.timeMs - b.timeMs).slice(0, mostDeadlines));
   const groups = groupKeys(
     entries,
-    ({ verdict: { cause }, watched }) => cause && `${cause} ${watched.source}`,
+    ({ verdict: { cause }, watched }) =>
+      cause && `${cause} ${watched.source} ${cause === "load-failed" && watched.failure?.outcome}`,
   );
   for (const [, group] of groups) {
     const [first] = group;

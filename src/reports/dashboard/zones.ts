@@ -17,14 +17,15 @@ export const zoneTones: Readonly<Record<ZoneStatus["state"], Tone>> = {
 const serverWords: Readonly<Record<ZoneServer["state"], readonly [mark: string, words: string]>> = {
   bogus: ["down", "does not validate"],
   "other-keys": ["down", "keys do not match"],
-  behind: ["down", "stays behind"],
+  lame: ["down", "wrong delegation"],
+  behind: ["down", "has another serial"],
   down: ["down", "no answer"],
   unchecked: ["", "not checked"],
   "no-ds": ["", "no DS record"],
   valid: ["up", ""],
 };
 const titles = ["Zone", "State", "Signers", "Secondaries", "Parent", "#RRSIGs expire"];
-const ofOtherServers = /^(secondary-|ds-|unpublished)/;
+const ofOtherServers = /^(secondary-|ds-|unpublished|unresolved)/;
 const mostShown = 10;
 
 export function zonesSection({ zones = [] }: ClusterStatus, nowMs: number): Content {

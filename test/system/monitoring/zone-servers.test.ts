@@ -26,11 +26,8 @@ describe("a zone with a signer, a secondary and a parent", function () {
   const transfer = (): Promise<string> =>
     lab.shell("knotc -c secondary.conf -b zone-retransfer a.test");
 
-  async function delegate(isSigned: boolean): Promise<void> {
-    await lab.put(
-      "test.zone",
-      zoneFile(++serial, "a NS ns.invalid.", isSigned ? await keymgr("ds") : ""),
-    );
+  async function delegate(isSigned: boolean, ns = "a NS ns.invalid."): Promise<void> {
+    await lab.put("test.zone", zoneFile(++serial, ns, isSigned ? await keymgr("ds") : ""));
     await lab.start("parent", resolver, "zone:\n  - domain: test");
   }
 
@@ -47,7 +44,7 @@ describe("a zone with a signer, a secondary and a parent", function () {
       `192.0.2.53@${port}, 127.0.0.1@${port}, 127.0.0.3@${port}`,
       `zone:\n  - domain: a.test\n    dnssec-signing: on\n    dnssec-policy: p\n    acl: all\n    module: mod-queryacl/own
     zonefile-load: difference-no-serial\n    journal-content: all`,
-      "policy:\n  - id: p\n    manual: on\nacl:\n  - id: all\n    action: transfer\nmod-queryacl:\n  - id: own\n    interface: 127.0.0.3",
+      "policy:\n  - id: p\n    manual: on\nacl:\n  - id: all\n    action: [transfer, notify]\nmod-queryacl:\n  - id: own\n    interface: 127.0.0.3",
     );
     await keymgr("generate ksk=yes");
     await keymgr("generate >zsk");
@@ -109,6 +106,29 @@ describe("a zone with a signer, a secondary and a parent", function () {
       "valid",
     ]);
     await delegate(true);
+    expect(await check()).to.equal("valid");
+  });
+
+  step(
+    "warns if the parent delegates it to other servers, and fails without a delegation",
+    async () => {
+      await delegate(true, "a NS other.invalid.");
+      expect(await check()).to.equal("delegation-differs");
+      await delegate(false, "");
+      expect(await check({ insecure: ["a.test"] })).to.equal("unresolved");
+      await delegate(true);
+      expect(await check()).to.equal("valid");
+    },
+  );
+
+  step("ignores a stray NOTIFY, but not a failure to sign", async () => {
+    await lab.shell(`kdig +tcp +time=20 @127.0.0.3 -p ${port} a.test NOTIFY`);
+    await keymgr("set $(cat zsk) retire=+0");
+    await knotc("zone-keys-load a.test || true");
+    expect(await check()).to.equal("signing-failed");
+    await keymgr("set $(cat zsk) retire=0");
+    await knotc("zone-keys-load");
+    await transfer();
     expect(await check()).to.equal("valid");
   });
 
