@@ -1,24 +1,26 @@
 # Prometheus alerting rules for Threshold HSM. Add this file to rule_files. docs/reference/metrics.md describes the metrics.
 # Severity "page": signing is about to stop, has stopped, or cannot be trusted. Severity "ticket": act within days.
-# A page that a reboot could cause waits at least three minutes. No rule yields to another, because a silenced alert
-# would then hide new faults. Let Alertmanager group the pages.
+# A page that a reboot could cause waits at least three minutes.
+# The rules keep your targets' labels. If you have several clusters, give every target a label "cluster".
+# ThsmOutage stands for the alerts with thsm_part_of="outage", which alertmanager.yml inhibits. An alert about the
+# audit, a guard or the history must never have that value: an attacker could hide it behind an outage.
 groups:
   - name: threshold-hsm
     interval: 15s
     rules:
       - alert: ThsmZoneFailing
         # A report arrives every 80 s, so one bad report is not enough, and a lasting fault pages within five minutes.
-        expr: max by (zone, machine) (thsm_cluster_zone_state{state="failing"}) > 0
+        expr: max without (instance, state) (thsm_cluster_zone_state{state="failing"}) > 0
         for: 2m
-        labels: { severity: page }
+        labels: { severity: page, thsm_part_of: outage }
         annotations:
           summary: "The zone {{ $labels.zone }} on {{ $labels.machine }} does not validate"
           command: thsm status
           manual: docs/reference/status.md#zones
       - alert: ThsmZoneExpiring
-        expr: max by (zone, machine) (thsm_cluster_zone_state{state="expiring"}) > 0
+        expr: max without (instance, state) (thsm_cluster_zone_state{state="expiring"}) > 0
         for: 3m
-        labels: { severity: page }
+        labels: { severity: page, thsm_part_of: outage }
         annotations:
           summary: "The RRSIGs of {{ $labels.zone }} on {{ $labels.machine }} are not being renewed"
           command: thsm status
@@ -26,17 +28,17 @@ groups:
       - alert: ThsmZoneUnchecked
         # A check that fails as a whole cannot name its zones.
         expr: >
-          max by (machine) (thsm_cluster_zones{state="unknown"}) > 0
-          or max(thsm_cluster_warnings{code="zone-check-fails"}) > 0
+          max without (instance, state) (thsm_cluster_zones{state=~"unknown|unchecked"}) > 0
+          or max without (instance, code) (thsm_cluster_warnings{code="zone-check-fails"}) > 0
         for: 3m
-        labels: { severity: page }
+        labels: { severity: page, thsm_part_of: outage }
         annotations:
           summary: 'Zones on {{ or $labels.machine "a name server" }} have no recent check, and could fail unnoticed'
           command: thsm status
           manual: docs/reference/status.md#zones
       - alert: ThsmRolloverBlocked
         # A new key may need every node, so this must outlast a reboot of all nodes in turn.
-        expr: max(thsm_cluster_warnings{code="rollover-blocked"}) > 0
+        expr: max without (instance, code) (thsm_cluster_warnings{code="rollover-blocked"}) > 0
         for: 30m
         labels: { severity: page }
         annotations:
@@ -44,7 +46,7 @@ groups:
           command: thsm status
           manual: docs/keys/keys.md#generate-a-key-while-nodes-are-down
       - alert: ThsmKeysRunOut
-        expr: min by (machine) (thsm_cluster_zone_keys_end_timestamp_seconds) - time() < 14 * 86400
+        expr: min without (instance, zone) (thsm_cluster_zone_keys_end_timestamp_seconds) - time() < 14 * 86400
         for: 15m
         labels: { severity: page }
         annotations:
@@ -52,15 +54,15 @@ groups:
           command: thsm status
           manual: docs/keys/rsa-in-advance.md
       - alert: ThsmCannotSign
-        expr: min by (instance) (thsm_client_spare_nodes) < 0 unless on (instance) thsm_client_connected == 0
+        expr: thsm_client_spare_nodes < 0 unless ignoring (client) thsm_client_connected == 0
         for: 3m
-        labels: { severity: page }
+        labels: { severity: page, thsm_part_of: outage }
         annotations:
           summary: "{{ $labels.instance }} has too few nodes to sign with at least one key (spare nodes: {{ $value }})"
           command: thsm status
           manual: docs/repair/troubleshooting.md#a-node-is-down
       - alert: ThsmNoReserve
-        expr: min by (instance) (thsm_client_spare_nodes) == 0
+        expr: thsm_client_spare_nodes == 0
         for: 15m
         labels: { severity: ticket }
         annotations:
@@ -68,19 +70,22 @@ groups:
           command: thsm status
           manual: docs/repair/troubleshooting.md#a-node-is-down
       - alert: ThsmCallsFail
-        # Knot ends a signing run at its first error and tries again an hour later, so one failure must be enough.
+        # Knot ends a signing run at its first error, so one failure must be enough. If the signer does not try again
+        # after the repair, ThsmZoneExpiring follows.
         expr: >
-          sum by (instance, code) (increase(thsm_client_failures_total{code=~"ERR_(QUORUM_NOT_REACHED|DEADLINE|BROKER.*|STREAM_FULL|COMBINE_FAILED|EXPIRED|AUDIT_MISMATCH|INTERNAL)"}[90m])) > 0
-        labels: { severity: page }
+          increase(thsm_client_failures_total{code=~"ERR_(QUORUM_NOT_REACHED|DEADLINE|BROKER.*|STREAM_FULL|COMBINE_FAILED|EXPIRED|AUDIT_MISMATCH|INTERNAL)"}[3m]) > 0
+        labels:
+          severity: page
+          thsm_part_of: '{{ if ne $labels.code "ERR_AUDIT_MISMATCH" }}outage{{ else }}audit{{ end }}'
         annotations:
-          summary: "A signing call has failed with {{ $labels.code }} on {{ $labels.instance }} in the last 90 minutes"
+          summary: "A signing call has failed with {{ $labels.code }} on {{ $labels.instance }} in the last three minutes"
           command: thsm doctor
           manual: docs/reference/errors.md#error-codes
       - alert: ThsmStatusFails
         # A result that is too old is left to ThsmStatusStale.
         expr: thsm_cluster_signing == 0 unless time() - thsm_cluster_status_timestamp_seconds > 240
         for: 4m
-        labels: { severity: page }
+        labels: { severity: page, thsm_part_of: outage }
         annotations:
           summary: "The last status check on {{ $labels.instance }} found that a key or a name server cannot sign, or could not confirm that signing works"
           command: thsm status
@@ -88,17 +93,33 @@ groups:
       - alert: ThsmStatusStale
         # Only the status check sees the faults of a name server. This pages five minutes after the last one,
         # whether its target is down or the check hangs.
+        # "up" names a cluster whose last check has left the window.
         expr: >
-          time() - max(max_over_time(thsm_cluster_status_timestamp_seconds[10m])) > 240
+          group without (instance) (
+            max_over_time(thsm_cluster_status_timestamp_seconds[10m])
+            or up{job=~"thsm-monitor.*"}
+            or up and max_over_time(thsm_cluster_status_timestamp_seconds[7d])
+          )
+          unless time() - max without (instance) (max_over_time(thsm_cluster_status_timestamp_seconds[10m])) <= 240
           or absent_over_time(thsm_cluster_status_timestamp_seconds[10m])
+          unless on () (up{job=~"thsm-monitor.*"} or up and max_over_time(thsm_cluster_status_timestamp_seconds[7d]))
         for: 1m
-        labels: { severity: page }
+        labels: { severity: page, thsm_part_of: outage }
         annotations:
           summary: "There is no recent status check, so a zone could fail unnoticed"
           command: systemctl status thsm-monitor
           manual: docs/operate/monitoring.md#alerts
+      - alert: ThsmStatusPages
+        # This outlasts a reboot and the first report after it, and still pages for a lost quorum within five minutes.
+        expr: max without (instance) (thsm_cluster_paging_warnings) > 0
+        for: 3m30s
+        labels: { severity: page, thsm_part_of: outage }
+        annotations:
+          summary: "thsm status reports the urgent warning {{ $labels.code }}"
+          command: thsm status
+          manual: docs/reference/status.md#warnings
       - alert: ThsmStatusWarns
-        expr: max by (code) (thsm_cluster_warnings{code!~"archive-overdue|archive-behind|approvals-end|zone-(failing|expiring|unchecked|check-fails)"}) > 0
+        expr: max without (instance) (thsm_cluster_warnings{code!~"archive-overdue|archive-behind|approvals-end|zone-(failing|expiring|unchecked|check-fails)"}) > 0
         for: 2h
         labels: { severity: ticket }
         annotations:
@@ -106,7 +127,7 @@ groups:
           command: thsm status
           manual: docs/operate/monitoring.md#status
       - alert: ThsmNatsServerDown
-        expr: max(thsm_node_nats_servers_away) > 0 or max(thsm_cluster_servers_away) > 0
+        expr: max without (instance, job) (thsm_node_nats_servers_away) > 0 or max without (instance, job) (thsm_cluster_servers_away) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -114,7 +135,7 @@ groups:
           command: thsm status
           manual: docs/repair/troubleshooting.md#nats-is-unreachable
       - alert: ThsmShareUnusable
-        expr: sum by (instance, cause) (thsm_node_unusable_shares{cause!="rate-limited"}) > 0
+        expr: thsm_node_unusable_shares{cause!="rate-limited"} > 0
         for: 1m
         labels: { severity: page }
         annotations:
@@ -122,7 +143,7 @@ groups:
           command: thsm status
           manual: docs/reference/status.md#margins
       - alert: ThsmNodeFault
-        expr: max by (instance, code) (thsm_node_faults{code!="server-away"}) > 0
+        expr: thsm_node_faults{code!="server-away"} > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -130,7 +151,7 @@ groups:
           command: thsm status
           manual: docs/reference/status.md#margins
       - alert: ThsmClusterFileDiffers
-        expr: max by (node) (thsm_client_node_cluster_file_differs) == 1
+        expr: max without (instance) (thsm_client_node_cluster_file_differs) == 1
         for: 1h
         labels: { severity: ticket }
         annotations:
@@ -138,7 +159,7 @@ groups:
           command: thsm status
           manual: docs/install/older-clusters.md#clusters-without-a-roster
       - alert: ThsmKeysNotMoved
-        expr: max(thsm_client_keys_on_retired_nodes) > 0
+        expr: max without (instance) (thsm_client_keys_on_retired_nodes) > 0
         for: 2h
         labels: { severity: ticket }
         annotations:
@@ -146,21 +167,21 @@ groups:
           command: thsm key redeal --all
           manual: docs/operate/members.md#replace-a-node
       - alert: ThsmKeyDestroyed
-        expr: max(thsm_client_destroyed_keys - min_over_time(thsm_client_destroyed_keys[1d])) > 0
+        expr: max without (instance) (thsm_client_destroyed_keys - min_over_time(thsm_client_destroyed_keys[1d])) > 0
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} keys were destroyed in the last day; if that was not intended, revive them within the deletion delay"
           command: thsm key list --destroyed
           manual: docs/keys/keys.md#revive-a-destroyed-key
       - alert: ThsmGuardPending
-        expr: max by (authority) (thsm_node_pending_guards) > 0
+        expr: max without (instance) (thsm_node_pending_guards) > 0
         labels: { severity: page }
         annotations:
           summary: "A node has seen a new guard on the authority of the {{ $labels.authority }}; if nobody ordered it, veto and reject it within the delay"
           command: thsm node approve
           manual: docs/operate/monitoring.md#guarded-keys
       - alert: ThsmApprovalsEnd
-        expr: max(thsm_cluster_warnings{code="approvals-end"}) > 0
+        expr: max without (instance, code) (thsm_cluster_warnings{code="approvals-end"}) > 0
         labels: { severity: ticket }
         annotations:
           summary: "A zone needs its next SKR within 21 days; hold the next ceremony"
@@ -169,7 +190,7 @@ groups:
       - alert: ThsmApprovalsEndSoon
         # Release 0.3.0 writes only the second metric.
         expr: >
-          min by (zone) (thsm_cluster_approvals_renew_timestamp_seconds or thsm_cluster_approvals_end_timestamp_seconds)
+          min without (instance) (thsm_cluster_approvals_renew_timestamp_seconds or thsm_cluster_approvals_end_timestamp_seconds)
           - time() < 7 * 86400
         labels: { severity: page }
         annotations:
@@ -178,7 +199,7 @@ groups:
           manual: docs/operate/monitoring.md#guarded-keys
       - alert: ThsmSlow
         expr: >
-          histogram_quantile(0.95, sum by (instance, le) (rate(thsm_client_call_duration_seconds_bucket[10m]))) > 5
+          histogram_quantile(0.95, rate(thsm_client_call_duration_seconds_bucket[10m])) > 5
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -209,7 +230,7 @@ groups:
           command: thsm status
           manual: docs/repair/incidents.md#the-audit-log-was-altered
       - alert: ThsmCulprit
-        expr: max by (node) (thsm_client_node_culprit) == 1
+        expr: max without (instance) (thsm_client_node_culprit) == 1
         labels: { severity: page }
         annotations:
           summary: "Signed messages prove that node {{ $labels.node }} misbehaved"
@@ -218,13 +239,13 @@ groups:
       - alert: ThsmNatsLost
         expr: thsm_client_connected == 0 or thsm_node_connected == 0
         for: 3m
-        labels: { severity: page }
+        labels: { severity: page, thsm_part_of: outage }
         annotations:
           summary: "{{ $labels.instance }} cannot reach any NATS server"
           command: thsm doctor
           manual: docs/repair/troubleshooting.md#nats-is-unreachable
       - alert: ThsmClockOff
-        expr: max by (node) (abs(thsm_client_node_clock_offset_seconds)) > 1
+        expr: max without (instance) (abs(thsm_client_node_clock_offset_seconds)) > 1
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -233,8 +254,8 @@ groups:
           manual: docs/operate/monitoring.md#clocks
       - alert: ThsmStreamFills
         expr: >
-          min by (stream) (thsm_stream_room_seconds) < 14 * 86400
-          or max by (stream) (thsm_stream_size_bytes / thsm_stream_limit_bytes unless thsm_stream_evicts == 1) > 0.8
+          min without (instance, job) (thsm_stream_room_seconds) < 14 * 86400
+          or max without (instance, job) (thsm_stream_size_bytes / thsm_stream_limit_bytes unless thsm_stream_evicts == 1) > 0.8
         for: 1h
         labels: { severity: ticket }
         annotations:
@@ -242,14 +263,14 @@ groups:
           command: thsm status
           manual: docs/operate/storage.md#stream-capacity
       - alert: ThsmStreamFull
-        expr: max by (stream) (thsm_stream_size_bytes / thsm_stream_limit_bytes unless thsm_stream_evicts == 1) > 0.95
-        labels: { severity: page }
+        expr: max without (instance, job) (thsm_stream_size_bytes / thsm_stream_limit_bytes unless thsm_stream_evicts == 1) > 0.95
+        labels: { severity: page, thsm_part_of: outage }
         annotations:
           summary: "{{ $labels.stream }} is {{ $value | humanizePercentage }} full"
           command: thsm status
           manual: docs/repair/troubleshooting.md#a-full-stream
       - alert: ThsmArchiveBehind
-        expr: max by (stream) (thsm_stream_unarchived_ratio) >= 0.5
+        expr: max without (instance, job) (thsm_stream_unarchived_ratio) >= 0.5
         for: 15m
         labels: { severity: ticket }
         annotations:
@@ -257,7 +278,7 @@ groups:
           command: thsm audit archive --now
           manual: docs/operate/storage.md#what-is-not-yet-archived
       - alert: ThsmArchiveOverdue
-        expr: max(thsm_cluster_warnings{code="archive-overdue"}) > 0
+        expr: max without (instance, code) (thsm_cluster_warnings{code="archive-overdue"}) > 0
         for: 2h
         labels: { severity: ticket }
         annotations:
@@ -265,7 +286,7 @@ groups:
           command: thsm status
           manual: docs/operate/storage.md#archiving-auditors
       - alert: ThsmCertificateEnds
-        expr: min by (instance, certificate) (thsm_certificate_end_timestamp_seconds - time()) < 30 * 86400
+        expr: thsm_certificate_end_timestamp_seconds - time() < 30 * 86400
         for: 1h
         labels: { severity: ticket }
         annotations:
@@ -293,3 +314,37 @@ groups:
           summary: "The audit log has not been verified for {{ $value | humanizeDuration }}"
           command: thsm audit verify
           manual: docs/operate/monitoring.md#daily-checks
+      # These come last, so that they see the other alerts of the same evaluation.
+      - alert: ThsmOutage
+        # Alertmanager notifies whenever a group changes, and the symptoms of an outage come and go over minutes.
+        # This alert stays the same from the first that fires until none is even pending.
+        expr: >
+          group without (alertstate, alertname, thsm_part_of, instance, job, client, code, machine, stream, zone) (
+            ALERTS{thsm_part_of="outage", alertstate="firing"}
+          )
+          or group without (alertstate, alertname, thsm_part_of, instance, job, client, code, machine, stream, zone) (
+            last_over_time(ALERTS{thsm_part_of="outage"}[40s])
+          ) and ignoring (alertname, alertstate) ALERTS{alertname="ThsmOutage"}
+        labels: { severity: page }
+        annotations:
+          summary: >-
+            Signing or a zone needs attention.
+            {{- range printf `count by (alertname, machine, code) (ALERTS{thsm_part_of="outage", alertstate="firing", cluster=%q})` $labels.cluster | query }}
+            {{ .Labels.alertname }}{{ with .Labels.code }} {{ . }}{{ end }}{{ with .Labels.machine }} on {{ . }}{{ end }} ({{ .Value }})
+            {{- end }}
+          command: thsm status
+          manual: docs/operate/monitoring.md#one-page-for-each-outage
+      - alert: ThsmOutageGrows
+        # A lasting fault, such as a dead standby, must not hide a new one. ALERTS_FOR_STATE is an alert's starting time.
+        expr: >
+          max without (alertname, thsm_part_of) (label_replace(
+            ALERTS_FOR_STATE{thsm_part_of="outage"} and ignoring (alertstate) ALERTS{alertstate="firing"},
+            "symptom", "$1", "alertname", "(.*)"
+          ))
+          > ignoring (symptom, alertname, thsm_part_of, instance, job, client, code, machine, stream, zone) group_left ()
+          ALERTS_FOR_STATE{alertname="ThsmOutage"} + 600
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.symptom }} has begun during an outage"
+          command: thsm status
+          manual: docs/operate/monitoring.md#one-page-for-each-outage

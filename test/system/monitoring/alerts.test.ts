@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { expect } from "chai";
 import { healthOf, withVerdict } from "../../../src/diagnosis/cluster/health.js";
+import { faults, warningCodes } from "../../../src/diagnosis/faults.js";
 import { statusMetrics } from "../../../src/reports/metrics-file.js";
 import { queried } from "../../monitoring/metrics.js";
 
@@ -13,7 +14,7 @@ const file = resolve("packaging/monitoring/alerts.yml");
 interface Case {
   /** Series and their values, one a minute or hour, as promtool writes them. */
   readonly series: Readonly<Record<string, string>>;
-  /** When it fires, and when it does not yet. */
+  /** When it fires, and when it does not. */
   readonly at: number;
   readonly notAt: number;
   readonly unit?: "h";
@@ -22,6 +23,7 @@ interface Case {
 const zones = (state: string): string =>
   `thsm_cluster_${state === "unknown" ? "zones{" : 'zone_state{zone="a",'}machine="ns1",state="${state}"}`;
 const blocked = 'thsm_cluster_warnings{code="rollover-blocked"}';
+const paging = 'thsm_cluster_paging_warnings{code="daemon-away"}';
 const signing = "thsm_cluster_signing";
 const checked = "thsm_cluster_status_timestamp_seconds";
 
@@ -29,7 +31,7 @@ const checked = "thsm_cluster_status_timestamp_seconds";
 const stories: Readonly<Record<string, readonly [Record<string, string>, string[]]>> = {
   "one bad report": [{ [zones("failing")]: "0x3 1x6 0x30", [signing]: "1x3 0x6 1x30" }, []],
   "a name server's reboot": [
-    { [zones("unknown")]: "0x5 1x10 0x24", [signing]: "1x3 0x12 1x24" },
+    { [zones("unknown")]: "0x5 1x10 0x24", [paging]: "0x3 1x12 0x24", [signing]: "1x3 0x12 1x24" },
     [],
   ],
   "a node's reboot": [{ [blocked]: "0x3 1x12 0x24" }, []],
@@ -96,8 +98,24 @@ const cases: Readonly<Record<string, Case>> = {
       'thsm_client_failures_total{code="ERR_QUORUM_NOT_REACHED"}': "0x9 1x60",
       'thsm_client_failures_total{code="ERR_INVALID_ARGUMENT"}': "0+9x70",
     },
-    at: 20,
-    notAt: 9,
+    at: 10,
+    notAt: 13,
+  },
+  ThsmStatusPages: { series: { [paging]: "0x9 1x9" }, at: 14, notAt: 13 },
+  ThsmOutage: {
+    series: { [checked]: "0+60x20", [zones("failing")]: "1x9 0x9", [signing]: "0x9 1x9" },
+    at: 9,
+    notAt: 11,
+  },
+  ThsmOutageGrows: {
+    series: {
+      [checked]: "0+60x20",
+      [zones("unknown")]: "1x20",
+      [signing]: "1x3 0x16",
+      [zones("failing")]: "0x14 1x5",
+    },
+    at: 17,
+    notAt: 16,
   },
   ThsmStatusFails: { series: { thsm_cluster_signing: "1x9 0x9" }, at: 14, notAt: 13 },
   ThsmStatusStale: {
@@ -221,6 +239,10 @@ const cases: Readonly<Record<string, Case>> = {
   },
 };
 
+function withOutage(pages: readonly string[]): string[] {
+  return pages.length === 0 ? [] : [...pages, "ThsmOutage"];
+}
+
 describe("the alerts for Prometheus", function () {
   // promtool simulates weeks of samples, which takes about 15 s of processor time.
   this.timeout(300_000);
@@ -244,10 +266,10 @@ describe("the alerts for Prometheus", function () {
     }
   };
 
-  it("fire when they should, and not before", () => {
+  it("fire when they should, with the operator's labels, and not otherwise", () => {
     expect(Object.keys(cases)).to.have.members(alerts);
     const firing = (name: string, time: string, count: number): object => ({
-      expr: `count(ALERTS{alertname="${name}", alertstate="firing"}) or vector(0)`,
+      expr: `count(ALERTS{alertname="${name}", ${count > 0 ? 'team="dns", ' : ""}alertstate="firing"}) or vector(0)`,
       eval_time: time,
       exp_samples: [{ labels: "{}", value: count }],
     });
@@ -257,7 +279,10 @@ describe("the alerts for Prometheus", function () {
       const tests = own.map(([name, { series, at, notAt }]) => ({
         name,
         interval,
-        input_series: Object.entries(series).map(([one, values]) => ({ series: one, values })),
+        input_series: Object.entries(series).map(([one, values]) => ({
+          series: one.includes("{") ? one.replace("{", '{team="dns",') : `${one}{team="dns"}`,
+          values,
+        })),
         promql_expr_test: [firing(name, `${at}${unit}`, 1), firing(name, `${notAt}${unit}`, 0)],
       }));
       const content = { rule_files: [file], evaluation_interval: interval, tests };
@@ -277,13 +302,85 @@ describe("the alerts for Prometheus", function () {
         {
           expr: 'count by (alertname) (count_over_time(ALERTS{severity="page", alertstate="firing"}[10m]))',
           eval_time: "10m",
-          exp_samples: pages.map((one) => ({ labels: `{alertname="${one}"}`, value: 1 })),
+          exp_samples: withOutage(pages).map((one) => ({
+            labels: `{alertname="${one}"}`,
+            value: 1,
+          })),
         },
       ],
     }));
     inFile({ rule_files: [file], evaluation_interval: "15s", tests }, (path) =>
       promtool("test", "rules", path),
     );
+  });
+
+  /** One sample a minute. `expected` has the labels of the query's results at that time. */
+  function expectSeries(
+    series: Record<string, string>,
+    expr: string,
+    time: string,
+    expected: readonly string[],
+  ): void {
+    const test = {
+      interval: "1m",
+      input_series: Object.entries(series).map(([one, values]) => ({ series: one, values })),
+      promql_expr_test: [
+        { expr, eval_time: time, exp_samples: expected.map((labels) => ({ labels, value: 1 })) },
+      ],
+    };
+    inFile({ rule_files: [file], tests: [test] }, (path) => promtool("test", "rules", path));
+  }
+
+  it("keep paging for a cluster without a monitor, whatever the other clusters do", () => {
+    const series: Record<string, string> = {};
+    for (const [cluster, job, instance] of [
+      ["production", "thsm-monitor", "dead"],
+      ["textfile", "node", "dead"],
+      ["test", "thsm-monitor", "dead"],
+      ["test", "thsm-monitor", "alive"],
+    ]) {
+      const labels = `{cluster="${cluster}",job="${job}",instance="${instance}"}`;
+      series[`up${labels}`] = instance === "dead" ? "1x3 0x30" : "1x30";
+      series[checked + labels] = instance === "dead" ? "0+60x3 stale" : "0+60x30";
+    }
+    expectSeries(series, 'count by (cluster) (ALERTS{alertname="ThsmOutage"})', "30m", [
+      '{cluster="production"}',
+      '{cluster="textfile"}',
+    ]);
+  });
+
+  it("keep an outage open between a failed call and a later symptom", () => {
+    const series = {
+      [checked]: "0+60x9",
+      'thsm_client_failures_total{code="ERR_DEADLINE"}': "0 1x9",
+      [signing]: "1x2 0x6",
+    };
+    expectSeries(series, 'count by (alertname) (ALERTS{alertstate="firing"})', "6m", [
+      '{alertname="ThsmOutage"}',
+    ]);
+  });
+
+  it("are never inhibited if they concern the audit, a guard or the history", () => {
+    const config = readFileSync("packaging/monitoring/alertmanager.yml", "utf8");
+    const [inhibitions = ""] = /^inhibit_rules:\n( .*\n|\n)*/m.exec(config) ?? [];
+    expect(inhibitions.match(/^ +- /gm)).to.have.length(1);
+    expect(inhibitions).to.include(`target_matchers: ['thsm_part_of="outage"']`);
+    const sensitive = /audit|archiv|guard|veto|approval|history|halted|culprit|blamed|destroyed/i;
+    const inhibited = text
+      .split("- alert: ")
+      .filter((rule) => rule.includes("thsm_part_of:"))
+      .map((rule) => rule.split("\n")[0]);
+    expect(inhibited.join()).to.include("ThsmZoneFailing").and.not.match(sensitive);
+    expect(warningCodes.filter((code) => faults[code].urgency === "page").join()).not.to.match(
+      sensitive,
+    );
+    const series = {
+      [checked]: "0+60x2",
+      'thsm_client_failures_total{code="ERR_AUDIT_MISMATCH"}': "0 1",
+    };
+    expectSeries(series, "count by (alertname, thsm_part_of) (ALERTS)", "1m", [
+      '{alertname="ThsmCallsFail",thsm_part_of="audit"}',
+    ]);
   });
 
   const health = healthOf({ nodes: [], greetings: [], isConnected: true });
@@ -305,7 +402,10 @@ describe("the alerts for Prometheus", function () {
       const firing = {
         expr: 'count by (alertname) (ALERTS{severity="page", alertstate="firing"})',
         eval_time: "30m",
-        exp_samples: pages.map((name) => ({ labels: `{alertname="${name}"}`, value: 1 })),
+        exp_samples: withOutage(pages).map((name) => ({
+          labels: `{alertname="${name}"}`,
+          value: 1,
+        })),
       };
       const tests = [{ interval: "1m", input_series: series, promql_expr_test: [firing] }];
       inFile({ rule_files: [file], tests }, (path) => promtool("test", "rules", path));
@@ -350,13 +450,17 @@ describe("the alerts for Prometheus", function () {
     const rules = panels
       .flatMap(({ targets }) => targets)
       .map(({ expr }, i) => ({ record: `q${i}`, expr: expr.replaceAll("$__rate_interval", "5m") }));
+    for (const { expr } of rules)
+      expect(expr, "merges clusters").not.to.match(
+        /\b(thsm|process)_\w+\b(?!\{cluster="\$cluster")/,
+      );
     expect(rules.length).to.be.above(20);
     inFile({ groups: [{ name: "dashboard", rules }] }, (path) => promtool("check", "rules", path));
   });
 
   it("ask for figures that there are, and name pages and commands that there are", () => {
     promtool("check", "rules", file);
-    const names = [...text.matchAll(/\bthsm_\w+/g)].map(([name]) => name);
+    const names = [...text.matchAll(/\bthsm_(?!part_of)\w+/g)].map(([name]) => name);
     expect(names.filter((name) => !queried.has(name))).to.deep.equal([]);
     const manual = [...text.matchAll(/manual: (\S+)/g)].map(([, where = ""]) => where);
     expect(manual).to.have.length(alerts.length);

@@ -31,7 +31,12 @@ needs(installed("prometheus")).describe("Prometheus with our rules", function ()
       async () => {
         // A request for the page shortens the pause between checks.
         if (!monitor.killed) await (await fetch(page)).text();
-        return (await query('ALERTS{severity="page",alertstate="firing"}', "alertname")) === names;
+        return (
+          (await query(
+            'ALERTS{severity="page",alertstate="firing",alertname!~"ThsmOutage|ThsmStatusPages"}',
+            "alertname",
+          )) === names
+        );
       },
       90_000,
     );
@@ -47,7 +52,7 @@ needs(installed("prometheus")).describe("Prometheus with our rules", function ()
     ({ url: page } = JSON.parse(String(line)) as { url: string });
     const rules = (await readFile("packaging/monitoring/alerts.yml", "utf8"))
       .replaceAll(/(for: \d+)m$/gm, "$1s")
-      .replaceAll("> 240", "> 10")
+      .replaceAll(" 240", " 10")
       .replace("interval: 15s", "interval: 500ms");
     await writeFile(cluster.path("alerts.yml"), rules);
     const job = {
