@@ -6,8 +6,8 @@
  */
 import type { ZoneStatus } from "./control.js";
 
-/** In seconds, as all times here. */
-const [firstPause, longestPause] = [10, 240];
+/** In seconds, as all times here. With a longer pause, a page would outlast its repair by more than five minutes. */
+const [firstPause, longestPause] = [10, 60];
 /** Knot prints whole seconds from its own present. */
 const tolerance = 5;
 const units: Readonly<Record<string, number>> = {

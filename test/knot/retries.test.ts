@@ -32,6 +32,11 @@ describe("the retries of Knot's signing", () => {
     ],
     ["survive an update that comes first", "0 1 +5s, 10 1, 15 2 +14D, 20 2 +14D", [20]],
     ["cover a zone that has no plan at the start", "0 1, 10 1, 20 1, 40 1", [10, 40]],
+    [
+      "pause for at most a minute",
+      "0 1, 10 1, 10 1, 30 1, 30 1, 70 1, 70 1, 130 1",
+      [10, 30, 70, 130],
+    ],
     ["rest after a long attempt", "0 1 running, 100 1 +1h, 400 1 +55m, 520 1 +53m", [520]],
   ];
   for (const [name, samples, times] of cases)
