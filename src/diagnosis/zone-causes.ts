@@ -18,7 +18,10 @@ export const zoneCauses = {
   ],
   expired: ["failing", "has expired RRSIGs"],
   premature: ["failing", "has RRSIGs that are not valid yet: check the signer's clock"],
-  "ds-mismatch": ["failing", "is signed with no key that matches the parent's DS records"],
+  "ds-mismatch": [
+    "failing",
+    "is signed with no key that matches the parent's DS records: send the parent the DS record of the KSK that signs, or restore the former KSK",
+  ],
   "ksk-replaced": [
     "failing",
     "has a new KSK, but no rollover was seen: restore the signer's key database, unless the parent has had that KSK's DS record for longer than its TTL",
@@ -45,7 +48,7 @@ export const zoneCauses = {
   ],
   unresolved: [
     "failing",
-    "no longer resolves, or is no longer delegated: check the parent's NS records, glue and signatures",
+    "does not resolve, or is no longer delegated: check the parent's NS records, glue and signatures",
   ],
   unpublished: [
     "failing",
@@ -82,7 +85,7 @@ export const zoneCauses = {
   ],
   "delegation-differs": [
     "valid",
-    "is no longer confirmed as delegated to its own name servers: compare its NS records with the parent's",
+    "seems to be delegated to other servers than its own: check the parent's NS records and glue",
   ],
   "signing-failed": ["valid", "could not be signed at the last attempt: read Knot's log"],
   "tag-repeated": [

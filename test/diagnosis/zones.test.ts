@@ -348,6 +348,22 @@ describe("a name server's verdict on a zone", () => {
     ).to.equal("ok ds-unchecked ds-unchecked ds-unchecked ok ds-gone");
   });
 
+  it("reports a delegation through which the resolver gets no answer, or an old copy", () => {
+    const ns = reply(signed("NS", [wireOf("ns.")], [zsk]));
+    const own = {
+      ...version([zsk], [zsk], [ksk], 1),
+      samples: [{ question: { name: zone, type: 2 }, reply: ns }],
+    };
+    const [ds, cached] = [
+      dsOf(ksk).apex[0],
+      reply([{ owner: zone, type: "SOA", ttl: 3600, data: soa }]),
+    ];
+    const rounds = [1, 2.2, 2.3].map((hours): Round => [hours, own, { apex: [ds, ns, cached] }]);
+    expect(causesOf(["parent"], [[0, own, { apex: [ds, "silent"] }], ...rounds])).to.equal(
+      "unresolved ok ok delegation-differs",
+    );
+  });
+
   it("permits a declared exit from DNSSEC, but only after the TTL of the DS record", () => {
     const [unsigned, none] = [version([], [], []), denialBy("test.")];
     expect(causesOf([], [[0, unsigned]], {}, true)).to.equal("ds-unchecked");

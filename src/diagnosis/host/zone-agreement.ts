@@ -63,13 +63,14 @@ export function judgeTogether(
     delegation = "ours",
   }: RemoteState): ServerState => {
     if (cause === "unchecked") return "unchecked";
-    if (delegation !== "ours") return "lame";
-    if (kind === "parent")
+    const isBehind = lag !== undefined && nowMs - lag.sinceMs >= maxLagMs + (lag.ttlMs ?? 0);
+    if (delegation !== "ours" && misfit === undefined) return "lame";
+    if (kind === "parent" && !isBehind)
       return sets.length === 0 ? "no-ds" : fails(sets, offered) ? "other-keys" : "valid";
     if (lacks.has(cause)) return "down";
     if (faults.has(cause) || (cause === "unsigned" && !isExempt)) return "bogus";
     if (fails(sets, offered)) return "other-keys";
-    return lag && nowMs - lag.sinceMs >= maxLagMs ? "behind" : "valid";
+    return isBehind ? "behind" : "valid";
   };
   const states = remotes.map(stateOf);
   const secondaries = states.filter((_, i) => remotes[i]?.kind === "secondary");
@@ -81,14 +82,15 @@ export function judgeTogether(
     isReplaced && "ksk-replaced",
     misfit,
     states.includes("bogus") && "secondary-bogus",
-    hadDs && hasParent && ds.length === 0 && !isInsecure && "ds-gone",
-    answering.some(({ delegation }) => delegation === "broken") && "unresolved",
     isUnserved && (secondaries.includes("down") ? "unpublished" : "secondary-unchecked"),
-    states.includes("behind") && "secondary-behind",
+    answering.some(({ delegation }) => delegation === "broken") && "unresolved",
+    hadDs && hasParent && ds.length === 0 && !isInsecure && "ds-gone",
+    secondaries.includes("behind") && "secondary-behind",
     (parents.length > 0 || (isInsecure && own.cause === "unsigned")) &&
       !hasParent &&
       "ds-unchecked",
-    answering.some(({ delegation }) => delegation === "doubted") && "delegation-differs",
+    answering.some((one) => one.delegation === "doubted" || stateOf(one) === "behind") &&
+      "delegation-differs",
     isStandby && fails(mine, present) && "standby-stale",
     states.some((state, i) => isAbsent(state) && remotes[i]?.kind !== "parent") && "secondary-down",
     fails([...present, ...cached], cached) && "recovering",

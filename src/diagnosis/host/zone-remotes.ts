@@ -1,5 +1,5 @@
 /** @module Queries the other servers of zones: their secondaries, a second provider's servers, and their parents. */
-import { dsRecordsIn, nameServersIn, usableDs } from "../../dns/apex.js";
+import { dsRecordsIn, nameServersIn, serialOf, usableDs } from "../../dns/apex.js";
 import { longestTtlMs, type CachedSet } from "../../dns/caches.js";
 import { askServer, queryTypes, rcodes, type Answer, type Server } from "../../dns/query.js";
 import { fetchZones, type Answers, type Wanted } from "../../dns/samples.js";
@@ -76,7 +76,7 @@ async function ask(due: readonly { subject: Subject; state: RemoteState }[]): Pr
   return answers;
 }
 
-/** `apex` has the answers for DS and NS. A resolver is slow to give up on a dead delegation, so NS has its own connection. */
+/** `apex` has the answers for DS, NS and SOA. A resolver is slow to give up on a dead delegation, so each type has its own connection. */
 async function askParent(
   server: Server,
   zones: readonly Wanted[],
@@ -88,8 +88,8 @@ async function askParent(
       zones.map(({ zone }) => ({ name: zone, type })),
       { totalMs: leftMs },
     );
-  const [ds, ns] = await Promise.all([askFor(queryTypes.ds), askFor(queryTypes.ns)]);
-  return ds.map((one, i) => ({ apex: [one, ns[i] ?? "silent"] }));
+  const all = await Promise.all([queryTypes.ds, queryTypes.ns, queryTypes.soa].map(askFor));
+  return zones.map((_, i) => ({ apex: all.map((ones) => ones[i]) }));
 }
 
 export function judgeRemote(
@@ -99,15 +99,17 @@ export function judgeRemote(
   nowMs: number,
 ): RemoteState {
   const { kind, addresses } = last;
-  if (answers.apex.includes(undefined))
+  if (answers.apex.slice(0, kind === "parent" ? 1 : 2).includes(undefined))
     return ageOf(last, nowMs) < outdatedMs ? last : { ...last, cause: "unchecked", sets: [] };
   const state = { kind, addresses, checkedMs: nowMs };
-  if (kind === "parent")
-    return {
-      ...state,
-      ...judgeParent(watched.zone, answers.apex[0], nowMs),
-      delegation: delegationOf(watched.zone, own, last, answers.apex[1]),
-    };
+  if (kind === "parent") {
+    const [ds, ns, soa] = answers.apex;
+    const found = judgeParent(watched.zone, ds, nowMs);
+    const delegation = found.cause
+      ? last.delegation
+      : delegationOf(watched.zone, own, { ...last, ...found }, ns);
+    return { ...state, ...found, delegation, ...cachedVersion({ watched, own }, last, soa, nowMs) };
+  }
   const known = { ...watched, proofs: own.proofs };
   const { cause, serial, sets = [], suspect } = judgeZone(known, answers, nowMs, last.suspect);
   // Some signers renew RRSIGs without a new serial.
@@ -135,7 +137,7 @@ function lagOf(
   serial: number,
   signers: number,
   nowMs: number,
-): RemoteState["lag"] {
+): NonNullable<RemoteState["lag"]> {
   const { lag, serial: earlier = serial } = last;
   const isOver =
     lag === undefined ||
@@ -144,17 +146,39 @@ function lagOf(
   return isOver ? { sinceMs: nowMs, wanted: signers } : lag;
 }
 
-/** A parent may name the same servers differently, or not delegate the zone yet, so only a change counts. */
+/** A resolver shows the version that the delegation leads to. It may keep that for its TTL. */
+function cachedVersion(
+  { watched, own }: Omit<Subject, "isUrgent">,
+  last: RemoteState,
+  answer: Answer,
+  nowMs: number,
+): Pick<RemoteState, "serial" | "lag"> {
+  const records = answer instanceof Object ? answer.records : [];
+  const serial = serialOf(watched.zone, records);
+  const hasOthers =
+    watched.role === "standby" || watched.remotes?.some(({ kind }) => kind === "provider");
+  if (hasOthers || serial === undefined || own.serial === undefined || serial === own.serial)
+    return {};
+  const lag = lagOf(last, serial, own.serial, nowMs);
+  return {
+    serial,
+    lag: { ...lag, ttlMs: Math.max(lag.ttlMs ?? 0, 1000 * (records[0]?.ttl ?? 0)) },
+  };
+}
+
+/** A parent may name the same servers differently, or not delegate a zone without a DS record yet, so those count only as a change. */
 function delegationOf(
   zone: string,
   { nameServers = [] }: Judgement,
-  { delegation: last }: RemoteState,
+  { delegation: last, sets = [] }: RemoteState,
   answer: Answer,
 ): RemoteState["delegation"] {
-  if (nameServers.length === 0) return last;
-  if (!(answer instanceof Object)) return last === "ours" ? "doubted" : last;
-  if (nameServersIn(zone, answer.records).some((one) => nameServers.includes(one))) return "ours";
-  return last && (answer.rcode === rcodes.noError ? "doubted" : "broken");
+  if (nameServers.length === 0 || answer === undefined) return last;
+  if (answer === "silent" || answer.rcode !== rcodes.noError)
+    return last || sets.length > 0 ? "broken" : undefined;
+  return nameServersIn(zone, answer.records).some((one) => nameServers.includes(one))
+    ? "ours"
+    : last && "doubted";
 }
 
 function judgeParent(

@@ -43,8 +43,10 @@ export interface RemoteState extends Remote {
   /** Absent if it has never served the zone. */
   readonly serial?: number | undefined;
   /** Since when it has not followed the signer, and the signer's serial at that time. */
-  readonly lag?: { readonly sinceMs: number; readonly wanted: number } | undefined;
-  /** Absent until a parent's NS records have agreed with the zone's. `broken`: the answer is an error. */
+  readonly lag?:
+    | { readonly sinceMs: number; readonly wanted: number; readonly ttlMs?: number }
+    | undefined;
+  /** Absent until a parent's NS records have agreed with the zone's. `broken`: the query fails. */
   readonly delegation?: "ours" | "doubted" | "broken" | undefined;
   readonly sets?: readonly CachedSet[];
   readonly suspect?: Question | undefined;

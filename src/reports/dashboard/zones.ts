@@ -17,7 +17,7 @@ export const zoneTones: Readonly<Record<ZoneStatus["state"], Tone>> = {
 const serverWords: Readonly<Record<ZoneServer["state"], readonly [mark: string, words: string]>> = {
   bogus: ["down", "does not validate"],
   "other-keys": ["down", "keys do not match"],
-  lame: ["down", "wrong delegation"],
+  lame: ["down", "does not lead here"],
   behind: ["down", "has another serial"],
   down: ["down", "no answer"],
   unchecked: ["", "not checked"],
