@@ -301,6 +301,7 @@ function heartbeatOf(context: AgentContext, connection: NatsConnection): () => v
       keyStorage: loaded?.config.keyStorage ?? 0,
       software: softwareVersion,
       whenFull: modeOf(config),
+      retention: config.retention,
       suspended: suspended?.own ?? [],
       unchangedMs: lastChange.observe(connection.info?.server_id ?? "", roster, performance.now()),
       warnings: warnings.all,

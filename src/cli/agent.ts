@@ -1,7 +1,6 @@
 /** @module `thsm agent set` and `show`: the local settings of a NATS server. They read no secret, so root can run them. */
 import { resolve } from "node:path";
-import { InvalidArgumentError, Option, type Command } from "commander";
-import { retentionForm } from "../deployment/agent-config.js";
+import { Option, type Command } from "commander";
 import { formatBytes } from "../util/byte-sizes.js";
 import {
   type AgentChange,
@@ -9,11 +8,12 @@ import {
   changeAgentSettings,
   type AgentSettings,
 } from "../procedures/agent-settings.js";
-import { typedSeconds } from "../procedures/typed-duration.js";
 import { parseBytes } from "./bytes.js";
-import { whenFullOption } from "./cluster-flags.js";
+import { parseRetention, whenFullOption } from "./cluster-flags.js";
 import { print, type GlobalOptions } from "./context.js";
 import { parseList } from "./parse.js";
+import { settingFlags } from "../deployment/server-settings.js";
+import { printIfTerminal } from "../process/terminal.js";
 
 const defaultConfig = "/etc/nats/agent.toml";
 const exitCodes = `Exit codes: 0 success, 1 usage error, 2 failure, 3 the agent is not running or
@@ -85,6 +85,9 @@ server, as root or as the server's user. Only a damaged server restarts.
 The command changes the agent.toml given by --config (default:
 ${defaultConfig}).
 
+Afterwards, run 'thsm cluster change --server-settings' on the workstation, so
+that a new or replaced server gets the same sizes, retention and --when-full.
+
 Warning: while a server is unlocked, the provisioner can erase the audit log.
 
 Examples:
@@ -98,6 +101,10 @@ ${exitCodes}`,
     .action(async (flags: AgentChange, command: Command) => {
       if (Object.keys(flags).length === 0) command.error("error: specify at least one setting");
       show(options(), await changeAgentSettings(file(), flags));
+      if (settingFlags(flags) !== "")
+        printIfTerminal(
+          "For new and replaced servers, run thsm cluster change --server-settings on the workstation once all servers have this setting.",
+        );
     });
 }
 
@@ -117,9 +124,4 @@ function show(options: GlobalOptions, settings: AgentSettings): void {
   ];
   if (!isApplied) process.exitCode = 3;
   print(options, { version: 1, ...settings }, lines.join("\n"));
-}
-
-function parseRetention(text: string): string {
-  if (retentionForm.test(text) && typedSeconds(text) !== undefined) return text;
-  throw new InvalidArgumentError("expected a number with s, m, h or d, such as 30d");
 }

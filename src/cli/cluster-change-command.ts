@@ -3,12 +3,20 @@ import type { Command } from "commander";
 import { applyChange, type ChangeRequest } from "../procedures/cluster/change.js";
 import { describeSteps } from "../procedures/no-roster/index.js";
 import { describeResult } from "../procedures/roster/change.js";
-import { archivingOption, dealersOption, givenFlags, quorumOption } from "./cluster-flags.js";
+import {
+  archivingOption,
+  dealersOption,
+  givenFlags,
+  parseRetention,
+  quorumOption,
+  whenFullOption,
+} from "./cluster-flags.js";
 import { print, type GlobalOptions } from "./context.js";
 import { custodiansOption, custodianThresholdOption } from "./keys-flags.js";
 import { parseList, integerBetween, parseToken } from "./parse.js";
 import { workstationFlag } from "./workstation-flag.js";
 import { durationOption } from "./spellings.js";
+import { parseBytes } from "./bytes.js";
 
 export function addChangeCommand(program: Command, cluster: Command): void {
   cluster
@@ -89,6 +97,15 @@ export function addChangeCommand(program: Command, cluster: Command): void {
       "--roster-custodians",
       "move the custodians of an older cluster into its roster, which release 0.4.0 then cannot read",
     )
+    .option("--server-settings", "take the next four settings from the running NATS servers")
+    .addOption(whenFullOption("for new servers"))
+    .option(
+      "--retention <duration>",
+      "how long new servers keep archived entries, such as 365d",
+      parseRetention,
+    )
+    .option("--storage <size>", "the disk space for the streams on new servers", parseBytes)
+    .option("--key-storage <size>", "the capacity of THSM_KEY on new servers", parseBytes)
     .addHelpText(
       "after",
       `
@@ -98,7 +115,8 @@ bundle for a new host, and waits until enough node administrators have run
 See docs/operate/members.md.
 
 --threshold and --destroy-delay change settings that each host controls. They
-take effect where an administrator runs 'thsm join --settings'.
+take effect where an administrator runs 'thsm join --settings'. An installed
+NATS server keeps its settings until its administrator runs 'thsm agent set'.
 
 New custodians need the approval of every node that stays. If the roster of an
 older cluster lacks them, they are such a setting of each host instead.

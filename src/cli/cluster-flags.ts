@@ -1,8 +1,9 @@
 /** @module The flags that the commands which create and change clusters share. */
-import { Option, type Command } from "commander";
-import { whenFullModes } from "../streams/eviction.js";
+import { InvalidArgumentError, Option, type Command } from "commander";
+import { retentionForm, whenFullModes } from "../streams/eviction.js";
 import { parseBytes } from "./bytes.js";
 import { integerBetween, parseListen, parseMetrics, parseNames } from "./parse.js";
+import { typedSeconds } from "../procedures/typed-duration.js";
 
 /** The flags on the command line, as opposed to defaults. */
 export function givenFlags(command: Command): string[] {
@@ -66,4 +67,9 @@ export const dealersOption = (byDefault: string): Option =>
 
 function parseNamesOrNone(text: string): string[] {
   return text.split(",").flatMap((part) => (part.trim() === "" ? [] : parseNames(part)));
+}
+
+export function parseRetention(text: string): string {
+  if (retentionForm.test(text) && typedSeconds(text) !== undefined) return text;
+  throw new InvalidArgumentError("expected a number with s, m, h or d, such as 30d");
 }

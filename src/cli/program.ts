@@ -37,7 +37,7 @@ const commands: Record<string, Add> = {
 const tasks: Record<string, Record<string, string>> = {
   "Install and change a cluster:": {
     enroll: "generate this host's identity, and print its line",
-    cluster: "on the workstation: create, change or recover the cluster",
+    cluster: "create, change, upgrade or recover the cluster",
     join: "configure and start this host from the cluster's bundle",
     dev: "try it all on one machine",
   },

@@ -7,7 +7,7 @@ import { HsmError } from "../errors.js";
 import { memberName, userNKey } from "../identity/names.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { readConfig } from "../identity/settings-file.js";
-import { whenFullModes, type WhenFull } from "../streams/eviction.js";
+import { retentionForm, whenFullModes, type WhenFull } from "../streams/eviction.js";
 import { dayMs, hourMs } from "../util/durations.js";
 import { Setting } from "../validation/setting.js";
 import { validated } from "../validation/validate.js";
@@ -50,7 +50,7 @@ export const repairRequest = "requested";
 
 export const packagedServer = "/usr/lib/threshold-hsm/bin/nats-server";
 
-export const retentionForm: RegExp = /^\d{1,5}[smhd]$/;
+export const defaultRetention = "30d";
 const unitMs: Record<string, number> = { s: 1000, m: 60_000, h: hourMs, d: dayMs };
 
 export class AgentConfig {
@@ -139,7 +139,7 @@ export class AgentConfig {
     "how long archived entries stay in the streams, in s, m, h or d; `thsm agent set --retention`",
   )
   @Matches(retentionForm)
-  readonly retention: string = "30d";
+  readonly retention: string = defaultRetention;
 
   @Setting(
     "whether full streams `evict` their oldest entries or `refuse` new ones; `thsm agent set --when-full`",
@@ -217,7 +217,7 @@ export async function writeAgentConfig(path: string, config: AgentConfig): Promi
   await writeFileDurably(path, text, 0o644);
 }
 
-export function retentionMsOf({ retention }: AgentConfig): number {
+export function retentionMsOf({ retention }: Pick<AgentConfig, "retention">): number {
   return parseInt(retention, 10) * (unitMs[retention.slice(-1)] ?? dayMs);
 }
 

@@ -14,17 +14,26 @@ import {
 import { createLogin } from "./member-files.js";
 import { activeStore } from "./server-store.js";
 import { editsOf, serverConfOf, storageIn } from "./server-conf.js";
+import type { CommonSettings } from "./server-settings.js";
 
-/** As in agent.toml. An existing agent.toml keeps its `storeDir`, `storage`, `keyStorage` and `whenFull`. */
-export interface AgentSettings extends Pick<
-  AgentConfig,
-  "name" | "host" | "hosts" | "listen" | "port" | "monitorPort" | "tls" | "storeDir" | "provisioner"
-> {
+/** As in agent.toml. An existing agent.toml keeps its `storeDir` and its common settings. */
+export interface AgentSettings
+  extends
+    CommonSettings,
+    Pick<
+      AgentConfig,
+      | "name"
+      | "host"
+      | "hosts"
+      | "listen"
+      | "port"
+      | "monitorPort"
+      | "tls"
+      | "storeDir"
+      | "provisioner"
+    > {
   readonly routePort?: number | undefined;
   readonly syncAlways?: boolean | undefined;
-  readonly storage?: number | undefined;
-  readonly keyStorage?: number | undefined;
-  readonly whenFull?: AgentConfig["whenFull"];
   /** The cluster is new, so the agent of its first server creates the streams. */
   readonly isNew: boolean;
   /** The cluster may not yet have the streams of its original, single server. */
@@ -63,6 +72,7 @@ export async function installAgent(
     storeDir: old?.storeDir ?? settings.storeDir,
     storage: old?.storage ?? storageIn(found ?? "", settings.hosts.length) ?? settings.storage,
     keyStorage: (old ?? settings).keyStorage,
+    retention: (old ?? settings).retention,
     whenFull: (old ?? settings).whenFull,
     login: await login("login"),
     receiptLogin: await login("receiptLogin"),

@@ -11,6 +11,7 @@ import {
 } from "../identity/roster-text.js";
 import { serversIn, type Bundle } from "./bundle.js";
 import { fingerprintOf } from "./public-part.js";
+import { settingFlags, withDefaults } from "./server-settings.js";
 
 /** Earlier rosters are shown too, because their members have rights at the start of THSM_KEY. */
 export function historyLines(rosters: readonly Roster[]): string[] {
@@ -27,6 +28,7 @@ export function describeTerms(bundle: Bundle): string[] {
   return [
     ...serverLines(bundle),
     ...addressLines(bundle),
+    streamsLine(bundle),
     ...describeSettings(bundle.file.settings),
     ...authorityLines("CA", bundle),
   ];
@@ -36,6 +38,10 @@ export function serverLines({ file }: Bundle): string[] {
   return serversIn(file).map((part) =>
     row("server", `${part.name}, fingerprint ${fingerprintOf(part)}, at ${part.hosts?.join(", ")}`),
   );
+}
+
+export function streamsLine({ file }: Bundle): string {
+  return row("streams", `a new server starts with ${settingFlags(withDefaults(file.nats))}`);
 }
 
 export function addressLines({ file: { metrics }, cluster }: Bundle): string[] {

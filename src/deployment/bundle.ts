@@ -23,6 +23,7 @@ import {
   Matches,
 } from "../validation/validators.js";
 import { checkedPart, type PublicPart } from "./public-part.js";
+import { retentionForm } from "../streams/eviction.js";
 
 /** In the workstation's cluster directory, and in each host's configuration directory. */
 export const bundleName = "cluster.bundle";
@@ -37,6 +38,8 @@ export class ServerSettings {
   @IsOptional() @IsInt() readonly keyStorage?: number | undefined;
   /** Absent for `refuse`, so that release 0.3.0 reads the bundle. */
   @IsOptional() @IsIn(["evict"]) readonly whenFull?: "evict" | undefined;
+  /** Absent for the default, so that release 0.5.0 reads the bundle. */
+  @IsOptional() @Matches(retentionForm) readonly retention?: string | undefined;
   /** As in the plan. Release 0.3.0 rejects it, and must: it would let NATS delete the single server's streams. */
   @IsOptional() @Equals(true) readonly isGrowing?: true | undefined;
   @Matches(userNKey) readonly provisioner!: string;
@@ -138,7 +141,7 @@ export function bundleHash({ file, cluster }: Bundle): string {
 
 /** The order in which release 0.3.0 wrote the fields. It wrote `custodians` and `custodianThreshold` in either order. */
 const fieldOrder =
-  `destroyDelayDays keys threshold custodians port listen monitorPort syncAlways storage keyStorage whenFull isGrowing provisioner
+  `destroyDelayDays keys threshold custodians port listen monitorPort syncAlways storage keyStorage whenFull retention isGrowing provisioner
 version role name key identity login archiver hosts tlsRequest routeRequest`.split(/\s/);
 
 /** Tools that store or format JSON may reorder its fields. */

@@ -9,7 +9,7 @@ import { stringify } from "smol-toml";
 import { HsmError } from "../errors.js";
 import type { Custodian } from "../identity/custodian.js";
 import { memberName } from "../identity/names.js";
-import { fileProblem, parseToml, readText } from "../identity/settings-file.js";
+import { fileProblem, parseToml, readConfig, readText } from "../identity/settings-file.js";
 import { validated } from "../validation/validate.js";
 import {
   Equals,
@@ -25,6 +25,12 @@ import {
 import { mkdir } from "../process/files.js";
 import { checkedPart, type PartRole, type PublicPart } from "./public-part.js";
 import { writeFileDurably } from "../identity/secret-file.js";
+import {
+  type CommonSettings,
+  ServerSettingsFile,
+  serverSettingsFile,
+  withDefaults,
+} from "./server-settings.js";
 
 /** The folder of each participant below a cluster's directory. */
 export type FolderOf = (part: Pick<PublicPart, "role" | "name">) => string;
@@ -70,6 +76,8 @@ export interface ClusterPlan {
   readonly keyStorage?: number;
   /** The setting of new servers' agents. Default: full streams refuse entries. */
   readonly whenFull?: "evict";
+  /** From servers.toml. They override the three fields above, with which the cluster was created. */
+  readonly serverSettings?: CommonSettings | undefined;
   /** Two servers have been added to a single one, and the workstation has not yet seen the three work. */
   readonly isGrowing?: true | undefined;
   /** HTTP monitoring, on the server's loopback address. */
@@ -133,6 +141,11 @@ export function productionPlan(
   };
 }
 
+/** What a new or replaced server gets. */
+export function serverSettingsOf(plan: ClusterPlan): CommonSettings {
+  return withDefaults(plan, { storage: plan.natsBytes }, plan.serverSettings);
+}
+
 const fileName = "plan.toml";
 
 class PlanFile {
@@ -166,7 +179,15 @@ class PlanFile {
 }
 
 export async function writePlan(plan: ClusterPlan, parts: readonly PublicPart[]): Promise<void> {
-  const { dir, folderOf, memberDir: _, ...settings } = plan;
+  const { dir, folderOf, memberDir: _, serverSettings, ...settings } = plan;
+  if (serverSettings !== undefined) {
+    const heading = "# The settings of new NATS servers. To change them, use thsm cluster change.";
+    await writeFileDurably(
+      join(dir, serverSettingsFile),
+      `${heading}\n${stringify(serverSettings)}`,
+      0o644,
+    );
+  }
   const members = Object.fromEntries(parts.map((part) => [folderOf(part), part]));
   const text = stringify({ version: 1, ...settings, members });
   await writeFileDurably(
@@ -186,6 +207,8 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
         "thsm cluster rebuild. Without a roster, run thsm cluster create --out ./next and complete all steps in docs/install/older-clusters.md, “If plan.toml is lost”. Otherwise retired members get their logins back, and [keys] may change",
     );
   }
+  const home = join(dir, serverSettingsFile);
+  const common = existsSync(home) && { serverSettings: await readConfig(ServerSettingsFile, home) };
   try {
     const {
       version: _,
@@ -198,7 +221,10 @@ export async function readPlan(dir: string): Promise<{ plan: ClusterPlan; parts:
       folders.set(part.name, place);
       return part;
     });
-    return { plan: { ...settings, dir, folderOf: ({ name }) => folders.get(name) ?? name }, parts };
+    return {
+      plan: { ...settings, ...common, dir, folderOf: ({ name }) => folders.get(name) ?? name },
+      parts,
+    };
   } catch (cause) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",

@@ -21,6 +21,7 @@ import {
   isRetired,
   ofRole,
   readPlan,
+  serverSettingsOf,
   writePlan,
   type ClusterPlan,
 } from "./cluster-plan.js";
@@ -29,6 +30,7 @@ import { serversOf, writeNatsContexts } from "./nats-files.js";
 import { provisioner } from "./nats-permissions.js";
 import { isMemberRole, type PublicPart } from "./public-part.js";
 import { clusterFileOf, writeClusterToml } from "./roster-toml.js";
+import { withDefaults } from "./server-settings.js";
 
 export interface Workstation {
   readonly plan: ClusterPlan;
@@ -203,7 +205,9 @@ export async function saveWorkstation(
   proposal?: string,
 ): Promise<WrittenBundle> {
   const { plan, parts, rosters, isNew = false } = workstation;
-  const { name, dir, port, listen, monitorPort, syncAlways = false, natsBytes: storage } = plan;
+  const { name, dir, port, listen, monitorPort, syncAlways = false } = plan;
+  const { storage, keyStorage, whenFull, retention } = serverSettingsOf(plan);
+  const usual = withDefaults();
   const [settings, servers] = [startingSettings(plan, rosters), serversOf(plan, parts)];
   const text = formatBundle({
     version: 1,
@@ -218,9 +222,11 @@ export async function saveWorkstation(
       listen,
       monitorPort,
       syncAlways,
-      storage,
-      keyStorage: plan.keyStorage,
-      whenFull: plan.whenFull,
+      // Defaults stay absent, so that the bundle keeps its code, and earlier releases read it.
+      storage: plan.natsBytes === undefined && storage === usual.storage ? undefined : storage,
+      keyStorage: keyStorage || undefined,
+      whenFull: whenFull === "evict" ? whenFull : undefined,
+      retention: retention === usual.retention ? undefined : retention,
       isGrowing: plan.isGrowing,
       provisioner: ofRole(parts, "provisioner")[0]?.login ?? "",
     },

@@ -13,7 +13,7 @@ import {
   MaxLength,
 } from "../validation/validators.js";
 import { softwareForm } from "./wire/beats.js";
-import { whenFullModes, type WhenFull } from "./eviction.js";
+import { retentionForm, whenFullModes, type WhenFull } from "./eviction.js";
 import { formatVersion, IsList, IsName, IsText, IsVersion, MayBeAbsent } from "./wire/fields.js";
 
 export const agentBeatMs = 500;
@@ -45,6 +45,8 @@ export class AgentBeat {
   @IsList(memberName, 0, 1024, 64) readonly suspended!: readonly string[];
   /** This server's setting. */
   @IsIn(whenFullModes) readonly whenFull!: WhenFull;
+  /** Absent up to release 0.5.0. */
+  @MayBeAbsent() @Matches(retentionForm) readonly retention?: string | undefined;
   /** The time since the server or its agent started, or a roster was loaded. */
   @IsInt() readonly unchangedMs!: number;
   @IsArray()

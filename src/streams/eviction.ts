@@ -4,6 +4,7 @@ import { DiscardPolicy, type StreamConfig } from "@nats-io/jetstream";
 /** The streams that grow with every signature. */
 export const rotatedStreams = ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"] as const;
 export type RotatedStream = (typeof rotatedStreams)[number];
+export const retentionForm: RegExp = /^\d{1,5}[smhd]$/;
 
 /** `refuse`: signing stops, and nothing is lost. `evict`: signing continues, and the oldest entries are lost. */
 export const whenFullModes = ["evict", "refuse"] as const;

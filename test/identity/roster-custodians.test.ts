@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { defaultBackup } from "../../src/client/default-backup.js";
 import { clusterFileOf } from "../../src/deployment/roster-toml.js";
-import { findingsOfCustodians, notesOnCustodians } from "../../src/diagnosis/cluster/custodians.js";
+import { findingsOfCustodians } from "../../src/diagnosis/cluster/custodians.js";
 import { Cluster } from "../../src/identity/cluster.js";
 import { custodianFingerprint, type Custodian } from "../../src/identity/custodian.js";
 import { proposalFor } from "../../src/identity/roster-change.js";
@@ -13,6 +13,7 @@ import { otherCustodiansText } from "../../src/keys/other-custodians.js";
 import { refusalOf } from "../../src/node/keys/roster-review.js";
 import { failure } from "../support/errors.js";
 import { adding, advance, rosterCluster, stepOf, type Change } from "../support/rosters.js";
+import { missingFeatures } from "../../src/deployment/feature-state.js";
 
 const custodian = (name: string): Custodian => ({
   name,
@@ -39,10 +40,12 @@ describe("the custodians in a roster", () => {
     expect(clusterWith(terms(""), terms("ab")).keys).to.deep.include(terms(""));
     const cluster = clusterWith({}, terms("ab"));
     expect(cluster.keys).to.deep.include(terms("ab"));
-    expect(notesOnCustodians(cluster).join()).to.include("--roster-custodians");
+    expect(missingFeatures({ role: "node", cluster, files: {} })).to.include("rosterCustodians");
     advance(adopt(cluster, terms("cde", 3)), { retire: ["eve"] });
     expect(cluster.keys).to.deep.include(terms("cde", 3));
-    expect(notesOnCustodians(cluster)).to.deep.equal([]);
+    expect(missingFeatures({ role: "node", cluster, files: {} })).to.not.include(
+      "rosterCustodians",
+    );
   });
 
   it("are covered by the hash of roster 1, and written to cluster.toml", () => {

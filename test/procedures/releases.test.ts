@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import type { MachineStatus } from "../../src/diagnosis/cluster/types.js";
-import { requireUpgraded } from "../../src/procedures/roster/releases.js";
+import { machinesBefore, requireUpgraded } from "../../src/procedures/roster/releases.js";
 import { failure } from "../support/errors.js";
 
 const [old, current] = ["0.4.0-g44908671", "0.10.0"];
@@ -14,9 +14,12 @@ describe("the check of releases before the first list of dealers", () => {
     ];
     const nodes = [{ node: "n1", alive: true, software: old }];
     const status = { machines, nodes, agents: [{ server: "s1", software: old }] };
-    const { message } = await failure(() => requireUpgraded(status, []), "ERR_CONFLICT");
+    const { message } = await failure(
+      () => requireUpgraded("0.5.0", "it", status, []),
+      "ERR_CONFLICT",
+    );
     expect(message).to.include("s1, n1, alice");
-    expect(requireUpgraded(status, ["s1", "n1", "alice"])).to.deep.equal([]);
+    expect(machinesBefore("0.5.0", status, ["s1", "n1", "alice"]).older).to.deep.equal([]);
   });
 
   it("returns the machines that have never reported, or were older when they last did", () => {
@@ -25,6 +28,9 @@ describe("the check of releases before the first list of dealers", () => {
       { name: "bob", role: "client", state: "offline", software: old },
       { name: "aud", role: "auditor", state: "unknown" },
     ];
-    expect(requireUpgraded({ machines, nodes: [] }, [])).to.deep.equal(["bob", "aud"]);
+    expect(machinesBefore("0.5.0", { machines, nodes: [] }, []).unknown).to.deep.equal([
+      "bob",
+      "aud",
+    ]);
   });
 });

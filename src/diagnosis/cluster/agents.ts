@@ -48,7 +48,13 @@ export async function observeAgents(
   if (!isPermitted) return { findings: [] };
   const agents = [...beats.values()]
     .toSorted((a, b) => a.index - b.index)
-    .map(({ server, software }) => ({ server, software }));
+    .map(({ server, software, whenFull, retention, storage, keyStorage }) =>
+      // An agent reports no sizes until its server has loaded them.
+      Object.assign(
+        { server, software, whenFull, retention },
+        storage > 0 && { storage, keyStorage },
+      ),
+    );
   const damaged = [...servers.keys()].filter((name) => beats.get(name)?.damage !== undefined);
   const findings = [...servers].flatMap(([name, server]): StatusFinding[] => {
     const [beat, who] = [beats.get(name), `NATS server ${oneLine(name)} (${addressOf(server)})`];

@@ -32,12 +32,3 @@ export function findingsOfCustodians(
   if (unapproved === undefined) return findings;
   return [...findings, { code: "custodians-unapproved", text: `the custodians ${unapproved}` }];
 }
-
-/** Only a note, because the remedy ends the return to release 0.4.0. */
-export function notesOnCustodians({ roster, keys }: Cluster): string[] {
-  if (roster === undefined || roster.custodians !== undefined || !keys?.custodians.length)
-    return [];
-  return [
-    "each host has its own list of custodians, and can miss a change. Once no machine needs release 0.4.0, run thsm cluster change --roster-custodians",
-  ];
-}

@@ -31,7 +31,7 @@ import { copiesOf, findingsOfStreams, statusOf, findingsOfReplicas } from "./str
 import type { BlameStatus, ClusterStatus, Deadline, StreamStatus } from "./types.js";
 import { findingsOf, notesOf, findingsOfClocks } from "./warnings.js";
 import { unarchivedOf, archiveDeadlines } from "./archives.js";
-import { findingsOfCustodians, notesOnCustodians } from "./custodians.js";
+import { findingsOfCustodians } from "./custodians.js";
 import { findingsOfGuards, guardedKeysOf } from "./guards.js";
 import { rosterFingerprint } from "../../identity/roster-text.js";
 import { clusterFaultsOf } from "../../streams/faults.js";
@@ -61,6 +61,7 @@ import {
 import { KeyNames } from "../key-names.js";
 import type { MachineReport } from "../../streams/machine-report.js";
 import type { Expiry } from "../../streams/certificates.js";
+import { notesOnSettings } from "./features.js";
 
 export interface StatusOptions {
   /**
@@ -390,6 +391,8 @@ async function collectStatus(
   }
   const guardedKeys = guardedKeysOf(cluster, lives?.records ?? []);
   const hasCustodians = (cluster.keys?.custodians.length ?? 0) > 0;
+  const hasRoundTags =
+    observed.keys?.tracker.areTagsOn && findings.every(({ code }) => code !== "key-lacks-tags");
   const notes = [
     ...notesOf({ ...found, greetings: greeted }),
     ...(lives?.deletions ?? []),
@@ -397,7 +400,7 @@ async function collectStatus(
     ...(lives?.approvals.notes ?? []),
     ...(lives ? notesOnBackups(lives.custody, hasCustodians, viewpoint.makesNoBackups) : []),
     ...(lives ? notesOnCopies(lives.records, lives.whereabouts, cluster) : []),
-    ...notesOnCustodians(cluster),
+    ...(await notesOnSettings(viewer, observed.agents.agents, hasRoundTags)),
     ...observed.retiredConsumers,
     ...ofZones.notes,
     ...notesOnZones(currentOf(reports), margins.length > 0),
@@ -431,6 +434,7 @@ async function collectStatus(
     ...(lives && guardedKeys.length > 0 && { guardedKeys, approvals: lives.approvals.zones }),
     ...found,
     ...(observed.agents.agents && { agents: observed.agents.agents }),
+    ...(hasRoundTags !== undefined && { hasRoundTags }),
     warnings: findings.map(({ text }) => text),
     findings,
     notes,

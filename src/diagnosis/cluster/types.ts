@@ -136,8 +136,17 @@ export interface ClusterStatus {
   readonly role: Role | "server";
   readonly server: string;
   readonly nodes: readonly NodeStatus[];
-  /** The version of each agent that was heard. Absent without a roster. */
-  readonly agents?: readonly { readonly server: string; readonly software: string }[];
+  /** The version and the common settings of each agent that was heard. Absent without a roster. */
+  readonly agents?: readonly {
+    readonly server: string;
+    readonly software: string;
+    readonly whenFull?: "evict" | "refuse";
+    readonly retention?: string | undefined;
+    readonly storage?: number;
+    readonly keyStorage?: number;
+  }[];
+  /** Whether all present and future ECDSA keys require round tags. Absent if THSM_KEY cannot be read. */
+  readonly hasRoundTags?: boolean;
   /** The NATS servers and members. Absent without a roster. */
   readonly machines?: readonly MachineStatus[];
   /** What expires or is due, the earliest first. */

@@ -7,6 +7,7 @@ import { certifiedHosts } from "../../deployment/cluster-certificates.js";
 import {
   ofRole,
   productionPlan,
+  serverSettingsOf,
   type ClusterPlan,
   type HostSettings,
   type TokenPlan,
@@ -22,6 +23,7 @@ import {
 } from "../../deployment/public-part.js";
 import {
   newClusterTerms,
+  operatorFile,
   saveWorkstation,
   startRoster,
   type RosterTerms,
@@ -36,6 +38,7 @@ import { assembleCluster } from "../no-roster/index.js";
 import { keysIn, type KeysFlags } from "./keys-plan.js";
 import { chooseThreshold } from "./threshold.js";
 import { describeTolerances } from "./tolerances.js";
+import { notesOnFeatures, readFeatureFacts } from "../../deployment/feature-state.js";
 
 export interface ClusterFlags extends KeysFlags, RosterTerms, HostSettings {
   readonly bundles?: boolean;
@@ -107,6 +110,7 @@ export async function createCluster(
   checkServers(plan, ofRole(parts, "server"), bundles);
   const digest = digestOf({ ...flags, out: undefined, custodians: keys, parts });
   const earlier = bundles ? await createdBefore(dir, digest) : undefined;
+  const tolerances = describeTolerances(plan, parties, bundles);
   const create = async (): Promise<Partial<WrittenBundle>> => {
     if (!bundles) return await assembleCluster(plan, parts).then(() => ({}));
     const terms = {
@@ -115,10 +119,11 @@ export async function createCluster(
       archiving: archivers,
       dealers: flags.dealers,
     };
-    const saved = await saveWorkstation({
-      ...(await startRoster(plan, parts, terms)),
-      isNew: true,
-    });
+    const serverSettings = serverSettingsOf(plan);
+    const workstation = await startRoster({ ...plan, serverSettings }, parts, terms);
+    const saved = await saveWorkstation({ ...workstation, isNew: true });
+    const facts = await readFeatureFacts("operator", operatorFile(workstation.plan, "."));
+    for (const text of notesOnFeatures(facts)) tolerances.push(`note: ${text}`);
     await writeFileDurably(join(dir, argumentsFile), digest, 0o644);
     return saved;
   };
@@ -129,7 +134,6 @@ export async function createCluster(
     fingerprint: fingerprintOf(part),
     hosts: part.hosts,
   }));
-  const tolerances = describeTolerances(plan, parties, bundles);
   const changed = earlier === undefined;
   return {
     dir,

@@ -21,6 +21,17 @@ import { layouts } from "../../deployment/layouts.js";
 import { rm } from "../../process/files.js";
 import type { Host } from "./host.js";
 import type { Review } from "./review.js";
+import { setValue } from "./set-value.js";
+import {
+  notesOnFeatures,
+  readFeatureFacts,
+  settingsOfNewHosts,
+} from "../../deployment/feature-state.js";
+import {
+  commonSettings,
+  differingServers,
+  withDefaults,
+} from "../../deployment/server-settings.js";
 
 export interface InstallOptions {
   readonly state?: string | undefined;
@@ -68,6 +79,9 @@ export async function install(
   // thsm cluster rebuild relies on this copy, so a bundle that nobody has confirmed must not replace it.
   if (review.lines.length > 0 || !existsSync(copy))
     await writeFileDurably(copy, formatBundle(bundle.file), 0o644);
+  // The doctor reports an invalid file, which must not keep the services from their restart.
+  const facts = await readFeatureFacts(role, dir).catch(() => undefined);
+  for (const text of facts ? notesOnFeatures(facts, true) : []) printMessage(`note: ${text}`);
   return newest;
 }
 
@@ -104,13 +118,6 @@ async function admitted(
     );
   }
 }
-
-/** These are not in the bundle or the roster, where release 0.3.0 would reject them. */
-const safeDefaults = {
-  "node.toml": { requireConstantTime: true },
-  "client.toml": { automaticBackups: true },
-  "pkcs11d.toml": { stayUnlocked: true },
-};
 
 /** For each file, the settings whose loss matters most. */
 const localSettings: Readonly<Record<string, readonly string[]>> = {
@@ -165,7 +172,7 @@ async function writeSettings(
   };
   const parts = [{ ...host, version: 1 } as const];
   if (!existsSync(config)) await writeNatsContexts(plan, [], parts);
-  const written = await writeConfigs(plan, parts, safeDefaults);
+  const written = await writeConfigs(plan, parts, settingsOfNewHosts());
   if (!written.includes(config) && (isFresh || options.settings === true)) {
     const [name, value] =
       role === "node" ? ["destroyDelayDays", settings.destroyDelayDays] : ["threshold", threshold];
@@ -174,31 +181,11 @@ async function writeSettings(
     const isKept = options.settings !== true && own >= (value ?? 0);
     if ((role === "node" || role === "client") && !isKept) await setValue(config, name, value);
   }
-  if (role === "node" && !("requireConstantTime" in parseToml(await readText(config)))) {
-    printMessage(
-      `note: new nodes refuse ECDSA without constant-time arithmetic. For the same here, set requireConstantTime = true in ${config}`,
-    );
-  }
   if (role === "auditor" && !("archive" in parseToml(await readText(config))))
     await setValue(config, "archive", state);
   if (role !== "client") return written;
   const tokens = roster.tokensOf(host.name).map(({ name }) => name);
   return [...written, ...(await addTokens(dir, tokens))];
-}
-
-/** Edits one line, so that the administrator's comments stay. */
-async function setValue(
-  path: string,
-  name: string,
-  value: string | number | boolean | undefined,
-): Promise<void> {
-  const rest = (await readText(path)).replace(
-    new RegExp(`^[ \\t]*${name}[ \\t]*=.*\\r?\\n?`, "m"),
-    "",
-  );
-  const text = `${rest.trimEnd()}\n${value === undefined ? "" : `${name} = ${JSON.stringify(value)}\n`}`;
-  parseToml(text);
-  await writeFileDurably(path, text, 0o644);
 }
 
 /** Only appends, because the order of the tokens determines their PKCS#11 slots. Returns the path if the file is new. */
@@ -224,7 +211,10 @@ async function installServer(
   const held = existsSync(config) ? await readAgentConfig(config) : undefined;
   const conf = (await readIfPresent(join(dir, agentFiles.serverConf)))?.toString("utf8") ?? "";
   const { listen, monitorPort, syncAlways } = held ?? file.nats;
-  const { port, storage, keyStorage, whenFull, provisioner } = file.nats;
+  const { port, provisioner } = file.nats;
+  const kept = held ? [Object.assign(withDefaults(held), { server: name })] : [];
+  for (const text of differingServers(kept, withDefaults(file.nats), "the bundle"))
+    printMessage(`note: ${text}`);
   try {
     await installAgent(dir, {
       name,
@@ -236,9 +226,7 @@ async function installServer(
       monitorPort,
       // If agent.toml is lost, only server.conf shows that the server has synced.
       syncAlways: syncAlways || startsSyncing || (!held && /^\s*sync_interval: always/m.test(conf)),
-      storage,
-      keyStorage,
-      whenFull,
+      ...commonSettings(file.nats),
       provisioner,
       tls: file.authorities.length > 0,
       storeDir: state ?? /^\s*store_dir: "(.+)"/m.exec(conf)?.[1] ?? layouts.server.state,

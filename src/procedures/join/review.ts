@@ -15,6 +15,7 @@ import {
   describeTerms,
   historyLines,
   serverLines,
+  streamsLine,
 } from "../../deployment/bundle-text.js";
 import { fingerprintOf } from "../../deployment/public-part.js";
 import type { LocalSettings } from "../../deployment/roster-toml.js";
@@ -241,6 +242,7 @@ function reviewFresh(host: Host, bundle: Bundle, start: Review): Review {
     "the code does not cover these lines:",
     ...addressLines(bundle),
     ...serverLines(bundle),
+    streamsLine(bundle),
     ...authorityLines("CA", bundle),
   ];
   return {
@@ -383,7 +385,8 @@ function migrated(held: Cluster, offered: Cluster): Merged {
   return { rosters: later.rosters, lines: [heading, ...describeRoster(first), ...later.lines] };
 }
 
-async function serverChanges({ dir }: Host, { file }: Bundle): Promise<string[]> {
+async function serverChanges({ dir }: Host, bundle: Bundle): Promise<string[]> {
+  const { file } = bundle;
   const path = join(dir, agentFiles.config);
   const held = existsSync(path) ? await readAgentConfig(path) : undefined;
   const offered = {
@@ -402,7 +405,7 @@ async function serverChanges({ dir }: Host, { file }: Bundle): Promise<string[]>
     );
   if (held !== undefined || !existsSync(join(dir, bundleName))) return changes;
   const loss = `${path} is missing, so this ends every block and other setting of thsm agent set. Full streams will ${file.nats.whenFull ?? "refuse"} entries`;
-  return [...changes, row("LOST", loss)];
+  return [...changes, row("LOST", loss), streamsLine(bundle)];
 }
 
 /** A rebuilt workstation has its settings from one host, and gives them to every later member. */

@@ -22,7 +22,7 @@ import { clusterStatus } from "../../diagnosis/index.js";
 import { HsmError, reasonOf, unlessRefused } from "../../errors.js";
 import type { Membership } from "../../identity/membership.js";
 import type { Roster } from "../../identity/roster.js";
-import { codeOfHash, proposalHash } from "../../identity/roster-change.js";
+import { codeOfHash, proposalHash, type RosterChange } from "../../identity/roster-change.js";
 import { describeChange } from "../../identity/roster-text.js";
 import { readIfPresent } from "../../identity/secret-file.js";
 import { readText } from "../../identity/settings-file.js";
@@ -32,6 +32,7 @@ import { keysIn } from "../cluster/keys-plan.js";
 import { chooseThreshold } from "../cluster/threshold.js";
 import { rename } from "../../process/files.js";
 import {
+  changeOf,
   changesRoster,
   newestOf,
   pendingProposal,
@@ -39,11 +40,16 @@ import {
   type ProposalFlags,
 } from "./proposal.js";
 import { custodiansToPropose, type CustodianFlags } from "./custodians.js";
-import { excludesOlderReleases, releasesNotice, requireUpgraded } from "./releases.js";
+import { releaseNeededFor, requireUpgraded } from "./releases.js";
 import { planForServers, requireAllServers, serverSteps } from "./servers.js";
 import { awaitRoster, leftovers } from "./wait.js";
+import {
+  changesServerSettings,
+  planWithServerSettings,
+  type ServerFlags,
+} from "./server-settings.js";
 
-export interface RosterFlags extends ProposalFlags, CustodianFlags {
+export interface RosterFlags extends ProposalFlags, CustodianFlags, ServerFlags {
   readonly dir: string;
   readonly threshold?: number;
   readonly destroyDelay?: number;
@@ -80,7 +86,14 @@ export async function changeRoster(
   if (typed.lost === true && typed.replace === undefined) refuse("--lost needs --replace");
   if (typed.rosterVersion !== undefined && typed.byHand !== true)
     refuse("--roster-version needs --by-hand");
-  if (!changesMembers && !changesSettings && !changesNetwork && typed.rosterCustodians !== true)
+  const changesServers = changesServerSettings(typed) || ofRole(given, "server").length > 0;
+  if (
+    !changesMembers &&
+    !changesSettings &&
+    !changesNetwork &&
+    !changesServers &&
+    typed.rosterCustodians !== true
+  )
     refuse("nothing to change: see thsm cluster change --help");
   const held = await synced(typed.dir);
   const flags = { ...typed, custodianTerms: await custodiansToPropose(held, typed) };
@@ -94,7 +107,10 @@ export async function changeRoster(
     );
   }
   if (changesNetwork) requireAllServers(held);
-  const workstation = await withChanges(held, given, flags);
+  // A member that reports a false version must not block its own retirement.
+  const exempt = [held.plan.operator ?? "", flags.replace ?? "", ...flags.retire];
+  const base = changesServers ? await planWithServerSettings(held, flags, exempt) : held.plan;
+  const workstation = await withChanges({ ...held, plan: base }, given, flags);
   const { plan, rosters } = workstation;
   const servers = serverSteps(workstation, ofRole(given, "server"), held.parts);
   // The nodes approve through NATS, so the other servers must keep it running.
@@ -126,7 +142,7 @@ export async function changeRoster(
       "without the section [keys], an unlisted name server could generate no key at all: run thsm cluster change --dealerless before --dealers",
     );
   }
-  await checkReleases(workstation, flags);
+  await checkReleases(workstation, changeOf(workstation, added, flags), exempt);
   // Scripts expect that a change of custodians returns at once, with the code for `thsm join --settings`.
   const bundle = changesMembers ? undefined : await hashOfBundle(workstation);
   const proposal = await proposalOf(workstation, added, flags, bundle);
@@ -156,18 +172,18 @@ async function hashOfBundle(workstation: Workstation): Promise<string> {
 }
 
 /** This precedes the saving of the proposal, because older hosts could not join with a bundle that has it. */
-async function checkReleases({ plan, rosters }: Workstation, flags: RosterFlags): Promise<void> {
-  const hasNewerField =
-    (flags.dealers ?? flags.custodianTerms) !== undefined || flags.backupCopies === true;
-  if (!hasNewerField || excludesOlderReleases(rosters)) return;
-  // A member that reports a false version must not block its own retirement.
-  const exempt = [plan.operator ?? "", flags.replace ?? "", ...flags.retire];
+async function checkReleases(
+  { plan, rosters }: Workstation,
+  change: Partial<RosterChange>,
+  exempt: readonly string[],
+): Promise<void> {
+  const release = releaseNeededFor(change, rosters);
+  if (release === undefined) return;
   // A change by hand needs no NATS, and `thsm join` of an older release refuses its bundle.
-  const unknown = flags.byHand
-    ? []
-    : requireUpgraded(await clusterStatus(operatorFile(plan)), exempt);
-  const advice = unknown.length === 0 ? "" : `. Check thsm --version on ${unknown.join(", ")}`;
-  printMessage(`warning: ${releasesNotice}${advice}`);
+  const status = change.byHand ? undefined : await clusterStatus(operatorFile(plan));
+  printMessage(
+    `warning: ${requireUpgraded(release, "this roster, or any later one", status, exempt)}`,
+  );
 }
 
 /** Scripts must keep working, so only a terminal is asked, and only if the flags leave the end implicit. */

@@ -69,23 +69,16 @@ export function changesRoster(added: readonly PublicPart[], flags: ProposalFlags
   );
 }
 
-/**
- * A repeated command gets the same proposal, so that its code and its approvals stay valid. That proposal may be in force.
- * `bundle` is the hash of the bundle, if the flags change only the custodians.
- * @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`
- */
-export async function proposalOf(
+export function changeOf(
   { plan, rosters }: Workstation,
   added: readonly PublicPart[],
   flags: ProposalFlags,
-  bundle?: string,
-): Promise<string> {
+): Partial<RosterChange> {
   const {
     token: tokens,
     retire,
     reinstate = [],
     replace,
-    lost = false,
     quorum,
     archiving,
     dealers,
@@ -94,8 +87,7 @@ export async function proposalOf(
     byHand,
     rosterVersion,
   } = flags;
-  const newest = newestOf(rosters);
-  const change: Partial<RosterChange> = {
+  return {
     add: added.flatMap(addedMember),
     ...(added.some(({ role }) => role === "node" || role === "client") && {
       settings: startingSettings(plan, rosters),
@@ -113,6 +105,22 @@ export async function proposalOf(
     ...(byHand === true && { byHand }),
     ...(rosterVersion !== undefined && { version: rosterVersion }),
   };
+}
+
+/**
+ * A repeated command gets the same proposal, so that its code and its approvals stay valid. That proposal may be in force.
+ * `bundle` is the hash of the bundle, if the flags change only the custodians.
+ * @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`
+ */
+export async function proposalOf(
+  workstation: Workstation,
+  added: readonly PublicPart[],
+  flags: ProposalFlags,
+  bundle?: string,
+): Promise<string> {
+  const { plan, rosters } = workstation;
+  const { retire, reinstate = [], replace, lost = false } = flags;
+  const [newest, change] = [newestOf(rosters), changeOf(workstation, added, flags)];
   const request = JSON.stringify([change, lost]);
   const saved = await readSaved(plan.dir);
   if (

@@ -192,6 +192,7 @@ function planFrom(
     ...(monitoring && { monitorPort: monitoring }),
     ...(whenFull && { whenFull }),
     ...(keyStorage && { keyStorage }),
+    ...(bundle?.nats.retention && { serverSettings: { retention: bundle.nats.retention } }),
   };
   // Addresses that the plan does not list follow a replaced server.
   const isDerived = servers.join() === serversOf(plan, bundle?.parts ?? parts).join();

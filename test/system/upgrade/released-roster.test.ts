@@ -1,24 +1,19 @@
 /** @module The production clusters that the releases stored keep working. Their PINs and keys are examples. */
-import { verify } from "node:crypto";
 import { existsSync } from "node:fs";
 import { readFile, rename, writeFile } from "node:fs/promises";
 import { expect } from "chai";
-import { findNatsServer } from "../../../src/procedures/dev/programs.js";
 import { packageFolder } from "../../../src/package.js";
 import {
   previous,
   previousBuild,
   releasesInGate,
   releasesWithRoster,
-  unpack,
 } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { needs, releasedBuild, slow } from "../../support/needs.js";
-import { succeed } from "../../support/run.js";
 import { convert, streamsThat, withWorkstation } from "./conversion.js";
-
-const nodes = ["n1", "n2", "n3"];
+import { expectSigning, nodes, startStored } from "./stored-cluster.js";
 
 for (const release of releasesWithRoster) {
   needs(!releasesInGate.includes(release) && slow).describe(
@@ -34,47 +29,16 @@ function opens(suite: Mocha.Suite, release: string): void {
   let machines: Machines;
   const kept = (name: string): string => machines.at("kept", name);
 
-  /** The stored certificates expire in 2029, and their CA in 2036. This keeps their keys, names and extensions. */
-  async function extendCertificates(): Promise<void> {
-    const ca = ["-CA", machines.at("admin/ca/ca.crt"), "-CAkey", machines.at("admin/ca/ca.key")];
-    const members = [...nodes, "ns", "aud", "admin/workstation", "admin/provisioner"];
-    for (const name of ["s1/tls/server.crt", ...members.map((dir) => `${dir}/cert.pem`)]) {
-      const file = machines.at(name);
-      const key = file.replace(/crt$/, "key").replace(/cert\.pem$/, "key.pem");
-      const x509 = ["x509", "-copy_extensions", "copy"];
-      const request = await succeed("openssl", [...x509, "-x509toreq", "-in", file, "-key", key]);
-      await succeed("openssl", [...x509, "-req", ...ca, "-days", "825", "-out", file], {
-        input: request.stdout,
-      });
-    }
-  }
-
-  async function expectSigning(key: string, hash: string): Promise<void> {
-    await machines.ok("sign", "--key", key, "--hash", hash, "-o", kept("again"), kept("message"));
-    const [message, pem] = [await readFile(kept("message")), await readFile(kept(`${key}.pem`))];
-    expect(verify(hash, message, pem, await readFile(kept("again"))), key).to.equal(true);
-  }
-
   before(async () => {
     machines = new Machines();
-    await unpack(`${release}-roster`, machines.at(), "ns/cluster.toml");
-    await extendCertificates();
-    Object.assign(machines.root.env, {
-      THSM_NATS_SERVER: findNatsServer(),
-      THSM_PIN: "48291673",
-      THSM_CONFIG: machines.at("ns/client.toml"),
-      THSM_AUDITOR_CONFIG: machines.at("aud/auditor.toml"),
-      XDG_STATE_HOME: machines.at("xdg"),
-    });
-    await machines.start("s1");
-    await Promise.all(nodes.map((name) => machines.start(name)));
+    await startStored(machines, release);
   });
   after(() => machines.root.close());
 
   it("signs with its keys, also after a refresh", async () => {
-    await expectSigning("p384", "sha384");
+    await expectSigning(machines, "p384", "sha384");
     await machines.ok("key", "refresh", "p256");
-    await expectSigning("p256", "sha256");
+    await expectSigning(machines, "p256", "sha256");
   });
 
   it("refuses arbitrary data for its guarded, locked and limited keys", async () => {
@@ -137,7 +101,7 @@ function opens(suite: Mocha.Suite, release: string): void {
 
   it("has a sealed node, which opens with its sealing key or its recovery passphrase", async () => {
     // A P-256 signature needs all three nodes.
-    await expectSigning("p256", "sha256");
+    await expectSigning(machines, "p256", "sha256");
     const check = ["node", "seal", "--check", "--config", machines.at("n1/node.toml")];
     await machines.ok(...check);
     await rename(kept("sealing-key"), kept("removed"));
@@ -165,7 +129,7 @@ function opens(suite: Mocha.Suite, release: string): void {
         const { text } = await machines.thsm("sign", "--key", "ksk", kept("message"));
         expect(text).to.include("ERR_REFUSED_BY_POLICY");
         await holdCeremony("returned");
-        await expectSigning("p384", "sha384");
+        await expectSigning(machines, "p384", "sha384");
         expect(await machines.ok("audit", "verify")).to.match(/^0 findings/m);
       } finally {
         await restart(packageFolder);

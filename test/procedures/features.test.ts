@@ -1,0 +1,157 @@
+/** @module The table of features and the servers' common settings, on a cluster whose services do not run. */
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { parse } from "smol-toml";
+import { readAgentConfig } from "../../src/deployment/agent-config.js";
+import { parseBundle } from "../../src/deployment/bundle.js";
+import { missingFeatures, readFeatureFacts } from "../../src/deployment/feature-state.js";
+import { features, type Feature } from "../../src/deployment/features.js";
+import type { HostRole } from "../../src/deployment/layouts.js";
+import { partLine, readPart } from "../../src/deployment/public-part.js";
+import { agreedSettings, differingServers } from "../../src/deployment/server-settings.js";
+import { openWorkstation, saveWorkstation } from "../../src/deployment/workstation.js";
+import { RosterChange } from "../../src/identity/roster-change.js";
+import { createCluster } from "../../src/procedures/cluster/create.js";
+import { stepsFor } from "../../src/procedures/cluster/upgrade.js";
+import { generateIdentity } from "../../src/procedures/identity.js";
+import { findHosts } from "../../src/procedures/join/host.js";
+import { install } from "../../src/procedures/join/install.js";
+import { review } from "../../src/procedures/join/review.js";
+import { setValue } from "../../src/procedures/join/set-value.js";
+import { changeRoster } from "../../src/procedures/roster/change.js";
+import { releaseNeededFor } from "../../src/procedures/roster/releases.js";
+import { failure } from "../support/errors.js";
+import { reservePort } from "../support/ports.js";
+
+describe("the features and server settings of a new cluster", function () {
+  this.timeout(120_000);
+  const hosts = Object.entries({
+    s1: "server",
+    n1: "node",
+    n2: "node",
+    ns: "client",
+    aud: "auditor",
+  } as const);
+  let dir: string, code: string | undefined;
+  const at = (...names: string[]): string => join(dir, ...names);
+  const flags = (more: object) => ({ dir: at("admin"), token: [], retire: [], ...more });
+
+  async function enroll(role: HostRole, name: string) {
+    const own = { role, name, out: at(name), ...(role === "server" && { host: ["127.0.0.1"] }) };
+    return await readPart(
+      (await generateIdentity(own, () => Promise.resolve("48291673"))).publicPart,
+    );
+  }
+
+  async function joinOn(name: string, settings = false): Promise<string> {
+    const bundle = parseBundle(await readFile(at("admin/cluster.bundle"), "utf8"), "bundle");
+    const host = (await findHosts(at(name)))[0]!;
+    const reviewed = await review(host, bundle, { settings });
+    await install(host, bundle, reviewed, { wait: 0, settings, state: at(`${name}-state`) });
+    return reviewed.lines.join("\n");
+  }
+
+  before(async () => {
+    dir = await mkdtemp(join(tmpdir(), "thsm-features-"));
+    const parts = await Promise.all(hosts.map(([name, role]) => enroll(role, name)));
+    ({ code } = await createCluster(parts.map(partLine), {
+      out: at("admin"),
+      name: "zones",
+      token: [{ name: "dns", clients: ["ns"] }],
+      port: await reservePort(),
+      syncAlways: true,
+      bundles: true,
+    }));
+    for (const [name] of hosts) await joinOn(name);
+  });
+  after(() => rm(dir, { recursive: true }));
+
+  it("has every feature of the table on every host", async () => {
+    for (const [name, role] of [...hosts, ["admin/workstation", "operator"] as const]) {
+      const facts = await readFeatureFacts(role, at(name));
+      const hasRoundTags = facts.cluster.keys?.roundTags === true;
+      expect(missingFeatures({ ...facts, hasRoundTags }), name).to.deep.equal([]);
+    }
+  });
+
+  it("holds back a step that would stop a node from signing, or that an older machine prevents", async () => {
+    const facts = { ...(await readFeatureFacts("node", at("n1"))), files: { "node.toml": {} } };
+    const stateWith = (hasConstantTime: boolean, ...older: string[]) =>
+      stepsFor({ ...facts, hasConstantTime }, () => older).find(
+        ({ feature }) => feature.name === "requireConstantTime",
+      )?.state;
+    expect([stateWith(true), stateWith(false), stateWith(true, "n2")]).to.deep.equal([
+      "here",
+      "blocked",
+      "blocked",
+    ]);
+  });
+
+  it("checks the releases for a later roster field, although roster 1 has fields of 0.5.0", async () => {
+    const { rosters } = await openWorkstation(at("admin"));
+    const table = features as Feature[];
+    table.push({
+      name: "later",
+      release: "0.10.0",
+      effect: "",
+      rosterFields: ["replaces"],
+      steps: [],
+    });
+    try {
+      expect(releaseNeededFor({ dealers: [] }, rosters)).to.equal(undefined);
+      expect(releaseNeededFor({ dealers: [], replaces: "n1" }, rosters)).to.equal("0.10.0");
+    } finally {
+      table.pop();
+    }
+  });
+
+  it("knows the release of every roster field that 0.3.0 lacks", () => {
+    const first =
+      "version predecessor nonce byHand add settings retire reinstate replaces loginUntil tokens quorum archiving";
+    const later = features.flatMap(({ rosterFields = [] }) => rosterFields);
+    expect(Object.keys(new RosterChange())).to.have.members([...first.split(" "), ...later]);
+  });
+
+  it("has the same bundle code without servers.toml", async () => {
+    await rm(at("admin/servers.toml"));
+    expect((await saveWorkstation(await openWorkstation(at("admin")))).code).to.equal(code);
+  });
+
+  it("gives a replaced server the common settings, which no later bundle weakens", async () => {
+    const chosen = { whenFull: undefined, retention: "365d", storage: 2 ** 33 };
+    await changeRoster([], flags({ ...chosen, whenFull: "refuse" }));
+    expect(await readFile(at("admin/plan.toml"), "utf8")).to.not.include("retention");
+    await rm(at("s1"), { recursive: true });
+    await changeRoster([await enroll("server", "s1")], flags({}));
+    expect(await joinOn("s1")).to.include("--when-full refuse --retention 365d");
+    expect(await readAgentConfig(at("s1/agent.toml"))).to.include(chosen);
+    await changeRoster([], flags({ whenFull: "evict", retention: "1h" }));
+    await joinOn("s1", true);
+    expect(await readAgentConfig(at("s1/agent.toml"))).to.include(chosen);
+  });
+
+  it("refuses a storage below the key storage, and to take settings from stopped servers", async () => {
+    await failure(changeRoster([], flags({ storage: 2 ** 21 })), "ERR_INVALID_ARGUMENT");
+    await failure(changeRoster([], flags({ serverSettings: true })), "ERR_CONFLICT");
+  });
+
+  it("takes a value only from most servers, and names the server that differs", () => {
+    const running = ["1h", "2d", "48h"].map((retention, i) => ({ server: `s${i + 1}`, retention }));
+    expect(agreedSettings(running.slice(0, 1), 3)).to.deep.equal({});
+    const texts = differingServers(running, agreedSettings(running, 3), "another");
+    expect(texts).to.have.lengthOf(1);
+    expect(texts[0]).to.match(/s1 has --retention 1h.*--retention 2d/);
+  });
+
+  it("adds a setting above the tables of a file", async () => {
+    await writeFile(at("any.toml"), "a = 1\n[table]\nb = 2\n");
+    await setValue(at("any.toml"), "b", true);
+    expect(parse(await readFile(at("any.toml"), "utf8"))).to.deep.equal({
+      a: 1,
+      b: true,
+      table: { b: 2 },
+    });
+  });
+});
