@@ -50,6 +50,13 @@ needs(...machine).describe("the packages under systemd", function () {
       await hosts.on("n2", "ls /usr/share/{man/man1/thsm.1.gz,zsh/*/_thsm,bash*/*/thsm} | wc -l"),
     ).to.equal("3");
     await expectSilence();
+    // Each of these exits with 0 only if the host has every feature.
+    for (const host of ["n2", "nats", "ns"]) await hosts.on(host, "thsm cluster upgrade --dry-run");
+    await hosts.on("n2", "sed -i /^requireConstantTime/d /etc/thsm/node.toml");
+    await hosts.on("n2", "echo yes | script -qec 'thsm cluster upgrade' /dev/null");
+    await hosts.on("n2", "systemctl restart thsm-node@node");
+    await hosts.started();
+    expect(await hosts.on("n2", "stat -c %U /etc/thsm/node.toml")).to.equal("thsm-node");
   });
 
   step("let root write to its own directory, although it does not own /proc", async () => {
@@ -292,6 +299,8 @@ needs(...machine, slow, releasedBuild(previousRelease)).describe(
       await hosts.on("nats", "systemctl restart thsm-nats");
       await hosts.started();
       await hosts.sign();
+      await hosts.report();
+      await hosts.asAdmin("thsm cluster upgrade --yes");
       expect(await hosts.complaints()).to.deep.equal([]);
     });
   },
