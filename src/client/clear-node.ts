@@ -2,6 +2,8 @@
 import { HsmError } from "../errors.js";
 import { formatVersion } from "../streams/wire/fields.js";
 import { withOperator } from "../members/operator.js";
+import type { Written } from "../streams/wire/written.js";
+import type { NodeCleared } from "../streams/wire/audit-events.js";
 
 /** The record of `clearNode`. Reports about the node that precede it no longer count. */
 export interface Cleared {
@@ -30,7 +32,14 @@ export async function clearNode(
       );
     }
     const time = new Date().toISOString();
-    const body = { version: formatVersion, type: "node-cleared", operator, node, reason, time };
+    const body: Written<NodeCleared> = {
+      version: formatVersion,
+      type: "node-cleared",
+      operator,
+      node,
+      reason,
+      time,
+    };
     const { seq } = await say({ kind: "clear", operator, node }, body);
     return { node, operator, seq };
   });

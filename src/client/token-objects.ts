@@ -3,7 +3,12 @@ import { createHash, randomBytes } from "node:crypto";
 import { HsmError } from "../errors.js";
 import { fromBase64url, fromHex, toBase64url, toHex } from "../util/encoding.js";
 import { formatVersion } from "../streams/wire/fields.js";
-import { ObjectDescribed, ObjectRelabelled, ObjectStored } from "../streams/wire/objects.js";
+import {
+  ObjectDescribed,
+  ObjectRelabelled,
+  ObjectStored,
+  type TokenObjectEvent,
+} from "../streams/wire/objects.js";
 import { formatSubject, streamNames } from "../streams/wire/subjects.js";
 import { maxObjects, type KeptObject } from "../streams/wire/token-objects.js";
 import { validated } from "../validation/validate.js";
@@ -17,11 +22,23 @@ import type {
 import type { Bus } from "./bus.js";
 import { textsOf } from "./keys/key-updates.js";
 import { publishSigned } from "./keys/decisions.js";
+import type { Written } from "../streams/wire/written.js";
 
-const fields = ["subject", "issuer", "serialNumber", "application", "objectId"] as const;
+const fields = [
+  "subject",
+  "issuer",
+  "serialNumber",
+  "application",
+  "objectId",
+] as const satisfies (keyof ObjectStored)[];
 const code = "ERR_INVALID_ARGUMENT";
 
-const describing = ["url", "subjectKeyHash", "issuerKeyHash", "publicKeyInfo"] as const;
+const describing = [
+  "url",
+  "subjectKeyHash",
+  "issuerKeyHash",
+  "publicKeyInfo",
+] as const satisfies (keyof ObjectDescribed)[];
 
 const decoded = new WeakMap<KeptObject, TokenObject>();
 
@@ -96,7 +113,7 @@ export async function storeObject(
     const given = options.fields?.[name];
     return given === undefined || given.length === 0 ? [] : [[name, toBase64url(given)] as const];
   });
-  const body = {
+  const body: Written<ObjectStored> = {
     ...head(client, token, object, "object-stored"),
     class: kind,
     label,
@@ -108,7 +125,10 @@ export async function storeObject(
   await bus.keys.catchUp();
   const known = bus.keys.objects.get(object);
   const attributes = describe(options.description ?? {});
-  const description = { ...head(client, token, object, "object-described"), ...attributes };
+  const description: Written<ObjectDescribed> = {
+    ...head(client, token, object, "object-described"),
+    ...attributes,
+  };
   validated(ObjectDescribed, description, code);
   if (known === undefined) {
     if (bus.keys.objects.of(token).length >= maxObjects) {
@@ -145,12 +165,20 @@ export async function relabelObject(
   names: Names,
   options: CallOptions,
 ): Promise<void> {
-  const body = { ...head(client, token, object, "object-relabelled"), ...textsOf(names) };
+  const body: Written<ObjectRelabelled> = {
+    ...head(client, token, object, "object-relabelled"),
+    ...textsOf(names),
+  };
   validated(ObjectRelabelled, body, code);
   await publish(bus, token, client, body, options);
 }
 
-function head(client: string, token: string, object: string, type: string) {
+function head<Type extends TokenObjectEvent["type"]>(
+  client: string,
+  token: string,
+  object: string,
+  type: Type,
+) {
   const time = new Date().toISOString();
   return { version: formatVersion, type, object, client, token, time };
 }
@@ -159,7 +187,7 @@ async function publish(
   bus: Bus,
   token: string,
   client: string,
-  body: { readonly object: string },
+  body: Written<TokenObjectEvent>,
   options: CallOptions,
 ): Promise<void> {
   const subject = formatSubject({ kind: "object", client, token, object: body.object });

@@ -8,6 +8,8 @@ import { schemeNameOf } from "../scheme/rsa/party.js";
 import type { Proposal } from "../streams/wire/key-event.js";
 import type { KeyRefreshed } from "../streams/wire/refreshes.js";
 import type { PublicNumbers, RsaNumbers } from "./public-key.js";
+import type { Fields } from "../streams/wire/written.js";
+import type { KeyEvent } from "../streams/wire/keys.js";
 
 /** Whether this version implements the key's scheme. If not, it can only track the key's life cycle. */
 export function isKnownScheme(proposal: Proposal): boolean {
@@ -100,8 +102,12 @@ export function publicNumbersOf({ point, record: { numbers } }: PartyKey): Publi
   );
 }
 
+export type ProposedNumbers = Fields<
+  Pick<KeyEvent<"joint-recorded">, (typeof numberFields)[number]>
+>;
+
 /** Encodes a dealt key's public values as proposal fields: the inverse of `partyKeyOf`. */
-export function proposedNumbers({ numbers }: PublicRecord): Readonly<Record<string, unknown>> {
+export function proposedNumbers({ numbers }: PublicRecord): ProposedNumbers {
   return Object.fromEntries(
     Object.entries(numbers).map(([field, value]) => [
       field,

@@ -18,8 +18,9 @@ import {
 import { hashOf } from "./protocol-hash.js";
 import { optionsOf } from "./redeal.js";
 import { conflict, isRefusal, unauthorised, unknownProposal, type KeyRefusal } from "./refusal.js";
-import { requiringVersion } from "../streams/wire/key-event.js";
+import { requiringVersion, type Proposal } from "../streams/wire/key-event.js";
 import { whyIncomplete } from "./refresh.js";
+import type { Fields, Written } from "../streams/wire/written.js";
 
 /** One approval covers this many attempts of a resharing. */
 const maxAttempts = 16;
@@ -151,9 +152,18 @@ export function recordedTerms(
     receivers,
     clients = proposal.clients,
   }: JointRecord,
-): Partial<Record<keyof JointRecorded, unknown>> {
+): Fields<Proposal> & Written<Partial<Pick<JointRecorded, "purpose" | "transcript">>> {
   const guard = request.guard === undefined ? [] : ["guard"];
   const requires = [...new Set([...(proposal.requires ?? []), "resharing", ...guard])];
-  const sharing = { parties, threshold, minimum: receivers.length };
-  return { version: requiringVersion, requires, purpose, transcript, clients, ...sharing };
+  const minimum = receivers.length;
+  return {
+    version: requiringVersion,
+    requires,
+    purpose,
+    transcript,
+    clients,
+    parties,
+    threshold,
+    minimum,
+  };
 }

@@ -4,11 +4,13 @@ import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { readIdentityFile } from "../identity/identity-file.js";
 import { signClusterEvent, type ClusterEventFields } from "../streams/wire/cluster-events.js";
-import { signMessage } from "../streams/wire/envelope.js";
+import { signAs } from "../streams/wire/envelope.js";
 import { Publisher, type Stored } from "../streams/publish.js";
 import { StreamReader } from "../streams/read.js";
 import { formatSubject, streamNames, type Subject } from "../streams/wire/subjects.js";
 import { openMember } from "./member.js";
+import type { Written } from "../streams/wire/written.js";
+import type { NodeCleared, Rotated } from "../streams/wire/audit-events.js";
 
 /** An operator's connection to the cluster. */
 export interface Operator {
@@ -17,7 +19,7 @@ export interface Operator {
   readonly connection: NatsConnection;
   readonly reader: StreamReader;
   /** Signs `body` and stores it in THSM_AUDIT. */
-  readonly say: (subject: Subject, body: object) => Promise<Stored>;
+  readonly say: (subject: Subject, body: Written<NodeCleared | Rotated>) => Promise<Stored>;
   /** Signs a cluster event and stores it in THSM_KEY. */
   readonly announce: (event: ClusterEventFields) => Promise<Stored>;
 }
@@ -49,7 +51,14 @@ export async function withOperator<T>(
         reader,
         announce: (event) => publisher.publish(signClusterEvent(identity, event)),
         say: (subject, body) =>
-          publisher.publish(signMessage(identity, streamNames.audit, formatSubject(subject), body)),
+          publisher.publish(
+            signAs<NodeCleared | Rotated>(
+              identity,
+              streamNames.audit,
+              formatSubject(subject),
+              body,
+            ),
+          ),
       });
     } finally {
       publisher.close();

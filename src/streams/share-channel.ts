@@ -8,7 +8,7 @@ import type { IdentityKey } from "../identity/identity-key.js";
 import { parseJson, validated } from "../validation/validate.js";
 import { IsString, MaxLength } from "../validation/validators.js";
 import type { SealedShare } from "./wire/deals.js";
-import { assembleMessage, signMessage, type SignedMessage } from "./wire/envelope.js";
+import { assembleMessage, signAs, type SignedMessage } from "./wire/envelope.js";
 import { formatVersion, IsMessageHash, IsName, IsVersion } from "./wire/fields.js";
 import { requireAgreement, subjectOf, verifySender } from "./wire/open.js";
 import { allBeats, formatSubject, subSharesTo } from "./wire/subjects.js";
@@ -67,7 +67,7 @@ export function envelopeMessage(
   body: Omit<SentEnvelope, "version">,
 ): SignedMessage {
   const subject = formatSubject({ kind: "beat", node: body.node });
-  return signMessage(sender, "", subject, { version: formatVersion, ...body });
+  return signAs<SentEnvelope>(sender, "", subject, { version: formatVersion, ...body });
 }
 
 /** Passes on each authentic envelope of the attempt `joint`. The caller unsubscribes. */

@@ -49,7 +49,12 @@ describe("the gatherer of requests", () => {
           .rank(nodes)
           .slice(0, 2)
           .map((node) => nodes.indexOf(node));
-        return await together.publish(work, { kind: "sign", rid: key, attempt: 1, parties });
+        return await together.publish(work, {
+          kind: "sign",
+          rid: key,
+          attempt: 1,
+          parties,
+        } as unknown as RequestFields);
       });
     });
   }

@@ -78,8 +78,13 @@ describe("a client's outbox", () => {
     return left;
   }
   const types = (): (string | undefined)[] => stored.map((one) => readAuditEvent(one)?.type);
-  const opened = { type: "session-opened", token: "zones", application: "test" };
-  const failed = { type: "failure", key: history.key, code: "ERR_DEADLINE", reason: "late" };
+  const opened = { type: "session-opened" as const, token: "zones", application: "test" };
+  const failed = {
+    type: "failure" as const,
+    key: history.key,
+    code: "ERR_DEADLINE",
+    reason: "late",
+  };
 
   it("leaves what is not stored to the next process, which says it and closes the session", async () => {
     isSilent = true;

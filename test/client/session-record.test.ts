@@ -85,7 +85,7 @@ describe("a session's record", () => {
         for (const [index, asked] of record.requestAll(all, Date.now() + 60_000).entries()) {
           const { rid, key: failedKey } = all[index]!;
           const failed = {
-            type: "failure",
+            type: "failure" as const,
             rid,
             key: failedKey,
             code: "ERR_DEADLINE",

@@ -95,7 +95,9 @@ describe("the backlog of a journal with one message a day", () => {
       state: () => Promise.resolve({ created: day(1), first: 0, last: 0 }),
     };
     await reconcile({ node: "n1", cluster, journal, reader, outbox, isThorough: true } as never);
-    const { stored } = await outbox.append("THSM_SHARE", "share", { time: day(7) });
+    const { stored } = await outbox.append<{ time: string }>("THSM_SHARE", "share", {
+      time: day(7),
+    });
     await stored;
     await outbox.close();
     expect(await readBacklog(journal, marker, log)).to.include({ isMarkerLost: true });

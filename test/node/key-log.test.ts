@@ -133,7 +133,9 @@ describe("a node's key log", () => {
       beforeConfirming: () => log.sync(),
     });
     const say = (type: string): Promise<string> =>
-      outbox.append(streamNames.keys, subject, { type, time: a.time }).then(() => "said", codeOf);
+      outbox
+        .append<{ time: string; type: string }>(streamNames.keys, subject, { type, time: a.time })
+        .then(() => "said", codeOf);
     log.add(cluster, a);
     expect(await say("refreshed-confirmed")).to.equal("said");
     const written = await readFile(file(), "utf8");

@@ -24,7 +24,7 @@ describe("a node's outbox", () => {
       log: silentLogger,
     });
     const synced = await filesSyncedBy(dir, async () => {
-      const { stored } = await outbox.append(streamNames.audit, "audit", {
+      const { stored } = await outbox.append<{ time: string }>(streamNames.audit, "audit", {
         time: new Date().toISOString(),
       });
       await stored;
@@ -52,7 +52,7 @@ describe("a node's outbox", () => {
       wasRefused: (hash) => refused.has(hash),
     });
     const body = { time: new Date().toISOString() };
-    const { entry, stored } = await outbox.append(streamNames.keys, "key", body);
+    const { entry, stored } = await outbox.append<{ time: string }>(streamNames.keys, "key", body);
     await stored;
     refused.add(entry.message.hash);
     await outbox.publish(entry);
@@ -83,14 +83,16 @@ describe("a node's outbox", () => {
       const body = { time: new Date().toISOString() };
       // As many as a node publishes in half a day.
       const written = Promise.all(
-        Array.from({ length: 1000 }, () => outbox.append(streamNames.audit, "audit", body)),
+        Array.from({ length: 1000 }, () =>
+          outbox.append<{ time: string }>(streamNames.audit, "audit", body),
+        ),
       );
       // Otherwise new messages would hide a hung disk from the node's health check.
       expect(outbox.progress, "before the write").to.deep.equal({ isWaiting: true, done: 0 });
       await written;
       expect(outbox.progress).to.deep.equal({ isWaiting: false, done: 1000 });
       await (
-        await outbox.append(streamNames.shares, "share", body)
+        await outbox.append<{ time: string }>(streamNames.shares, "share", body)
       ).stored;
       expect(outbox.published).to.equal(0);
     } finally {

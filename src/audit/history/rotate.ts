@@ -14,6 +14,7 @@ import { infoOf, restoreLimits, shrink } from "../../streams/shrink.js";
 import { formatSubject, streamNames } from "../../streams/wire/subjects.js";
 import type { Operator } from "../../members/operator.js";
 import type { Cut } from "./cuts.js";
+import type { Written } from "../../streams/wire/written.js";
 
 /** The progress of a rotation. */
 export type RotationStep =
@@ -80,7 +81,13 @@ async function prepare(connection: NatsConnection, stream: RotatedStream): Promi
 async function record(operator: Operator, letGo: string[], manifest: string): Promise<number> {
   const { name, say } = operator;
   const subject = { kind: "operator-audit", operator: name } as const;
-  const body = { version: formatVersion, type: "rotated", operator: name, letGo, manifest };
+  const body: Written<Rotated, "time"> = {
+    version: formatVersion,
+    type: "rotated",
+    operator: name,
+    letGo,
+    manifest,
+  };
   const recorded = await findRecorded(operator, formatSubject(subject), body);
   if (recorded !== undefined) return recorded;
   return (await say(subject, { ...body, time: new Date().toISOString() })).seq;
@@ -90,7 +97,7 @@ async function record(operator: Operator, letGo: string[], manifest: string): Pr
 async function findRecorded(
   { cluster, reader }: Operator,
   subject: string,
-  { letGo, manifest }: Pick<Rotated, "letGo" | "manifest">,
+  { letGo, manifest }: Written<Pick<Rotated, "letGo" | "manifest">>,
 ): Promise<number | undefined> {
   const message = await reader.last(streamNames.audit, subject);
   if (message === undefined) return undefined;

@@ -11,9 +11,10 @@ import {
   maxEvidence,
   type BlameVerdict,
   type Misbehaviour,
+  type SigningResult,
 } from "../../streams/wire/audit-events.js";
 import { carry } from "../../streams/wire/carried.js";
-import { signMessage, type SignedMessage } from "../../streams/wire/envelope.js";
+import { signAs, type SignedMessage } from "../../streams/wire/envelope.js";
 import { cutReason, formatVersion } from "../../streams/wire/fields.js";
 import type { Publisher } from "../../streams/publish.js";
 import type { StreamReader } from "../../streams/read.js";
@@ -27,6 +28,7 @@ import {
 import type { Named } from "../../evidence/named.js";
 import type { IdentityLock } from "../identity-lock.js";
 import { Ledger, ledgerSubjects, readLedger } from "../../evidence/ledger.js";
+import type { Written, Fields } from "../../streams/wire/written.js";
 
 /** A client's accusation of a node. */
 export interface Charge {
@@ -227,7 +229,7 @@ export class BlameBook {
     const { node } = charge;
     try {
       const subject = formatSubject({ kind: "blame", client, node });
-      const message = signMessage(
+      const message = signAs<Misbehaviour>(
         this.#options.identity.require(),
         streamNames.audit,
         subject,
@@ -328,7 +330,7 @@ function named(charges: readonly Recent[]): Named {
     culprits: of("culprit"),
     suspects: of("suspect").filter((node) => !of("culprit").includes(node)),
     evidence: charges.flatMap(({ evidence }) => evidence),
-  };
+  } satisfies Fields<SigningResult>;
   return Object.fromEntries(
     Object.entries(lists).flatMap(([field, all]) =>
       all.length === 0 ? [] : [[field, [...new Set(all)].slice(0, maxEvidence)]],
@@ -336,7 +338,7 @@ function named(charges: readonly Recent[]): Named {
   );
 }
 
-function bodyOf(client: string, charge: Charge): object {
+function bodyOf(client: string, charge: Charge): Written<Misbehaviour> {
   const { node, verdict, code, text, party, key, rid, evidence, messages } = charge;
   const carried = messages.map(carry);
   const fits = carried.length > 0 && JSON.stringify(carried).length <= maxCarriedBytes;
@@ -351,8 +353,8 @@ function bodyOf(client: string, charge: Charge): object {
     party,
     key,
     rid,
-    ...(evidence.length > 0 ? { evidence } : {}),
-    ...(fits ? { messages: carried } : {}),
+    evidence: evidence.length > 0 ? evidence : undefined,
+    messages: fits ? carried : undefined,
     time: new Date().toISOString(),
   };
 }

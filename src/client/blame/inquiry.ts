@@ -17,12 +17,13 @@ import { judgeRoundMessages } from "../../evidence/round-messages.js";
 import { readRequest } from "../../streams/wire/open.js";
 import { ascending } from "../../util/threshold.js";
 import type { BlameBook } from "./blame-book.js";
+import type { RequestFields, RequestTerms } from "../signing/work.js";
 
 /** A signing run in which at least one share was invalid. */
 export interface Incident {
   readonly record: KeyRecord;
   /** The request fields that describe the inputs. The request for share proofs repeats them. */
-  readonly terms: Readonly<Record<string, unknown>>;
+  readonly terms: RequestTerms;
   /** The first attempt's request id. */
   readonly rid: string;
   readonly session: string;
@@ -41,7 +42,7 @@ export interface InquiryContext {
   readonly collector: Collector;
   readonly book: BlameBook;
   readonly publish: (
-    fields: { kind: "explain"; rid: string; attempt: number; of: string },
+    fields: RequestFields,
     deadlineMs: number,
   ) => { message: SignedMessage; stored: Promise<unknown> };
   readonly signal: AbortSignal;
@@ -212,7 +213,15 @@ class Inquiry {
     const expires = new Date(untilMs).toISOString();
     const take = (answer: Answer): void => this.#take(answer, parties);
     try {
-      const fields = { ...terms, kind: "explain", rid, parties, expires, attempt: 1, of } as const;
+      const fields: RequestFields = {
+        ...terms,
+        kind: "explain",
+        rid,
+        parties,
+        expires,
+        attempt: 1,
+        of,
+      };
       const { message, stored } = publish(fields, untilMs);
       this.#proofRequest = message;
       collector.expect(message, rid, take);

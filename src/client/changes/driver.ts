@@ -10,7 +10,7 @@ import { wasActivated, type DealingRecord } from "../../keys/dealing.js";
 import { nextEpoch } from "../../keys/epochs.js";
 import type { Change, KeyRecord } from "../../keys/key-record.js";
 import { testDigest } from "../../keys/policy.js";
-import { wireName, type ChangeKind } from "../../streams/wire/keys.js";
+import { wireName, type ChangeKind, type StepEvent } from "../../streams/wire/keys.js";
 import { fromHex } from "../../util/encoding.js";
 import { ascending } from "../../util/threshold.js";
 import type { Bus } from "../bus.js";
@@ -24,6 +24,8 @@ import type { Session } from "../session.js";
 import { backUp, removeBackup, type BackupOrder } from "./backup.js";
 import { waitFor } from "./waiting.js";
 import { roundTagsField } from "../keys/round-tags.js";
+import type { Written, Fields } from "../../streams/wire/written.js";
+import type { Proposal } from "../../streams/wire/key-event.js";
 
 export interface ChangeContext {
   readonly bus: Bus;
@@ -36,7 +38,7 @@ export interface ChangeContext {
 /** Where the new shares come from. Each `record` shows the key with the new dealing as its current one. */
 export interface ShareSource {
   /** The fields in which the new dealing differs from the current one. Absent if the request is the dealing. */
-  readonly dealing?: { readonly fields: object; readonly lifetimeMs: number };
+  readonly dealing?: { readonly fields: Fields<Proposal>; readonly lifetimeMs: number };
   /** Publishes what must be recorded before any party has a share. */
   readonly prepare?: (record: KeyRecord) => Promise<void>;
   readonly backup?: BackupOrder | undefined;
@@ -78,11 +80,16 @@ export class NoResponse extends ChangeFailed {
 }
 
 /** The fields that only some kinds of dealing have, and that the next one must not inherit. */
-const uninherited = Object.fromEntries(
-  ["redeal", "refresh", "joint", "purpose", "transcript", "verificationRoot", "public"].map(
-    (name) => [name, undefined],
-  ),
-);
+const uninherited = {
+  redeal: undefined,
+  refresh: undefined,
+  joint: undefined,
+  purpose: undefined,
+  transcript: undefined,
+  verificationRoot: undefined,
+  public: undefined,
+} satisfies { [Name in FieldOf<StepEvent<"deal">>]?: undefined };
+type FieldOf<Format> = Format extends unknown ? keyof Format : never;
 
 /** How many epoch numbers a dealing tries while other dealings take them first. */
 const maxEpochs = 5;
@@ -210,8 +217,9 @@ export class ChangeDriver<Kind extends ChangeKind> {
       // Publish again only if another dealing has just taken the epoch number.
       if (record === undefined || nextEpoch(record) === epoch) return;
       epoch = nextEpoch(record);
-      const { ...next } = Object.assign({}, record.proposal, uninherited, fields);
-      const body = {
+      const inherited: Written<Proposal> = record.proposal;
+      const next = { ...inherited, ...uninherited, ...fields };
+      const body: Written<Proposal & Pick<StepEvent<"deal">, "type">> = {
         ...next,
         ...roundTagsField(bus, next.algorithm),
         type: wireName(this.#kind, "deal"),
@@ -220,10 +228,12 @@ export class ChangeDriver<Kind extends ChangeKind> {
         epoch,
         client,
         // All nodes must accept, because the old shares will be erased. A joint dealing counts its receivers.
-        minimum: "minimum" in fields ? fields.minimum : next.parties.length,
+        minimum: fields.minimum ?? next.parties.length,
         ...validFor(lifetimeMs),
       };
-      this.#dealing = (await publishKeyEvent(bus, this.keyId, body)).hash;
+      // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- The kind selects both the type and the field that names the request.
+      const event = body as Written<StepEvent<"deal">>;
+      this.#dealing = (await publishKeyEvent(bus, this.keyId, event)).hash;
       await bus.keys.catchUp();
       if (this.change?.dealing !== undefined || this.change?.end !== undefined) return;
     }

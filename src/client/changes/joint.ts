@@ -2,7 +2,7 @@
 import { HsmError, reasonOf } from "../../errors.js";
 import { custodianSetFields } from "../../keys/backups.js";
 import { isBlank, type DealingRecord } from "../../keys/dealing.js";
-import { proposedNumbers } from "../../keys/group-key.js";
+import { proposedNumbers, type ProposedNumbers } from "../../keys/group-key.js";
 import { JointRound } from "../../keys/joint-round.js";
 import { recordedTerms } from "../../keys/joint.js";
 import type { JointRecord, KeyRecord } from "../../keys/key-record.js";
@@ -158,7 +158,7 @@ function requireNone(nodes: readonly string[], what: string): void {
   if (nodes.length > 0) throw new ChangeFailed(`${nodes.join(", ")} ${what}`);
 }
 
-function numbersOf(round: JointRound, joint: JointRecord, disputes: Disputes): object {
+function numbersOf(round: JointRound, joint: JointRecord, disputes: Disputes): ProposedNumbers {
   try {
     return proposedNumbers(round.next(joint));
   } catch (error) {

@@ -18,7 +18,7 @@ import {
 } from "../../scheme/index.js";
 import { formatVersion, maxInputs } from "../../streams/wire/fields.js";
 import { KeyProposed } from "../../streams/wire/key-attributes.js";
-import { requiringVersion } from "../../streams/wire/key-event.js";
+import { requiringVersion, type Proposal } from "../../streams/wire/key-event.js";
 import { validated } from "../../validation/validate.js";
 import { initialDecisions, requireShape } from "../keys/key-updates.js";
 import { hashes, type GenerateKeyOptions, type KeyAlgorithm, type KeyPolicy } from "../api.js";
@@ -26,6 +26,8 @@ import { dealingMs } from "../changes/share-delivery.js";
 import { validFor } from "../keys/decisions.js";
 import { limitsOf } from "./policy-limits.js";
 import { whyNeverGuarded } from "../../keys/guard-terms.js";
+import type { Written, Fields } from "../../streams/wire/written.js";
+import type { KeyEvent } from "../../streams/wire/keys.js";
 
 /**
  * The default policy of RSA keys. SHA-1, opaque payloads and raw blocks must be requested
@@ -197,7 +199,7 @@ export function proposalOf(
   options: NewKeyOptions,
   record: PublicRecord,
   parties: readonly string[],
-): object {
+): Written<KeyEvent<"proposed">> {
   const { clients, rate, zone, limits, ...policy } = fullPolicy(options);
   const requires = requirementsOf(options);
   return {
@@ -214,7 +216,7 @@ export function proposalOf(
     scheme: record.scheme,
     ...proposedNumbers(record),
     // An imported RSA key is identified by its scheme instead.
-    ...(options.isImported === true && record.algorithm !== "rsa" ? { imported: true } : {}),
+    imported: options.isImported === true && record.algorithm !== "rsa" ? true : undefined,
     threshold: record.threshold,
     parties,
     minimum: terms.minimum,
@@ -224,7 +226,9 @@ export function proposalOf(
     maxInputs: Math.min(policy.maxInputs, rate?.signatures ?? policy.maxInputs),
     proofs: policy.proofs,
     clients,
-    ...(limits === undefined ? { zone } : { limits }),
+    ...(limits === undefined
+      ? ({ zone } satisfies Fields<Proposal>)
+      : ({ limits } satisfies Fields<Proposal>)),
     rateLimit: rate?.signatures,
     ratePeriodSeconds: rate?.perSeconds,
     ...validFor(dealingMs(terms.enrollmentMs)),

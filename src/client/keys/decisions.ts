@@ -1,6 +1,6 @@
 /** @module Publishes a client's decisions about a key as signed events on THSM_KEY. */
 import { describeError } from "../../errors.js";
-import { signMessage, type SignedMessage } from "../../streams/wire/envelope.js";
+import { signAs, type SignedMessage } from "../../streams/wire/envelope.js";
 import { reasonAfter } from "../../streams/wire/erasures.js";
 import { cutReason, formatVersion } from "../../streams/wire/fields.js";
 import { later } from "../../keys/destruction.js";
@@ -14,6 +14,9 @@ import {
 import type { PublishLimits } from "../../streams/publish.js";
 import { keySubject, streamNames, type StreamName } from "../../streams/wire/subjects.js";
 import type { Bus } from "../bus.js";
+import type { Written } from "../../streams/wire/written.js";
+import type { SealedShare } from "../../streams/wire/deals.js";
+import type { TokenObjectEvent } from "../../streams/wire/objects.js";
 
 /** A key, and the hash of the message that a decision refers to: a proposal, or a redeal or refresh request. */
 export type DecidedKey = Pick<KeyRecord, "keyId" | "hash"> & Partial<Pick<KeyRecord, "keptAt">>;
@@ -24,29 +27,36 @@ type Decided<T> = T extends unknown
 /** The events that a client can publish about an existing key, without their common fields. */
 export type Decision = Decided<Exclude<KeyEvent, StepEvent<"deal" | "request"> | { node: string }>>;
 
+type ClientKeyEvent = Exclude<KeyEvent, { node: string }>;
+type ClientMessage = ClientKeyEvent | TokenObjectEvent | SealedShare;
+
 /** Signs and publishes a message. Returns its hash once it is stored. */
 export async function publishSigned(
   bus: Bus,
   stream: StreamName,
   subject: string,
-  body: object,
+  body: Written<ClientMessage>,
   options?: PublishLimits,
 ): Promise<string> {
-  const message = signMessage(bus.identity.require(), stream, subject, body);
+  const message = signAs<ClientMessage>(bus.identity.require(), stream, subject, body);
   await bus.publisher.publish(message, options);
   return message.hash;
 }
 
 /** Signs an event of a key's life cycle. */
-export function signKeyEvent(bus: Bus, keyId: string, body: object): SignedMessage {
-  return signMessage(bus.identity.require(), streamNames.keys, keySubject(keyId), body);
+export function signKeyEvent(
+  bus: Bus,
+  keyId: string,
+  body: Written<ClientKeyEvent>,
+): SignedMessage {
+  return signAs<ClientKeyEvent>(bus.identity.require(), streamNames.keys, keySubject(keyId), body);
 }
 
 /** Publishes a request or a dealing. Returns the message once it is stored. */
 export async function publishKeyEvent(
   bus: Bus,
   keyId: string,
-  body: object,
+  body: Written<ClientKeyEvent>,
 ): Promise<SignedMessage> {
   const message = signKeyEvent(bus, keyId, body);
   await bus.publisher.publish(message);
@@ -67,7 +77,7 @@ export async function publishDecision(
   event: Decision,
   options?: PublishLimits,
 ): Promise<void> {
-  const body = {
+  const body: Written<ClientKeyEvent> = {
     version: formatVersion,
     key: keyId,
     client,

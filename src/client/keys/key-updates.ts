@@ -10,6 +10,8 @@ import { validated } from "../../validation/validate.js";
 import type { CallOptions, KeyBond, KeyHalf, Names } from "../api.js";
 import type { Bus } from "../bus.js";
 import { publishDecision, type DecidedKey, type Decision } from "./decisions.js";
+import type { Fields } from "../../streams/wire/written.js";
+import type { Relabelling } from "../../streams/wire/key-attributes.js";
 
 /** The decisions to publish before a key is activated, so that no application sees the key without them. */
 export function initialDecisions(names: Names | undefined, bond: KeyBond | undefined): Decision[] {
@@ -85,7 +87,7 @@ export function relabelling(
 
 export function textsOf({ label, id }: Names): { label?: string; id?: string } {
   return {
-    ...(label === undefined ? {} : { label }),
-    ...(id === undefined ? {} : { id: toHex(id) }),
+    ...(label === undefined ? {} : ({ label } satisfies Fields<Relabelling>)),
+    ...(id === undefined ? {} : ({ id: toHex(id) } satisfies Fields<Relabelling>)),
   };
 }

@@ -2,6 +2,8 @@
 import { HsmError } from "../../errors.js";
 import { carry, unpack } from "../../streams/wire/carried.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
+import type { SigningResult } from "../../streams/wire/audit-events.js";
+import type { SessionEventFields } from "../signing/session-chain.js";
 
 /** The state of an open session. */
 export interface SessionHead {
@@ -13,10 +15,7 @@ export interface SessionHead {
   readonly unsaid: readonly PendingResult[];
 }
 
-export interface PendingResult {
-  readonly type: "result";
-  readonly rid: string;
-}
+export type PendingResult = SessionEventFields<SigningResult>;
 
 export type Line =
   | { readonly message: SignedMessage }

@@ -13,7 +13,7 @@ import { readAuditEvent, readRequests, verifySender } from "../../streams/wire/o
 import type { StreamReader } from "../../streams/read.js";
 import { formatSubject, parseSubject, streamNames } from "../../streams/wire/subjects.js";
 import type { IdentityLock } from "../identity-lock.js";
-import { SessionChain } from "../signing/session-chain.js";
+import { SessionChain, type SessionEventFields } from "../signing/session-chain.js";
 import { parseLine, type Line, type SessionHead, type PendingResult } from "./lines.js";
 import type { ClientOutbox } from "./outbox.js";
 
@@ -268,7 +268,7 @@ export class OrphanedFiles {
     if (!newest.isEnd) {
       const chain = new SessionChain(client, session, { n: newest.n, hash: newest.event.hash });
       const key = identity.require();
-      const events = [...unsaid, { type: "session-closed", requests }];
+      const events: SessionEventFields[] = [...unsaid, { type: "session-closed", requests }];
       await Promise.all(events.map((event) => outbox.enqueue(chain.sign(key, event))));
     }
     outbox.release(session);

@@ -23,6 +23,7 @@ import { validFor } from "../keys/decisions.js";
 import { mayLogIn } from "../../identity/membership.js";
 import { jointSchemeOf, usualThreshold } from "../../scheme/party-schemes.js";
 import { thresholdKeyOf } from "../../keys/threshold-key.js";
+import type { Written, Fields } from "../../streams/wire/written.js";
 
 /** The terms of a request. */
 interface RedealTerms {
@@ -243,7 +244,7 @@ export function requestBody(
   lifetimeMs: number,
 ): RedealRequest {
   const { keyId, base, nodes, threshold, lost, custodians, clients, restores, sealingKey } = terms;
-  const body = {
+  const body: Written<RedealProposed, "sealingKey"> = {
     version: formatVersion,
     type: "redeal-proposed",
     key: keyId,
@@ -251,28 +252,34 @@ export function requestBody(
     proposal: base,
     threshold,
     parties: nodes,
-    identities: nodes.map((node) => cluster.find("node", node)?.identity.text),
-    ...(lost.length === 0 ? {} : { lost }),
+    identities: nodes.map((node) => cluster.find("node", node)?.identity.text ?? ""),
+    ...(lost.length === 0 ? {} : ({ lost } satisfies Fields<RedealWished>)),
     reason,
-    ...(sealingKey === undefined ? {} : { sealingKey }),
+    ...(sealingKey === undefined ? {} : ({ sealingKey } satisfies Fields<RedealWished>)),
     ...validFor(lifetimeMs),
   };
   const extras = {
     ...(custodians === undefined ? {} : custodianSetFields(custodians)),
-    ...(clients === undefined ? {} : { clients }),
-    ...(restores === undefined ? {} : { restores }),
+    ...(clients === undefined ? {} : ({ clients } satisfies Fields<RedealWished>)),
+    ...(restores === undefined ? {} : ({ restores } satisfies Fields<RedealWished>)),
   };
   if (sealingKey === undefined) {
     const { survivors } = terms;
     const absent = terms.absent?.length === 0 ? undefined : terms.absent;
-    const resharing = { ...body, ...extras, absent, survivors, type: "reshare-proposed" };
+    const resharing: Written<ReshareProposed> = {
+      ...body,
+      ...extras,
+      absent,
+      survivors,
+      type: "reshare-proposed",
+    };
     return validated(ReshareProposed, resharing, "ERR_INVALID_ARGUMENT");
   }
   return Object.keys(extras).length === 0
     ? validated(RedealProposed, body, "ERR_INVALID_ARGUMENT")
     : validated(
         RedealWished,
-        { ...body, ...extras, type: "redeal-wished" },
+        { ...body, ...extras, sealingKey, type: "redeal-wished" } satisfies Written<RedealWished>,
         "ERR_INVALID_ARGUMENT",
       );
 }

@@ -24,6 +24,8 @@ import { timerMs } from "../deadline.js";
 import { Redealers, type Redealer } from "../dealer/redealer.js";
 import { signKeyEvent } from "../keys/decisions.js";
 import { requestBody, type RedealPlan } from "./plan.js";
+import type { Fields } from "../../streams/wire/written.js";
+import type { Proposal } from "../../streams/wire/key-event.js";
 
 export type RunOptions = Omit<RedealOptions, "wishes">;
 
@@ -158,7 +160,8 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
     const { context, signal } = this;
     const failure = await driver.run(async () => {
       const dealt = await dealer.redeal(driver.keyId, parties.length, threshold, signal);
-      const terms = { threshold, parties, ...(clients === undefined ? {} : { clients }) };
+      const terms: Fields<Proposal> =
+        clients === undefined ? { threshold, parties } : { threshold, parties, clients };
       const fields = { ...proposedNumbers(dealt), ...terms };
       return {
         ...sharesFromDealer(context.bus, dealer, { enrollmentMs, backup }, signal),

@@ -4,7 +4,7 @@
  */
 import { HsmError, reasonOf } from "../../errors.js";
 import { fromBase64url } from "../../util/encoding.js";
-import { proposedNumbers } from "../../keys/group-key.js";
+import { proposedNumbers, type ProposedNumbers } from "../../keys/group-key.js";
 import type { DealingRecord } from "../../keys/dealing.js";
 import { redealsOf, type KeyRecord, type RefreshRecord } from "../../keys/key-record.js";
 import { isExpired } from "../../keys/redeal.js";
@@ -55,7 +55,7 @@ export function nextNumbers(
   record: KeyRecord,
   key: ThresholdKey,
   dealt: RefreshRecord["dealt"],
-): object {
+): ProposedNumbers {
   const refresh = schemeOf(record.proposal)?.refresh;
   if (refresh === undefined) {
     throw new HsmError(

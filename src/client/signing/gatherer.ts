@@ -131,7 +131,7 @@ export class Gatherer {
  */
 function groupOf({ record, deadlineMs }: Work, fields: RequestFields): string {
   const timeout = Math.floor(Math.log2(deadlineMs - Date.now()));
-  return [record.proposal.scheme, timeout, record.dealing.parties, fields["parties"]].join(" ");
+  return [record.proposal.scheme, timeout, record.dealing.parties, fields.parties].join(" ");
 }
 
 function fit(works: readonly Work[]): boolean {

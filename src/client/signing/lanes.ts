@@ -22,6 +22,8 @@ import { Gatherer } from "./gatherer.js";
 import { track, type PublishedRequest, type SessionRecord } from "./session-record.js";
 import { SigningRun } from "./signing-run.js";
 import type { Outcome, RequestFields, RunContext, Work } from "./work.js";
+import type { SigningResult } from "../../streams/wire/audit-events.js";
+import type { SessionEventFields } from "./session-chain.js";
 
 /** Keeps a request within the message size limit of every stream, and its evidence small enough to publish. */
 const batchBytes = 12 * 1024;
@@ -217,8 +219,8 @@ export class Lanes {
           subjects,
         );
       }
-      const result = {
-        type: "result" as const,
+      const result: SessionEventFields<SigningResult> = {
+        type: "result",
         rid: outcome.rid,
         ...head,
         quorum: outcome.quorum,
@@ -226,7 +228,7 @@ export class Lanes {
         elapsedMs: outcome.elapsedMs,
       };
       const { incident } = run;
-      const full = (): object => ({ ...result, ...bus.book.namedOver(rids) });
+      const full = (): SessionEventFields => ({ ...result, ...bus.book.namedOver(rids) });
       // Write the result to the outbox before any signature is returned.
       if (incident === undefined) {
         this.#releaseSlots(run, asked, deadlineMs);
@@ -243,7 +245,13 @@ export class Lanes {
     } catch (error) {
       const code = error instanceof HsmError ? error.code : "ERR_INTERNAL";
       const reason = cutReason(reasonOf(error));
-      const failed = { type: "failure", rid: run.rid, key: record.keyId, code, reason };
+      const failed: SessionEventFields = {
+        type: "failure",
+        rid: run.rid,
+        key: record.keyId,
+        code,
+        reason,
+      };
       // Record the failure only if the request is, or may be, on its stream.
       const recorded = asked[0]?.isTaken.then(
         (isTaken) => isTaken && this.#auditTrail.appendInBackground(failed),

@@ -3,16 +3,24 @@
  */
 import { describeError, HsmError } from "../../errors.js";
 import { unacknowledgedText } from "../../streams/refusals.js";
-import { signMessage, type SignedMessage } from "../../streams/wire/envelope.js";
+import { signAs, type SignedMessage } from "../../streams/wire/envelope.js";
 import { formatVersion } from "../../streams/wire/fields.js";
-import { joinParts, mapParts, partOf, type NonEmpty } from "../../streams/wire/parts.js";
+import {
+  joinParts,
+  mapParts,
+  partOf,
+  type NonEmpty,
+  type Joined,
+} from "../../streams/wire/parts.js";
 import { formatSubject, streamNames } from "../../streams/wire/subjects.js";
 import type { Bus } from "../bus.js";
 import type { PendingResult } from "../outbox/lines.js";
 import { Slots, type Slot } from "./slots.js";
-import { SessionChain } from "./session-chain.js";
+import { SessionChain, type SessionEventFields } from "./session-chain.js";
 import { atMost, within } from "../deadline.js";
 import type { RequestFields } from "./work.js";
+import type { Written } from "../../streams/wire/written.js";
+import type { SignRequest } from "../../streams/wire/requests.js";
 
 export interface PublishedRequest {
   readonly message: SignedMessage;
@@ -67,7 +75,7 @@ export class SessionRecord {
     this.#session = session;
     this.#chain = new SessionChain(client, session);
     const shown = application.slice(0, 200);
-    const opened = { type: "session-opened", token, application: shown };
+    const opened: SessionEventFields = { type: "session-opened", token, application: shown };
     const event = this.#chain.sign(bus.identity.require(), opened);
     this.#head = { event, requests: 0, unsaid: [] };
     bus.outbox.hold(session, this.#head);
@@ -104,10 +112,14 @@ export class SessionRecord {
     if (first === undefined || slot === undefined)
       return all.map((fields) => this.request(fields, deadlineMs));
     const expires = all
-      .map((fields) => String(fields["expires"]))
+      .map((fields) => fields.expires)
       .toSorted()
       .at(-1);
-    const whole = this.#request([{ ...first, expires }, ...rest], slot, deadlineMs);
+    const whole = this.#request(
+      [{ ...first, expires: expires ?? first.expires }, ...rest],
+      slot,
+      deadlineMs,
+    );
     let holders = all.length;
     // A node answers all parts at once, so the last part knows which nodes may still answer.
     const leave: PublishedRequest["leave"] = (silence) => {
@@ -125,7 +137,7 @@ export class SessionRecord {
     const spot = slot === undefined ? { rid: parts[0].rid } : { seat: slot.number };
     const subject = formatSubject({ kind: "request", client, session, ...spot });
     const seq = this.#free.at(-1)?.seq ?? this.#requests + 1;
-    const bodies = mapParts(parts, ({ kind, rid, ...rest }) => ({
+    const bodies = mapParts(parts, ({ kind, rid, ...rest }): Written<SignRequest> => ({
       version: formatVersion,
       // The order of the fields puts those first that a human reader looks for.
       kind,
@@ -136,7 +148,12 @@ export class SessionRecord {
       ...rest,
     }));
     const body = parts.length === 1 ? bodies[0] : joinParts("request", bodies);
-    const message = signMessage(this.#bus.identity.require(), streamNames.requests, subject, body);
+    const message = signAs<SignRequest | Joined>(
+      this.#bus.identity.require(),
+      streamNames.requests,
+      subject,
+      body,
+    );
     // Use up the number only after signing has succeeded.
     if (this.#free.pop() === undefined) this.#requests = seq;
     const publication = this.#publish({ seq, message, parts }, deadlineMs);
@@ -184,7 +201,7 @@ export class SessionRecord {
    * Records an event. Resolves once it is in the outbox, which publishes it in the background.
    * @throws HsmError `ERR_NOT_LOGGED_IN`
    */
-  async append(event: object): Promise<void> {
+  async append(event: SessionEventFields): Promise<void> {
     const { outbox, identity, log } = this.#bus;
     if (outbox.isFull) {
       // The event has no number yet, so dropping it leaves no gap in the chain.
@@ -209,7 +226,7 @@ export class SessionRecord {
   }
 
   /** Records an event without waiting. The event replaces the preliminary result, if one is given. */
-  appendInBackground(event: object, preliminary?: PendingResult): void {
+  appendInBackground(event: SessionEventFields, preliminary?: PendingResult): void {
     if (preliminary !== undefined) {
       this.#head.unsaid = this.#head.unsaid.filter((one) => one !== preliminary);
     }
@@ -229,7 +246,7 @@ export class SessionRecord {
     const session = this.#session;
     let end;
     try {
-      const closed = { type: "session-closed", requests: this.#requests };
+      const closed: SessionEventFields = { type: "session-closed", requests: this.#requests };
       end = this.#chain.sign(identity.require(), closed);
     } catch (error) {
       log.warn(
@@ -261,7 +278,7 @@ export class SessionRecord {
           this.appendInBackground({
             type: "failure",
             rid: fields.rid,
-            key: fields["key"],
+            key: fields.key,
             code: "ERR_BROKER",
             reason,
           });

@@ -40,7 +40,14 @@ import {
   type AttemptStrategy,
   type SentAttempt,
 } from "./attempt-strategies.js";
-import type { Outcome, RequestFields, RunContext, SentRequest, Work } from "./work.js";
+import type {
+  Outcome,
+  RequestFields,
+  RunContext,
+  SentRequest,
+  Work,
+  RequestTerms,
+} from "./work.js";
 import { prepareInBackground } from "./background.js";
 
 const tickMs = 50;
@@ -226,7 +233,7 @@ export class SigningRun {
       );
     }
     const expiresMs = Math.min(deadlineMs, Date.now() + lifetimeMs);
-    const fields = {
+    const fields: RequestFields = {
       ...this.#terms(),
       kind,
       rid,
@@ -285,7 +292,7 @@ export class SigningRun {
   }
 
   /** The fields that describe the inputs, which are the same in every request of the run. */
-  #terms(): Readonly<Record<string, unknown>> {
+  #terms(): RequestTerms {
     const { record, encoding, hash, inputs, preimages, salts } = this.#work;
     return {
       key: record.keyId,

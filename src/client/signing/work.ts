@@ -4,10 +4,11 @@ import type { Logger } from "../../log.js";
 import type { Combined, ThresholdKey } from "../../scheme/index.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import type { RequestKind } from "../../streams/wire/requests.js";
+import type { RequestKind, SignRequest } from "../../streams/wire/requests.js";
 import type { BlameBook } from "../blame/blame-book.js";
 import type { Collector } from "./collector.js";
 import type { NodeHealth } from "./node-health.js";
+import type { Written } from "../../streams/wire/written.js";
 
 /** What to sign, ready to be put in a request. */
 export interface Work {
@@ -26,13 +27,13 @@ export interface Work {
 }
 
 /** The fields of a request, without those that the session adds. */
-export interface RequestFields extends Readonly<Record<string, unknown>> {
-  readonly kind: RequestKind;
-  readonly rid: string;
-  readonly attempt: number;
-  /** The request that this one repeats. */
-  readonly of?: string | undefined;
-}
+export type RequestFields = Written<SignRequest, "version" | "client" | "session" | "seq">;
+
+/** The fields that describe the key and the inputs. */
+export type RequestTerms = Omit<
+  RequestFields,
+  "kind" | "rid" | "parties" | "expires" | "attempt" | "of"
+>;
 
 /** What a run needs of its session. */
 export interface RunContext {

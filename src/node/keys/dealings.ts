@@ -77,7 +77,7 @@ export class Dealings {
     }
     // Published before the key can sign, or after an upgrade.
     if (entry.record.proposal.zone !== undefined && !entry.hasPublished("enforce-zone")) {
-      await this.#events.publish(entry, "enforce-zone");
+      await this.#events.publish(entry, "enforce-zone", {});
       return true;
     }
     if (!entry.hasPublished("accept")) return await this.#accept(entry);

@@ -5,10 +5,12 @@ import { cutReason, formatVersion } from "../../streams/wire/fields.js";
 import type { ErasureClosed, ErasureScheduled } from "../../streams/wire/erasures.js";
 import type { RefreshedRejected } from "../../streams/wire/refreshes.js";
 import { formatSubject, streamNames } from "../../streams/wire/subjects.js";
-import { wireName, type KeyEvent } from "../../streams/wire/keys.js";
+import { wireName, type KeyEvent, type StepEvent } from "../../streams/wire/keys.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { NodeOutbox } from "../storage/outbox.js";
 import { protocolOf, type PartyStep } from "../../keys/dealing.js";
+import type { Written, Unchained } from "../../streams/wire/written.js";
+import type { PartyEvent } from "../../streams/wire/key-event.js";
 
 export interface KeyEventPublisherOptions {
   readonly node: string;
@@ -21,6 +23,10 @@ export interface KeyEventPublisherOptions {
 /** The events that a node publishes without a party index. */
 type NodeStep = Exclude<Extract<KeyEvent, { node: string }>, { party: number }>["type"];
 
+/** The fields of an event that the publisher does not add. `type` keeps this from being `{}`, which would allow any field. */
+type OwnFields<Event> = Written<Event, keyof PartyEvent | "type"> & { readonly type?: never };
+type NodeKeyEvent = Omit<PartyEvent, "party"> & Partial<Pick<PartyEvent, "party">>;
+
 export class KeyEventPublisher {
   readonly #options: KeyEventPublisherOptions;
 
@@ -29,18 +35,27 @@ export class KeyEventPublisher {
   }
 
   /** Resolves when the event is in the journal, which ensures its publication even after a crash. */
-  async publish(entry: KeyEntry, step: PartyStep, fields: object = {}): Promise<void> {
+  async publish<Step extends PartyStep>(
+    entry: KeyEntry,
+    step: Step,
+    fields: OwnFields<StepEvent<Step>>,
+  ): Promise<void> {
     const { keyId, dealing } = entry.record;
     // A release that skips the later kind of change must also skip the receipt for the share that it replaced.
     const kinds = [protocolOf(dealing, step), "holds" in fields ? "joint" : dealing.retiredBy];
     const kind = (["joint", "refresh", "redeal"] as const).find((one) => kinds.includes(one));
     const type = wireName(kind ?? "generation", step);
-    await this.#append(keyId, dealing.hash, { type, ...fields }, entry.party);
+    await this.#append(keyId, dealing.hash, Object.assign({ type }, fields), entry.party);
   }
 
   /** As `publish`, for a step of the redeal or refresh request with this hash. */
-  async publishStep(step: NodeStep, keyId: string, hash: string, more: object = {}): Promise<void> {
-    await this.#append(keyId, hash, { type: step, ...more });
+  async publishStep<Type extends NodeStep>(
+    step: Type,
+    keyId: string,
+    hash: string,
+    more: OwnFields<KeyEvent<Type>>,
+  ): Promise<void> {
+    await this.#append(keyId, hash, Object.assign({ type: step }, more));
   }
 
   /** Reports once that this node keeps shares of the key. */
@@ -55,13 +70,21 @@ export class KeyEventPublisher {
   async #append(
     key: string,
     proposal: string,
-    event: { readonly type: string },
+    event: Pick<KeyEvent, "type">,
     party?: number,
   ): Promise<void> {
     const { node, outbox, directory, now, log } = this.#options;
     const time = new Date(now()).toISOString();
-    const body = { version: formatVersion, key, node, party, proposal, ...event, time };
-    const { entry } = await outbox.append(
+    const body: Unchained<NodeKeyEvent> = {
+      version: formatVersion,
+      key,
+      node,
+      party,
+      proposal,
+      ...event,
+      time,
+    };
+    const { entry } = await outbox.append<NodeKeyEvent>(
       streamNames.keys,
       formatSubject({ kind: "key", key }),
       body,
@@ -86,8 +109,11 @@ export class KeyEventPublisher {
   }
 }
 
-function complaintIn(error: HsmError): Pick<RefreshedRejected, "missing" | "wrong"> {
+function complaintIn(error: HsmError): Written<Pick<RefreshedRejected, "missing" | "wrong">> {
   if (!(error instanceof PieceError)) return {};
   const [missing, wrong] = [[...error.missing], [...error.wrong]];
-  return { ...(missing.length === 0 ? {} : { missing }), ...(wrong.length === 0 ? {} : { wrong }) };
+  return {
+    missing: missing.length === 0 ? undefined : missing,
+    wrong: wrong.length === 0 ? undefined : wrong,
+  };
 }

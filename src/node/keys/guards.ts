@@ -24,6 +24,8 @@ import type { KeyDirectory } from "./key-directory.js";
 import type { KeyLog } from "./key-log.js";
 import { hides } from "./state-code.js";
 import { countEveryMs, isCurrent, longestCountMs, saveEveryMs, type WaitOptions } from "./waits.js";
+import type { Fields } from "../../streams/wire/written.js";
+import type { GuardContinued } from "../../streams/wire/guards.js";
 
 export interface GuardsOptions extends KeyEventPublisherOptions, WaitOptions {
   readonly cluster: Pick<Cluster, "name" | "find" | "roster">;
@@ -360,7 +362,7 @@ export class Guards {
     type: StepEvent<"receipt">["type"],
     key: string,
     { id, hash }: Pick<GuardRecord, "id" | "hash">,
-    more: object = {},
+    more: Fields<Pick<GuardContinued, "vetoes">> = {},
   ): Promise<void> {
     if (!this.#options.directory.hasPublished(type, hash))
       await this.#events.publishStep(type, key, hash, { statement: id, ...more });

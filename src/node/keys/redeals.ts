@@ -277,7 +277,7 @@ export class Redeals {
   async #publishOnce(step: RedealStep, keyId: string, hash: string): Promise<void> {
     const name = `${hash} ${step}`;
     if (this.#published.has(name) || this.#options.directory.hasPublished(step, hash)) return;
-    await this.#events.publishStep(step, keyId, hash);
+    await this.#events.publishStep(step, keyId, hash, {});
     this.#published.add(name);
   }
 

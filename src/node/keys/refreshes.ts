@@ -163,8 +163,7 @@ export class Refreshes {
       { event: "no-part-in-a-refresh", key: keyId, reason },
       "refresh refused",
     );
-    const fields = { reason: cutReason(reason) };
-    await this.#events.publishStep("refresh-refused", keyId, hash, fields);
+    await this.#events.publishStep("refresh-refused", keyId, hash, { reason: cutReason(reason) });
   }
 
   async #step(record: KeyRecord, refresh: RefreshRecord, resends: boolean): Promise<void> {

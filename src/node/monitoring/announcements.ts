@@ -9,6 +9,8 @@ import type { Health } from "./health.js";
 import type { IgnoredMessages } from "./ignored.js";
 import type { NodeOutbox, JournaledMessage } from "../storage/outbox.js";
 import { HeartbeatSender, type HeartbeatState, type HeartbeatSenderOptions } from "./heartbeats.js";
+import type { Unchained, Fields } from "../../streams/wire/written.js";
+import type { Heartbeat } from "../../streams/wire/beats.js";
 
 export interface AnnouncementOptions extends HeartbeatSenderOptions {
   readonly outbox: NodeOutbox;
@@ -109,8 +111,11 @@ export class Announcements {
 }
 
 function stateOf({ queued, activeKeys, software, signed, halted }: NodeSnapshot): HeartbeatState {
-  return { queued, activeKeys, software, signed, ...(halted === undefined ? {} : { halted }) };
+  return {
+    queued,
+    activeKeys,
+    software,
+    signed,
+    ...(halted === undefined ? {} : ({ halted } satisfies Fields<Heartbeat>)),
+  };
 }
-
-/** The journal adds the hash chain's fields. */
-type Unchained<T extends { n: number; prev: string }> = Omit<T, "n" | "prev">;

@@ -1,7 +1,12 @@
 /** @module This node's report on itself: the shares that it can use, its faults, and a digest of its cluster.toml. */
 import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
-import { mostGrants, type NodeHealthReport, type ShareCause } from "../../streams/wire/beats.js";
+import {
+  mostGrants,
+  type NodeHealthReport,
+  type ShareCause,
+  type NodeReport,
+} from "../../streams/wire/beats.js";
 import { clusterDigest, grantsOf } from "../../streams/wire/cluster-digest.js";
 import { overdueCertificate } from "../../streams/renewals.js";
 import { streamNames } from "../../streams/wire/subjects.js";
@@ -26,6 +31,7 @@ import { confirmCommand } from "../../approvals/requests.js";
 import type { Denials } from "./denials.js";
 import type { PathWatch } from "./path-watch.js";
 import type { SealWatch } from "./seal-watch.js";
+import type { Fields } from "../../streams/wire/written.js";
 
 /** How often the node checks itself. */
 export const checkMs = 5000;
@@ -69,7 +75,7 @@ export class Health {
     return {
       ...membersReport(this.#parts.cluster),
       lifetimeMs: this.#parts.maxRequestLifetimeMs,
-      ...(lag === undefined ? {} : { lag }),
+      ...(lag === undefined ? {} : ({ lag } satisfies Fields<NodeReport>)),
       ...this.#gaps.gaps,
       faults: this.faults.slice(0, mostFaults).map(formatFault),
     };
@@ -187,8 +193,10 @@ function membersReport(cluster: Cluster): Pick<NodeHealthReport, "cluster" | "ro
   const [grants, { roster }] = [grantsOf(cluster), cluster];
   return {
     cluster: clusterDigest(cluster),
-    ...(roster === undefined ? {} : { roster: `${roster.version} ${roster.hash}` }),
-    ...(grants.length > mostGrants ? {} : { grants }),
+    ...(roster === undefined
+      ? {}
+      : ({ roster: `${roster.version} ${roster.hash}` } satisfies Fields<NodeReport>)),
+    ...(grants.length > mostGrants ? {} : ({ grants } satisfies Fields<NodeReport>)),
   };
 }
 

@@ -9,7 +9,7 @@ import type {
   CapabilityAnnouncement,
   NodeHealthReport,
 } from "../../streams/wire/beats.js";
-import { signMessage, type SignedMessage } from "../../streams/wire/envelope.js";
+import { signAs, type SignedMessage } from "../../streams/wire/envelope.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import { formatSubject } from "../../streams/wire/subjects.js";
 import { messageHeaders } from "../../streams/headers.js";
@@ -65,7 +65,7 @@ export class HeartbeatSender {
 
   #signAndSend(body: Heartbeat | CapabilityAnnouncement | NodeReport): SignedMessage {
     const { node, key } = this.#options;
-    const message = signMessage(key, "", formatSubject({ kind: "beat", node }), body);
+    const message = signAs<typeof body>(key, "", formatSubject({ kind: "beat", node }), body);
     this.send(message);
     return message;
   }

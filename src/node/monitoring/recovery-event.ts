@@ -2,6 +2,8 @@
 import { cutReason, formatVersion } from "../../streams/wire/fields.js";
 import { formatSubject, streamNames } from "../../streams/wire/subjects.js";
 import type { NodeOutbox } from "../storage/outbox.js";
+import type { Unchained } from "../../streams/wire/written.js";
+import type { NodeRecovered } from "../../streams/wire/audit-events.js";
 
 interface Sender {
   readonly node: string;
@@ -15,7 +17,7 @@ export async function publishRecovery(
   reason: string,
 ): Promise<void> {
   const time = new Date(now()).toISOString();
-  const event = {
+  const event: Unchained<NodeRecovered> = {
     version: formatVersion,
     node,
     time,

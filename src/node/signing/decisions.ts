@@ -19,6 +19,7 @@ import type { RateLimits } from "./rate-limits.js";
 import { signWithRound, type SignedWithRound } from "./round-signing.js";
 import type { Rounds } from "./rounds.js";
 import type { RoundPlace } from "./shared-round.js";
+import type { Fields } from "../../streams/wire/written.js";
 
 export interface DecisionOptions {
   readonly cluster: Cluster;
@@ -135,8 +136,12 @@ export class Decision {
     return {
       kind: request.kind === "explain" ? "explanation" : "shares",
       shares: signed.shares.map((share) => toBase64url(share)),
-      ...(thresholdKey.wordsOf === undefined ? {} : { heard: signed.heard.map(receiptOf) }),
-      ...(isProven ? { proofs: signed.proofs.map((one) => toBase64url(one)) } : {}),
+      ...(thresholdKey.wordsOf === undefined
+        ? {}
+        : ({ heard: signed.heard.map(receiptOf) } satisfies Fields<ShareMessage>)),
+      ...(isProven
+        ? ({ proofs: signed.proofs.map((one) => toBase64url(one)) } satisfies Fields<ShareMessage>)
+        : {}),
     };
   }
 
@@ -201,7 +206,7 @@ export class Decision {
       kind: "refusal",
       code,
       reason: cutReason(text),
-      ...(missing.length === 0 ? {} : { missing: [...missing] }),
+      ...(missing.length === 0 ? {} : ({ missing: [...missing] } satisfies Fields<ShareMessage>)),
     };
   }
 }

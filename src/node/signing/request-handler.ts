@@ -11,6 +11,7 @@ import {
   mapParts,
   splitParts,
   type NonEmpty,
+  type Joined,
 } from "../../streams/wire/parts.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
@@ -25,6 +26,7 @@ import { readEntry } from "../../streams/journal-segments.js";
 import type { KeyDirectory, KeyEntry } from "../keys/key-directory.js";
 import type { NodeOutbox, JournaledMessage } from "../storage/outbox.js";
 import { SharedRound } from "./shared-round.js";
+import type { Unchained } from "../../streams/wire/written.js";
 
 const retryMs = 1000;
 
@@ -223,15 +225,22 @@ export class RequestHandler {
     await Promise.all(decisions.map((decision) => decision.compute(isNew)));
     await guard.settled();
     const time = new Date(this.#options.now()).toISOString();
-    const bodies = mapParts([one, ...others], (decision) => ({
-      ...this.#bodyOf(decision),
-      ...(round && { part: parts.findIndex(({ body }) => body === decision.request) }),
-      request: message.hash,
-      reqSeq: message.seq,
-      time,
-    }));
+    const bodies = mapParts(
+      [one, ...others],
+      (decision): Unchained<ShareMessage & { part?: number }> => ({
+        ...this.#bodyOf(decision),
+        part: round && parts.findIndex(({ body }) => body === decision.request),
+        request: message.hash,
+        reqSeq: message.seq,
+        time,
+      }),
+    );
     const body = round === undefined ? bodies[0] : { ...joinParts("answer", bodies), time };
-    return await outbox.append(streamNames.shares, answerSubject(message.subject, node), body);
+    return await outbox.append<ShareMessage | (Joined & { time: string })>(
+      streamNames.shares,
+      answerSubject(message.subject, node),
+      body,
+    );
   }
 
   #mayBeBehind(request: SignRequest): boolean {

@@ -37,6 +37,7 @@ import {
 import type { Leaf } from "./leaf-file.js";
 import type { NodeOutbox } from "./outbox.js";
 import { RequestLog, type TimedLeaf } from "./request-log.js";
+import type { Unchained } from "../../streams/wire/written.js";
 
 /** How many of its latest checkpoints a node will also sign with the cluster's key. */
 const keptHeads = 64;
@@ -317,6 +318,3 @@ export class Checkpoints {
     return { version: formatVersion, node, time: new Date(now()).toISOString() };
   }
 }
-
-/** The journal adds the hash chain's fields. */
-type Unchained<T extends { n: number; prev: string }> = Omit<T, "n" | "prev">;

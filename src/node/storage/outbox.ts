@@ -14,6 +14,8 @@ import type { Publisher } from "../../streams/publish.js";
 import type { StreamName } from "../../streams/wire/subjects.js";
 import type { Journal } from "./journal.js";
 import type { JournalEntry, WrittenEntry } from "../../streams/journal-segments.js";
+import type { Unchained } from "../../streams/wire/written.js";
+import type { AuditEvent } from "../../streams/wire/audit-events.js";
 
 const tryMs = 10_000;
 const firstRetryMs = 250;
@@ -125,10 +127,10 @@ export class NodeOutbox {
    * Journals a message and queues it for publishing. Resolves when it is in the journal.
    * @throws HsmError `ERR_JOURNAL`
    */
-  async append(
+  async append<Format extends { time: string } = Extract<AuditEvent, { node: string; n: number }>>(
     stream: StreamName,
     subject: string,
-    body: { time: string; type?: string },
+    body: NoInfer<Unchained<Format>> & { time: string; type?: string },
   ): Promise<JournaledMessage> {
     if (body.type?.endsWith("-confirmed") === true) await this.#options.beforeConfirming?.();
     const written = this.writing.during(this.#options.journal.append(stream, subject, body));

@@ -7,7 +7,7 @@ import { HsmError } from "../../errors.js";
 import type { Cluster, Member } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { parseJson, validated } from "../../validation/validate.js";
-import { signMessage, type SignedMessage, type verifyMessage } from "./envelope.js";
+import { signAs, type SignedMessage, type verifyMessage } from "./envelope.js";
 import { formatVersion } from "./fields.js";
 import { isKnown, requireRecoverable, typeOf, verifySender } from "./open.js";
 import * as receipts from "./receipt-event.js";
@@ -57,7 +57,12 @@ export function signClusterEvent(
   nowMs: number = Date.now(),
 ): SignedMessage {
   const body = { version: formatVersion, ...fields, time: new Date(nowMs).toISOString() };
-  return signMessage(key, streamNames.keys, keySubject(clusterEventTypes[fields.type][0]), body);
+  return signAs<ClusterEvent>(
+    key,
+    streamNames.keys,
+    keySubject(clusterEventTypes[fields.type][0]),
+    body,
+  );
 }
 
 /**

@@ -9,6 +9,7 @@ import type { Cluster, Member } from "../../identity/cluster.js";
 import { fromBase64url, toBase64url } from "../../util/encoding.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import type { StreamName } from "./subjects.js";
+import type { Written } from "./written.js";
 
 const domain = "thsm/v1\0";
 const digestLength = 32;
@@ -39,7 +40,7 @@ export interface StoredMessage extends SignedMessage {
 
 /**
  * Signs `body` for a stream ("" for a subject that is not stored) and a subject.
- * `body` must not contain anything secret.
+ * `body` must not contain anything secret. Use `signAs`, unless the body already has a checked type or a test forges it.
  */
 export function signMessage(
   key: IdentityKey,
@@ -52,6 +53,16 @@ export function signMessage(
   const bytes = key.sign(signed);
   const signature = `ed25519 ${key.publicKey.keyId} ${toBase64url(bytes)}`;
   return { stream, subject, payload, signature, hash: messageHash(signed, bytes) };
+}
+
+/** As `signMessage`, for a body that the compiler checks against the format that its readers use. */
+export function signAs<Format extends object = never>(
+  key: IdentityKey,
+  stream: StreamName | "",
+  subject: string,
+  body: NoInfer<Written<Format>>,
+): SignedMessage {
+  return signMessage(key, stream, subject, body);
 }
 
 /** Reassembles a message that was read from a journal or a stream, without verifying it. */

@@ -19,12 +19,18 @@ type PartsOf = keyof typeof commonFields;
 
 export type NonEmpty<T> = readonly [T, ...T[]];
 
+/** A message with parts. It also has the fields that the parts share. */
+export interface Joined {
+  readonly version: typeof partsVersion;
+  readonly parts: object[];
+}
+
 export function hasParts(plain: unknown): boolean {
   return Object(plain).version === partsVersion;
 }
 
 /** The payload for these bodies. The first gives the common fields. */
-export function joinParts<Body extends object>(of: PartsOf, bodies: NonEmpty<Body>): object {
+export function joinParts<Body extends object>(of: PartsOf, bodies: NonEmpty<Body>): Joined {
   const common: readonly string[] = commonFields[of];
   const select = (body: Body, isCommon: boolean): object =>
     Object.fromEntries(

@@ -7,7 +7,7 @@ import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { parseJson, validated } from "../../validation/validate.js";
-import { assembleMessage, signMessage, type SignedMessage } from "./envelope.js";
+import { assembleMessage, signAs, type SignedMessage } from "./envelope.js";
 import {
   canonical,
   formatVersion,
@@ -45,7 +45,7 @@ export function signRoundMessage(
   words: Omit<RoundMessageBody, "version">,
 ): SignedRoundMessage {
   const body = bodyOf(words);
-  return { body, message: signMessage(key, "", subjectOf(body), body) };
+  return { body, message: signAs<RoundMessageBody>(key, "", subjectOf(body), body) };
 }
 
 /**

@@ -5,7 +5,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { parseJson, validated } from "../../validation/validate.js";
 import { SealedShare } from "./deals.js";
-import { signMessage, type SignedMessage } from "./envelope.js";
+import { signAs, type SignedMessage } from "./envelope.js";
 import { requireAgreement, subjectOf, verifySender } from "./open.js";
 import { sealShare, type Addressee } from "./sealing.js";
 import { formatSubject, streamNames } from "./subjects.js";
@@ -39,7 +39,7 @@ export async function shareMessage(
   share: Uint8Array,
 ): Promise<SignedMessage> {
   const sealed = await sealShare(addressee, share);
-  return signMessage(sender, routes[route].stream, shareSubject(route, sealed, to), sealed);
+  return signAs<SealedShare>(sender, routes[route].stream, shareSubject(route, sealed, to), sealed);
 }
 
 /**
